@@ -28,6 +28,8 @@ pub struct System {
     pub promises: Promises,
     /// Which liberties it takes.
     pub liberties: Liberties,
+    /// The profile of its plans where none is named.
+    pub profile: &'static str,
     variant: u8,
     maker: Option<&'static (dyn Any + Send + Sync)>,
     process: fn() -> &'static str,
@@ -68,6 +70,7 @@ impl System {
             how: "variant",
             command: None,
             version: P::VERSION,
+            profile: P::PROFILE,
             promises,
             liberties,
             run: crate::world::run_kind::<P>,

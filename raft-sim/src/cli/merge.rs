@@ -16,6 +16,7 @@ use super::{
     print, program,
 };
 use crate::{
+    collections::Order,
     files,
     fuzz::finding::Finding,
     report::{
@@ -43,7 +44,7 @@ pub(super) fn run(args: &MergeArgs) -> Result<Exit, CliError> {
             return Err(CliError::Malformed { path: path.clone(), why });
         }
     }
-    paths.sort();
+    paths.order();
     paths.dedup();
     let parts = paths.iter().map(|path| part(path)).collect::<Result<_, _>>()?;
     let apart =

@@ -21,6 +21,7 @@ use crate::{
         print, resolve,
         subject::{self, Stored},
     },
+    collections::Order,
     fuzz::{
         divergence, fingerprint,
         guard::Crash,
@@ -152,7 +153,7 @@ fn collect(path: &Path, named: bool, files: &mut Vec<PathBuf>) -> Result<(), Cli
         entries.push(entry.map_err(unreadable)?.path());
     }
     // Of a finding, what was drawn comes last: it is the longest.
-    entries.sort_by_key(|entry| (entry.ends_with(DRAWN), entry.clone()));
+    entries.order_by_key(|entry| (entry.ends_with(DRAWN), entry.clone()));
     entries.iter().try_for_each(|entry| collect(entry, false, files))
 }
 

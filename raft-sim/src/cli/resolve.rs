@@ -27,7 +27,7 @@ use crate::{
 
 /// Runs of a campaign of which neither length nor range nor time was given.
 pub const RUNS_DEFAULT: u64 = 1_000;
-/// Profile if none is given.
+/// Profile if none is given, of a system that names no other.
 pub const PROFILE_DEFAULT: &str = "default";
 
 /// A seed with the profile its token brought along.
@@ -198,6 +198,7 @@ pub fn recipe(
     token_profile: Option<&str>,
     first_seed: u64,
 ) -> Result<Recipe, CliError> {
+    let system = system(systems, args.system.as_deref())?;
     let profile = match (args.profile.as_deref(), token_profile) {
         (Some(named), Some(token)) if named != token => {
             return Err(CliError::BadValue {
@@ -206,10 +207,10 @@ pub fn recipe(
                 expected: format!("none, or `{token}` as the seed token says"),
             });
         }
-        (named, token) => named.or(token).unwrap_or(PROFILE_DEFAULT),
+        (named, token) => named.or(token).unwrap_or(system.profile),
     };
     let recipe = Recipe {
-        system: system(systems, args.system.as_deref())?,
+        system,
         profile: profile.to_owned(),
         axes: AxisChoice {
             only: names("axis", &args.only, Axis::ALL, Axis::name)?,

@@ -13,6 +13,7 @@ use crate::{
         error::CliError,
         resolve,
     },
+    collections::Order,
     oracle::OracleId,
     outcome::RunOptions,
     replay::ReplayError,
@@ -134,7 +135,7 @@ pub(super) fn stored(
 fn only_run_in(folder: &Path) -> Result<PathBuf, CliError> {
     let mut found = Vec::new();
     find_runs(folder, DEPTH_MAX, &mut found);
-    found.sort();
+    found.order();
     let why = match &found[..] {
         [] => "there is no schedule.json in it: name a schedule, a trace or a finding".to_owned(),
         [one] => return Ok(one.join(SCHEDULE)),

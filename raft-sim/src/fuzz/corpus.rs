@@ -20,6 +20,7 @@ use super::{
     trial::{self, Ended, Failure},
 };
 use crate::{
+    collections::Order,
     error::CliError,
     files,
     oracle::sometimes::{MARKS, Mark},
@@ -94,7 +95,7 @@ impl Corpus {
             paths.push(entry.map_err(unreadable)?.path());
         }
         paths.retain(|path| path.to_string_lossy().ends_with(ENDING));
-        paths.sort();
+        paths.order();
         let read = |path: PathBuf| {
             let text = files::read(&path)?;
             let schedule = read_schedule(text.as_bytes());

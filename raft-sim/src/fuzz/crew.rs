@@ -6,7 +6,6 @@
 
 use core::{ops::ControlFlow, time::Duration};
 use std::{
-    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     thread,
 };
@@ -16,7 +15,10 @@ use super::{
     inbox::{Deserted, Inbox},
     watched::{LOOK, PATIENCE, Stillness, spawn},
 };
-use crate::world::observe::{self, Place};
+use crate::{
+    collections::OrderedMap,
+    world::observe::{self, Place},
+};
 
 /// Runs that may be made ahead of the oldest one that is not over, for each thread.
 const AHEAD: u64 = 64;
@@ -78,7 +80,7 @@ pub(super) fn in_order<T: Send + 'static>(
         });
     };
     (0..jobs).for_each(|_| hire());
-    let mut early = BTreeMap::new();
+    let mut early = OrderedMap::new();
     let mut eyes = Eyes::default();
     let mut due = 0;
     let mut hung = false;
@@ -127,14 +129,14 @@ pub(super) fn in_order<T: Send + 'static>(
 /// Gives what hangs at the end to `take`, and if anything does also the results `beside`, in order.
 fn wind_up<T>(
     hanging: &[(u64, Crash)],
-    beside: BTreeMap<u64, T>,
+    beside: OrderedMap<u64, T>,
     take: &mut dyn FnMut(Came<T>) -> ControlFlow<Over>,
 ) {
     if hanging.is_empty() {
         return;
     }
     let results = beside.into_iter().map(|(number, result)| (number, Came::Result(number, result)));
-    let mut all: BTreeMap<u64, Came<T>> = results.collect();
+    let mut all: OrderedMap<u64, Came<T>> = results.collect();
     let hangs = |(number, crash): &(u64, Crash)| (*number, Came::Hangs(*number, crash.clone()));
     all.extend(hanging.iter().map(hangs));
     for came in all.into_values() {

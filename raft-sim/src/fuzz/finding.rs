@@ -10,6 +10,7 @@ use std::{
 };
 
 use crate::{
+    collections::Order,
     error::CliError,
     files,
     fuzz::{
@@ -274,7 +275,7 @@ impl Findings {
             }
             let own = &self.list[at];
             let mut seeds = [&own.seeds[..], &theirs.seeds[..]].concat();
-            seeds.sort_unstable();
+            seeds.order();
             seeds.truncate(SEEDS_LISTED);
             let count = own.count + theirs.count;
             // Without a seed it comes from a corpus.
@@ -294,7 +295,7 @@ impl Findings {
 
     /// Puts them in the order of their lowest seeds.
     pub fn sort(&mut self) {
-        self.list.sort_by_key(|finding| finding.seeds.first().copied());
+        self.list.order_by_key(|finding| finding.seeds.first().copied());
     }
 
     fn take_details(&mut self, other: &Self, print: Fingerprint) {

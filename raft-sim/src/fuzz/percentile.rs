@@ -3,26 +3,26 @@
 //! Counting how often each value occurred keeps everything a percentile needs, and
 //! two counts add up to the count of both, so shards merge exactly.
 
-use std::collections::BTreeMap;
+use crate::collections::OrderedMap;
 
 /// How often each value occurred.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Histogram {
-    counts: BTreeMap<u64, u64>,
+    counts: OrderedMap<u64, u64>,
     total: u64,
 }
 
 impl Histogram {
     /// Counts `value` once.
     pub fn add(&mut self, value: u64) {
-        *self.counts.entry(value).or_default() += 1;
+        *self.counts.or_default(value) += 1;
         self.total += 1;
     }
 
     /// Counts `value` so many `times`.
     pub fn add_times(&mut self, value: u64, times: u64) {
         if times > 0 {
-            *self.counts.entry(value).or_default() += times;
+            *self.counts.or_default(value) += times;
             self.total += times;
         }
     }
@@ -50,7 +50,7 @@ impl Histogram {
     pub fn percentile(&self, percent: u64) -> u64 {
         let rank = self.total.saturating_mul(percent).div_ceil(100).max(1);
         let mut seen = 0;
-        for (&value, &count) in &self.counts {
+        for (&value, &count) in self.counts.iter() {
             seen += count;
             if seen >= rank {
                 return value;
@@ -62,7 +62,7 @@ impl Histogram {
     /// The largest value; 0 if empty.
     #[must_use]
     pub fn max(&self) -> u64 {
-        self.counts.last_key_value().map_or(0, |(&value, _)| value)
+        self.counts.keys().last().copied().unwrap_or(0)
     }
 
     /// How many values were counted.

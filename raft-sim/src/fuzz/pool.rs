@@ -5,7 +5,6 @@
 //! ahead of the oldest unfinished piece, so nothing piles up behind a slow run.
 
 use std::{
-    collections::BTreeMap,
     ops::ControlFlow,
     sync::{Condvar, Mutex, MutexGuard, PoisonError},
     thread,
@@ -13,6 +12,7 @@ use std::{
 };
 
 use super::inbox::Inbox;
+use crate::collections::OrderedMap;
 
 /// Pieces a worker may be ahead of the oldest unfinished one, per job.
 const WINDOW_PER_JOB: u64 = 64;
@@ -49,7 +49,7 @@ pub fn in_order<T: Send>(
                 }
             });
         }
-        let mut early = BTreeMap::new();
+        let mut early = OrderedMap::new();
         let mut due = 0;
         'results: while count.is_none_or(|count| due < count) {
             // Workers that are gone without a result have panicked, and the scope passes that on.

@@ -6,7 +6,10 @@
 use std::collections::BTreeMap;
 
 use super::fingerprint::Fingerprint;
-use crate::schedule::plan::{Axis, Plan};
+use crate::{
+    collections::Order,
+    schedule::plan::{Axis, Plan},
+};
 
 /// Sentences told of one finding.
 const TOLD_MAX: usize = 3;
@@ -184,7 +187,7 @@ impl Rates {
                 says.then_some((link, name))
             })
             .collect();
-        links.sort_by_key(|(link, name)| (link.rank(), *name));
+        links.order_by_key(|(link, name)| (link.rank(), *name));
         links.iter().take(TOLD_MAX).map(|(link, name)| link.told(name)).collect()
     }
 }

@@ -12,12 +12,12 @@ use core::{
     fmt::{self, Debug},
     hash::{Hash, Hasher},
 };
-use std::collections::BTreeMap;
 
 use super::{
     history::Operation, model::Model, quick::Quick, register::Access, space::Space, split::Part,
     window::loosened,
 };
+use crate::collections::OrderedMap;
 
 /// The call or the answer of an operation, by its place in the history.
 #[derive(Clone, Copy, Debug)]
@@ -59,12 +59,12 @@ pub(super) struct Known<M: Model> {
 
 impl<M: Model<State: 'static>> Known<M> {
     pub(super) fn new(model: M, history: Vec<Real<M>>) -> Self {
-        let mut numbers: BTreeMap<M::Key, u32> = BTreeMap::new();
+        let mut numbers: OrderedMap<M::Key, u32> = OrderedMap::new();
         let mut key_of: Vec<u32> = history
             .iter()
             .map(|operation| {
                 let next = numbers.len() as u32;
-                *numbers.entry(model.key(&operation.call)).or_insert(next)
+                *numbers.or_insert(model.key(&operation.call), next)
             })
             .collect();
         let mut rank = vec![0; numbers.len()];
@@ -73,7 +73,13 @@ impl<M: Model<State: 'static>> Known<M> {
         }
         key_of.iter_mut().for_each(|number| *number = rank[*number as usize]);
         let loose = history.iter().map(|_| OnceCell::new()).collect();
-        Self { model, history, keys: numbers.into_keys().collect(), key_of, loose }
+        Self {
+            model,
+            history,
+            keys: numbers.into_iter().map(|(key, _)| key).collect(),
+            key_of,
+            loose,
+        }
     }
 
     /// The model for [`Known::operations`].

@@ -15,7 +15,6 @@ mod tell;
 mod tests;
 
 use core::mem;
-use std::collections::BTreeSet;
 
 pub(super) use draw::{bars, draw};
 use few::{Few, Whole, shrink, worth};
@@ -32,6 +31,7 @@ use super::{
     model::Model,
     window::{Finding, Window, Work, contradiction},
 };
+use crate::collections::{Order, OrderedSet};
 
 /// A small part of an illegal history that is illegal by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -183,7 +183,7 @@ pub(super) fn why<M: Model>(
     let few = anywhere(model, &seen, &illegal.ops, &work, &mut again);
     few.and_then(|few| tell(model, part, &few, None)).or_else(|| {
         let facts = seen.iter().map(|operation| operation.op).collect();
-        tell(model, part, &Few { facts, sources: BTreeSet::new(), minimal: false }, None)
+        tell(model, part, &Few { facts, sources: OrderedSet::new(), minimal: false }, None)
     })
 }
 
@@ -208,7 +208,7 @@ fn anywhere<M: Model>(
     work: &Work,
     again: &mut dyn FnMut() -> bool,
 ) -> Option<Few> {
-    let core: BTreeSet<u64> = core.iter().copied().collect();
+    let core: OrderedSet<u64> = core.iter().copied().collect();
     let (mut inside, mut outside): (Vec<_>, Vec<_>) =
         part.iter().partition(|operation| core.contains(&operation.op));
     if inside.len() > SHRUNK_MAX {
@@ -239,7 +239,7 @@ fn anywhere<M: Model>(
             return None;
         }
         inside.extend(around);
-        inside.sort_unstable_by_key(|operation| operation.invoked);
+        inside.order_by_key(|operation| operation.invoked);
         outside = rest;
     }
 }

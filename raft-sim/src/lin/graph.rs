@@ -7,6 +7,7 @@
 //! Elle (Alvaro and Kingsbury 2020).
 
 use super::history::Operation;
+use crate::collections::Order;
 
 /// A graph that is only added to.
 #[derive(Clone, Debug, Default)]
@@ -53,7 +54,7 @@ impl Graph {
                 ends.extend(operation.returned.map(|at| (at, true, node)));
             }
         }
-        ends.sort_unstable();
+        ends.order();
         // A moment stands for everything that returned before it.
         let (mut moment, mut fresh) = (None, Vec::new());
         for (_, returns, node) in ends {

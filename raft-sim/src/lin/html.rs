@@ -5,12 +5,12 @@
 //! script and no file beside it: the page can be sent and kept.
 
 use core::fmt::Write;
-use std::collections::BTreeMap;
 
 use super::{
     explain::{Drawn, Explanation},
     formats::{ToldOperation, Violation},
 };
+use crate::collections::{Order, OrderedMap};
 
 /// Width of one moment, height of one line, in pixels.
 const MOMENT: usize = 26;
@@ -135,12 +135,12 @@ fn drawing(page: &mut String, explanation: &Explanation, stuck: u64, names: &Nam
     let drawn = &explanation.drawn;
     let mut ends: Vec<u64> =
         drawn.iter().flat_map(|op| [Some(op.invoked), op.returned]).flatten().collect();
-    ends.sort_unstable();
+    ends.order();
     let x = |at: u64| LEFT + ends.partition_point(|&end| end < at) * MOMENT;
-    let mut lines: BTreeMap<u64, (usize, String)> = BTreeMap::new();
+    let mut lines: OrderedMap<u64, (usize, String)> = OrderedMap::new();
     for operation in drawn {
         let next = lines.len();
-        lines.entry(operation.client).or_insert_with(|| (next, (names.client)(operation)));
+        lines.or_insert_with(operation.client, || (next, (names.client)(operation)));
     }
     let width = LEFT + (ends.len() + 2) * MOMENT;
     let height = (lines.len() + 1) * LINE;

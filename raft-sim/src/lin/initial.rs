@@ -17,6 +17,7 @@ use super::{
     register::{self, Access},
     space::Space,
 };
+use crate::collections::Order;
 
 /// A model whose keys begin in states of the caller's choice.
 ///
@@ -183,7 +184,7 @@ pub fn suspect<M: Model + Clone>(
     let key = model.key(&wrong.call);
     let mut part: Vec<&Operation<_, _>> =
         history.iter().filter(|operation| model.key(&operation.call) == key).collect();
-    part.sort_unstable_by_key(|operation| operation.invoked);
+    part.order_by_key(|operation| operation.invoked);
     let (position, first) = model.seems_to_begin(&part)?;
     let clue = part[position as usize];
     let from = Starting::every(model.clone(), first.clone());

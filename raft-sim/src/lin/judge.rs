@@ -4,7 +4,6 @@
 //! a bound that grows with its length.
 
 use core::fmt::Debug;
-use std::collections::BTreeSet;
 
 use super::{
     Budget, Exhausted, Illegal,
@@ -17,7 +16,10 @@ use super::{
     split::Part,
     window::unheard,
 };
-use crate::collections::{FixedMap, FixedSet};
+use crate::{
+    collections::{FixedMap, FixedSet},
+    collections::{Order, OrderedSet},
+};
 
 /// What was found about the operations of one key.
 #[derive(Debug)]
@@ -119,7 +121,7 @@ fn few<M: Model>(
     budget: &Budget,
     stop: &mut dyn FnMut() -> bool,
 ) -> (Option<Illegal>, Cost) {
-    let named: BTreeSet<u32> = core.iter().copied().collect();
+    let named: OrderedSet<u32> = core.iter().copied().collect();
     let seen = |other: &Operation<_, _>| {
         !model.is_read(&other.call, other.reply.as_ref())
             && named.iter().any(|&one| model.may_see(part[one as usize], other))
@@ -173,7 +175,7 @@ fn unfounded<M: Model>(
     let seen = part.iter().filter(|other| other.op != one.op && model.may_see(one, other));
     let seen: Vec<Operation<_, _>> = seen.map(|other| unheard(other)).collect();
     let mut few: Part<'_, M> = seen.iter().chain([one]).collect();
-    few.sort_by_key(|operation| operation.invoked);
+    few.order_by_key(|operation| operation.invoked);
     let little = Budget { configurations: FEW.min(budget.configurations), ..*budget };
     let (answer, mut cost) = search_plainly(&few, &mut *model.space(&few), &little, stop);
     if !matches!(answer, Answer::Impossible(_)) {
@@ -277,7 +279,7 @@ pub(super) fn moments<C, R>(part: &[&Operation<C, R>], last: u32) -> Vec<u64> {
     let begun = part.partition_point(|operation| operation.invoked < end);
     let open = part[..begun].iter().filter_map(|operation| operation.returned);
     let mut moments: Vec<u64> = open.filter(|&returned| returned >= end).collect();
-    moments.sort_unstable();
+    moments.order();
     moments
 }
 

@@ -18,7 +18,10 @@ use super::{
     search::{Answer, search},
     twin, witness,
 };
-use crate::workload::kv::{Call, Reply};
+use crate::{
+    collections::Order,
+    workload::kv::{Call, Reply},
+};
 
 const CALLS: [Calls; 4] = [Calls::Register, Calls::CasRegister, Calls::Append, Calls::All];
 
@@ -97,7 +100,7 @@ fn sorting_and_searching_agree() {
         if dice.one_in(2) {
             mutate(&mut history, &mut dice);
         }
-        history.sort_unstable_by_key(|operation| operation.invoked);
+        history.order_by_key(|operation| operation.invoked);
         let part: Vec<&Operation> = history.iter().collect();
         let sorted = match decide(&Kv, &part) {
             Quick::Ok => true,

@@ -39,7 +39,6 @@ pub mod initial;
 mod judge;
 pub mod model;
 pub mod models;
-mod ordered;
 mod planted;
 pub mod quick;
 pub mod register;
@@ -67,6 +66,8 @@ use judge::{Judged, Judgement, judge};
 use model::Model;
 use models::kv::Kv;
 use search::Cost;
+
+use crate::collections::Order;
 pub use weak::{Level, check_level};
 pub use witness::Witness;
 
@@ -308,7 +309,7 @@ pub fn contradiction<M: Model>(
     let key = model.key(&history.iter().find(|operation| operation.op == illegal.stuck)?.call);
     let same = |op: &&Operation<_, _>| model.key(&op.call).cmp(&key).is_eq();
     let mut all: Vec<_> = history.iter().filter(same).collect();
-    all.sort_unstable_by_key(|operation| operation.invoked);
+    all.order_by_key(|operation| operation.invoked);
     let mut found = explain::why(model, &all, illegal, stop)?;
     let Explanation { core, prefix, drawn, .. } = &mut found.explanation;
     *drawn = explain::draw(&all, core, prefix);

@@ -8,15 +8,17 @@
 //! code with the search, which is compared with it.
 
 use core::fmt;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use super::{
     Budget, Exhausted,
     model::Model,
-    ordered::OrderedMap,
     planted::{Mistake, planted},
 };
-use crate::collections::FixedMap;
+use crate::{
+    collections::FixedMap,
+    collections::{Order, OrderedMap, OrderedSet},
+};
 
 /// What is known so far. `Illegal` and `Unknown` are final; `Illegal` on any key wins.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,10 +125,10 @@ pub struct Stream<M: Model> {
     model: M,
     budget: Budget,
     entries: OrderedMap<u64, Entry<M>>,
-    ids: BTreeSet<u64>,
+    ids: OrderedSet<u64>,
     next: u64,
     /// Per client: its entry, the operation's id, and whether it gave up on it.
-    clients: BTreeMap<u64, (u64, u64, bool)>,
+    clients: OrderedMap<u64, (u64, u64, bool)>,
     events: VecDeque<Event>,
     keys: OrderedMap<M::Key, Frontier<M>>,
     taken_up: u64,
@@ -143,9 +145,9 @@ impl<M: Model> Stream<M> {
             model,
             budget,
             entries: OrderedMap::new(),
-            ids: BTreeSet::new(),
+            ids: OrderedSet::new(),
             next: 0,
-            clients: BTreeMap::new(),
+            clients: OrderedMap::new(),
             events: VecDeque::new(),
             keys: OrderedMap::new(),
             taken_up: 0,
@@ -316,7 +318,7 @@ struct Frontier<M: Model> {
     ids: FixedMap<M::State, u32>,
     heap_bytes: usize,
     pending: OrderedMap<u64, Pending<M>>,
-    situations: BTreeSet<Situation>,
+    situations: OrderedSet<Situation>,
     visited: u64,
     spent: Option<Exhausted>,
 }
@@ -331,7 +333,7 @@ impl<M: Model> Frontier<M> {
             ids,
             heap_bytes: 0,
             pending: OrderedMap::new(),
-            situations: BTreeSet::from([first]),
+            situations: OrderedSet::from_iter([first]),
             visited: 0,
             spent: None,
         }
@@ -350,8 +352,8 @@ impl<M: Model> Frontier<M> {
         if let Some(exhausted) = self.spent {
             return Err(exhausted);
         }
-        let mut seen = BTreeSet::new();
-        let mut next = BTreeSet::new();
+        let mut seen = OrderedSet::new();
+        let mut next = OrderedSet::new();
         let mut work: Vec<Situation> = core::mem::take(&mut self.situations).into_iter().collect();
         while let Some(mut situation) = work.pop() {
             self.visited += 1;
@@ -433,14 +435,14 @@ impl<M: Model> Frontier<M> {
 }
 
 /// A situation in which fewer unknown outcomes were used covers one that is equal otherwise.
-fn without_the_covered(all: BTreeSet<Situation>) -> BTreeSet<Situation> {
+fn without_the_covered(all: OrderedSet<Situation>) -> OrderedSet<Situation> {
     /// Compared with at most so many.
     const COMPARED_MAX: usize = 64;
-    let mut kept: BTreeMap<(u32, Vec<u64>), Vec<Vec<u64>>> = BTreeMap::new();
+    let mut kept: OrderedMap<(u32, Vec<u64>), Vec<Vec<u64>>> = OrderedMap::new();
     let mut sorted: Vec<Situation> = all.into_iter().collect();
-    sorted.sort_by_key(|situation| situation.used.len());
+    sorted.order_by_key(|situation| situation.used.len());
     for Situation { state, placed, used } in sorted {
-        let list = kept.entry((state, placed)).or_default();
+        let list = kept.or_default((state, placed));
         let covers = |few: &Vec<u64>| {
             planted(Mistake::StreamCoversTooMuch)
                 || few.iter().all(|number| used.binary_search(number).is_ok())
@@ -470,7 +472,7 @@ pub fn replay<M: Model>(
         ends.push((operation.invoked, false, position));
         ends.extend(operation.returned.map(|at| (at, true, position)));
     }
-    ends.sort_unstable();
+    ends.order();
     let mut stream = Stream::new(model, *budget);
     // Every operation under a number of its own: then it does not matter how clients were named.
     for (_, returns, position) in ends {

@@ -17,6 +17,8 @@ use super::{
 };
 use session::Promises;
 
+use crate::collections::Order;
+
 /// What is asked of a history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -126,7 +128,7 @@ pub fn check_level<M: Model>(
 /// The operations of each client in its order, as positions; clients in order of number.
 fn by_client<C, R>(history: &[Operation<C, R>]) -> Result<Vec<Vec<u32>>, HistoryError> {
     let mut order: Vec<u32> = (0..history.len() as u32).collect();
-    order.sort_unstable_by_key(|&at| (history[at as usize].client, history[at as usize].invoked));
+    order.order_by_key(|&at| (history[at as usize].client, history[at as usize].invoked));
     let mut clients: Vec<Vec<u32>> = Vec::new();
     for at in order {
         let operation = &history[at as usize];

@@ -5,9 +5,8 @@
 //! linearization, whoever proposed it: the hints need no trust, they only save the search. If it
 //! fails nothing follows from that, and the search decides without hints.
 
-use std::collections::{BTreeMap, btree_map::Entry};
-
 use super::{history::Operation, model::Model};
+use crate::collections::OrderedMap;
 
 /// What became of the witness.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,15 +81,10 @@ pub fn verify<M: Model>(model: &M, history: &[Operation<M::Call, M::Reply>]) -> 
         }
     }
 
-    let mut states: BTreeMap<M::Key, M::State> = BTreeMap::new();
+    let mut states: OrderedMap<M::Key, M::State> = OrderedMap::new();
     for (_, _, _, operation) in &order {
-        let state = match states.entry(model.key(&operation.call)) {
-            Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => {
-                let first = model.initial_of(entry.key());
-                entry.insert(first)
-            }
-        };
+        let key = || model.key(&operation.call);
+        let state = states.or_insert_with(key(), || model.initial_of(&key()));
         if !model.apply(state, &operation.call, operation.reply.as_ref()) {
             return Witness::WrongReply { op: operation.op };
         }

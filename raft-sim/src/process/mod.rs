@@ -380,6 +380,9 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
     const NAME: &'static str;
     /// Version for traces.
     const VERSION: &'static str;
+    /// The profile of its plans where none is named. `harsh` is for a process that tells its
+    /// [`standing`](Self::standing) and does all that operators ask.
+    const PROFILE: &'static str = "default";
 
     /// What it promises.
     fn promises() -> Promises;

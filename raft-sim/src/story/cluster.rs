@@ -3,12 +3,16 @@
 //! Traces state what changed. Put together again, that says what a reader wants to know of any
 //! moment, also for a run that cannot be made any more.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use serde_json::Value;
 
 use super::logs::{self, Arrived, Entries};
-use crate::{outcome::Line, units::Ns};
+use crate::{
+    collections::{OrderedMap, OrderedSet},
+    outcome::Line,
+    units::Ns,
+};
 
 /// What can be seen of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,14 +60,14 @@ type Label = (u64, u64, String, u64, u64, u64);
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
     /// Nodes by number.
-    pub nodes: BTreeMap<u64, NodeNow>,
-    sent: BTreeMap<Label, VecDeque<Sent>>,
+    pub(crate) nodes: OrderedMap<u64, NodeNow>,
+    sent: OrderedMap<Label, VecDeque<Sent>>,
     /// Entries that reached each node.
-    arrived: BTreeMap<u64, Arrived>,
+    arrived: OrderedMap<u64, Arrived>,
     /// Votes told: voter, term, candidate.
-    votes: BTreeSet<(u64, u64, u64)>,
-    /// Votes heard: candidate, term, voter.
-    heard: BTreeSet<(u64, u64, u64)>,
+    votes: OrderedSet<(u64, u64, u64)>,
+    /// Whose votes were heard, by candidate and term.
+    heard: OrderedMap<(u64, u64), OrderedSet<u64>>,
 }
 
 /// Where a message that arrives came from.
@@ -86,11 +90,9 @@ impl Cluster {
     #[must_use]
     pub fn voters(&self, candidate: u64, term: u64) -> Vec<u64> {
         let own = self.node(candidate);
-        let mut voters: Vec<u64> = self
-            .heard
-            .range((candidate, term, 0)..=(candidate, term, u64::MAX))
-            .map(|(_, _, voter)| *voter)
-            .collect();
+        let heard = self.heard.get(&(candidate, term));
+        let mut voters: Vec<u64> =
+            heard.map(|all| all.iter().copied().collect()).unwrap_or_default();
         if own.term == term && own.vote == candidate {
             voters.push(candidate);
         }
@@ -119,12 +121,12 @@ impl Cluster {
             if let Some(sent) = sent {
                 sent.arrived = true;
                 if let Some(entries) = &sent.entries {
-                    logs::arrive(self.arrived.entry(line.n).or_default(), entries.clone());
+                    logs::arrive(self.arrived.or_default(line.n), entries.clone());
                 }
                 origin = Some(Origin { line: sent.line, took: line.t.saturating_sub(sent.at) });
             }
             if kind == "vote-reply" && self.votes.contains(&(from, term, line.n)) {
-                self.heard.insert((line.n, term, from));
+                self.heard.or_default((line.n, term)).insert(from);
             }
         }
         if line.ev == "write-done"
@@ -134,7 +136,7 @@ impl Cluster {
             node.disk = hard;
         }
         if line.ev == "boot" {
-            let node = self.nodes.entry(line.n).or_default();
+            let node = self.nodes.or_default(line.n);
             node.up = true;
             node.boots += 1;
             node.writes.clear();
@@ -158,14 +160,14 @@ impl Cluster {
         let last = view.get("last").and_then(Value::as_str).unwrap_or("0/0");
         let last_term = last.split('/').next().and_then(|term| term.parse().ok()).unwrap_or(0);
         let last = last.rsplit('/').next().and_then(|index| index.parse().ok()).unwrap_or(0);
-        let node = self.nodes.entry(n).or_default();
+        let node = self.nodes.or_default(n);
         view.get("role").and_then(Value::as_str).unwrap_or("").clone_into(&mut node.role);
         (node.term, node.vote, node.leader) = (number("term"), number("vote"), number("leader"));
         (node.durable, node.commit, node.applied) =
             (number("durable"), number("commit"), number("applied"));
         if (node.log.len() as u64, node.log.last().copied().unwrap_or(0)) != (last, last_term) {
             let leads = node.role == "Leader" && node.term == last_term;
-            let arrived = self.arrived.entry(n).or_default();
+            let arrived = self.arrived.or_default(n);
             logs::end_with(&mut node.log, (last_term, last), leads, arrived);
         }
     }
@@ -191,16 +193,16 @@ impl Cluster {
                     _ => None,
                 };
                 let sent = Sent { line: place, at: line.t, arrived: false, entries };
-                self.sent.entry(label).or_default().push_back(sent);
+                self.sent.or_default(label).push_back(sent);
             }
             ["persist", ..] => {
                 let hard = note
                     .contains("Some(HardRecord")
                     .then(|| (after(note, "term: Term("), after(note, "vote: Some(NodeId(")));
-                self.nodes.entry(line.n).or_default().writes.push_back(hard);
+                self.nodes.or_default(line.n).writes.push_back(hard);
             }
             [who, "is", "down;", ..] => {
-                let node = self.nodes.entry(name(who).unwrap_or(0)).or_default();
+                let node = self.nodes.or_default(name(who).unwrap_or(0));
                 node.up = false;
                 "down".clone_into(&mut node.role);
             }
@@ -212,7 +214,7 @@ impl Cluster {
 impl core::fmt::Display for Cluster {
     /// A line a node.
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        for (n, node) in &self.nodes {
+        for (n, node) in self.nodes.iter() {
             let vote =
                 if node.vote == 0 { "no vote".to_owned() } else { format!("vote n{}", node.vote) };
             let saved = if node.disk == (node.term, node.vote) { "" } else { " (not on disk)" };

@@ -29,8 +29,6 @@ pub mod rules;
 mod sentences;
 pub mod words;
 
-use std::collections::BTreeMap;
-
 use serde_json::Value;
 
 pub use choose::Failure;
@@ -41,6 +39,7 @@ use deeds::{Deed, Kind, Teller};
 use sentences::{add, sentence, write_deeds, write_rule};
 
 use crate::{
+    collections::{Order, OrderedMap},
     oracle::OracleId,
     outcome::{Line, RunOutcome, Verdict},
     schedule::{ClientOp, Schedule},
@@ -209,7 +208,7 @@ fn drawn(
         let last = deeds.partition_point(|deed| deed.place + 1 < lines.len());
         chosen.extend(answered(&deeds[..last], lines));
         chosen.extend(last..deeds.len());
-        chosen.sort_unstable();
+        chosen.order();
         chosen.dedup();
     }
     let places: Vec<usize> =
@@ -311,7 +310,7 @@ pub fn windows(schedule: &Schedule, trace: &Trace) -> Vec<Window> {
     let Some(failure) = failure_in(trace) else { return Vec::new() };
     let concern = Concern::of(&failure);
     let mut teller = Teller::new(schedule);
-    let mut windows: BTreeMap<u64, Window> = BTreeMap::new();
+    let mut windows: OrderedMap<u64, Window> = OrderedMap::new();
     for line in &trace.lines {
         for deed in teller.next(line) {
             let Some(op) = deed.operation.filter(|op| concern.names_operation(*op)) else {
@@ -334,9 +333,9 @@ pub fn windows(schedule: &Schedule, trace: &Trace) -> Vec<Window> {
 
 /// What clients ask for, by the place of the event in which a node hears it. What is not sure is left
 /// out.
-pub(crate) fn asked<'a>(schedule: &'a Schedule, lines: &[Line]) -> BTreeMap<usize, &'a ClientOp> {
+pub(crate) fn asked<'a>(schedule: &'a Schedule, lines: &[Line]) -> OrderedMap<usize, &'a ClientOp> {
     let mut teller = Teller::new(schedule);
-    let mut asked = BTreeMap::new();
+    let mut asked = OrderedMap::new();
     for (place, line) in lines.iter().enumerate() {
         let op = line.rest.get("op").and_then(Value::as_u64).filter(|_| line.ev == "request");
         if let Some(planned) = op.and_then(|op| teller.planned(op)) {
@@ -363,7 +362,7 @@ fn sends(line: &Line) -> Vec<String> {
         }
     }
     let told = |(what, mut to): (String, Vec<u64>)| {
-        to.sort_unstable();
+        to.order();
         to.dedup();
         format!("and sends {}: {what}", words::nodes(&to))
     };

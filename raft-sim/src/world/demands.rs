@@ -10,6 +10,7 @@ use super::{
     host::{Asked, Host},
 };
 use crate::{
+    collections::Order,
     oracle::{Observation, OracleId},
     process::Process,
     schedule::{plan::Axis, strike::Demand},
@@ -59,7 +60,7 @@ impl<P: Process> World<'_, P> {
         let of = |half: &[NodeId]| {
             let mut hangs: Vec<Ns> = half.iter().map(hang).collect();
             // As many as may be missed are: the longest of the others counts.
-            hangs.sort_unstable();
+            hangs.order();
             hangs.get(hangs.len() / 2).copied().unwrap_or(0)
         };
         of(&host.view.voters).max(of(&host.view.outgoing))

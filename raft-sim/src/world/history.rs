@@ -7,12 +7,12 @@
 use bytes::Bytes;
 use raft_core::LogIndex;
 
-use crate::lin::history::Operation;
 use crate::workload::{
     kv::{Call, Reply},
     reads::{ReadHow, Wanted},
     terms::Terms,
 };
+use crate::{collections::Order, lin::history::Operation};
 
 /// A client's request on its way to a node.
 #[derive(Clone, Debug)]
@@ -156,7 +156,7 @@ impl History {
     /// one before it if there was one. Each is to be explained by itself.
     pub(crate) fn into_epochs(mut self) -> (Vec<Operation>, Option<Vec<Operation>>) {
         let among = |mut refused: Vec<u64>| {
-            refused.sort_unstable();
+            refused.order();
             move |operation: &Operation| refused.binary_search(&operation.op).is_ok()
         };
         let refused = among(self.refused);

@@ -51,6 +51,7 @@ use queue::{Class, Queue};
 use raft_core::{LogIndex, NodeId, Options};
 
 use crate::{
+    collections::Order,
     fault::fates::Fates,
     net::Net,
     oracle::{OracleId, OracleLevel, OracleSetup, Oracles},
@@ -538,7 +539,7 @@ fn clients_of(schedule: &Schedule) -> Vec<Client> {
         ops[op.client as usize].push(place as u32);
     }
     for places in &mut ops {
-        places.sort_by_key(|place| schedule.ops[*place as usize].number);
+        places.order_by_key(|place| schedule.ops[*place as usize].number);
     }
     ops.into_iter().enumerate().map(|(at, ops)| Client::new(ops, at as u64)).collect()
 }

@@ -11,6 +11,7 @@ use raft_core::{LogIndex, RecoveryPlan};
 
 use super::{Event, World, phases::Stage, queue::Class};
 use crate::{
+    collections::Order,
     oracle::{Observation, sometimes::Mark},
     process::{Input, Process, Start},
     units::Ns,
@@ -53,7 +54,7 @@ impl<P: Process> World<'_, P> {
         back_after: Ns,
     ) -> bool {
         let mut lost: Vec<usize> = nodes.iter().filter_map(|node| self.node_at(*node)).collect();
-        lost.sort_unstable();
+        lost.order();
         lost.dedup();
         let (voters, first) = (self.voters.len(), !self.recovering.has_begun());
         // Where members come and go, somebody might add the dead.

@@ -11,6 +11,7 @@ use raft_core::{Membership, Term};
 
 use super::{Event, World, host::Host, phases::Stage, queue::Class};
 use crate::{
+    collections::Order,
     oracle::{Observation, OracleId},
     process::{Process, Standing},
     schedule::{
@@ -338,7 +339,7 @@ impl<P: Process> World<'_, P> {
         let Some(leader) = self.asked(0) else { return };
         // Members first: what those who left know matters less.
         let mut order: Vec<usize> = (0..self.hosts.len()).collect();
-        order.sort_by_key(|n| !self.hosts[leader].view.members.contains(&self.hosts[*n].id));
+        order.order_by_key(|n| !self.hosts[leader].view.members.contains(&self.hosts[*n].id));
         for n in order {
             let host = &self.hosts[n];
             let still = !host.outside && !host.special.useless && host.disk.open.is_empty();

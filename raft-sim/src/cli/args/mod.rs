@@ -78,7 +78,7 @@ pub struct PlanArgs {
     /// System under test; the first one if not given.
     #[arg(long, env = "RAFT_SIM_SYSTEM", value_name = "NAME")]
     pub system: Option<String>,
-    /// Profile of the plans.
+    /// Profile of the plans; if not given, `harsh` for the core and `default` for other systems.
     #[arg(long, env = "RAFT_SIM_PROFILE", value_name = "NAME")]
     pub profile: Option<String>,
     /// Set one field of every plan, such as axis.loss=0.1 or knobs.pre_vote=false.

@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use serde::Deserialize;
 
-use crate::{cli::error::CliError, files, oracle::OracleId};
+use crate::{cli::error::CliError, collections::Order, files, oracle::OracleId};
 
 /// File name ending of patches.
 const ENDING: &str = ".patch.toml";
@@ -71,7 +71,7 @@ pub(super) fn load(folder: &Path, wanted: &[String]) -> Result<Vec<Patch>, CliEr
         .filter_map(|entry| entry.ok().map(|entry| entry.path()))
         .filter(|path| path.to_string_lossy().ends_with(ENDING))
         .collect();
-    paths.sort();
+    paths.order();
     let mut patches = Vec::new();
     for path in paths {
         let patch = parse(&path, &files::read(&path)?)?;

@@ -4,14 +4,13 @@
 //! the second patch rebuilds what the patches touch and nothing else.
 
 use std::{
-    collections::BTreeSet,
     ffi::OsString,
     fs,
     path::{Path, PathBuf},
     process::Command,
 };
 
-use crate::{cli::error::CliError, files};
+use crate::{cli::error::CliError, collections::OrderedSet, files};
 
 /// Files of the workspace's root that a build may read, if they are there.
 const ROOT_FILES: &[&str] =
@@ -52,7 +51,7 @@ impl Tree {
     /// # Errors
     /// When the source is no workspace, or something cannot be read or written.
     pub(super) fn refresh(&self) -> Result<(), CliError> {
-        let mut wanted = BTreeSet::new();
+        let mut wanted = OrderedSet::new();
         for file in ROOT_FILES {
             if self.source.join(file).is_file() {
                 wanted.insert(PathBuf::from(file));
@@ -61,18 +60,18 @@ impl Tree {
         for member in members(&self.source)? {
             walk(&self.source, Path::new(&member), &mut wanted)?;
         }
-        let mut present = BTreeSet::new();
+        let mut present = OrderedSet::new();
         if self.copy.is_dir() {
             walk(&self.copy, Path::new(""), &mut present)?;
         }
-        for path in present.difference(&wanted) {
+        for path in present.iter().filter(|path| !wanted.contains(path)) {
             let path = self.copy.join(path);
             fs::remove_file(&path).map_err(|error| CliError::Unwritable {
                 path: path.clone(),
                 why: error.to_string(),
             })?;
         }
-        for path in &wanted {
+        for path in wanted.iter() {
             let content = read(&self.source.join(path))?;
             let to = self.copy.join(path);
             // Untouched files keep their time, which is what the build looks at.
@@ -138,7 +137,7 @@ fn members(source: &Path) -> Result<Vec<String>, CliError> {
 
 /// Adds the files below `base/part` to `found`, as paths from `base`. Build output, version control
 /// and findings are no sources.
-fn walk(base: &Path, part: &Path, found: &mut BTreeSet<PathBuf>) -> Result<(), CliError> {
+fn walk(base: &Path, part: &Path, found: &mut OrderedSet<PathBuf>) -> Result<(), CliError> {
     let folder = base.join(part);
     let unreadable = |error: std::io::Error| CliError::Unreadable {
         path: folder.clone(),

@@ -2,11 +2,10 @@
 //! their times as text.
 
 use core::fmt::{Debug, Write};
-use std::collections::BTreeSet;
 
 use super::Drawn;
 use crate::{
-    collections::FixedMap,
+    collections::{FixedMap, Order, OrderedSet},
     lin::{history::Operation, model::Model},
 };
 
@@ -23,17 +22,19 @@ pub(in crate::lin) fn draw<C: Debug, R: Debug>(
     prefix: &[u64],
 ) -> Vec<Drawn> {
     let core = &core[core.len().saturating_sub(DRAWN_MAX)..];
-    let of_core: BTreeSet<u64> = core.iter().copied().collect();
+    let of_core: OrderedSet<u64> = core.iter().copied().collect();
     let places: FixedMap<u64, usize> = prefix.iter().copied().zip(1..).collect();
     let is_core = |at: usize| of_core.contains(&part[at].op);
-    let mut chosen: BTreeSet<usize> = (0..part.len()).filter(|&at| is_core(at)).collect();
-    let (Some(&first), Some(&last)) = (chosen.first(), chosen.last()) else { return Vec::new() };
+    let mut chosen: OrderedSet<usize> = (0..part.len()).filter(|&at| is_core(at)).collect();
+    let (Some(&first), Some(&last)) = (chosen.iter().next(), chosen.iter().last()) else {
+        return Vec::new();
+    };
     let from = first.saturating_sub(NEIGHBOURS);
     let to = last.saturating_add(NEIGHBOURS + 1).min(part.len());
     let room = DRAWN_MAX.saturating_sub(chosen.len());
     // Nearest to the end of the core first: that is where it broke.
     let mut near: Vec<usize> = (from..to).filter(|&at| !is_core(at)).collect();
-    near.sort_by_key(|&at| at.abs_diff(last).min(at.abs_diff(first)));
+    near.order_by_key(|&at| at.abs_diff(last).min(at.abs_diff(first)));
     chosen.extend(near.into_iter().take(room));
     chosen
         .into_iter()
@@ -98,7 +99,7 @@ const COLUMNS: usize = 48;
 pub(in crate::lin) fn bars(columns: usize, spans: &[(u64, Option<u64>)]) -> Vec<String> {
     let mut ends: Vec<u64> =
         spans.iter().flat_map(|(begin, end)| [Some(*begin), *end]).flatten().collect();
-    ends.sort_unstable();
+    ends.order();
     let scale = ends.len().max(2) - 1;
     let column = |at: u64| ends.partition_point(|&end| end < at) * (columns - 1) / scale;
     let bar = |&(begin, end): &(u64, Option<u64>)| {

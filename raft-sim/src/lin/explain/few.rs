@@ -7,24 +7,25 @@
 //! would contradict itself alone. Those are the sources. They are found by loosening one fact at a
 //! time: what the order uses that exists then, is one. Zeller and Hildebrandt 2002 (delta debugging).
 
-use std::collections::BTreeSet;
-
-use crate::lin::{
-    Budget,
-    history::Operation,
-    model::Model,
-    quick::Quick,
-    search::{Answer, search, search_plainly},
-    window::{Finding, Work, loosened},
+use crate::{
+    collections::{Order, OrderedSet},
+    lin::{
+        Budget,
+        history::Operation,
+        model::Model,
+        quick::Quick,
+        search::{Answer, search, search_plainly},
+        window::{Finding, Work, loosened},
+    },
 };
 
 /// Operations that are enough, by id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Few {
     /// They contradict each other.
-    pub(super) facts: BTreeSet<u64>,
+    pub(super) facts: OrderedSet<u64>,
     /// What the facts saw comes from them.
-    pub(super) sources: BTreeSet<u64>,
+    pub(super) sources: OrderedSet<u64>,
     /// Whether no fact can be loosened any more.
     pub(super) minimal: bool,
 }
@@ -73,7 +74,7 @@ pub(super) fn shrink(
             break;
         }
     }
-    let mut sources = BTreeSet::new();
+    let mut sources = OrderedSet::new();
     for &place in &left {
         facts[place] = false;
         match judge(&facts) {
@@ -82,8 +83,10 @@ pub(super) fn shrink(
         }
         facts[place] = true;
     }
-    let facts: BTreeSet<u64> = left.iter().map(|&place| ids[place]).collect();
-    sources.retain(|op| !facts.contains(op));
+    let facts: OrderedSet<u64> = left.iter().map(|&place| ids[place]).collect();
+    for op in facts.iter() {
+        sources.remove(op);
+    }
     Few { facts, sources, minimal }
 }
 
@@ -137,7 +140,7 @@ impl<'a, M: Model> Whole<'a, M> {
             .filter(|operation| operation.returned.is_some() || acts(operation))
             .collect();
         sift(*model, &mut chosen);
-        chosen.sort_unstable_by_key(|operation| operation.invoked);
+        chosen.order_by_key(|operation| operation.invoked);
         if !plainly && first.is_none() && matches!(model.decide(&chosen), Quick::Illegal(_)) {
             return Finding::Contradiction;
         }

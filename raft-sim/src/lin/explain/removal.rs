@@ -1,8 +1,9 @@
 //! What can be taken out of a history without making it impossible.
 
-use std::collections::BTreeSet;
-
-use crate::lin::{history::Operation, model::Model};
+use crate::{
+    collections::OrderedSet,
+    lin::{history::Operation, model::Model},
+};
 
 /// `part` without the operations in `range`, or `None` if that removal is not sound. Removing
 /// reads is: an order of the whole is, without them, an order of the rest. Writes take with them
@@ -13,7 +14,7 @@ pub(in crate::lin) fn without<'a, M: Model>(
     part: &[&'a Operation<M::Call, M::Reply>],
     range: core::ops::Range<usize>,
 ) -> Option<Vec<&'a Operation<M::Call, M::Reply>>> {
-    let mut gone: BTreeSet<usize> = range.collect();
+    let mut gone: OrderedSet<usize> = range.collect();
     let mut fresh: Vec<usize> = gone.iter().copied().collect();
     while let Some(writer) = fresh.pop() {
         if model.is_read(&part[writer].call, part[writer].reply.as_ref()) {

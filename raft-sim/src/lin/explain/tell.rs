@@ -1,20 +1,21 @@
 //! From a few operations to what is told of them: how far they have an order, and what the one without
 //! a place finds there.
 
-use std::collections::BTreeSet;
-
 use super::{
     CONFIGURATIONS_MAX, Contradiction, Explanation, Right, SHRUNK_MAX, choose, draw, few::Few,
     shown::Shown,
 };
-use crate::lin::{
-    Budget,
-    cut::until,
-    history::Operation,
-    initial::first_state,
-    model::Model,
-    search::{Answer, Stuck, search, search_plainly},
-    window::{loosened, unheard},
+use crate::{
+    collections::OrderedSet,
+    lin::{
+        Budget,
+        cut::until,
+        history::Operation,
+        initial::first_state,
+        model::Model,
+        search::{Answer, Stuck, search, search_plainly},
+        window::{loosened, unheard},
+    },
 };
 
 /// A way to take the operations that are no facts.
@@ -90,7 +91,7 @@ pub(super) fn tell<M: Model>(
         timeline,
         drawn: Vec::new(),
     };
-    let named = |some: &BTreeSet<u64>| {
+    let named = |some: &OrderedSet<u64>| {
         core.iter().map(|operation| operation.op).filter(|op| some.contains(op)).collect()
     };
     Some(Contradiction {

@@ -9,12 +9,15 @@ use super::{
     initial::typed,
     tell::{Teller, Violation, is_alike, spelled},
 };
-use crate::lin::{
-    Budget, Contradiction, Illegal, Level, Report, Verdict, check_level, check_model,
-    contradiction,
-    erased::{Erased, Op, State},
-    history::HistoryError,
-    initial::{Starting, suspect},
+use crate::{
+    collections::OrderedMap,
+    lin::{
+        Budget, Contradiction, Illegal, Level, Report, Verdict, check_level, check_model,
+        contradiction,
+        erased::{Erased, Op, State},
+        history::HistoryError,
+        initial::{Starting, suspect},
+    },
 };
 
 /// How a file is to be read where it does not say so itself.
@@ -161,9 +164,9 @@ fn alike_keys(events: &[Event]) -> Option<String> {
     if kinds.count_ones() < 2 {
         return None;
     }
-    let mut seen: std::collections::BTreeMap<String, &Datum> = std::collections::BTreeMap::new();
+    let mut seen: OrderedMap<String, &Datum> = OrderedMap::new();
     events.iter().find_map(|event| {
-        let first = *seen.entry(spelled(&event.key)?).or_insert(&event.key);
+        let first = *seen.or_insert(spelled(&event.key)?, &event.key);
         is_alike(first, &event.key).then(|| {
             format!(
                 "line {}: the key {} is another one than {first}; write both the same way",

@@ -7,6 +7,8 @@ use core::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
+use crate::collections::Order;
+
 /// Whole numbers up to here are the same in a float and in an integer.
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 
@@ -162,7 +164,7 @@ impl<'de> Visitor<'de> for AnyValue {
         while let Some((key, value)) = entries.next_entry::<String, Datum>()? {
             map.push((Datum::Text(key), value));
         }
-        map.sort();
+        map.order();
         Ok(Datum::Map(map))
     }
 }

@@ -11,7 +11,7 @@ use super::{
     fields::{Fields, Jepsen, Spelled},
     json::newlines,
 };
-use crate::lin::history::HistoryError;
+use crate::{collections::Order, lin::history::HistoryError};
 
 /// Nesting allowed; more is refused rather than followed.
 const DEPTH_MAX: usize = 64;
@@ -194,7 +194,7 @@ impl<'a> Reader<'a> {
         while let (Some(key), Some(value)) = (items.next(), items.next()) {
             entries.push((key, value));
         }
-        entries.sort();
+        entries.order();
         match entries.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             Some(pair) => Err(format!("a map with {} twice", pair[0].0)),
             None => Ok(Datum::Map(entries)),
@@ -209,7 +209,7 @@ impl<'a> Reader<'a> {
         let rest = &self.text[self.at..];
         if rest.starts_with('{') {
             let mut items = self.items('}', depth)?;
-            items.sort();
+            items.order();
             return Ok(Datum::List(items));
         }
         if rest.starts_with('<') {

@@ -4,15 +4,13 @@
 //! one answer at a time, and every answer belongs to the question that is open. Whatever breaks that
 //! is named by its line, never repaired. The four kinds of events are Jepsen's.
 
-use std::collections::BTreeMap;
-
 use super::{
     codec::Codec,
     datum::Datum,
     meaning::{Record, Recorded},
 };
 use crate::{
-    collections::FixedSet,
+    collections::{FixedSet, OrderedMap},
     lin::{
         history::{HistoryError, Operation},
         model::Model,
@@ -133,7 +131,7 @@ pub(super) fn pair_all(
     events: &mut dyn Iterator<Item = Result<Event, HistoryError>>,
     who: &dyn Fn(u64) -> String,
 ) -> Result<Paired, HistoryError> {
-    let mut open: BTreeMap<u64, Open> = BTreeMap::new();
+    let mut open: OrderedMap<u64, Open> = OrderedMap::new();
     // Most operations have two events.
     let mut lines: Vec<Lines> = Vec::with_capacity(events.size_hint().0 / 2 + 1);
     let mut without_effect: Vec<usize> = Vec::new();

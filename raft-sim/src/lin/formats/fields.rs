@@ -4,7 +4,6 @@
 //! writes its own structures capitalises them.
 
 use core::fmt;
-use std::collections::BTreeMap;
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 
@@ -12,6 +11,7 @@ use super::{
     datum::Datum,
     events::{Event, Kind},
 };
+use crate::collections::OrderedMap;
 
 /// The entries that are known: ours first, then Jepsen's. They share some.
 #[derive(Clone, Copy, Debug)]
@@ -232,7 +232,7 @@ impl<'de> Deserialize<'de> for Spelled {
 /// Clients by the names a file gives them: small numbers stand for themselves.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Clients {
-    named: BTreeMap<Datum, u64>,
+    named: OrderedMap<Datum, u64>,
 }
 
 impl Clients {
@@ -244,7 +244,7 @@ impl Clients {
             return small;
         }
         let fresh = Self::NAMED + self.named.len() as u64;
-        *self.named.entry(name).or_insert(fresh)
+        *self.named.or_insert(name, fresh)
     }
 
     /// What `client` is called.

@@ -1,7 +1,5 @@
 //! A file as events: decoded, recognised, and with keys and questions where they belong.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{
     FileOptions, Format, ModelName,
     datum::Datum,
@@ -13,7 +11,10 @@ use super::{
     recognise,
     text::{self, Text},
 };
-use crate::lin::history::HistoryError;
+use crate::{
+    collections::{Order, OrderedMap, OrderedSet},
+    lin::history::HistoryError,
+};
 
 /// Which of several possible readings is meant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +66,7 @@ impl File {
         };
         let joined = format.has_one_value() && !reading.by_time && is_joined(&events);
         if reading.by_time {
-            events.sort_by_key(|event| event.time);
+            events.order_by_key(|event| event.time);
         }
         let mut maybe_keyed = false;
         if format.has_one_value() {
@@ -159,7 +160,7 @@ fn fill_names(events: &mut [Event]) {
     if events.iter().all(|event| !event.f.is_empty()) {
         return;
     }
-    let mut open: BTreeMap<u64, String> = BTreeMap::new();
+    let mut open: OrderedMap<u64, String> = OrderedMap::new();
     for event in events {
         if event.kind == Kind::Invoke {
             open.insert(event.client, event.f.clone());
@@ -173,7 +174,7 @@ fn fill_names(events: &mut [Event]) {
 /// the next client begins when the one before was half-way at most. Times that cross otherwise are
 /// those of threads that take the time before they write.
 fn is_joined(events: &[Event]) -> bool {
-    let mut clients = BTreeSet::new();
+    let mut clients = OrderedSet::new();
     let (mut middle, mut joined) = (None, false);
     for block in events.chunk_by(|one, next| one.client == next.client) {
         if !clients.insert(block[0].client) {

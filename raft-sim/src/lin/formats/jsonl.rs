@@ -16,6 +16,7 @@ use super::{
     json::Values,
 };
 use crate::{
+    collections::Order,
     lin::history::{HistoryError, Operation, validate},
     workload::kv::{Call, Reply},
 };
@@ -150,7 +151,7 @@ pub fn write(history: &[Operation]) -> Result<String, HistoryError> {
             ends.push((returned, position, false));
         }
     }
-    ends.sort_unstable();
+    ends.order();
     let mut text = String::new();
     for (i, (t, position, invoke)) in ends.into_iter().enumerate() {
         let Operation { op, client, call, reply, index, .. } = &history[position];

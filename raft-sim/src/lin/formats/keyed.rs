@@ -4,14 +4,12 @@
 //! file does not say so, and a register may hold lists as well. A question cannot know its answer,
 //! so `[key nil]` in one is proof, and so is a compare-and-set with one part too many.
 
-use std::collections::BTreeMap;
-
 use super::{
     datum::Datum,
     events::{Event, Kind},
     fields::is_steps,
 };
-use crate::lin::history::HistoryError;
+use crate::{collections::OrderedMap, lin::history::HistoryError};
 
 /// Whether values are `[key value]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +37,7 @@ enum Proof {
 /// # Errors
 /// When one event proves that they are, and another that they are not.
 pub(super) fn judge(events: &[Event]) -> Result<Keyed, HistoryError> {
-    let mut open: BTreeMap<u64, &Datum> = BTreeMap::new();
+    let mut open: OrderedMap<u64, &Datum> = OrderedMap::new();
     let (mut proof, mut by, mut against) = (Proof::None, None, None);
     for event in events {
         let fits = match event.kind {

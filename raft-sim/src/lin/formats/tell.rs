@@ -7,7 +7,7 @@ use core::fmt::Write;
 
 use super::{codec::told, datum::Datum, events::Lines, fields::Clients, meaning::Meaning};
 use crate::{
-    collections::FixedMap,
+    collections::{FixedMap, Order},
     lin::{
         Contradiction, Explanation, Illegal,
         erased::{Erased, Op, State},
@@ -133,7 +133,7 @@ impl Teller<'_, '_> {
         if core.len() <= TOLD_MAX {
             few.extend(&core);
         }
-        few.sort_unstable();
+        few.order();
         few.dedup();
         let drawn = explanation.map_or(&[][..], |explanation| &explanation.drawn);
         let drawn: Vec<u64> = drawn.iter().map(|drawn| drawn.op).collect();
@@ -197,7 +197,7 @@ impl Teller<'_, '_> {
     fn why(&self, core: &[usize], prefix: &[usize], behind: &Behind) -> Why {
         let Behind { state, since, stuck, met } = behind;
         let mut placed = prefix.to_vec();
-        placed.sort_unstable();
+        placed.order();
         let open = || core.iter().copied().filter(|at| placed.binary_search(at).is_err());
         let returned = |at: usize| self.history[at].returned;
         let first_return = open().filter_map(returned).min();
@@ -317,7 +317,7 @@ impl Teller<'_, '_> {
     /// Places in the history of operations with these ids, in order of invocation.
     fn find(&self, ids: &[u64]) -> Vec<usize> {
         let mut places = self.find_in_order(ids);
-        places.sort_unstable();
+        places.order();
         places
     }
 

@@ -5,7 +5,6 @@
 //! something else is refused rather than written.
 
 use core::fmt::Write;
-use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
@@ -15,7 +14,10 @@ use super::{
     events::{Event, Kind},
     jepsen_log::MARKER,
 };
-use crate::lin::erased::Op;
+use crate::{
+    collections::{Order, OrderedMap},
+    lin::erased::Op,
+};
 
 /// What became of each call, which some formats write differently.
 #[derive(Debug)]
@@ -64,7 +66,7 @@ pub(super) fn write(
 
 /// For each event the question it belongs to.
 fn pair_up<'a>(events: &'a [Event], refusal: &dyn Fn(&str) -> bool) -> Vec<Asked<'a>> {
-    let mut open: BTreeMap<u64, usize> = BTreeMap::new();
+    let mut open: OrderedMap<u64, usize> = OrderedMap::new();
     let mut invoked: Vec<usize> = Vec::with_capacity(events.len());
     for (at, event) in events.iter().enumerate() {
         if event.kind == Kind::Invoke {
@@ -72,14 +74,14 @@ fn pair_up<'a>(events: &'a [Event], refusal: &dyn Fn(&str) -> bool) -> Vec<Asked
         }
         invoked.push(open.get(&event.client).copied().unwrap_or(at));
     }
-    let mut ends: BTreeMap<usize, &Event> = BTreeMap::new();
+    let mut ends: OrderedMap<usize, &Event> = OrderedMap::new();
     for (at, event) in events.iter().enumerate().filter(|(_, e)| e.kind != Kind::Invoke) {
         ends.insert(invoked[at], event);
     }
-    let mut numbers: BTreeMap<usize, u64> = BTreeMap::new();
+    let mut numbers: OrderedMap<usize, u64> = OrderedMap::new();
     for &at in &invoked {
         let fresh = numbers.len() as u64;
-        numbers.entry(at).or_insert(fresh);
+        numbers.or_insert(at, fresh);
     }
     let has_ids = events.iter().all(|event| event.op.is_some());
     invoked
@@ -90,7 +92,11 @@ fn pair_up<'a>(events: &'a [Event], refusal: &dyn Fn(&str) -> bool) -> Vec<Asked
             // With an error it says nothing.
             let refused = end.is_some_and(|end| end.ret == Datum::Nil) && refusal(&events[at].f);
             Asked {
-                op: events[at].op.filter(|_| has_ids).unwrap_or(numbers[&at]),
+                op: events[at]
+                    .op
+                    .filter(|_| has_ids)
+                    .or(numbers.get(&at).copied())
+                    .unwrap_or_default(),
                 arg: &events[at].arg,
                 refused,
                 dropped: failed && !refused,
@@ -311,7 +317,7 @@ pub(super) fn difference(was: &[Said], is: &[Said]) -> Option<String> {
 fn ranks(history: &[Op]) -> Vec<(usize, Option<usize>)> {
     let ends = history.iter().flat_map(|op| [Some(op.invoked), op.returned]);
     let mut sorted: Vec<u64> = ends.flatten().collect();
-    sorted.sort_unstable();
+    sorted.order();
     let rank = |at: u64| sorted.partition_point(|&other| other < at);
     history.iter().map(|op| (rank(op.invoked), op.returned.map(rank))).collect()
 }

@@ -7,7 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::lin::{history::Operation, model::Model};
+use crate::{
+    collections::Order,
+    lin::{history::Operation, model::Model},
+};
 
 /// Balances by account.
 pub type Balances = BTreeMap<u64, i128>;
@@ -157,7 +160,7 @@ fn told_by_quiet_reads(history: &[Operation<Call, Reply>]) -> BTreeMap<u64, Bala
         ends.push((operation.invoked, false, position));
         ends.extend(operation.returned.map(|at| (at, true, position)));
     }
-    ends.sort_unstable();
+    ends.order();
     let mut first: BTreeMap<u64, Balances> = BTreeMap::new();
     // Per bank: transfers open, what each account has lost to those that returned, and the reads
     // that began in the quiet since.

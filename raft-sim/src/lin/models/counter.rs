@@ -4,9 +4,10 @@
 //! of one class, of which the search takes the first to return: with additions of 1 nothing is
 //! left to guess and a check is a walk over the history.
 
-use std::collections::BTreeSet;
-
-use crate::lin::{history::Operation, model::Model};
+use crate::{
+    collections::{Order, OrderedSet},
+    lin::{history::Operation, model::Model},
+};
 
 /// What clients ask.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -110,15 +111,15 @@ fn quiet_read(history: &[&Operation<Call, Reply>]) -> Option<(usize, i128)> {
         ends.push((operation.invoked, false, position));
         ends.extend(operation.returned.map(|at| (at, true, position)));
     }
-    ends.sort_unstable();
+    ends.order();
     let (mut added, mut adding) = (0, 0);
     // Reads that began in the quiet since the last addition.
-    let mut quiet = BTreeSet::new();
+    let mut quiet = OrderedSet::new();
     for (_, returns, position) in ends {
         match (history[position].call, returns) {
             (Call::Add { .. }, false) => {
                 adding += 1;
-                quiet.clear();
+                quiet = OrderedSet::new();
             }
             (Call::Add { by, .. }, true) => {
                 adding -= 1;

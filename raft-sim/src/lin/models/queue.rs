@@ -8,7 +8,7 @@
 //! force.
 
 use crate::{
-    collections::FixedMap,
+    collections::{FixedMap, Order},
     lin::{
         history::Operation,
         model::Model,
@@ -167,7 +167,7 @@ fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
 
 fn illegal(core: impl IntoIterator<Item = u32>) -> Quick {
     let mut core: Vec<u32> = core.into_iter().collect();
-    core.sort_unstable();
+    core.order();
     core.dedup();
     Quick::Illegal(core)
 }
@@ -186,8 +186,8 @@ fn taken_from(history: &[&Operation<Call, Reply>], stay: &Stay) -> u64 {
 fn check_order(history: &[&Operation<Call, Reply>], stays: &mut [Stay]) -> Option<Vec<u32>> {
     let mut by_put: Vec<(u64, Stay)> =
         stays.iter().filter_map(|stay| Some((put_by(history, stay)?, *stay))).collect();
-    by_put.sort_unstable_by_key(|&(at, _)| at);
-    stays.sort_unstable_by_key(|stay| history[stay.put as usize].invoked);
+    by_put.order_by_key(|&(at, _)| at);
+    stays.order_by_key(|stay| history[stay.put as usize].invoked);
     // Of all values put in before this one: the one that stayed longest.
     let (mut next, mut longest): (usize, Option<Stay>) = (0, None);
     for stay in stays.iter() {
@@ -220,7 +220,7 @@ fn check_empty(
         .filter_map(|stay| Some((put_by(history, stay)?, taken_from(history, stay), *stay)))
         .filter(|&(from, to, _)| from < to)
         .collect();
-    inside.sort_unstable_by_key(|&(from, to, _)| (from, to));
+    inside.order_by_key(|&(from, to, _)| (from, to));
     // Stretches without a gap, as ranges of `inside`.
     let mut stretches: Vec<(u64, u64, usize, usize)> = Vec::new();
     for (at, &(from, to, _)) in inside.iter().enumerate() {

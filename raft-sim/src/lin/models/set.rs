@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    collections::FixedMap,
+    collections::{FixedMap, Order},
     lin::{
         graph::Graph,
         history::Operation,
@@ -176,7 +176,7 @@ fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
             _ => return Quick::NotApplicable,
         }
     }
-    reads.sort_by_key(|(_, all)| all.len());
+    reads.order_by_key(|(_, all)| all.len());
     let mut graph = Graph::new(history.len() as u32);
     let mut takes_part: Vec<bool> = history.iter().map(|op| op.returned.is_some()).collect();
     let mut seen: BTreeSet<u64> = BTreeSet::new();

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::cells::{Asked, Cells};
 use crate::{
-    collections::{FixedMap, FixedSet},
+    collections::{FixedMap, FixedSet, Order},
     lin::{
         graph::Graph,
         history::Operation,
@@ -289,7 +289,7 @@ fn connect(
         .filter(|(value, writer)| takes_part[*writer as usize] && !shown.contains(value))
         .map(|&(_, writer)| writer)
         .collect();
-    hidden.sort_unstable();
+    hidden.order();
     hidden.dedup();
     if hidden.is_empty() {
         return Ok(());

@@ -4,9 +4,10 @@
 //! and its return; one of unknown outcome at any time after its client gave up, or never. Half of
 //! the histories are answered as that machine answered, mostly, and half at random.
 
-use std::collections::BTreeMap;
-
-use crate::lin::{generate::Dice, history::Operation, model::Model};
+use crate::{
+    collections::OrderedMap,
+    lin::{generate::Dice, history::Operation, model::Model},
+};
 
 /// Calls and replies of a model.
 type History<M> = Vec<Operation<<M as Model>::Call, <M as Model>::Reply>>;
@@ -22,7 +23,7 @@ pub(super) fn draw<M: Model>(
     lie: impl FnMut(&mut Dice, &M::Call) -> M::Reply,
 ) -> History<M> {
     let mut machine =
-        Machine { model, ask, truth, lie, states: BTreeMap::new(), history: Vec::new() };
+        Machine { model, ask, truth, lie, states: OrderedMap::new(), history: Vec::new() };
     let spans = take_turns(dice, ops_max, &mut machine);
     let mut operations = Vec::with_capacity(machine.history.len());
     for ((call, reply), (op, span)) in machine.history.into_iter().zip((0..).zip(spans)) {
@@ -48,7 +49,7 @@ struct Machine<'a, M: Model, A, T, L> {
     ask: A,
     truth: T,
     lie: L,
-    states: BTreeMap<M::Key, M::State>,
+    states: OrderedMap<M::Key, M::State>,
     history: Vec<(M::Call, Option<M::Reply>)>,
 }
 
@@ -68,7 +69,7 @@ where
         let (call, reply) = &mut self.history[place];
         let key = self.model.key(call);
         let first = || self.model.initial_of(&key);
-        let state = self.states.entry(key.clone()).or_insert_with(first);
+        let state = self.states.or_insert_with(key.clone(), first);
         *reply = Some((self.truth)(state, call));
     }
 

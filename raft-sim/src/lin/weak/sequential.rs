@@ -7,12 +7,11 @@
 //! read that is next and right changes nothing and hinders nobody.
 
 use crate::{
-    collections::FixedSet,
+    collections::{FixedSet, OrderedMap},
     lin::{
         Budget, Exhausted, How, Illegal, Verdict,
         history::Operation,
         model::Model,
-        ordered::OrderedMap,
         search::Cost,
         space::{Space, StateId},
     },

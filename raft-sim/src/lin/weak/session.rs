@@ -7,10 +7,8 @@
 //! guarantees); Viotti and Vukolic 2016 (as demands on one order). At every level nobody reads what
 //! depends on their own later writes.
 
-use std::collections::BTreeMap;
-
 use crate::{
-    collections::FixedMap,
+    collections::{FixedMap, Order, OrderedMap},
     lin::{
         Budget, Exhausted, How, Illegal, Verdict,
         graph::Graph,
@@ -230,7 +228,7 @@ struct Session {
     /// Writes that come before what it last saw of their key.
     settled: Bits,
     /// What it last saw of each key, by the key's range.
-    saw: BTreeMap<(u32, u32), u32>,
+    saw: OrderedMap<(u32, u32), u32>,
     last_write: Option<u32>,
     saw_since_write: Vec<u32>,
 }
@@ -241,7 +239,7 @@ impl Session {
             own: Bits::new(count),
             read: Bits::new(count),
             settled: Bits::new(count),
-            saw: BTreeMap::new(),
+            saw: OrderedMap::new(),
             last_write: None,
             saw_since_write: Vec::new(),
         }
@@ -265,7 +263,7 @@ impl Demands {
 }
 
 fn broken<C, R>(history: &[Operation<C, R>], mut core: Vec<u32>) -> Verdict {
-    core.sort_unstable_by_key(|&position| history[position as usize].invoked);
+    core.order_by_key(|&position| history[position as usize].invoked);
     core.dedup();
     let ops: Vec<u64> = core.iter().map(|&position| history[position as usize].op).collect();
     let stuck = ops.last().copied().unwrap_or_default();
@@ -292,7 +290,7 @@ fn classify<M: Model>(
             None => return Err(HistoryError::NotARegister { op: operation.op }),
         }
     }
-    writes.sort();
+    writes.order();
     if let Some(pair) =
         writes.windows(2).find(|pair| pair[0].0 == pair[1].0 && pair[0].1 == pair[1].1)
     {

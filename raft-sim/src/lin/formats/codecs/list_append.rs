@@ -7,9 +7,12 @@ use super::{
     },
     nothing,
 };
-use crate::lin::{
-    model::Model,
-    models::txn::{ListAppend, Step},
+use crate::{
+    collections::Order,
+    lin::{
+        model::Model,
+        models::txn::{ListAppend, Step},
+    },
 };
 
 /// `txn` with a list of `[:append key value]` and `[:r key nil]`; it answers the same list with
@@ -116,7 +119,7 @@ impl Codec for ListAppendCodec {
                 Step::Append { .. } => None,
             })
             .collect();
-        read.sort_unstable();
+        read.order();
         read.dedup();
         let held = read.into_iter().map(|key| {
             let list = state.get(&key).map_or(&[][..], Vec::as_slice);

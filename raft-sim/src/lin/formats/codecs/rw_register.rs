@@ -9,9 +9,12 @@ use super::{
     },
     nothing,
 };
-use crate::lin::{
-    model::Model,
-    models::rw_register::{RwRegister, Step},
+use crate::{
+    collections::Order,
+    lin::{
+        model::Model,
+        models::rw_register::{RwRegister, Step},
+    },
 };
 
 /// `txn` with a list of `[:w key value]` and `[:r key nil]`; it answers the same list with what the
@@ -101,7 +104,7 @@ impl Codec for RwRegisterCodec {
             .filter(|step| matches!(step, Step::Read { .. }))
             .map(|step| step.key())
             .collect();
-        read.sort_unstable();
+        read.order();
         read.dedup();
         let held = read.into_iter().map(|key| {
             let value = self.value(state.get(&key).copied());

@@ -6,11 +6,9 @@
 //! does, but without states. A transaction of unknown outcome took effect exactly if somebody read
 //! what it wrote: in any other order it can be left out.
 
-use std::collections::BTreeSet;
-
 use super::{Call, Reply, Step, reads};
 use crate::{
-    collections::{FixedMap, FixedSet},
+    collections::{FixedMap, FixedSet, Order, OrderedSet},
     lin::{
         history::Operation,
         planted::{Mistake, planted},
@@ -41,7 +39,7 @@ struct Transaction {
 }
 
 fn illegal(core: impl IntoIterator<Item = u32>) -> Quick {
-    let core: BTreeSet<u32> = core.into_iter().collect();
+    let core: OrderedSet<u32> = core.into_iter().collect();
     Quick::Illegal(core.into_iter().collect())
 }
 
@@ -98,11 +96,12 @@ fn is_contradiction(
     history: &[&Operation<Call, Reply>],
     transactions: &[Transaction],
     versions: &[Version],
-    core: &BTreeSet<u32>,
+    core: &OrderedSet<u32>,
 ) -> bool {
     let read = core.iter().flat_map(|&at| &transactions[at as usize].reads);
     let writers = read.map(|&version| versions[version as usize].writer);
-    let few: BTreeSet<u32> = writers.filter(|&at| at != NONE).chain(core.iter().copied()).collect();
+    let few: OrderedSet<u32> =
+        writers.filter(|&at| at != NONE).chain(core.iter().copied()).collect();
     let few: Vec<Operation<Call, Reply>> = few
         .into_iter()
         .map(|at| {
@@ -235,7 +234,7 @@ impl Events {
         let begins: Vec<u32> = (0..history.len() as u32).filter(part).collect();
         let end = |at: &u32| history[*at as usize].returned;
         let mut returns: Vec<u32> = begins.iter().copied().filter(|at| end(at).is_some()).collect();
-        returns.sort_unstable_by_key(end);
+        returns.order_by_key(end);
         let mut rank = vec![NONE; history.len()];
         // A write of unknown outcome is there before the first that read it returns.
         for (number, &reader) in returns.iter().enumerate() {
@@ -329,8 +328,7 @@ impl<'a, M: Mask> Walk<'a, M> {
             if self.seen.insert((self.next_return, self.placed.clone())) {
                 candidates.extend(self.unplaced().filter(|&at| self.can_follow(at)));
                 // The first to return is tried first.
-                candidates
-                    .sort_unstable_by_key(|&at| core::cmp::Reverse(self.events.end[at as usize]));
+                candidates.order_by_key(|&at| core::cmp::Reverse(self.events.end[at as usize]));
             }
             if self.seen.len() > visited_max {
                 return Quick::NotApplicable;
@@ -460,7 +458,7 @@ impl<'a, M: Mask> Walk<'a, M> {
 
     /// At a dead end everything waits for something else: whoever follows that goes in a circle,
     /// which cannot be.
-    fn blocked(&self) -> BTreeSet<u32> {
+    fn blocked(&self) -> OrderedSet<u32> {
         let placed: FixedSet<u32> = self.order.iter().copied().collect();
         let awaited = self.events.returns[self.next_return as usize];
         let (mut way, mut seen_by) = (Vec::new(), Vec::new());
