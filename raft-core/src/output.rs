@@ -1,7 +1,7 @@
 //! Outputs: work the node asks for.
 //!
-//! Three kinds of work. *Lane W* (`Persist`) takes effect in the order handed out,
-//! each all or nothing. *Lane A* (`Apply`, `RoleChanged`) is executed in order, one at a time.
+//! Three kinds of work. The *write queue* (`Persist`) takes effect in the order handed out,
+//! each all or nothing. The *apply queue* (`Apply`, `RoleChanged`) is executed in order, one at a time.
 //! Everything else has no order, may run in parallel, late, or never. Between lanes there is no
 //! order either: whatever must come first was acknowledged before the output appeared.
 
@@ -31,14 +31,14 @@ use crate::{
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Output {
-    /// Lane W. Make durable as one: cut the log, append, replace the hard state; then
+    /// Write queue. Make durable as one: cut the log, append, replace the hard state; then
     /// `Persisted(ack)`.
     Persist(Persist),
     /// Hand to the network. May be lost.
     Send(Box<Envelope>),
-    /// Lane A. Apply to the machine in order; then `Applied(last index)`.
+    /// Apply queue. Apply to the machine in order; then `Applied(last index)`.
     Apply(Apply),
-    /// Lane A. The node now has this role in this term.
+    /// Apply queue. The node now has this role in this term.
     RoleChanged {
         /// Role.
         role: Role,
@@ -94,7 +94,7 @@ pub enum Output {
         /// new leader's opening entry, or 0), or why not.
         result: Result<LogIndex, OperationFailure>,
     },
-    /// Lane A. Capture the machine as it stands, which is exactly at `meta.index()`; write it in
+    /// Apply queue. Capture the machine as it stands, which is exactly at `meta.index()`; write it in
     /// the background, make it durable, then `SnapshotTaken`.
     TakeSnapshot {
         /// Comes back with the result.
@@ -106,7 +106,7 @@ pub enum Output {
     /// Send the snapshot `meta` to a peer, by whatever transport; then `SnapshotSent` or
     /// `SnapshotSendFailed`.
     SendSnapshot(Box<SendSnapshot>),
-    /// Lane A. Replace the machine by the snapshot that was published; then `Applied` of its
+    /// Apply queue. Replace the machine by the snapshot that was published; then `Applied` of its
     /// index.
     InstallSnapshot(Box<SnapshotMeta>),
     /// The staged snapshot is not wanted; throw it away.
@@ -130,7 +130,7 @@ pub enum Output {
     Note(Box<Note>),
 }
 
-/// A write of lane W.
+/// A write of the write queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Persist {

@@ -244,10 +244,11 @@ impl Node {
         self.skips.known.retain(|skip| !skip.passed || skip.target > base);
     }
 
-    /// The last entry that nobody is sent any more: it is not in the log, or is skipped. Whoever is not
-    /// past it gets a snapshot, or would run what is skipped before it hears of that.
+    /// The last entry that nobody is sent any more: it is not in the log, is a stub, or is skipped.
+    /// Whoever is not past it gets a snapshot, or would run what is skipped before it hears of that.
     pub(crate) fn log_floor(&self) -> LogIndex {
-        let (base, skipped) = (self.log.base().index, self.skips.decided(self.commit));
+        let base = self.log.base().index.max(self.filled_stubs());
+        let skipped = self.skips.decided(self.commit);
         // A machine that failed again gives no snapshot: then the log must do.
         let supplied = self.machine.failed.is_none() || self.snapshots.newest_index() >= skipped;
         if supplied { base.max(skipped) } else { base }

@@ -593,3 +593,27 @@ fn an_older_snapshot_that_comes_late_is_not_published_over_a_newer_one() {
     rig.ack(3);
     assert_eq!(rig.node(3).snapshot().map(|meta| meta.index()), Some(newer.meta.index()));
 }
+
+#[test]
+fn a_former_witness_that_leads_sends_a_snapshot_where_its_log_has_stubs() {
+    let mut rig = with_witness(with(|o| (o.pre_vote, o.check_quorum) = (false, false)));
+    rig.carry(1, add_learner(4));
+    rig.at(4).up = false;
+    rig.propose(1, "x");
+    rig.run(100 * MS);
+    rig.carry(1, ConfigAction::Demote { node: NodeId(3) });
+    rig.begin_change(1, add_voter(3));
+    rig.run(5_000 * MS);
+    assert_eq!(rig.node(3).membership(), Membership::Voter);
+    assert!(kinds(&mut rig, 3).iter().any(|kind| kind.is_stub()), "the log keeps them");
+    // What it sends from here on it reads from its disk.
+    rig.crash(3, 0);
+    rig.restart(3);
+    rig.run(1_000 * MS);
+    rig.elect_among(3, &[1, 2, 3]);
+    rig.at(4).up = true;
+    rig.run(5_000 * MS);
+    assert_eq!((rig.node(3).halted(), rig.node(3).role()), (None, Role::Leader));
+    assert_eq!(rig.node(4).applied(), rig.node(3).commit());
+    assert!(!kinds(&mut rig, 4).iter().any(|kind| kind.is_stub()));
+}

@@ -8,16 +8,15 @@ use bytes::Bytes;
 use raft_core::{
     Accepted, Boot, Bootstrap, Configuration, DeferredRefusal, Entries, EntryKind, FetchFailure,
     FetchId, Fork, HaltReason, HardState, Incarnation, Input as CoreInput, Instant, Issued,
-    LogIndex, LogPosition, Node, NodeId, Options, Origin, Outcome, Output, PersistAck, Priority,
-    Proposal, ReadLevel, ReadRequest, ReceivedSnapshot, RecoveryPlan, Rejected, Role, SendFailure,
-    Settings, SnapshotId, SnapshotTaken, StageId, inspect, wire,
+    LogIndex, LogPosition, Node, NodeId, Options, Origin, Outcome, Output, PeerStatus, PersistAck,
+    Priority, Proposal, ReadLevel, ReadRequest, ReceivedSnapshot, RecoveryPlan, Rejected, Role,
+    SendFailure, Settings, SnapshotId, SnapshotTaken, StageId, inspect, wire,
 };
 
 use super::{
     Answer, BootRefused, Changed, Effect, Ending, Entry, EntryId, HardRecord, Input, MessageLabel,
     NodeView, Ns, PeerView, Process, Promises, Publish, Start, Stepped, Wording,
     boot::boot_of,
-    letter::Letter,
     mail::Mail,
     operate::operation_of,
     options::{limit_log, options},
@@ -66,7 +65,9 @@ pub(crate) fn entry_of(position: LogPosition, entry: &raft_core::Entry) -> Entry
 
 fn entries_of(entries: &Entries) -> Vec<Entry> {
     let mut out = Vec::with_capacity(usize::try_from(entries.len()).unwrap_or(0));
-    out.extend(entries.iter().map(|e| entry_of(e.position, e.entry)));
+    for run in entries.runs() {
+        out.extend(run.iter().map(|e| entry_of(e.position, e.entry)));
+    }
     out
 }
 
@@ -202,10 +203,9 @@ impl Core {
                     })
                 }),
             },
-            Output::Send(envelope) => Effect::Send {
-                to: envelope.to,
-                message: Mail::Letter(Letter::new(*envelope, self.peers.as_mut())),
-            },
+            Output::Send(envelope) => {
+                Effect::Send { to: envelope.to, message: Mail::new(envelope, self.peers.as_mut()) }
+            }
             Output::Apply(apply) => Effect::Apply {
                 entries: entries_of(&apply.entries),
                 first_ticket: apply.first_ticket.map(|ticket| ticket.0),
@@ -282,10 +282,9 @@ impl Core {
     fn input_of(&mut self, input: Input<Self>) -> Option<CoreInput> {
         Some(match input {
             Input::Tick => CoreInput::Tick,
-            Input::Receive { message: Mail::Letter(letter), .. } => {
-                CoreInput::Receive(Box::new(letter.read(self.peers.as_mut())?))
+            Input::Receive { message, .. } => {
+                CoreInput::Receive(message.read(self.peers.as_mut())?)
             }
-            Input::Receive { message: Mail::Talk(_), .. } => return None,
             Input::Propose(payload) => CoreInput::Propose(payload),
             Input::ProposeWith(payload, offered) => CoreInput::ProposeWith(Box::new(Proposal {
                 payload,
@@ -551,13 +550,9 @@ impl Process for Core {
             view.members.retain(|node| !configuration.is_witness(*node));
         }
         view.peers.clear();
-        view.peers.extend(node.peers().map(|peer| PeerView {
-            peer: peer.peer,
-            matched: peer.matched,
-            next: peer.next,
-            inflight: peer.inflight,
-            inflight_bytes: peer.inflight_bytes,
-        }));
+        for PeerStatus { peer, matched, next, inflight, inflight_bytes, .. } in node.peers() {
+            view.peers.push(PeerView { peer, matched, next, inflight, inflight_bytes });
+        }
         let queues = node.queues();
         let (entries, bytes) = self.spared;
         let inflight = view.peers.iter().map(|peer| peer.inflight).max().unwrap_or(0);

@@ -40,7 +40,15 @@ impl Ord for Key {
     /// Reversed: the heap keeps its greatest on top, we want the earliest.
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        (other.time, other.rank, other.sequence).cmp(&(self.time, self.rank, self.sequence))
+        (other.when(), other.sequence).cmp(&(self.when(), self.sequence))
+    }
+}
+
+impl Key {
+    /// Time and rank as one number, which is compared without a branch.
+    #[inline]
+    const fn when(&self) -> u128 {
+        (self.time as u128) << 64 | self.rank as u128
     }
 }
 

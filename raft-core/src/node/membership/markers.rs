@@ -90,7 +90,7 @@ impl Node {
         let untold = rare.filter_map(|EntryRef { position: LogPosition { index, .. }, entry }| {
             if !told(index) && is_missed(entry) {
                 Some(HaltReason::MarkNotTold { index })
-            } else if entry.kind.is_stub() && wants_data {
+            } else if entry.kind.is_stub() && wants_data && index > self.changes.stubs {
                 Some(HaltReason::StubWithoutData { index })
             } else {
                 None

@@ -21,6 +21,11 @@ impl Node {
         self.changes.stubs > newest.map_or(LogIndex::ZERO, |meta| meta.index())
     }
 
+    /// The last stub that a snapshot has brought the data of. The log may keep it, but has nothing to give.
+    pub(crate) fn filled_stubs(&self) -> LogIndex {
+        if self.lacks_data() { LogIndex::ZERO } else { self.changes.stubs }
+    }
+
     /// Whether this node is to hold data and stands on stubs: it asks for a full snapshot, and does
     /// not acknowledge before it has one.
     pub(crate) fn wants_data(&self) -> bool {
