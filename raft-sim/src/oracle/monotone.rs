@@ -15,6 +15,8 @@ pub(super) struct Monotone {
     pub(super) checks: u64,
     /// What comes next for a peer may be known to match there already.
     pub(super) next_is_a_guess: bool,
+    /// Nodes that lost a disk: a leader that hears the next one begins with nothing there.
+    pub(super) replaced: Vec<NodeId>,
 }
 
 fn fell(node: NodeId, what: &str, before: u64, after: u64) -> Check {
@@ -97,6 +99,7 @@ impl Monotone {
             while old.next_if(|o| o.peer < peer.peer).is_some() {}
             if let Some(old) = old.next_if(|o| o.peer == peer.peer)
                 && peer.matched < old.matched
+                && !(peer.matched == LogIndex::ZERO && self.replaced.contains(&peer.peer))
             {
                 return broken(
                     OracleId::Monotone,

@@ -19,7 +19,7 @@ use super::{
     boot::boot_of,
     mail::Mail,
     operate::operation_of,
-    options::{limit_log, options},
+    options::{limit_log, options, tune},
     serving::Held,
     standing::{Standing, Told, standing_of},
     view::Loads,
@@ -27,7 +27,7 @@ use super::{
 use crate::{
     digest::Digest,
     layer::Server,
-    schedule::{plan::AdmissionPlan, strike::LogBytes},
+    schedule::plan::AdmissionPlan,
     workload::{
         reads::{Level, Wanted},
         terms::Offered,
@@ -51,6 +51,8 @@ pub struct Core {
     spared: (u64, u64),
     /// The group's settings as the plan has them.
     planned: Settings,
+    /// Proposals of low priority get labels too.
+    labels_all: bool,
 }
 
 pub(crate) fn entry_of(position: LogPosition, entry: &raft_core::Entry) -> Entry {
@@ -132,13 +134,10 @@ impl Core {
     /// The variant of [`System::variant`](crate::system::System::variant) that has the layer on it.
     pub const LAYER: u8 = 1;
 
-    fn boot_with(
-        start: &Start<'_>,
-        boot: Boot,
-        log_bytes: Option<LogBytes>,
-    ) -> Result<Self, BootRefused> {
+    fn boot_with(start: &Start<'_>, boot: Boot, told: &Told<'_>) -> Result<Self, BootRefused> {
         let mut options = options(start.plan, start.command_bytes_max);
-        if let Some(limits) = log_bytes {
+        tune(&mut options, told.tuning);
+        if let Some(limits) = told.log_bytes {
             limit_log(&mut options, limits);
         }
         options.level = start.level.unwrap_or(Options::LEVEL_MAX);
@@ -161,12 +160,23 @@ impl Core {
             o => (u64::from(o.deferred_max), o.deferred_bytes_max.max(o.entry_bytes_max)),
         };
         let (fetches, snapshots, words) = (Vec::new(), Vec::new(), Vec::new());
-        Ok(Self { node, fetches, snapshots, words, peers, spared, planned })
+        Ok(Self {
+            node,
+            fetches,
+            snapshots,
+            words,
+            peers,
+            spared,
+            planned,
+            labels_all: told.tuning.labels_all,
+        })
     }
 
     /// The label after the last one, where it is certain that the entry comes next.
     fn label_for(&self, offered: Offered) -> u64 {
-        let next = offered.labelled && !offered.low && self.node.role() == Role::Leader;
+        let next = offered.labelled
+            && (self.labels_all || !offered.low)
+            && self.node.role() == Role::Leader;
         self.node.last_label().filter(|_| next).map_or(0, |last| last.saturating_add(1))
     }
 
@@ -390,7 +400,7 @@ impl Process for Core {
     }
 
     fn boot(start: &Start<'_>) -> Result<Self, BootRefused> {
-        Self::boot_with(start, boot_of(start)?, None)
+        Self::boot_with(start, boot_of(start)?, &Told::default())
     }
 
     fn boot_told(start: &Start<'_>, told: &Told<'_>) -> Result<Self, BootRefused> {
@@ -418,7 +428,7 @@ impl Process for Core {
             hard.removed = stored.removed;
             hard.grown_bytes = stored.grown_bytes;
         }
-        let mut core = Self::boot_with(start, boot, told.log_bytes)?;
+        let mut core = Self::boot_with(start, boot, told)?;
         if let Some(plan) = told.group {
             core.planned = options(plan, start.command_bytes_max).settings();
         }

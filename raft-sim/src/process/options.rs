@@ -7,7 +7,7 @@ use raft_core::Options;
 
 use crate::schedule::{
     plan::{AdmissionPlan, Plan, PolicyPlan},
-    strike::LogBytes,
+    strike::{LogBytes, Tuning},
 };
 
 /// The tunables of a plan as the node's options.
@@ -60,6 +60,21 @@ pub(super) fn limit_log(options: &mut Options, limits: LogBytes) {
     options.snapshot_keep_bytes = limits.keep;
     options.retained_bytes_max = limits.retained;
     options.snapshot_growth = options.snapshot_growth.max(limits.growth);
+}
+
+/// Gives a member the options of its own.
+pub(super) fn tune(options: &mut Options, tuning: Tuning) {
+    let given = [
+        (&mut options.retained_entries_max, tuning.retained_entries),
+        (&mut options.lagging_entries, tuning.lagging_entries),
+        (&mut options.ready_lag_max, tuning.ready_lag),
+    ];
+    for (option, value) in given.into_iter().filter(|(_, value)| *value > 0) {
+        *option = value;
+    }
+    if tuning.term_runs > 0 {
+        options.term_runs_max = tuning.term_runs;
+    }
 }
 
 /// Limits of the plan in place of the node's own.

@@ -2,10 +2,13 @@
 //! must be the same after a restart.
 
 use bytes::Bytes;
-use raft_core::{Lifecycle, LogIndex, Membership, Node, Role};
+use raft_core::{Lifecycle, LogIndex, Membership, NoLease, Node, PeerStatus, Role};
 
 use crate::{
-    schedule::{plan::Plan, strike::LogBytes},
+    schedule::{
+        plan::Plan,
+        strike::{LogBytes, Tuning},
+    },
     units::Ns,
 };
 
@@ -21,6 +24,8 @@ pub struct Told<'a> {
     pub no_marks: bool,
     /// The process has limits of its own for the bytes of its log.
     pub log_bytes: Option<LogBytes>,
+    /// Options of its own.
+    pub tuning: Tuning,
     /// What the process gave with its newest durable hard state ([`Process::words`]).
     ///
     /// [`Process::words`]: super::Process::words
@@ -54,6 +59,18 @@ pub struct Standing {
     pub open: u64,
     /// The longest election timeout of those settings.
     pub election_ns: Ns,
+    /// For how long it promises a leader to elect no other.
+    pub promise_ns: Ns,
+    /// The highest index that it has heard to be committed.
+    pub known_commit: LogIndex,
+    /// It leads, and is handing that over.
+    pub hands_over: bool,
+    /// It has no lease since the target of a transfer that is over might still win.
+    pub fears_a_target: bool,
+    /// Its machine has failed, and is given nothing more.
+    pub machine_failed: bool,
+    /// What it knows of its peers, if it leads.
+    pub peers: Vec<PeerStatus>,
     /// A joint configuration waits for an explicit request to leave it.
     pub waits_to_leave: bool,
     /// What follows from its disk alone, by name.
@@ -90,6 +107,12 @@ pub(super) fn standing_of(node: &Node) -> Standing {
         settings,
         as_founded: status.settings.version == 0,
         election_ns: status.settings.election_max_ns,
+        promise_ns: status.settings.election_min_ns,
+        known_commit: status.known_commit,
+        hands_over: status.transferring.is_some(),
+        fears_a_target: matches!(status.lease, Err(NoLease::TransferAlive { .. })),
+        machine_failed: node.apply_halted().is_some(),
+        peers: node.peers().collect(),
         no_lease,
         open: queues.reads
             + queues.proposals

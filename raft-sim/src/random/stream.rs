@@ -80,6 +80,10 @@ impl Purpose {
     pub const LOG_BYTES: Self = Self(29);
     /// Snapshots in chunks.
     pub const CHUNKS: Self = Self(30);
+    /// What a harsh run leans to.
+    pub const LEANINGS: Self = Self(31);
+    /// The limits of its members that no plan has a word for.
+    pub const TUNING: Self = Self(32);
 }
 
 /// One stream.

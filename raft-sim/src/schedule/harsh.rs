@@ -9,6 +9,7 @@ use crate::{
     random::stream::{Purpose, Stream},
     schedule::{
         Fault, Operation,
+        leanings::{self, Leanings},
         plan::{Axis, Plan},
         strike::{Demand, Hanging, LogBytes, Moment, Oddity, Strike},
         timed::times,
@@ -22,6 +23,21 @@ pub(crate) const HARSH: &str = "harsh";
 
 /// Weights of one to seven voters.
 pub(super) const VOTERS: [u32; 7] = [16, 20, 36, 8, 15, 1, 4];
+
+/// All that a run can be held to.
+const DEMANDS: [Demand; 11] = [
+    Demand::DataAge,
+    Demand::PromisedSnapshots,
+    Demand::Frugality,
+    Demand::ConfirmedReads,
+    Demand::Progress,
+    Demand::Promptness,
+    Demand::Supply,
+    Demand::Seats,
+    Demand::Portions,
+    Demand::Truth,
+    Demand::Endurance,
+];
 
 impl Plan {
     /// Whether the run is drawn by the harsh profile.
@@ -42,18 +58,16 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
         return Vec::new();
     }
     let mut s = Stream::new(seed, Purpose::HARSH);
-    let demands = [Demand::DataAge, Demand::PromisedSnapshots, Demand::Frugality];
-    let mut also: Vec<_> = demands.into_iter().filter(|_| s.one_in(1, 16)).collect();
-    also.extend([Demand::ConfirmedReads, Demand::Progress]);
-    let mut all = vec![(0, Fault::Strict { also })];
+    let mut all = vec![(0, Fault::Strict { also: DEMANDS.to_vec() })];
     if !plan.axes.is_empty() {
-        all.extend(oddities(plan, &mut s));
+        all.extend(oddities(plan, Leanings::of(seed).0, &mut s));
         all.extend(hangs(plan, &mut s));
         all.extend(slow_disks(plan, &mut s));
         all.extend(lost_disks(plan, &mut s));
         all.extend(moments(plan, &mut Stream::new(seed, Purpose::MOMENTS)));
     }
     all.extend(upkeep(plan, &mut Stream::new(seed, Purpose::UPKEEP)));
+    all.extend(leanings::faults(plan, seed));
     all.extend(log_bytes(plan, seed));
     all.extend(chunks(plan, seed));
     all
@@ -69,7 +83,7 @@ fn in_bytes(seed: u64) -> (bool, bool, Stream) {
 /// Entries so heavy that a snapshot is due for their bytes before it is for their number.
 pub(super) fn weigh(plan: &mut Plan, seed: u64) {
     let (limited, heavy, _) = in_bytes(seed);
-    if plan.is_harsh() && limited && heavy {
+    if limited && heavy {
         plan.work.padding = 8 << 10;
     }
 }
@@ -79,6 +93,8 @@ fn chunks(plan: &Plan, seed: u64) -> Option<(Ns, Fault)> {
     let mut s = Stream::new(seed, Purpose::CHUNKS);
     let some = s.one_in(1, 4) && plan.has(Axis::Snapshots);
     let (bytes, window) = (s.log_uniform(8, 64) as u32, s.between(1, 4) as u32);
+    // A snapshot of heavy entries has no more chunks than another.
+    let bytes = bytes * (plan.work.padding / 256).max(1);
     some.then_some((0, Fault::Chunks { bytes, window }))
 }
 
@@ -98,9 +114,11 @@ fn log_bytes(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     limits.collect()
 }
 
-/// Members unlike the others, in every second run.
-fn oddities(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
-    let (any, durable) = (s.one_in(1, 2), s.one_in(1, 12));
+/// Members unlike the others in every second run, and in some all with the same driver.
+fn oddities(plan: &Plan, leanings: Leanings, s: &mut Stream) -> Vec<(Ns, Fault)> {
+    let (any, durable) = (s.one_in(1, 2), leanings.restarts);
+    let drivers = [Oddity::KeepsAll, Oddity::TellsNoLabel, Oddity::ForgetsMarks];
+    let shared = drivers.get(s.below(20) as usize).copied();
     let mut all = Vec::new();
     for node in 1..=u64::from(plan.nodes()) {
         let odd = s.one_in(1, 3);
@@ -118,6 +136,7 @@ fn oddities(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
         if durable && how != Oddity::DurableMachine {
             all.push((0, Fault::Unlike { node, how: Oddity::DurableMachine }));
         }
+        all.extend(shared.map(|how| (0, Fault::Unlike { node, how })));
         if any && odd {
             all.push((0, Fault::Unlike { node, how }));
         }
@@ -132,15 +151,19 @@ fn slow_disks(plan: &Plan, s: &mut Stream) -> Option<(Ns, Fault)> {
     slow.then_some((0, Fault::SlowDisks { write_ns }))
 }
 
-/// Disks and machines that hang, in every eighth run, and seldom machines that fail alone.
+/// Disks and machines that hang, in every sixth run, and machines that fail alone: at any time, or
+/// when they go on.
 fn hangs(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let e = plan.knobs.election_ns;
-    let (hang, fail) = (s.one_in(1, 8), s.one_in(1, 24));
+    let (hang, fail) = (s.one_in(1, 6), s.one_in(1, 12));
     let mut all = Vec::new();
     for at in times(plan, s.log_uniform(20 * e, 80 * e), s).into_iter().take(2) {
         let node = s.between(1, u64::from(plan.nodes()));
         let what = if s.one_in(1, 2) { Hanging::Disk } else { Hanging::Machine };
         let for_ns = if s.one_in(1, 4) { 0 } else { s.log_uniform(e, 30 * e) };
+        if s.one_in(1, 3) && hang && what == Hanging::Machine {
+            all.push((at, Fault::BreakMachine { node, skipped: false }));
+        }
         if hang {
             all.push((at, Fault::Hang { node, what, for_ns }));
         }
@@ -164,6 +187,11 @@ fn lost_disks(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
         return Vec::new();
     }
     let mut all = Vec::new();
+    for node in 1..=u64::from(plan.nodes()) {
+        if s.one_in(1, 4) && lost {
+            all.push((0, Fault::Unlike { node, how: Oddity::ComesUnannounced }));
+        }
+    }
     for at in times(plan, s.log_uniform(20 * e, 80 * e), s) {
         let node = s.between(1, u64::from(plan.nodes()));
         let wipe = s.one_in(1, 2);
@@ -217,11 +245,21 @@ fn moments(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
 fn upkeep(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let nodes = u64::from(plan.nodes());
     let busy = s.one_in(2, 3) && !plan.heal_quorum_only;
-    let count = if busy { s.between(1, 6) } else { 0 };
+    let count = if busy { s.between(1, 8) } else { 0 };
     let mut all = Vec::new();
-    for _ in 0..count {
-        let member = s.between(1, nodes);
-        let (percent, lease) = (s.log_uniform(40, 400) as u32, s.one_in(1, 2));
+    // Each operator has a few things that it never does.
+    let weights =
+        [24, 12, 14, 8, 8, 6, 10, 10, 10, 8].map(|weight| if s.one_in(2, 3) { weight } else { 1 });
+    let (mut member, mut kind) = (0, 0);
+    for step in 0..count {
+        // Operators stay with a member, or with a matter.
+        let (other, other_kind) = (s.between(1, nodes), s.weighted(&weights));
+        (member, kind) = match s.weighted(&[2, 2, 1]) {
+            1 if step > 0 => (member, other_kind),
+            2 if step > 0 => (other, kind),
+            _ => (other, other_kind),
+        };
+        let (percent, lease) = (s.log_uniform(25, 800) as u32, s.one_in(1, 2));
         let mut voters: Vec<u64> = (1..=nodes).collect();
         s.shuffle(&mut voters);
         voters.truncate(s.between(1, nodes.min(5)) as usize);
@@ -229,7 +267,7 @@ fn upkeep(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
         let best = s.one_in(1, 2);
         let witnesses = plan.operate.witnesses || plan.conditions.witnesses;
         let some = s.one_in(1, 2);
-        let what = match s.weighted(&[24, 12, 14, 8, 8, 6, 10, 10, 10, 8]) {
+        let what = match kind {
             0 => Operation::AddVoter { member, witness: false, life: 0 },
             1 => Operation::Remove { member },
             2 => Operation::Transfer { to: if best { 0 } else { member }, replace: false },

@@ -10,6 +10,7 @@ pub mod check;
 pub(crate) mod driver;
 mod harsh;
 pub mod keep;
+mod leanings;
 mod operate;
 mod ops;
 mod partition;

@@ -75,6 +75,25 @@ pub enum Oddity {
     TellsNoLabel,
     /// Its driver forgets to look up configurations and settings, unless it is told to.
     ForgetsMarks,
+    /// If its disk is lost, it is started with an empty one before the old one is removed.
+    ComesUnannounced,
+    /// It has options of its own that no plan has a word for.
+    Tuned(Tuning),
+}
+
+/// Options of one member; 0 leaves one as the plan has it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tuning {
+    /// Entries kept for members that lag.
+    pub retained_entries: u64,
+    /// So far behind it calls itself lagging.
+    pub lagging_entries: u64,
+    /// Entries that a member may lack to get a vote or the lead.
+    pub ready_lag: u64,
+    /// Terms in its log; less than it can do with is as few as that.
+    pub term_runs: u32,
+    /// Its driver gives labels to proposals of low priority too.
+    pub labels_all: bool,
 }
 
 /// Limits of one member's log in bytes.
@@ -99,7 +118,7 @@ pub enum Hanging {
     Machine,
 }
 
-/// What a strict run is held to besides, where a breach is so common that it would hide others.
+/// What a strict run is held to besides. A stored schedule keeps its verdict, since it names what it asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -115,4 +134,19 @@ pub enum Demand {
     /// Members that work and hear each other commit what clients ask for, if they are enough, also
     /// while others are away.
     Progress,
+    /// Nobody waits for what cannot come: a sole voter stands at once, requests end with the machine
+    /// that they wait for, a read does not wait long for what is not committed, a promise runs out.
+    Promptness,
+    /// The log behind a snapshot is kept while it travels, and a member that is back gets one at once.
+    Supply,
+    /// Who joins has no voice too early, data is let go of only when that is decided, and witnesses do
+    /// not get ahead of it.
+    Seats,
+    /// No more is on its way to a peer than it can hold, and the log is read back in pieces worth it.
+    Portions,
+    /// What a node says of its lag, its lease and its hand-over is true.
+    Truth,
+    /// More is left as it is: a machine that failed alone stays so, members join among old releases and
+    /// return without their incarnation stated, and reads hang with their disk.
+    Endurance,
 }

@@ -17,6 +17,7 @@ use crate::{
         axes::AxisChoice,
         driver, harsh,
         harsh::HARSH,
+        leanings::{self, Leanings},
         operate, ops,
         plan::{
             Axis, DiskPlan, Knobs, NetPlan, OperatePlan, Plan, PoisonPlan, RecoveryPlan,
@@ -174,6 +175,9 @@ pub fn plan_with(name: &str, seed: u64, choice: &AxisChoice) -> Result<Plan, Unk
         "single-axis" => drawn_axes = rare.first().map_or(drawn_axes, |axis| vec![*axis]),
         _ => drawn_axes.extend(rare),
     }
+    if name == HARSH && matches!(stratum, "swarm" | "everything") {
+        drawn_axes.extend(Leanings::of(seed).0.axes());
+    }
     // Operators of the harsh profile replace disks while members come and go.
     let drawn = drawn_axes.clone();
     let excluding = |other: &&Axis| **other != Axis::Replace || name != HARSH;
@@ -207,7 +211,10 @@ pub fn plan_with(name: &str, seed: u64, choice: &AxisChoice) -> Result<Plan, Unk
         conditions,
         founding,
     };
-    harsh::weigh(&mut plan, seed);
+    if plan.is_harsh() {
+        harsh::weigh(&mut plan, seed);
+        leanings::lean(&mut plan, seed);
+    }
     let on: Vec<Axis> =
         Axis::ALL.iter().copied().filter(|axis| choice.is_on(*axis, &drawn_axes)).collect();
     plan.keep_only(&on);

@@ -58,6 +58,11 @@ impl AtWork {
         }
     }
 
+    /// The highest index that anybody has committed.
+    pub(super) const fn highest_commit(&self) -> LogIndex {
+        self.committed
+    }
+
     /// A leader refused a write.
     pub(super) const fn refused(&mut self) {
         self.refused = true;
@@ -113,6 +118,8 @@ impl<P: Process> World<'_, P> {
             return;
         }
         self.note_faults();
+        self.look_at_supplies();
+        self.look_at_reports();
         let now = self.watch.now;
         if !self.owes_a_commit() {
             self.at_work.quiet_at = now;

@@ -22,6 +22,7 @@ impl<P: Process> World<'_, P> {
         host.special.owes_snapshot = None;
         host.special.commits.clear();
         host.special.reading.clear();
+        host.special.supplies.clear();
         host.disk.begin_boot();
         host.label = host.disk.image.snapshot.as_ref().map_or(0, |snapshot| snapshot.meta.label);
         if !host.special.durable_machine {
@@ -52,6 +53,7 @@ impl<P: Process> World<'_, P> {
         self.watch.see(Observation::Booted { node: id, boot, hard, log, view });
         self.begin_transfers(n);
         self.drain(n, Stepped::default(), None);
+        self.check_sole_voter(n);
         self.hand_plan(n);
         self.put_back(n);
         self.remind(n);

@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use raft_core::{
     Incarnation, Instant, LogIndex, NodeId, Origin, ReceivedSnapshot, SendFailure, SendSnapshot,
-    StageId, Term,
+    SnapshotMeta, StageId, Term,
     chunk::{
         ChunkMessage, ChunkOptions, ChunkReceiver, ChunkSender, Partial, ReceiverInput,
         ReceiverOutput, SenderInput, SenderOutput, SnapshotDigest,
@@ -20,7 +20,10 @@ use crate::{
     disk::{Part, latency},
     oracle::{Observation, sometimes::Mark},
     process::{Input, MessageKind, MessageLabel, Process, Snapshot},
-    schedule::{Fault, Schedule, strike::Hanging},
+    schedule::{
+        Fault, Schedule,
+        strike::{Demand, Hanging},
+    },
     units::Ns,
 };
 
@@ -28,11 +31,16 @@ use crate::{
 const CHOOSE_LEFT: u64 = 0x32;
 /// Stages of one boot: more than anybody opens.
 const STAGES: u64 = 1 << 32;
+/// Election timeouts in which a transfer that gets nowhere ends: a little more than its options allow.
+const STUCK_WITHIN: u64 = 48;
 
 /// One snapshot on its way out.
 #[derive(Debug)]
 struct Sending {
+    id: u64,
     sender: ChunkSender,
+    /// How many bytes were confirmed, and since when.
+    confirmed: (u64, Ns),
     bytes: Bytes,
 }
 
@@ -49,6 +57,15 @@ pub(super) struct Transfers {
     written_at: Ns,
     /// There was a beginning on disk when this boot began.
     left_behind: bool,
+    /// The last snapshot that was begun and thrown away before it was whole.
+    given_up: Option<SnapshotMeta>,
+}
+
+impl Transfers {
+    /// Whether the transfer `id` is under way: if it is asked for again, it just goes on.
+    pub(super) fn is_sending(&self, id: u64) -> bool {
+        self.sending.iter().any(|sending| sending.id == id)
+    }
 }
 
 /// Something about a transfer that a node's own driver waits for.
@@ -167,7 +184,13 @@ impl<P: Process> World<'_, P> {
         let host = &mut self.hosts[n];
         let now = Instant(host.clock.local(self.watch.now));
         let sender = ChunkSender::new(options, host.id, send, now);
-        host.transfers.sending.push(Sending { sender, bytes: snapshot.machine.encode() });
+        let bytes = snapshot.machine.encode();
+        host.transfers.sending.push(Sending {
+            id: id.number(),
+            sender,
+            confirmed: (0, self.watch.now),
+            bytes,
+        });
         self.drive_transfers(n);
         true
     }
@@ -202,15 +225,22 @@ impl<P: Process> World<'_, P> {
                 sending.sender.step(now, SenderInput::Read { offset, bytes });
             }
             SenderOutput::Send(message) => {
-                let to = sending.sender.to();
+                let (to, now) = (sending.sender.to(), self.watch.now);
+                if sending.sender.confirmed() != sending.confirmed.0 {
+                    sending.confirmed = (sending.sender.confirmed(), now);
+                }
+                let stuck =
+                    now - sending.confirmed.1 > self.election().saturating_mul(STUCK_WITHIN);
+                if stuck && self.strict.demands(Demand::Supply) {
+                    self.broken(n, "a snapshot gets nowhere, and is sent on and on");
+                }
                 self.post_chunk(n, to, message);
             }
             SenderOutput::Sent(id) => {
-                self.step(n, Input::SnapshotSent { id: id.number() }, None);
+                self.report_sent(n, id.number());
             }
             SenderOutput::Failed(id, failure) => {
-                let (id, overloaded) = (id.number(), failure == SendFailure::Overloaded);
-                self.step(n, Input::SnapshotSendFailed { id, overloaded }, None);
+                self.report_unsent(n, id.number(), failure == SendFailure::Overloaded);
             }
             _ => {}
         }
@@ -220,6 +250,13 @@ impl<P: Process> World<'_, P> {
         match output {
             ReceiverOutput::Send { to, message } => self.post_chunk(n, to, message),
             ReceiverOutput::Open { stage, meta } => {
+                let again = self.hosts[n].transfers.given_up.take().is_some_and(|it| it == *meta);
+                if again && self.strict.demands(Demand::Supply) {
+                    self.broken(
+                        n,
+                        "it throws the beginning of a snapshot away, and begins it anew",
+                    );
+                }
                 self.hosts[n].disk.part = Some(Part { stage, meta: *meta, bytes: Vec::new() });
             }
             ReceiverOutput::Write { stage, offset, bytes } => {
@@ -227,8 +264,9 @@ impl<P: Process> World<'_, P> {
             }
             ReceiverOutput::Finish { stage } => self.write_piece(n, Piece::Finished(stage)),
             ReceiverOutput::Discard(stage) => {
-                let part = &mut self.hosts[n].disk.part;
-                *part = part.take().filter(|part| part.stage != stage);
+                let host = &mut self.hosts[n];
+                let part = host.disk.part.take_if(|part| part.stage == stage);
+                host.transfers.given_up = part.filter(|it| !it.bytes.is_empty()).map(|it| it.meta);
             }
             ReceiverOutput::Received(received) => self.take_whole(n, *received),
             _ => {}

@@ -3,11 +3,11 @@
 //! What was accepted ends, data is where it is said to be, and nothing is read or sent again and
 //! again while the first is on its way.
 
-use raft_core::{NodeId, Role, Ticket};
+use raft_core::{LogIndex, Membership, NodeId, Role, Ticket};
 
 use super::{
     World,
-    host::{Asked, Host},
+    host::{Asked, Host, Lane},
 };
 use crate::{
     collections::Order,
@@ -15,10 +15,14 @@ use crate::{
     process::Process,
     schedule::{plan::Axis, strike::Demand},
     units::Ns,
+    workload::reads::Level,
 };
 
 /// Election timeouts, and writes to a slow disk, in which a request ends, whatever happens.
 const ENDS_WITHIN: u64 = 100;
+/// Election timeouts in which a local read ends that waits for what is not committed: a little more than
+/// the options allow.
+const UNCOMMITTED_WITHIN: u64 = 9;
 /// How often a read that is on its way may be asked for.
 const READS_MAX: u32 = 4;
 /// How often an entry may be sent to one peer, where nothing is lost.
@@ -38,7 +42,16 @@ impl<P: Process> World<'_, P> {
         let late = |asked: &Asked| self.watch.now.saturating_sub(asked.at) > bound;
         // What a candidate keeps waits for a leader, for ever if its client gave no deadline.
         let kept = |ticket: u64| Ticket(ticket).is_deferred() && host.view.role != Role::Leader;
-        let what = if host.reads.values().any(late) {
+        let in_vain = |asked: &Asked| {
+            let since = asked.at.max(host.paused_until);
+            let election = host.special.plan(&self.schedule.plan).knobs.election_ns;
+            let bound = election.saturating_mul(UNCOMMITTED_WITHIN);
+            asked.how.level == Level::Local
+                && asked.least > host.view.commit
+                && self.watch.now.saturating_sub(since) > bound
+                && self.strict.demands(Demand::Promptness)
+        };
+        let what = if host.reads.values().any(|asked| late(asked) || in_vain(asked)) {
             "a read"
         } else if host.tickets.iter().any(|(ticket, asked)| late(asked) && !kept(*ticket)) {
             "a proposal"
@@ -66,19 +79,79 @@ impl<P: Process> World<'_, P> {
         of(&host.view.voters).max(of(&host.view.outgoing))
     }
 
+    /// Node `n` has started. If it is the only voter, it waits for nothing but its own promise.
+    pub(super) fn check_sole_voter(&mut self, n: usize) {
+        let host = &self.hosts[n];
+        let (view, now) = (&host.view, host.clock.local(self.watch.now));
+        let alone = view.voters == [host.id] && view.outgoing.is_empty();
+        if !alone || view.role != Role::Follower || !self.strict.demands(Demand::Promptness) {
+            return;
+        }
+        let Some(process) = host.process.as_ref().filter(|process| process.can_vote()) else {
+            return;
+        };
+        let fit =
+            process.standing().is_some_and(|it| it.running && it.membership == Membership::Voter);
+        let free_at = now.saturating_add(host.disk.image.hard.promise);
+        if fit && process.deadline().is_none_or(|deadline| deadline > free_at) {
+            self.broken(n, "it is the only voter, and waits for a leader");
+        }
+    }
+
+    /// Node `n` was told that its machine failed: nobody waits for that any more.
+    pub(super) fn check_nobody_waits(&mut self, n: usize) {
+        let host = &self.hosts[n];
+        // The layer keeps what its clients ask for, and offers it elsewhere.
+        let judged = self.strict.demands(Demand::Promptness) && self.layer.is_none();
+        let standing = host.process.as_ref().filter(|_| judged).and_then(P::standing);
+        if standing.is_some_and(|it| it.machine_failed) && !host.tickets.is_empty() {
+            self.broken(n, "its machine has failed, and proposals wait for it");
+        }
+    }
+
+    /// What node `n` has under way to its peers has changed: one with the same limits can hold it.
+    pub(super) fn check_portions(&mut self, n: usize) {
+        let view = &self.hosts[n].view;
+        let (_, tail) = view.loads.tail_bytes;
+        let beyond = view.peers.iter().any(|peer| peer.inflight_bytes > tail);
+        if beyond && self.strict.demands(Demand::Portions) {
+            self.broken(n, "it sends a peer more than its own memory could hold");
+        }
+    }
+
+    /// Node `n` asks its disk for `first` to `last`. What is for a machine that has work is worth a read,
+    /// or all there is.
+    pub(super) fn check_piece(&mut self, n: usize, first: LogIndex, last: LogIndex) {
+        let host = &self.hosts[n];
+        let Some(Lane::Apply { entries, .. }) = host.lane.back() else { return };
+        let (view, loads) = (&host.view, &host.view.loads);
+        let next = entries.last().is_some_and(|entry| entry.position.index.next() == first);
+        let on_disk_alone = LogIndex(view.last.index.0.saturating_sub(loads.tail_entries.0));
+        let more = last < view.commit.min(view.durable).min(on_disk_alone);
+        let small = (last.since(first) + 1).saturating_mul(4) < loads.applying.1;
+        let plain = view.role != Role::Leader && !self.poison.skip_asked;
+        if next && more && small && plain && self.strict.demands(Demand::Portions) {
+            self.broken(n, "it reads its log back in small pieces while its machine has work");
+        }
+    }
+
     /// Node `n` asks its disk for entries.
     pub(super) fn count_read(&mut self, n: usize, id: u64) {
-        if !self.strict.also.contains(&Demand::Frugality) {
+        if !self.strict.demands(Demand::Frugality) {
             return;
         }
         let host = &mut self.hosts[n];
         let reading = &mut host.special.reading;
-        let at = reading.iter().position(|(open, _)| *open == id).unwrap_or(reading.len());
+        let at = reading.iter().position(|(open, ..)| *open == id).unwrap_or(reading.len());
         if at == reading.len() {
-            reading.push((id, 0));
+            reading.push((id, 0, self.watch.now));
         }
         reading[at].1 += 1;
-        if reading[at].1 > READS_MAX {
+        let (_, times, since) = reading[at];
+        let standing = host.process.as_ref().filter(|_| times > READS_MAX).and_then(P::standing);
+        // Each time it may wait as long as it has waited.
+        let doublings = |election: Ns| ((self.watch.now - since) / election.max(1) + 1).ilog2();
+        if standing.is_some_and(|it| times > READS_MAX + doublings(it.election_ns)) {
             let how = "it reads again and again what is on its way from its disk";
             self.watch.see(Observation::ContractBroken { node: host.id, how });
         }
@@ -86,7 +159,7 @@ impl<P: Process> World<'_, P> {
 
     /// Node `n` sends so many entries to node `t`.
     pub(super) fn count_sent(&mut self, n: usize, t: usize, entries: u64) {
-        if !self.strict.also.contains(&Demand::Frugality) || !self.loses_nothing() {
+        if !self.strict.demands(Demand::Frugality) || !self.loses_nothing() {
             return;
         }
         let nodes = self.hosts.len();
@@ -134,7 +207,7 @@ impl<P: Process> World<'_, P> {
     /// Node `n` says that a local answer is at most so old: all that it knew to be committed then
     /// is in its machine.
     pub(super) fn check_claimed_age(&mut self, n: usize, claimed: Option<Ns>) {
-        let asked = self.strict.also.contains(&Demand::DataAge);
+        let asked = self.strict.demands(Demand::DataAge);
         let Some(claimed) = claimed.filter(|_| asked) else { return };
         let host = &self.hosts[n];
         // Its clock may be slow, by twice as much as any is.

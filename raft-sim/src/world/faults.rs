@@ -156,7 +156,7 @@ impl<P: Process> World<'_, P> {
         let stateless = matches!(what.unconditional(), Operation::ReplaceVoters { .. });
         let gone = |member: &u64| {
             let at = self.node_at(*member);
-            at.is_some_and(|at| self.hosts[at].gone || stateless && self.replacing.is_of(at))
+            at.is_some_and(|at| self.hosts[at].is_lost() || stateless && self.replacing.is_of(at))
         };
         if self.hosts[n].paused_until > self.watch.now || what.newcomers().iter().any(gone) {
             return false;
@@ -186,7 +186,9 @@ impl<P: Process> World<'_, P> {
         }
         self.step(n, Input::Operate(what.clone()), None);
         let accepted = self.operated;
-        if !accepted {
+        if accepted {
+            self.check_stays(n, what);
+        } else {
             self.hosts[n].special.owes_snapshot = owed;
         }
         let open = |host: &super::host::Host<P>| transfer.filter(|t| host.operations.contains(t));

@@ -168,6 +168,11 @@ impl<P: Process> Host<P> {
         self.process.is_some() && self.view.applied > self.machine.applied()
     }
 
+    /// Whether the disk by which the group knows it is lost.
+    pub(super) const fn is_lost(&self) -> bool {
+        self.gone || self.special.seat.unannounced.is_some()
+    }
+
     /// Whether it could not give a vote, or could not when it went down.
     pub(super) fn is_mute(&self) -> bool {
         self.process.as_ref().map_or(self.mute, |process| !process.can_vote())
@@ -188,6 +193,8 @@ impl<P: Process> Host<P> {
             }),
         });
         self.disk.publish(write);
+        let longest = &mut self.special.seat.longest;
+        *longest = self.disk.image.last().max(*longest);
     }
 
     /// Timer events in the queue no longer count.
@@ -263,7 +270,7 @@ impl<P: Process> World<'_, P> {
         if self.kind.liberties.waits_for_disk {
             self.tell_heard(n);
         }
-        self.tell_configurations(&effects);
+        self.tell_configurations(n, &effects);
         let unchanged = stepped.changed == Changed::default() && effects.is_empty();
         if !unchanged || stepped.log_from.is_some() {
             self.report_view(n, &stepped);
@@ -354,10 +361,19 @@ impl<P: Process> World<'_, P> {
         self.progress |= changed.any(Changed::COMMIT.and(Changed::APPLIED).and(Changed::LOG));
         self.watch.digest_view(node, changed, after);
         self.watch.see(Observation::View { node, boot: host.boot, changed, before, after });
-        if self.strict.on && before.commit != after.commit {
+        if !self.strict.on {
+            return;
+        }
+        if changed.any(Changed::COMMIT) {
             host.special.commits.push((self.watch.now, after.commit));
             self.at_work.committed(after.commit, self.watch.now);
             self.check_data_copies(n);
+        }
+        if changed.any(Changed::CONFIGURATION) {
+            self.check_voice(n);
+        }
+        if changed.any(Changed::PEERS) {
+            self.check_portions(n);
         }
     }
 
@@ -472,6 +488,7 @@ impl<P: Process> World<'_, P> {
             }
             Effect::ReadEntries { id, first, last, bytes_max } => {
                 self.count_read(n, id);
+                self.check_piece(n, first, last);
                 let host = &mut self.hosts[n];
                 self.watch.see(Observation::ReadEntries { node: host.id, first, last });
                 let op = host.disk.identify(host.id.0, host.boot, latency::READ, first.0, last.0);

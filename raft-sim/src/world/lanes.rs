@@ -70,7 +70,7 @@ impl<P: Process> World<'_, P> {
     }
 
     /// Tells which configurations are about to be written.
-    pub(super) fn tell_configurations(&mut self, effects: &[Effect<P>]) {
+    pub(super) fn tell_configurations(&mut self, n: usize, effects: &[Effect<P>]) {
         for effect in effects {
             let Effect::Persist { entries, .. } = effect else { continue };
             for entry in entries {
@@ -78,6 +78,7 @@ impl<P: Process> World<'_, P> {
                     continue;
                 }
                 let Ok(told) = Configuration::decode(entry.payload.clone()) else { continue };
+                self.note_witnesses(n, entry.position.index, &told);
                 let (voters, outgoing) = (told.voters(), told.outgoing());
                 let (entry, lives) = (entry.id(), &told.parts().incarnations[..]);
                 let seen = Observation::ConfigurationWritten { entry, voters, outgoing, lives };

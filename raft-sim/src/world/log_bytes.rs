@@ -1,13 +1,32 @@
-//! Marks for limits of the log in bytes: that they, and not those in entries, decided.
+//! Limits of the log in bytes: that they hold, and marks that they, and not those in entries, decided.
 
 use raft_core::{LogIndex, Role};
 
-use super::World;
+use super::{World, host::Host};
 use crate::{
     oracle::{Observation, sometimes::Mark},
     process::{Process, Snapshot},
     schedule::driver::ROOMY,
 };
+
+/// A snapshot counts as at least so large where the log's growth is measured by it.
+const SNAPSHOT_BYTES_MIN: u64 = 64 << 10;
+
+impl<P: Process> Host<P> {
+    /// Whether half as much again was applied since its snapshot as its limit in bytes allows.
+    pub(super) fn has_outgrown_its_bytes(&self) -> bool {
+        let image = &self.disk.image;
+        let growth = self.special.log_bytes.map_or(0, |limits| u64::from(limits.growth));
+        let (newest, size) = image
+            .snapshot
+            .as_ref()
+            .map_or((LogIndex::ZERO, 0), |held| (held.index(), held.meta.size_bytes));
+        let applied = newest.next()..=self.machine.applied();
+        let above = image.entries.iter().filter(|entry| applied.contains(&entry.position.index));
+        let bytes: usize = above.map(|entry| entry.payload.len()).sum();
+        growth > 0 && bytes as u64 > size.max(SNAPSHOT_BYTES_MIN) * growth * 3 / 2
+    }
+}
 
 impl<P: Process> World<'_, P> {
     fn bytes_decided(&mut self, mark: Mark) {
@@ -40,7 +59,8 @@ impl<P: Process> World<'_, P> {
         let newest = host.disk.image.snapshot.as_ref().map_or(LogIndex::ZERO, Snapshot::index);
         let view = &host.view;
         let lacks = view.peers.iter().any(|peer| peer.matched < index);
-        let few = view.last.index.since(index) < plan.retained_entries();
+        let own = Some(host.special.tuning.retained_entries).filter(|entries| *entries > 0);
+        let few = view.last.index.since(index) < own.unwrap_or_else(|| plan.retained_entries());
         let left_behind = view.role == Role::Leader && lacks && few;
         if index.0.saturating_add(keep) > newest.0 {
             self.bytes_decided(Mark::LogCutForBytes);

@@ -35,11 +35,14 @@ mod post;
 mod queue;
 mod recover;
 mod replace;
+mod seats;
 mod serve;
 mod service;
 mod shadow;
 mod snapshots;
 mod strict;
+mod supply;
+mod truth;
 mod versions;
 
 use clock::Clock;
@@ -351,14 +354,14 @@ impl<'s, P: Process> World<'s, P> {
                 if !self.is_boot(n, boot) {
                     return false;
                 }
-                if let Some(at) = self.deferred(n) {
+                if let Some(at) = self.deferred(n).max(self.reads_hang_until(n)) {
                     let event = Event::ReadDone { node, boot, id, first, last, bytes_max };
                     self.push(at, Class::Storage, u64::from(node), id, event);
                     return false;
                 }
                 self.begin(5, "read-done", n);
                 self.watch.digest.word(id);
-                self.hosts[n].special.reading.retain(|(open, _)| *open != id);
+                self.hosts[n].special.reading.retain(|(open, ..)| *open != id);
                 let entries = self.hosts[n].disk.read(first, last, bytes_max);
                 let input = if entries.is_empty() {
                     Input::EntriesReadBusy { id }
@@ -437,7 +440,7 @@ impl<'s, P: Process> World<'s, P> {
                     return false;
                 }
                 self.begin(17, "ship-failed", n);
-                self.step(n, Input::SnapshotSendFailed { id, overloaded: false }, None);
+                self.report_unsent(n, id, false);
                 true
             }
             Event::PhaseLimit { phase } => {

@@ -1,16 +1,16 @@
 //! Members unlike the others: with limits, timeouts, stores or machines of their own, and those
 //! whose disk or machine hangs without an error.
 
-use raft_core::{LogIndex, NodeId};
+use raft_core::{LogIndex, NodeId, Term};
 
-use super::{Event, World, host::Host, queue::Class};
+use super::{Event, World, host::Host, queue::Class, seats::Seat, supply::Supply};
 use crate::{
     process::{BootRefused, Input, Process, Told},
     schedule::{
         Fault, Operation, Schedule,
         driver::ROOMY,
         plan::Plan,
-        strike::{Hanging, LogBytes, Oddity},
+        strike::{Demand, Hanging, LogBytes, Oddity, Tuning},
     },
     units::Ns,
 };
@@ -43,10 +43,20 @@ pub(super) struct Special {
     pub(super) barred: bool,
     /// Commit indexes and when it came to know them; only in strict runs.
     pub(super) commits: Vec<(Ns, LogIndex)>,
-    /// Reads of its disk that are on their way, and how often each was asked for.
-    pub(super) reading: Vec<(u64, u32)>,
+    /// Reads of its disk that are on their way: how often each was asked for, and since when.
+    pub(super) reading: Vec<(u64, u32, Ns)>,
+    /// Options of its own.
+    pub(super) tuning: Tuning,
+    /// In which term it last told somebody to campaign, and where its log ended then.
+    pub(super) called: Option<(Term, LogIndex)>,
     /// Entries sent to each peer.
     pub(super) sent: Vec<u64>,
+    /// Snapshots that it wanted brought to peers in this boot.
+    pub(super) supplies: Vec<Supply>,
+    /// What the world knows of its part in the group.
+    pub(super) seat: Seat,
+    /// If its disk is lost, it is started with another before anybody is told.
+    pub(super) hasty: bool,
     /// It was asked for a snapshot of at least this index, and took none yet.
     pub(super) owes_snapshot: Option<LogIndex>,
     disk_hangs_until: Ns,
@@ -95,6 +105,8 @@ impl Special {
                 Oddity::SmallStore { bytes } => special.store_bytes = (*bytes).max(1),
                 Oddity::TellsNoLabel => special.no_label = true,
                 Oddity::ForgetsMarks => special.no_marks = true,
+                Oddity::Tuned(tuning) => special.tuning = *tuning,
+                Oddity::ComesUnannounced => special.hasty = true,
             }
         }
         special
@@ -160,6 +172,7 @@ impl<P: Process> World<'_, P> {
             words: host.disk.words.as_ref(),
             emptied: special.emptied,
             log_bytes: special.log_bytes,
+            tuning: special.tuning,
             group: special.plan.is_some().then_some(&self.schedule.plan),
         };
         let booted = P::boot_as(&self.kind, &start, &told);
@@ -218,6 +231,13 @@ impl<P: Process> World<'_, P> {
         None
     }
 
+    /// Until when reads of node `n` wait for a disk that hangs for a while.
+    pub(super) fn reads_hang_until(&self, n: usize) -> Option<Ns> {
+        let until = self.hosts[n].special.disk_hangs_until;
+        let hangs = until > self.watch.now && until < FOR_GOOD && self.in_chaos();
+        (hangs && self.strict.demands(Demand::Endurance)).then(|| until.min(self.heals_at()))
+    }
+
     /// The machine of node `n` fails at its next command, and no other does.
     pub(super) fn break_machine(&mut self, n: usize, mistaken: bool) -> bool {
         let up = self.hosts[n].process.is_some() && self.kind.promises.operable;
@@ -244,7 +264,10 @@ impl<P: Process> World<'_, P> {
             let counts = self.newest_voters().contains(&self.hosts[n].id);
             let stays = counts && !self.hosts[n].outside && !self.replacing.is_of(n);
             // Nor may it lead where a command is to be skipped: only who failed there can ask for that.
-            let spared = lasting && stays && self.do_without(n) && !self.poison_is_open();
+            let alone = special.broken && !special.mistaken && !self.poison.is_open();
+            let alone = alone && self.strict.demands(Demand::Endurance);
+            let spared =
+                lasting && stays && self.do_without(n) && (alone || !self.poison_is_open());
             let special = &mut self.hosts[n].special;
             special.breaks = false;
             if spared {
@@ -269,8 +292,9 @@ impl<P: Process> World<'_, P> {
     /// Whether the others are a quorum without node `n`, whoever's configuration counts, and hold
     /// whatever was committed.
     fn do_without(&self, n: usize) -> bool {
-        let useful =
-            |host: &Host<P>| !host.outside && !host.refused && !host.gone && !host.special.useless;
+        let useful = |host: &Host<P>| {
+            !host.outside && !host.refused && !host.is_lost() && !host.special.useless
+        };
         let id = self.hosts[n].id;
         // Who joins has no voice before a leader has brought it level; a founder has.
         let heard = |host: &Host<P>| {

@@ -30,6 +30,8 @@ pub(super) struct Poison {
     skipped: LogIndex,
     /// The highest that any machine has run.
     ran: LogIndex,
+    /// An operator has asked for a skip.
+    pub(super) skip_asked: bool,
 }
 
 impl Poison {
@@ -134,6 +136,7 @@ impl<P: Process> World<'_, P> {
         }
         self.run_lane(n);
         self.step(n, Input::ApplyFailed(index), None);
+        self.check_nobody_waits(n);
         for id in failed {
             self.step(n, Input::SnapshotFailed { id }, None);
         }
@@ -143,7 +146,7 @@ impl<P: Process> World<'_, P> {
     pub(super) fn poison_is_open(&self) -> bool {
         let stands = |n: usize| {
             let host = &self.hosts[n];
-            host.machine_failed && !host.outside && !self.is_given_up(n)
+            host.machine_failed && !host.outside && !host.special.useless && !self.is_given_up(n)
         };
         self.poison.is_open() || (0..self.hosts.len()).any(stands)
     }
@@ -158,6 +161,7 @@ impl<P: Process> World<'_, P> {
         let looks = self.strict.on || host.special.mistaken;
         let waits = looks && self.others_may_run(leader);
         if host.machine_failed && guilty && !waits && (self.all_newest() || !careful) {
+            self.poison.skip_asked = true;
             self.operate(0, &Operation::SkipEntry);
         }
     }

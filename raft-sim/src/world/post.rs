@@ -43,6 +43,12 @@ impl<P: Process> World<'_, P> {
         if self.strict.on && label.kind == MessageKind::APPEND {
             self.count_sent(n, usize::from(t), label.last.0 + 1 - label.first.0.max(1));
         }
+        if self.strict.on {
+            if label.kind == MessageKind::TIMEOUT_NOW {
+                self.hosts[n].special.called = Some((label.term, label.last));
+            }
+            self.check_sent(n, usize::from(t), &label);
+        }
         let (first, last) = (label.first.0, label.last.0);
         let name = Name { kind: label.kind, term: label.term, first, last };
         self.post(n, t, name, message, Event::Deliver);
@@ -80,6 +86,9 @@ impl<P: Process> World<'_, P> {
             self.watch.see(Observation::Delivered { node, from, label: &label });
         }
         self.step(n, Input::Receive { from, message: flight.message }, None);
+        if label.kind == MessageKind::HEARTBEAT && !copy && term == self.hosts[f].view.term {
+            self.check_unannounced(n, f);
+        }
         true
     }
 

@@ -6,25 +6,28 @@
 //! with that incarnation stated. Nothing is lost by it: a dead voter is one that a quorum does
 //! without, and to the oracles the old life stays a dead node and the new one is another.
 
-use raft_core::{LogIndex, Membership, Term};
+use raft_core::{Incarnation, LogIndex, Membership, Term};
 
 use super::{Event, World, phases::Stage, queue::Class};
 use crate::{
     disk::Disk,
     oracle::{Observation, sometimes::Mark},
     process::Process,
-    schedule::Operation,
+    schedule::{Operation, strike::Demand},
+    units::Ns,
     workload::kv::Machine,
 };
 
 /// Fewest voters with which one disk may be lost for good.
 const VOTERS_MIN: u32 = 3;
+/// Election timeouts for which nobody notices a disk that was not announced.
+const UNNOTICED: u64 = 8;
 
 /// How far the operator is with a node whose disk was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// Its old life is to leave.
-    Remove,
+    /// Its old life is to leave, once that is noticed.
+    Remove(Ns),
     /// Its new life is to join, as the leader of this term was asked.
     Add(Term),
 }
@@ -77,7 +80,7 @@ impl<P: Process> World<'_, P> {
         let others = view.voters.iter().filter(|voter| **voter != id);
         let sound = others.filter_map(|voter| self.place(*voter)).all(|at| {
             let host = &self.hosts[usize::from(at)];
-            host.process.is_some() && host.disk.image.last() > LogIndex::ZERO
+            host.process.is_some() && host.disk.image.last() > LogIndex::ZERO && !host.is_mute()
         });
         let busy = self.replacing.is_open() || self.recovering.has_begun();
         let free = self.kind.promises.operable && !busy && self.hosts[n].process.is_some();
@@ -96,12 +99,19 @@ impl<P: Process> World<'_, P> {
         host.special.skipped.clear();
         host.special.emptied = false;
         host.life += 1;
-        host.gone = true;
+        host.gone = !host.special.hasty;
         host.special.end_hangs();
+        host.special.seat.disk_replaced();
+        host.special.seat.unannounced = host.special.hasty.then_some(0);
         let (node, life) = (host.id, host.life);
         self.watch.note(|| format!("{node} has lost its disk; its next life is {life}"));
         self.watch.see(Observation::DiskLost { node });
-        self.replacing.0 = Some((n, Step::Remove));
+        let mut noticed_at = self.watch.now;
+        if self.hosts[n].special.hasty {
+            self.boot_soon(n);
+            noticed_at = noticed_at.saturating_add(self.election().saturating_mul(UNNOTICED));
+        }
+        self.replacing.0 = Some((n, Step::Remove(noticed_at)));
         self.call_operator();
     }
 
@@ -157,6 +167,8 @@ impl<P: Process> World<'_, P> {
         let settled = view.outgoing.is_empty() && decided;
         let term = view.term;
         let (member, voter) = (view.members.contains(&id), view.voters.contains(&id));
+        let renewed = view.lives.is_empty() && !self.strict.on
+            || view.lives.contains(&(id, Incarnation(life)));
         if !settled {
             if decided && self.stage != Stage::Chaos {
                 // Whoever was to end the joint configuration has gone home.
@@ -165,15 +177,18 @@ impl<P: Process> World<'_, P> {
             return;
         }
         match step {
-            Step::Remove if member || voter => {
+            Step::Remove(noticed_at) if self.watch.now < noticed_at && self.in_chaos() => {}
+            Step::Remove(_) if member || voter => {
                 self.operate(0, &Operation::Remove { member: id.0 });
             }
-            Step::Remove => {
+            Step::Remove(_) => {
+                self.hosts[n].special.seat.unannounced = None;
                 self.replacing.0 = Some((n, Step::Add(Term::ZERO)));
                 self.hosts[n].gone = false;
                 self.boot_soon(n);
             }
-            Step::Add(_) if voter => {
+            // A leader that was deposed and does not know it may still count the old one.
+            Step::Add(_) if voter && renewed => {
                 self.replacing.0 = None;
                 self.progress = true;
                 self.watch.see(Observation::Met { mark: Mark::DiskReplaced });
@@ -182,6 +197,10 @@ impl<P: Process> World<'_, P> {
             // with a change of all voters: in the end it is asked for until it is there.
             Step::Add(asked) if member && asked == term && self.stage == Stage::Chaos => {}
             Step::Add(_) => {
+                // Some leave it to the leader to hear which it is.
+                let unstated =
+                    self.strict.demands(Demand::Endurance) && (id.0 + life).is_multiple_of(2);
+                let life = if unstated { 0 } else { life };
                 if self.operate(0, &Operation::AddVoter { member: id.0, witness: false, life }) {
                     self.replacing.0 = Some((n, Step::Add(term)));
                 }

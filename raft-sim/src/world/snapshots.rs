@@ -117,9 +117,13 @@ impl<P: Process> World<'_, P> {
         (term, origin): (Term, Origin),
         meta: &SnapshotMeta,
     ) {
+        self.note_supply(n, id, to, meta.index());
         let host = &self.hosts[n];
         let (from, boot) = (host.id, host.boot);
         let Some(t) = self.place(to) else { return };
+        if host.transfers.is_sending(id) {
+            return;
+        }
         let held = host.disk.image.snapshot.clone();
         let Some(snapshot) = held.filter(|held| held.meta.position == meta.position) else {
             // Another one was published since: that is a failure like any other.
@@ -188,7 +192,7 @@ impl<P: Process> World<'_, P> {
         if self.hosts[n].process.is_none() || self.net.links.is_cut(f, n) {
             if !copy && self.is_boot(f, boot) {
                 self.begin(17, "ship-failed", f);
-                self.step(f, Input::SnapshotSendFailed { id, overloaded: false }, None);
+                self.report_unsent(f, id, false);
                 return true;
             }
             return false;
@@ -199,7 +203,7 @@ impl<P: Process> World<'_, P> {
             self.axes[Axis::Snapshots as usize].injected += 1;
             if self.is_boot(f, boot) {
                 self.begin(17, "ship-failed", f);
-                self.step(f, Input::SnapshotSendFailed { id, overloaded: true }, None);
+                self.report_unsent(f, id, true);
                 return true;
             }
             return false;
@@ -218,7 +222,7 @@ impl<P: Process> World<'_, P> {
             self.throw_away(n, stage);
         }
         if !copy && self.is_boot(f, boot) {
-            self.step(f, Input::SnapshotSent { id }, None);
+            self.report_sent(f, id);
         }
         true
     }
@@ -227,6 +231,9 @@ impl<P: Process> World<'_, P> {
     /// is committed at its index and holds an empty machine.
     pub(super) fn published(&mut self, n: usize, publish: Publish) -> Option<(Snapshot, bool)> {
         let Publish { stage, meta, keep_log } = publish;
+        if meta.lacks_data() {
+            self.check_letting_go(n);
+        }
         let snapshot = match stage {
             Some(stage) => {
                 let host = &mut self.hosts[n];
@@ -270,6 +277,7 @@ impl<P: Process> World<'_, P> {
         let node = host.id;
         self.watch.note(|| format!("compact to {index}"));
         self.note_let_go(n, index);
+        self.check_retention(n, index);
         let host = &mut self.hosts[n];
         if host.special.keeps_all {
             return;

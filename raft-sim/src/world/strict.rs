@@ -68,6 +68,11 @@ impl Strict {
         strict
     }
 
+    /// Whether the run is held to this as well.
+    pub(super) fn demands(&self, demand: Demand) -> bool {
+        self.also.contains(&demand)
+    }
+
     /// Whether somebody is still to join, or to get a part.
     pub(super) fn brings_in_members(&self) -> bool {
         self.upkeep.iter().any(|(_, what)| !what.newcomers().is_empty())
@@ -143,6 +148,11 @@ impl<P: Process> World<'_, P> {
         true
     }
 
+    /// Node `n` has broken its contract with the driver.
+    pub(super) fn broken(&mut self, n: usize, how: &str) {
+        self.watch.see(Observation::ContractBroken { node: self.hosts[n].id, how });
+    }
+
     fn judged(&mut self, oracle: OracleId, broken: Option<&str>) {
         self.watch.see(Observation::Judged { oracle, node: None, broken });
     }
@@ -198,7 +208,7 @@ impl<P: Process> World<'_, P> {
             _ => self.hosts[leader].view.voters.iter().map(|node| node.0).collect(),
         };
         let left = voters.iter().filter(|voter| Some(**voter) != gone);
-        let cannot_work = |n: usize| self.hosts[n].special.useless || self.hosts[n].gone;
+        let cannot_work = |n: usize| self.hosts[n].special.useless || self.hosts[n].is_lost();
         let useless = |id: &&u64| self.node_at(**id).is_some_and(cannot_work);
         let lost = left.clone().filter(useless).count();
         let all = left.count();
@@ -310,12 +320,12 @@ impl<P: Process> World<'_, P> {
             .or_else(|| self.core().find_map(|host| self.owes(host)))
     }
 
-    /// A snapshot that `host` should have taken.
+    /// A snapshot that `host` should have taken, or a promise that it should have let go of.
     fn owes(&self, host: &Host<P>) -> Option<String> {
         if host.special.useless || host.process.is_none() {
             return None;
         }
-        let promised = self.strict.also.contains(&Demand::PromisedSnapshots);
+        let promised = self.strict.demands(Demand::PromisedSnapshots);
         // Who left the group is sent nothing any more, not even a skip: where its machine failed it
         // stands for good, and no snapshot can be taken of the state after that.
         let left = self.asked(0).is_some_and(|leader| {
@@ -326,10 +336,16 @@ impl<P: Process> World<'_, P> {
         if promised && host.special.owes_snapshot.is_some() && !stands {
             return Some("a snapshot that was promised is not taken".to_owned());
         }
+        let promise = host.process.as_ref().and_then(P::standing).map(|it| it.promise_ns);
+        let bound = promise.is_some_and(|promise| host.disk.image.hard.promise > promise);
+        if bound && !left && self.strict.demands(Demand::Promptness) {
+            return Some("its disk holds a longer promise than the settings give".to_owned());
+        }
         let every = u64::from(self.schedule.plan.snapshots.every_entries);
         let newest = host.disk.image.snapshot.as_ref().map_or(0, |snapshot| snapshot.index().0);
         let grown = host.machine.applied().0.saturating_sub(newest);
-        let late = every > 0 && grown > every.saturating_mul(2).saturating_add(16);
+        let late = every > 0 && grown > every.saturating_mul(2).saturating_add(16)
+            || self.strict.demands(Demand::Endurance) && !left && host.has_outgrown_its_bytes();
         late.then(|| "its log has outgrown its limit, and it takes no snapshot".to_owned())
     }
 

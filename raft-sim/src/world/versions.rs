@@ -11,7 +11,7 @@ use super::{Event, World, phases::Stage, queue::Class};
 use crate::{
     oracle::{Observation, sometimes::Mark},
     process::{Entry, Input, Process, Wording},
-    schedule::Operation,
+    schedule::{Operation, strike::Demand},
     units::Ns,
 };
 
@@ -79,7 +79,7 @@ impl<P: Process> World<'_, P> {
         // Who cannot work hands the lead to somebody who can, and who is level is promoted: only the
         // newest version says how far a machine is.
         let useless = self.hosts.iter().any(|host| host.special.useless);
-        let joins = self.strict.brings_in_members();
+        let joins = self.strict.brings_in_members() && !self.strict.demands(Demand::Endurance);
         let wanted = self.schedule.plan.versions.finish
             || useless
             || joins

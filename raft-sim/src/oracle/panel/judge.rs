@@ -159,6 +159,7 @@ impl Oracles {
             }
             Observation::DiskLost { node } => {
                 self.mirrors.retire(node);
+                self.monotone.replaced.push(node);
                 Ok(())
             }
             Observation::DiskEmptied { node } => {
