@@ -63,7 +63,8 @@ pub struct Options {
     /// How long a new commit index waits for an append to ride on before it is told by itself; 0
     /// tells it at once. Default 5 ms.
     pub commit_notice_ns: u64,
-    /// Most distinct terms in the log; 1 to 3 count as 4. Default 65,536 (1 MiB of index).
+    /// Most distinct terms in the log: a snapshot is taken before there are so many. Where none can free
+    /// any, a log has room for 1,024 all the same. Default 65,536 (1 MiB of index).
     pub term_runs_max: u32,
     /// Report the reasons of decisions as `Note` outputs. Default off.
     pub notes: bool,
@@ -279,17 +280,13 @@ impl fmt::Display for OptionsError {
 impl core::error::Error for OptionsError {}
 
 impl Options {
-    /// Terms that every log has room for: with fewer a group could run out of them before a
-    /// snapshot frees some.
-    const TERM_RUNS_MIN: u32 = 4;
+    /// Terms that every log has room for. Each leader that commits nothing leaves one that no snapshot
+    /// can free, and a group whose logs are full of those elects nobody any more.
+    const TERM_RUNS_MIN: u32 = 1_024;
 
-    /// These options, with room for the terms that every log needs.
-    pub(crate) fn with_room_for_terms(mut this: Arc<Self>) -> Arc<Self> {
-        // 0 is a mistake, and refused as one.
-        if (1..Self::TERM_RUNS_MIN).contains(&this.term_runs_max) {
-            Arc::make_mut(&mut this).term_runs_max = Self::TERM_RUNS_MIN;
-        }
-        this
+    /// How many terms a log may hold.
+    pub(crate) fn room_for_terms(&self) -> usize {
+        self.term_runs_max.max(Self::TERM_RUNS_MIN) as usize
     }
 
     /// The newest protocol level this version speaks.

@@ -39,7 +39,7 @@ fn options() -> Options {
     (o.inflight_messages_max, o.inflight_bytes_max) = (8, 32 << 10);
     (o.apply_inflight_entries_max, o.apply_inflight_bytes_max) = (128, 16 << 10);
     (o.apply_queue_entries_max, o.apply_queue_bytes_max) = (256, 32 << 10);
-    (o.proposals_max, o.reads_max, o.term_runs_max) = (256, 128, 256);
+    (o.proposals_max, o.reads_max, o.term_runs_max) = (256, 128, 1_024);
     (o.deferred_max, o.deferred_bytes_max) = (64, 16 << 10);
     (o.snapshot_entries, o.retained_entries_max) = (64, 256);
     (o.buffer_while_candidate, o.notes) = (true, true);

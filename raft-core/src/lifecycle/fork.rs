@@ -101,7 +101,7 @@ pub fn fork(options: &Options, mut boot: Boot, to: Fork) -> Result<Forked, ForkE
     let term = old.term.next().filter(|term| term.0 < NUMBER_MAX).ok_or(ForkError::NumberRange)?;
     // The decree's term and that of the reign which follows it.
     let runs = boot.terms.len().saturating_add(2);
-    if boot.last.0 >= NUMBER_MAX || runs > options.term_runs_max as usize {
+    if boot.last.0 >= NUMBER_MAX || runs > options.room_for_terms() {
         return Err(ForkError::NumberRange);
     }
     let at = LogPosition::new(term, boot.last.next());

@@ -33,7 +33,7 @@ impl Node {
         mut boot: Boot,
         now: Instant,
     ) -> Result<Self, BootError> {
-        let options = Options::with_room_for_terms(options.into());
+        let options: Arc<Options> = options.into();
         judge_boot(&options, &boot)?;
         let quarantined = has_lost(&boot);
         let commit = committed(&boot);

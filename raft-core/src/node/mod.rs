@@ -284,6 +284,10 @@ impl Node {
             } else {
                 self.due = Remembered::default();
                 self.settle();
+                // What a settle leaves for the next one waits for no step.
+                if self.outbox.is_empty() && core::mem::take(&mut self.unsettled) {
+                    self.settle();
+                }
             }
         }
         if self.outbox.is_empty() && self.due.known().is_none() {

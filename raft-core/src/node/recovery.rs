@@ -114,7 +114,7 @@ impl Node {
             return Err(RecoveryError::NotDurable);
         }
         // The decree's term and that of the leadership which follows it.
-        if self.log.term_runs().saturating_add(2) > self.options.term_runs_max as usize {
+        if self.log.term_runs().saturating_add(2) > self.options.room_for_terms() {
             return Err(RecoveryError::NumberRange);
         }
         survivors(&self.configuration, plan, self.hard.get())

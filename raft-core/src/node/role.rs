@@ -165,7 +165,7 @@ impl Node {
     pub(crate) fn become_leader(&mut self) {
         assert_eq!(self.role(), Role::Candidate, "only a candidate wins (thesis Fig. 3.3)");
         assert_eq!(self.hard.vote, Some(self.hard.node), "a leader voted for itself");
-        if self.log.term_runs() >= self.options.term_runs_max as usize {
+        if self.log.term_runs() >= self.options.room_for_terms() {
             self.halt(HaltReason::TooManyTerms);
             return;
         }

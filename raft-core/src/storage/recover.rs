@@ -225,7 +225,7 @@ pub(crate) fn judge_boot(options: &Options, boot: &Boot) -> Result<(), BootError
     judge_snapshot(options, boot)?;
     judge_marks(boot)?;
     let runs = boot.terms.len().saturating_sub(runs_below_snapshot(boot));
-    if runs > options.term_runs_max as usize {
+    if runs > options.room_for_terms() {
         return Err(BootError::TooManyTerms { runs });
     }
     let log = boot.terms.last().map_or(snapshot.term, |run| run.term.max(snapshot.term));
@@ -377,7 +377,14 @@ mod tests {
         assert_eq!(judge(|b| b.hard_state.term.0 = u64::MAX), Err(BootError::NumberRange));
         assert_eq!(judge(|b| b.hard_state.promise_ns = u64::MAX), Err(BootError::NumberRange));
         let options = Options { term_runs_max: 1, ..Options::default() };
-        assert_eq!(judge_boot(&options, &boot()), Err(BootError::TooManyTerms { runs: 2 }));
+        let of_terms = |runs: u64| {
+            let mut boot = boot();
+            boot.hard_state.term = Term(runs);
+            let terms = (1..=runs).map(|n| TermRun { first: LogIndex(n), term: Term(n) });
+            judge_boot(&options, &boot.with_log(terms.collect(), LogIndex(runs), 0))
+        };
+        assert_eq!(of_terms(1_024), Ok(()));
+        assert_eq!(of_terms(1_025), Err(BootError::TooManyTerms { runs: 1_025 }));
         let options = Options { reads_max: 0, ..Options::default() };
         assert!(matches!(judge_boot(&options, &boot()), Err(BootError::Options(_))));
     }

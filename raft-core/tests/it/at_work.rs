@@ -149,6 +149,37 @@ fn a_hand_over_to_anybody_asks_who_refused_last() {
 }
 
 #[test]
+fn a_hand_over_to_anybody_asks_again_who_refused_before_all_others_had() {
+    let mut rig = steady(Options::default());
+    let hand_over = |rig: &mut Rig, to| {
+        rig.step(1, Input::TransferLeader(TransferRequest { to, replace: false })).unwrap();
+        rig.run(1_000 * MS);
+    };
+    for id in [2, 3] {
+        rig.step(id, Input::SetEligibility { priority: 0, can_lead: true }).unwrap();
+    }
+    hand_over(&mut rig, Some(NodeId(3)));
+    rig.step(3, Input::SetEligibility { priority: 10, can_lead: true }).unwrap();
+    hand_over(&mut rig, None);
+    assert_eq!(leader(&rig), Some(1), "n2 had not been asked, and refuses");
+    hand_over(&mut rig, None);
+    assert_eq!(leader(&rig), Some(3));
+}
+
+#[test]
+fn where_only_those_of_priority_0_are_left_one_leads_in_the_end() {
+    let mut rig = steady(Options::default());
+    for id in [2, 3] {
+        rig.step(id, Input::SetEligibility { priority: 0, can_lead: true }).unwrap();
+    }
+    rig.crash(1, 0);
+    rig.run(3_000 * MS);
+    assert_eq!(leader(&rig), None, "one of priority 1 might still stand");
+    rig.run(3_000 * MS);
+    assert!(matches!(leader(&rig), Some(2 | 3)));
+}
+
+#[test]
 fn who_leaves_stands_while_that_is_not_decided() {
     // The entry is on its disk alone, and the other one needs its vote.
     for action in [remove(2), ConfigAction::Demote { node: NodeId(2) }] {

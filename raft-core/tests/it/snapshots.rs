@@ -412,20 +412,35 @@ fn an_acknowledgement_ends_the_state_before_the_report_does() {
 #[test]
 fn terms_near_their_bound_ask_for_a_snapshot_and_a_full_index_takes_no_more() {
     let mut options = plain();
-    options.term_runs_max = 4;
+    options.term_runs_max = 1_024;
     let mut rig = Rig::with(3, options);
     // Nothing of it is committed: no snapshot can help, and the leader has to wait.
-    rig.tell(1, 3, 6, append((0, 0), &[1, 2, 3, 4, 5, 6], 0, 1)).unwrap();
-    assert_eq!((rig.log(3), rig.at(3).halted), (vec![1, 2, 3, 4], None));
-    assert_eq!(rig.only_reply(3), matched(4, 1));
+    let terms: Vec<u64> = (1..=1_026).collect();
+    rig.tell(1, 3, 1_026, append((0, 0), &terms, 0, 1)).unwrap();
+    assert_eq!((&rig.log(3)[..], rig.at(3).halted), (&terms[..1_024], None));
+    assert_eq!(rig.only_reply(3), matched(1_024, 1));
     rig.tick(3);
     assert_eq!(rig.office(3).0, Role::Follower, "it could not write the first entry of a term");
     // Once some of it is, one is taken by itself, and there is room.
-    rig.tell(1, 3, 6, append((4, 4), &[5, 6], 3, 2)).unwrap();
+    rig.tell(1, 3, 1_026, append((1_024, 1_024), &terms[1_024..], 3, 2)).unwrap();
     assert_eq!(rig.at(3).asked_takes[0].1.position, at(3, 3));
     assert_eq!(rig.node(3).log_base(), at(3, 3));
-    rig.tell(1, 3, 6, append((4, 4), &[5, 6], 3, 3)).unwrap();
-    assert_eq!(rig.log(3), [3, 4, 5, 6]);
+    rig.tell(1, 3, 1_026, append((1_024, 1_024), &terms[1_024..], 3, 3)).unwrap();
+    assert_eq!(rig.log(3), terms[2..]);
+}
+
+#[test]
+fn leaders_that_committed_nothing_do_not_use_up_a_small_room_for_terms() {
+    let mut options = plain();
+    options.term_runs_max = 4;
+    let mut rig = Rig::with(3, options);
+    for id in 2..=3 {
+        rig.tell(1, id, 6, append((0, 0), &[1, 2, 3, 4, 5, 6], 0, 1)).unwrap();
+    }
+    rig.crash(1, 0);
+    rig.run(3_000 * MS);
+    assert!(rig.commit(2) >= 7, "somebody was elected, and all is committed");
+    assert!(rig.node(2).log_base().index.0 >= 6, "and then a snapshot frees those terms");
 }
 
 #[test]

@@ -72,6 +72,9 @@ pub(super) fn tune(options: &mut Options, tuning: Tuning) {
     for (option, value) in given.into_iter().filter(|(_, value)| *value > 0) {
         *option = value;
     }
+    if tuning.impatient {
+        options.request_timeout_ns = (options.heartbeat_ns / 4 * 3).max(1);
+    }
     if tuning.term_runs > 0 {
         options.term_runs_max = tuning.term_runs;
     }

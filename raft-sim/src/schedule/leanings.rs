@@ -6,7 +6,7 @@ use crate::{
     schedule::{
         Fault, Operation,
         plan::{Axis, Plan},
-        strike::{Oddity, Tuning},
+        strike::{Moment, Oddity, Strike, Tuning},
         timed::times,
     },
     units::Ns,
@@ -25,6 +25,8 @@ pub(super) struct Leanings {
     unwilling: bool,
     /// Clients and drivers go to the limits of admission, with labels.
     admission: bool,
+    /// One disk after the other is lost, in a group that knows them all by their incarnations.
+    renewal: bool,
 }
 
 impl Leanings {
@@ -37,6 +39,7 @@ impl Leanings {
             restarts: s.one_in(1, 6),
             unwilling: s.one_in(1, 8),
             admission: s.one_in(1, 12),
+            renewal: s.one_in(1, 12),
         };
         (leanings, s)
     }
@@ -50,6 +53,8 @@ impl Leanings {
             (self.restarts, Axis::Crash),
             (self.unwilling, Axis::Leadership),
             (self.admission, Axis::Admission),
+            (self.renewal, Axis::Founding),
+            (self.renewal, Axis::Replace),
         ];
         needs.into_iter().filter_map(|(leans, axis)| leans.then_some(axis))
     }
@@ -68,6 +73,9 @@ pub(super) fn lean(plan: &mut Plan, seed: u64) {
     if leanings.restarts {
         plan.timed.crash_gap_ns = s.log_uniform(3 * e, 12 * e);
     }
+    if leanings.renewal {
+        plan.replace.gap_ns = s.log_uniform(4 * e, 16 * e);
+    }
     plan.conditions.witnesses |= leanings.witnesses;
 }
 
@@ -76,12 +84,14 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     let (leanings, _) = Leanings::of(seed);
     let mut s = Stream::new(seed, Purpose::TUNING);
     let (e, nodes) = (plan.knobs.election_ns, u64::from(plan.nodes()));
-    let (retained, few_terms) = (s.log_uniform(1, 16), s.one_in(1, 4));
+    let (retained, terms) = (s.log_uniform(1, 16), s.between(1, 8) as u32);
+    let few_terms = s.one_in(1, 6);
     let tuning = Tuning {
         retained_entries: if leanings.lagging { retained } else { 0 },
         lagging_entries: s.log_uniform(2, 64),
         ready_lag: if s.one_in(1, 2) { s.log_uniform(8, 64) } else { 0 },
-        term_runs: u32::from(few_terms && plan.has(Axis::Snapshots)),
+        term_runs: if few_terms && plan.has(Axis::Snapshots) { terms } else { 0 },
+        impatient: s.one_in(1, 8) && is_quick(plan),
         labels_all: true,
     };
     let tuned = |node| (0, Fault::Unlike { node, how: Oddity::Tuned(tuning) });
@@ -94,7 +104,12 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
             1 => Operation::Demote { member },
             _ => Operation::AddVoter { member, witness: false, life: 0 },
         };
-        all.push((at, Fault::Operate { node: 0, what }));
+        if s.one_in(1, 3) {
+            let (moment, strike, for_ns) =
+                (Moment::ChangeWritten, Strike::Kill, s.log_uniform(e, 20 * e));
+            all.push((at, Fault::AtMoment { moment, node: 0, after_outputs: 64, strike, for_ns }));
+        }
+        all.push((at.saturating_add(1), Fault::Operate { node: 0, what }));
     }
     let unwilling = leanings.unwilling && plan.has(Axis::Leadership);
     for at in times(plan, if unwilling { s.log_uniform(5 * e, 40 * e) } else { 0 }, &mut s) {
@@ -102,4 +117,10 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
         all.push((at, Fault::Operate { node: s.between(1, nodes), what }));
     }
     all
+}
+
+/// Whether an answer usually comes well within a heartbeat.
+fn is_quick(plan: &Plan) -> bool {
+    let way = plan.net.delay_min_ns.saturating_add(plan.net.delay_mean_ns);
+    way.saturating_mul(8) < plan.knobs.heartbeat_ns
 }

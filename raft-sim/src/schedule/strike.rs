@@ -90,8 +90,10 @@ pub struct Tuning {
     pub lagging_entries: u64,
     /// Entries that a member may lack to get a vote or the lead.
     pub ready_lag: u64,
-    /// Terms in its log; less than it can do with is as few as that.
+    /// Terms in its log.
     pub term_runs: u32,
+    /// It waits for an answer for less long than from one heartbeat to the next.
+    pub impatient: bool,
     /// Its driver gives labels to proposals of low priority too.
     pub labels_all: bool,
 }

@@ -173,6 +173,9 @@ impl<P: Process> World<'_, P> {
             }
             // What waits may be appended in the very step that tells of new room.
             Operation::Capacity { level } => self.hosts[n].capacity = *level,
+            Operation::Unreachable { peer } => {
+                self.node_at(*peer).into_iter().for_each(|t| self.feed_anew(n, t));
+            }
             Operation::Shutdown => return self.halt(n, Halts::Asked, Input::Operate(what.clone())),
             _ => {}
         }

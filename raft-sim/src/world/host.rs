@@ -368,6 +368,7 @@ impl<P: Process> World<'_, P> {
             host.special.commits.push((self.watch.now, after.commit));
             self.at_work.committed(after.commit, self.watch.now);
             self.check_data_copies(n);
+            self.check_leaving(n);
         }
         if changed.any(Changed::CONFIGURATION) {
             self.check_voice(n);

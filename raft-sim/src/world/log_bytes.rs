@@ -6,7 +6,7 @@ use super::{World, host::Host};
 use crate::{
     oracle::{Observation, sometimes::Mark},
     process::{Process, Snapshot},
-    schedule::driver::ROOMY,
+    schedule::{driver::ROOMY, plan::Plan},
 };
 
 /// A snapshot counts as at least so large where the log's growth is measured by it.
@@ -14,9 +14,12 @@ const SNAPSHOT_BYTES_MIN: u64 = 64 << 10;
 
 impl<P: Process> Host<P> {
     /// Whether half as much again was applied since its snapshot as its limit in bytes allows.
-    pub(super) fn has_outgrown_its_bytes(&self) -> bool {
+    pub(super) fn has_outgrown_its_bytes(&self, plan: &Plan) -> bool {
         let image = &self.disk.image;
-        let growth = self.special.log_bytes.map_or(0, |limits| u64::from(limits.growth));
+        let growth = self
+            .special
+            .log_bytes
+            .map_or(0, |limits| u64::from(limits.growth.max(plan.policy.growth)));
         let (newest, size) = image
             .snapshot
             .as_ref()

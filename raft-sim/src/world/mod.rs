@@ -14,6 +14,7 @@ mod drain;
 mod driver;
 mod event;
 mod faults;
+mod feeding;
 mod fork;
 mod found;
 mod history;

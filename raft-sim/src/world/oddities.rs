@@ -3,7 +3,7 @@
 
 use raft_core::{LogIndex, NodeId, Term};
 
-use super::{Event, World, host::Host, queue::Class, seats::Seat, supply::Supply};
+use super::{Event, World, feeding::Fed, host::Host, queue::Class, seats::Seat, supply::Supply};
 use crate::{
     process::{BootRefused, Input, Process, Told},
     schedule::{
@@ -45,6 +45,8 @@ pub(super) struct Special {
     pub(super) commits: Vec<(Ns, LogIndex)>,
     /// Reads of its disk that are on their way: how often each was asked for, and since when.
     pub(super) reading: Vec<(u64, u32, Ns)>,
+    /// What passed between it and each peer while it led.
+    pub(super) fed: Vec<Fed>,
     /// Options of its own.
     pub(super) tuning: Tuning,
     /// In which term it last told somebody to campaign, and where its log ended then.

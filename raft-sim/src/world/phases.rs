@@ -9,7 +9,10 @@ use super::{Event, World, host::Host, queue::Class};
 use crate::{
     oracle::{Observation, Phase},
     process::{Input, Process},
-    schedule::{Operation, plan::Axis},
+    schedule::{
+        Operation,
+        {plan::Axis, strike::Demand},
+    },
     units::Ns,
     workload::kv::Call,
 };
@@ -231,7 +234,8 @@ impl<P: Process> World<'_, P> {
         self.draw_core();
         self.moments.disarm();
         self.leave_one_useless();
-        if self.hosts.iter().all(|host| host.special.passive) {
+        let endures = self.strict.demands(Demand::Endurance);
+        if !endures && self.hosts.iter().all(|host| host.special.passive) {
             self.hosts.iter_mut().for_each(|host| host.special.passive = false);
         }
         for n in 0..self.hosts.len() {
@@ -265,7 +269,9 @@ impl<P: Process> World<'_, P> {
         let catch_up = round_trip.saturating_mul(3).saturating_mul(lag / batch + 1);
         // Members may go by longer timeouts than the plan's.
         let longest = if self.strict.on { self.longest_election().max(election) } else { election };
-        self.limit(longest.saturating_mul(30).saturating_add(catch_up));
+        // Those of priority 0 leave as long again to others.
+        let passive = endures && self.hosts.iter().any(|host| host.special.passive);
+        self.limit(longest.saturating_mul(if passive { 60 } else { 30 }).saturating_add(catch_up));
         let keeper = self.keeper();
         let probe = Call::Put { key: self.schedule.plan.work.keys, value: 1 << 62 };
         self.clients[keeper].extra.push_back(probe);

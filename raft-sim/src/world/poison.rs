@@ -69,6 +69,11 @@ impl Poison {
         self.ran >= index && self.at.binary_search(&index).is_err()
     }
 
+    /// Those that are poisonous, ascending.
+    pub(super) fn at(&self) -> &[LogIndex] {
+        &self.at
+    }
+
     /// The last one is not known to be skipped.
     pub(super) fn is_open(&self) -> bool {
         self.at.last().is_some_and(|last| *last > self.skipped)

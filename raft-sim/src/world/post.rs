@@ -23,12 +23,12 @@ impl<P: Process> World<'_, P> {
     /// Sends a message of node `n`.
     pub(super) fn send(&mut self, n: usize, to: NodeId, message: P::Message) {
         let Some(t) = self.place(to) else { return };
+        let label = P::label(&message);
         if let Some(wording) = P::wording(&message)
-            && !self.is_said(n, usize::from(t), wording)
+            && !self.is_said(n, usize::from(t), wording, &label)
         {
             return;
         }
-        let label = P::label(&message);
         // Clients of a node speak whatever it does.
         if label.kind < MessageKind::TALK {
             self.check_in_service(n);
@@ -48,6 +48,7 @@ impl<P: Process> World<'_, P> {
                 self.hosts[n].special.called = Some((label.term, label.last));
             }
             self.check_sent(n, usize::from(t), &label);
+            self.check_feeding(n, usize::from(t), &label);
         }
         let (first, last) = (label.first.0, label.last.0);
         let name = Name { kind: label.kind, term: label.term, first, last };
@@ -84,6 +85,9 @@ impl<P: Process> World<'_, P> {
         // Who queues what arrives says itself when it takes it in.
         if !foreign && !self.kind.liberties.waits_for_disk {
             self.watch.see(Observation::Delivered { node, from, label: &label });
+        }
+        if self.strict.on && label.kind == MessageKind::APPEND_REPLY {
+            self.note_answer(n, f, &label);
         }
         self.step(n, Input::Receive { from, message: flight.message }, None);
         if label.kind == MessageKind::HEARTBEAT && !copy && term == self.hosts[f].view.term {

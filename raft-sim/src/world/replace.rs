@@ -6,7 +6,7 @@
 //! with that incarnation stated. Nothing is lost by it: a dead voter is one that a quorum does
 //! without, and to the oracles the old life stays a dead node and the new one is another.
 
-use raft_core::{Incarnation, LogIndex, Membership, Term};
+use raft_core::{LogIndex, Membership, Term};
 
 use super::{Event, World, phases::Stage, queue::Class};
 use crate::{
@@ -28,8 +28,8 @@ const UNNOTICED: u64 = 8;
 enum Step {
     /// Its old life is to leave, once that is noticed.
     Remove(Ns),
-    /// Its new life is to join, as the leader of this term was asked.
-    Add(Term),
+    /// Its new life is to join, as the leader of this term was asked. The old one left at this index.
+    Add(Term, LogIndex),
 }
 
 /// The node that is being replaced; one at a time, or two dead voters could be too many.
@@ -165,10 +165,8 @@ impl<P: Process> World<'_, P> {
         let view = &self.hosts[leader].view;
         let decided = view.configuration <= view.commit;
         let settled = view.outgoing.is_empty() && decided;
-        let term = view.term;
+        let (term, index) = (view.term, view.configuration);
         let (member, voter) = (view.members.contains(&id), view.voters.contains(&id));
-        let renewed = view.lives.is_empty() && !self.strict.on
-            || view.lives.contains(&(id, Incarnation(life)));
         if !settled {
             if decided && self.stage != Stage::Chaos {
                 // Whoever was to end the joint configuration has gone home.
@@ -183,26 +181,26 @@ impl<P: Process> World<'_, P> {
             }
             Step::Remove(_) => {
                 self.hosts[n].special.seat.unannounced = None;
-                self.replacing.0 = Some((n, Step::Add(Term::ZERO)));
+                self.replacing.0 = Some((n, Step::Add(Term::ZERO, index)));
                 self.hosts[n].gone = false;
                 self.boot_soon(n);
             }
             // A leader that was deposed and does not know it may still count the old one.
-            Step::Add(_) if voter && renewed => {
+            Step::Add(_, left) if voter && index > left => {
                 self.replacing.0 = None;
                 self.progress = true;
                 self.watch.see(Observation::Met { mark: Mark::DiskReplaced });
             }
             // It waits for its promotion, which is forgotten with the reign that was asked for it, and
             // with a change of all voters: in the end it is asked for until it is there.
-            Step::Add(asked) if member && asked == term && self.stage == Stage::Chaos => {}
-            Step::Add(_) => {
+            Step::Add(asked, _) if member && asked == term && self.stage == Stage::Chaos => {}
+            Step::Add(_, left) => {
                 // Some leave it to the leader to hear which it is.
                 let unstated =
                     self.strict.demands(Demand::Endurance) && (id.0 + life).is_multiple_of(2);
                 let life = if unstated { 0 } else { life };
                 if self.operate(0, &Operation::AddVoter { member: id.0, witness: false, life }) {
-                    self.replacing.0 = Some((n, Step::Add(term)));
+                    self.replacing.0 = Some((n, Step::Add(term, left)));
                 }
             }
         }

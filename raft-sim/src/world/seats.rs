@@ -1,7 +1,7 @@
 //! What a strict run asks about the parts that members have: who joins has no voice too early, data is
 //! let go of only when that is decided, and no witness gets ahead of the disks that hold data.
 
-use raft_core::{Configuration, LogIndex, Membership, NodeId, Role};
+use raft_core::{Configuration, LogIndex, Membership, NodeId, Role, Term};
 
 use super::{World, host::Host};
 use crate::{
@@ -106,6 +106,21 @@ impl<P: Process> World<'_, P> {
         }
     }
 
+    /// Node `n` has committed more. If it learns by that that it is a witness, it does not leave the
+    /// lead before a voter with data holds all that it has appended.
+    pub(super) fn check_leaving(&mut self, n: usize) {
+        let Host { id, before, view, .. } = &self.hosts[n];
+        let left =
+            before.role == Role::Leader && view.role != Role::Leader && before.term == view.term;
+        if !left || !view.voters.contains(id) || view.members.contains(id) {
+            return;
+        }
+        let level = |host: &Host<P>| view.members.contains(&host.id) && host.view.last >= view.last;
+        if self.strict.demands(Demand::Seats) && !self.hosts.iter().any(level) {
+            self.broken(n, "it leaves the lead as a witness, ahead of every disk with data");
+        }
+    }
+
     /// Node `n` has heard `from`. If that leads and takes it for the disk that was lost, it says that it
     /// takes no part: an operator must be able to see it.
     pub(super) fn check_unannounced(&mut self, n: usize, from: usize) {
@@ -118,7 +133,8 @@ impl<P: Process> World<'_, P> {
         let is_old =
             |(peer, life): (NodeId, u64)| peer == host.id && (1..host.life).contains(&life);
         let meant = leading.peers.iter().any(|peer| is_old((peer.peer, peer.incarnation.0)));
-        // The oldest protocol level has no word for whom a message is meant.
+        // The oldest protocol level has no word for whom a message is meant, and a leader may name nobody.
+        let meant = meant && host.view.term == Term::ZERO;
         let unaware =
             meant && self.all_newest() && own.running && own.membership == Membership::Blank;
         self.hosts[n].special.seat.unannounced = Some(if unaware { heard + 1 } else { 0 });

@@ -345,7 +345,9 @@ impl<P: Process> World<'_, P> {
         let newest = host.disk.image.snapshot.as_ref().map_or(0, |snapshot| snapshot.index().0);
         let grown = host.machine.applied().0.saturating_sub(newest);
         let late = every > 0 && grown > every.saturating_mul(2).saturating_add(16)
-            || self.strict.demands(Demand::Endurance) && !left && host.has_outgrown_its_bytes();
+            || self.strict.demands(Demand::Endurance)
+                && !left
+                && host.has_outgrown_its_bytes(&self.schedule.plan);
         late.then(|| "its log has outgrown its limit, and it takes no snapshot".to_owned())
     }
 

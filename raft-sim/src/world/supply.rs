@@ -3,7 +3,7 @@
 
 use raft_core::{LogIndex, NodeId, PeerStatus, ProgressState, Role, Term};
 
-use super::{World, host::Host};
+use super::{World, host::Host, oddities::Special};
 use crate::{
     process::{Input, Process},
     schedule::{driver::ROOMY, strike::Demand},
@@ -47,6 +47,7 @@ impl<P: Process> Host<P> {
 impl<P: Process> World<'_, P> {
     /// Node `n` wants the snapshot of `index` brought to `to`, perhaps once more under the same `id`.
     pub(super) fn note_supply(&mut self, n: usize, id: u64, to: NodeId, index: LogIndex) {
+        self.place(to).into_iter().for_each(|t| self.feed_anew(n, t.into()));
         let host = &mut self.hosts[n];
         let supplies = &mut host.special.supplies;
         if self.strict.demands(Demand::Supply) && !supplies.iter().any(|known| known.id == id) {
@@ -69,7 +70,7 @@ impl<P: Process> World<'_, P> {
         self.step(n, Input::SnapshotSendFailed { id, overloaded }, None);
     }
 
-    /// Node `n` lets go of its log up to `index`. Only a limit in bytes, a full store or a skipped
+    /// Node `n` lets go of its log up to `index`. Only a limit in bytes or terms, a full store or a skipped
     /// command may take what a peer that answers will need behind its snapshot.
     pub(super) fn check_retention(&mut self, n: usize, index: LogIndex) {
         for at in 0..self.hosts[n].special.supplies.len() {
@@ -80,7 +81,8 @@ impl<P: Process> World<'_, P> {
             }
             supply.state = State::Outrun;
             let (to, under, from) = (supply.to, supply.under, supply.index);
-            let pressed = host.special.log_bytes.is_some() || host.capacity < ROOMY;
+            let Special { log_bytes, tuning, .. } = &host.special;
+            let pressed = log_bytes.is_some() || tuning.term_runs > 0 || host.capacity < ROOMY;
             let needs = |peer: PeerStatus| !peer.silent && peer.matched < from;
             if !pressed && !self.poison.skip_asked && host.status_of(to, under).is_some_and(needs) {
                 self.broken(n, "it drops the log behind a snapshot that is on its way");

@@ -10,7 +10,7 @@ use raft_core::{DisableReason, EntryKind, NodeId, Options};
 use super::{Event, World, phases::Stage, queue::Class};
 use crate::{
     oracle::{Observation, sometimes::Mark},
-    process::{Entry, Input, Process, Wording},
+    process::{Entry, Input, MessageLabel, Process, Wording},
     schedule::{Operation, strike::Demand},
     units::Ns,
 };
@@ -109,7 +109,13 @@ impl<P: Process> World<'_, P> {
     }
 
     /// A message of node `n` to node `t` has been put into words. Whether there were any.
-    pub(super) fn is_said(&mut self, n: usize, t: usize, wording: Wording) -> bool {
+    pub(super) fn is_said(
+        &mut self,
+        n: usize,
+        t: usize,
+        wording: Wording,
+        label: &MessageLabel,
+    ) -> bool {
         let Wording { version, sayable } = wording;
         if !sayable {
             self.watch.see(Observation::Met { mark: Mark::MessageNotInVersion });
@@ -120,6 +126,15 @@ impl<P: Process> World<'_, P> {
         }
         let at = n * self.hosts.len() + t;
         let before = self.versions.spoken[at].replace(version);
+        let older = version < self.hosts[n].level.min(self.hosts[t].level);
+        let first = before.is_none() && self.versions.spoken[t * self.hosts.len() + n].is_none();
+        if first
+            && older
+            && label.authority != Default::default()
+            && self.strict.demands(Demand::Promptness)
+        {
+            self.broken(n, "it asks for votes in words too old to say that it was told to");
+        }
         let risen = before.is_some_and(|before| before < version);
         if risen && version == Options::LEVEL_MAX && self.all_newest() {
             self.watch.see(Observation::Met { mark: Mark::LevelRaised });

@@ -62,16 +62,16 @@ impl Node {
         if !asks || self.changes.told_removed {
             return;
         }
-        let widely = self.asks_learners();
+        // Perhaps the voters that it knows were removed as well, and its learners are those of today.
+        let widely = self.has_long_heard_no_leader();
         for peer in &mut self.peers {
             peer.request_due = peer.seat.is_voter() || widely;
         }
         self.leave_fast_path();
     }
 
-    /// Who has heard no leader for long was perhaps removed, and the voters that it knows as well.
-    /// Its learners may be the voters of today, who can tell.
-    pub(crate) fn asks_learners(&self) -> bool {
+    /// Whether even a node of the lowest priority would have stood since a leader was last heard.
+    pub(crate) fn has_long_heard_no_leader(&self) -> bool {
         let heard = self.contact.map_or(self.booted_at, |(_, at)| at);
         let patience = self.options.election_max_ns.saturating_mul(ALONE_TIMEOUTS);
         self.now.since(heard) > patience
@@ -136,7 +136,7 @@ impl Node {
 
     /// Repeats the request to everybody who has not answered (thesis §3.3).
     pub(crate) fn ask_again(&mut self) {
-        let widely = self.asks_learners();
+        let widely = self.has_long_heard_no_leader();
         for peer in &mut self.peers {
             peer.request_due |= peer.granted.is_none() && (peer.seat.is_voter() || widely);
         }

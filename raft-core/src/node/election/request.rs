@@ -3,8 +3,8 @@
 //! An operator may make the election timer run out now, and no more: the election is an ordinary one.
 //! What this node has promised a leader who builds a lease on it is the one thing no request shortens.
 //! A low priority stretches the wait before a campaign. One of priority 0 campaigns only where others
-//! asked and had the shorter log, and hands over as soon as one of them is level. Neither changes how
-//! votes are judged, so the group stays live without its favourites.
+//! asked and had the shorter log, or nobody has led for long, and hands over as soon as another is level.
+//! Neither changes how votes are judged, so the group stays live without its favourites.
 
 use crate::{
     error::Rejected,
@@ -127,7 +127,7 @@ impl Node {
     pub(crate) fn may_campaign(&self) -> bool {
         self.may_stand()
             && self.options.can_lead
-            && (self.options.priority > 0 || self.is_needed())
+            && (self.options.priority > 0 || self.is_needed() || self.has_long_heard_no_leader())
             && self.lifecycle() == Lifecycle::Running
             && self.has_room_for_a_term()
             // A leader begins with an entry of its own.

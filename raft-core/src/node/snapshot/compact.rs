@@ -55,7 +55,7 @@ impl Node {
     /// Whether the index of terms can take one more. A snapshot is asked for long before it is
     /// full; where that does not help, nothing of another term is appended.
     pub(crate) fn has_room_for_a_term(&self) -> bool {
-        self.log.term_runs() < self.options.term_runs_max as usize
+        self.log.term_runs() < self.options.room_for_terms()
     }
 
     /// Lets go of what nobody needs. Small gains wait: while a slow peer is all that holds the

@@ -66,13 +66,21 @@ impl Node {
         if !open {
             return Err(Rejected::Stale);
         }
-        if answer.reason == TransferRefusal::Ineligible
-            && let Some(peer) = self.peer_mut(from)
-        {
-            peer.unwilling = true;
+        if answer.reason == TransferRefusal::Ineligible {
+            self.note_unwilling(from);
         }
         self.close_transfer(OperationFailure::Refused(answer.reason));
         Ok(())
+    }
+
+    /// `from` does not want to lead. Once nobody who could is left to ask, the others get another turn:
+    /// they may want to by now.
+    fn note_unwilling(&mut self, from: NodeId) {
+        let untried = |peer: &Peer| !peer.unwilling && self.judge_target(peer).is_ok();
+        let again = !self.peers.iter().any(|peer| peer.id != from && untried(peer));
+        for peer in &mut self.peers {
+            peer.unwilling = peer.id == from || peer.unwilling && !again;
+        }
     }
 
     /// When a transfer is given up, or its outcome ends as unknown.
