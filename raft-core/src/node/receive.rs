@@ -65,7 +65,7 @@ impl Node {
             || envelope.to_incarnation == Incarnation(0) && self.hard.newcomer;
         let Envelope { cluster, epoch, from, from_incarnation, term, message, .. } = *envelope;
         let kind = message.kind();
-        let append = matches!(message, Message::AppendEntries(_));
+        let feeds = matches!(message, Message::AppendEntries(_) | Message::InstallMeta(_));
         let asks = message.may_come_from_unknown();
         let leads = is_from_leader(&message);
         let newer = self.peer(from).is_some_and(|peer| peer.is_newer_disk(from_incarnation));
@@ -85,7 +85,7 @@ impl Node {
             self.changes.unannounced = false;
             self.changed(Changed::LIFECYCLE);
         }
-        if append && self.changes.other_incarnation {
+        if feeds && self.changes.other_incarnation {
             self.changes.addressed = addressed;
         }
         self.counters.received(kind);

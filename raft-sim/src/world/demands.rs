@@ -104,7 +104,10 @@ impl<P: Process> World<'_, P> {
         // The layer keeps what its clients ask for, and offers it elsewhere.
         let judged = self.strict.demands(Demand::Promptness) && self.layer.is_none();
         let standing = host.process.as_ref().filter(|_| judged).and_then(P::standing);
-        if standing.is_some_and(|it| it.machine_failed) && !host.tickets.is_empty() {
+        // What an earlier lead left open may have been cut off, and waits for no machine.
+        let leads = host.view.role == Role::Leader;
+        let waits = |asked: &Asked| leads && asked.at > host.special.role_since;
+        if standing.is_some_and(|it| it.machine_failed) && host.tickets.values().any(waits) {
             self.broken(n, "its machine has failed, and proposals wait for it");
         }
     }

@@ -5,7 +5,7 @@ use raft_core::{LogIndex, Role, Term};
 
 use super::World;
 use crate::{
-    process::{Claim, MessageKind, MessageLabel, Process},
+    process::{Claim, MessageKind, MessageLabel, PeerView, Process},
     schedule::strike::Demand,
 };
 
@@ -56,17 +56,23 @@ impl<P: Process> World<'_, P> {
         let fed = self.fed(n, t);
         let before = *fed;
         match label.kind {
-            MessageKind::INSTALL_META => fed.sent = LogIndex::ZERO,
+            MessageKind::INSTALL_META => (fed.asked, fed.sent) = (label.round, LogIndex::ZERO),
             MessageKind::HEARTBEAT => fed.asked = label.round,
             MessageKind::APPEND => (fed.asked, fed.sent) = (label.round, fed.sent.max(label.last)),
             _ => return,
         }
         let host = &self.hosts[n];
-        let carries = |index: LogIndex| (label.first..=label.last).contains(&index);
-        let passed = |index: &LogIndex| *index <= host.machine.applied() && !host.machine_failed;
-        let owed = before.asked == 0 || before.answered < before.asked;
+        let append = label.kind == MessageKind::APPEND;
+        let carries = |index: LogIndex| append && (label.first..=label.last).contains(&index);
+        let passed = |index: &LogIndex| {
+            *index <= host.machine.applied() && !host.machine_failed && !self.recovering.has_begun()
+        };
+        let lacks = |peer: &PeerView| peer.peer == self.hosts[t].id && peer.matched < before.sent;
+        let owed = before.sent == LogIndex::ZERO
+            || before.answered < before.asked
+            || host.view.peers.iter().any(lacks);
         // A probe carries one entry, and is repeated.
-        if label.kind == MessageKind::APPEND && label.first < before.sent.min(label.last) {
+        if append && label.first < before.sent.min(label.last) {
             self.broken(n, "it sends entries again that nobody said were lost");
         } else if self.poison.at().iter().copied().filter(passed).any(carries) {
             self.broken(n, "it sends a command that the group has skipped");

@@ -357,6 +357,7 @@ impl<P: Process> World<'_, P> {
         }
         if before.role != after.role {
             self.net.nth[n].clear();
+            host.special.role_since = self.watch.now;
         }
         self.progress |= changed.any(Changed::COMMIT.and(Changed::APPLIED).and(Changed::LOG));
         self.watch.digest_view(node, changed, after);

@@ -47,6 +47,8 @@ pub(super) struct Special {
     pub(super) reading: Vec<(u64, u32, Ns)>,
     /// What passed between it and each peer while it led.
     pub(super) fed: Vec<Fed>,
+    /// When it came to its role.
+    pub(super) role_since: Ns,
     /// Options of its own.
     pub(super) tuning: Tuning,
     /// In which term it last told somebody to campaign, and where its log ended then.

@@ -79,7 +79,10 @@ impl<P: Process> World<'_, P> {
         // Who cannot work hands the lead to somebody who can, and who is level is promoted: only the
         // newest version says how far a machine is.
         let useless = self.hosts.iter().any(|host| host.special.useless);
-        let joins = self.strict.brings_in_members() && !self.strict.demands(Demand::Endurance);
+        // A leader of the older one does not ask.
+        let all_old = self.hosts.iter().all(|host| host.level < Options::LEVEL_MAX);
+        let joins =
+            self.strict.brings_in_members() && !(all_old && self.strict.demands(Demand::Endurance));
         let wanted = self.schedule.plan.versions.finish
             || useless
             || joins
@@ -128,11 +131,7 @@ impl<P: Process> World<'_, P> {
         let before = self.versions.spoken[at].replace(version);
         let older = version < self.hosts[n].level.min(self.hosts[t].level);
         let first = before.is_none() && self.versions.spoken[t * self.hosts.len() + n].is_none();
-        if first
-            && older
-            && label.authority != Default::default()
-            && self.strict.demands(Demand::Promptness)
-        {
+        if first && older && label.authority.is_some() && self.strict.demands(Demand::Promptness) {
             self.broken(n, "it asks for votes in words too old to say that it was told to");
         }
         let risen = before.is_some_and(|before| before < version);

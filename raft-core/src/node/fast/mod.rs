@@ -71,7 +71,9 @@ impl Node {
     /// Nobody is elected, nobody hands over, nobody is owed an answer of an election.
     fn is_role_settled(&self) -> bool {
         let role = match &self.role {
-            RoleState::Leader(leader) => leader.transfer.is_none() && !self.must_leave(),
+            RoleState::Leader(leader) => {
+                leader.transfer.is_none() && leader.alive_transfers.are_none() && !self.must_leave()
+            }
             RoleState::Follower => true,
             RoleState::PreCandidate { .. } | RoleState::Candidate => false,
         };

@@ -269,8 +269,7 @@ impl Node {
         let plain = matched <= self.log.last_index()
             && reply.round <= leader.round
             && peer.progress.state == ProgressState::Replicate
-            && !peer.silence.is_silent()
-            && leader.alive_transfers.are_none();
+            && !peer.silence.is_silent();
         if !plain {
             return None;
         }

@@ -66,7 +66,7 @@ impl Node {
         self.answer.found |= take(&mut self.answer.told_refusal);
         let verified = self.take_entries(append.previous.index, append.entries);
         self.verified = self.verified.max(verified);
-        if self.hard.newcomer {
+        if self.hard.newcomer || self.changes.other_incarnation {
             self.judge_newcomer(append.commit);
         }
         if let Some(commit) = self.learnt_commit(self.short_of_data_gate(append.commit))
@@ -80,11 +80,15 @@ impl Node {
     /// A disk that a leader brought up is level once it holds what was committed when the leader
     /// wrote, and an entry of the leader's own term. The configuration it joined in is the newest
     /// of all before that: whatever it was in the past, from now on it knows its place. That is on
-    /// disk before the leader hears that the entries are.
+    /// disk before the leader hears that the entries are. A log that names another disk in its place
+    /// is of the past all the same: it came by messages that were meant for that one.
     fn judge_newcomer(&mut self, committed: LogIndex) {
         let own_term = self.log.term_at(self.verified) == Some(self.hard.term);
-        if own_term && self.verified >= committed {
-            self.hard.change(&mut self.writes).newcomer = false;
+        let level = own_term && self.verified >= committed;
+        let newcomer =
+            if self.is_another() { self.hard.joined } else { self.hard.newcomer && !level };
+        if newcomer != self.hard.newcomer {
+            self.hard.change(&mut self.writes).newcomer = newcomer;
             self.changed(Changed::LIFECYCLE);
         }
     }
