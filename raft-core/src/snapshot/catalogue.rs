@@ -334,6 +334,18 @@ mod tests {
     }
 
     #[test]
+    fn one_taken_again_in_the_place_of_a_damaged_one_is_sound() {
+        for digest in [0, 5] {
+            let mut sut = with(1, false, &[3, 6]);
+            sut.mark_damaged(LogIndex(6)).unwrap();
+            let again = SnapshotMeta { digest, ..meta(6) };
+            sut.add(again.clone()).unwrap();
+            assert_eq!(deletable(&mut sut), [3]);
+            assert_eq!(sut.newest().unwrap().meta, again);
+        }
+    }
+
+    #[test]
     fn whoever_holds_or_names_one_keeps_it() {
         let mut sut = with(1, false, &[3, 6, 9]);
         sut.name(LogIndex(3), "before the move").unwrap();

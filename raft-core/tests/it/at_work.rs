@@ -5,9 +5,9 @@
 
 use raft_core::{
     Capacity, ChangeError, ConfigAction, ConfigChange, Configuration, Incarnation, Input,
-    Lifecycle, LogIndex, Membership, NoLease, NodeId, OperationFailure, OperationTicket, Options,
-    Outcome, Priority, Proposal, ReadFailure, ReadLevel, ReadRequest, Readiness, Role, Settings,
-    TransferRequest, UnknownReason,
+    Lifecycle, LogIndex, Membership, Message, NoLease, NodeId, OperationFailure, OperationTicket,
+    Options, Outcome, Priority, Proposal, ReadFailure, ReadLevel, ReadRequest, Readiness, Role,
+    Settings, TransferRequest, UnknownReason,
 };
 
 use crate::{membership::*, rig::*, server::Server};
@@ -219,15 +219,19 @@ fn a_witness_to_be_that_leads_leaves_no_more_behind_than_others_have() {
     rig.run(200 * MS);
     // It is decided once both disks with data hold it.
     rig.restart(1);
-    let mut told = 0;
-    while leader(&rig) == Some(3) && told < 1_000 {
+    // Whenever n3 hears an answer, something newer is on its way to the others.
+    for _ in 0..100 {
+        if leader(&rig) != Some(3) {
+            break;
+        }
+        rig.tick(3);
+        rig.deliver(|e| e.to.0 != 3);
         let now = rig.now;
         let _refused = rig.at(3).node.propose(now, "y".into());
         rig.drain(3);
-        rig.tick(3);
-        rig.deliver_all();
-        told += 1;
+        rig.deliver(|e| e.to.0 == 3);
     }
+    assert_ne!(rig.node(3).role(), Role::Leader);
     rig.lose_all();
     let longest = [1, 2].map(|id| rig.node(id).last()).into_iter().max();
     assert!(rig.node(3).last() <= longest.unwrap(), "it would refuse its vote to both");
@@ -431,6 +435,128 @@ fn a_leader_with_a_replaced_disk_takes_in_others() {
     assert_eq!(rig.node(third).membership(), Membership::Voter);
 }
 
+/// n1 leads n2. n3 was a learner and is removed; its disk, 103, has made way for an empty one, 999.
+/// n1 has a snapshot of index 1, and both have one of index 2, which names the old disk.
+fn with_a_new_disk() -> Rig {
+    let mut rig = Rig::joined_by(2, 1, plain());
+    rig.elect_among(1, &[1, 2]);
+    rig.step(1, Input::TakeSnapshot).unwrap();
+    assert_eq!(rig.carry(1, third_as_learner(103, false)), 2);
+    for id in [1, 2] {
+        rig.step(id, Input::TakeSnapshot).unwrap();
+    }
+    rig.carry(1, remove(3));
+    rig.crash(3, 0);
+    let mut hard = hard_state(3);
+    hard.incarnation = Incarnation(999);
+    let server = rig.at(3);
+    server.disk = Disk::empty(hard);
+    server.blank = true;
+    rig.restart(3);
+    rig
+}
+
+fn third_as_learner(incarnation: u64, witness: bool) -> ConfigAction {
+    ConfigAction::AddLearner { node: NodeId(3), incarnation: Incarnation(incarnation), witness }
+}
+
+/// n1 brings up n3 as far as the snapshot that names its old disk; what follows is lost.
+fn give_the_snapshot(rig: &mut Rig) {
+    for _ in 0..100 {
+        rig.tick(1);
+        rig.deliver(|_| true);
+        rig.deliver_parcels();
+        if let Some(image) = &rig.at(3).disk.snapshot {
+            assert_eq!(image.meta.configuration.incarnation(NodeId(3)), Incarnation(103));
+            return rig.lose_all();
+        }
+    }
+    panic!("n3 is sent no snapshot");
+}
+
+#[track_caller]
+fn third_is_brought_up(rig: &mut Rig) {
+    rig.run(3_000 * MS);
+    let leader = leader(rig).unwrap();
+    assert_eq!(rig.progress(leader, 3).0, rig.node(leader).last().index.0);
+    assert_eq!(rig.node(3).lifecycle(), Lifecycle::Running);
+}
+
+#[test]
+fn who_returns_unstated_is_brought_up_by_the_next_leader_too() {
+    let mut rig = with_a_new_disk();
+    rig.begin_change(1, add_learner(3));
+    give_the_snapshot(&mut rig);
+    rig.elect_among(2, &[1, 2]);
+    third_is_brought_up(&mut rig);
+}
+
+#[test]
+fn who_returns_unstated_is_brought_up_though_its_old_disk_is_heard_first() {
+    let mut rig = with_a_new_disk();
+    rig.begin_change(1, add_learner(3));
+    let mut late = envelope(3, 1, 1, matched(2, 1));
+    late.from_incarnation = Incarnation(103);
+    rig.receive(late).unwrap();
+    third_is_brought_up(&mut rig);
+}
+
+#[test]
+fn who_returns_unstated_is_brought_up_from_a_snapshot_without_data() {
+    let mut rig = with_a_new_disk();
+    rig.begin_change(1, third_as_learner(0, true));
+    give_the_snapshot(&mut rig);
+    assert!(rig.node(3).snapshot().unwrap().lacks_data());
+    third_is_brought_up(&mut rig);
+}
+
+#[test]
+fn who_returns_unstated_is_brought_up_though_it_took_what_was_meant_for_its_old_disk() {
+    let mut rig = with_a_new_disk();
+    let early = rig.at(1).disk.older[0].clone();
+    rig.stage(3, early, 1, 1).unwrap();
+    // The first makes it level, the second names the old disk.
+    for entries in [entries(1, &[]), rig.entries_of(1, 2, 2)] {
+        let mut old = envelope(1, 3, 1, append((1, 1), &[], 1, 1));
+        let Message::AppendEntries(append) = &mut old.message else { unreachable!() };
+        (append.entries, old.to_incarnation) = (entries, Incarnation(0));
+        rig.receive(old).unwrap();
+    }
+    assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined);
+    rig.elect_among(2, &[1, 2]);
+    rig.begin_change(2, add_learner(3));
+    third_is_brought_up(&mut rig);
+}
+
+#[test]
+fn the_next_leader_does_not_count_on_a_voter_that_has_not_read_of_its_return() {
+    // n3 hears heartbeats and answers them, and gets no entry.
+    let starve = |rig: &mut Rig, leader| {
+        for _ in 0..10 {
+            rig.tick(leader);
+            for _ in 0..4 {
+                rig.take(|e| {
+                    e.to.0 == 3 && is_append(e) && !as_append(&e.message).entries.is_empty()
+                });
+                rig.deliver(|_| true);
+            }
+        }
+    };
+    let mut rig = with_a_new_disk();
+    rig.begin_change(1, third_as_learner(999, false));
+    give_the_snapshot(&mut rig);
+    starve(&mut rig, 1);
+    rig.begin_change(1, promote(3));
+    starve(&mut rig, 1);
+    rig.elect_among(2, &[1, 2]);
+    starve(&mut rig, 2);
+    assert_eq!((rig.node(3).last(), rig.node(3).lifecycle()), (at(1, 2), Lifecycle::Quarantined));
+    let refused = rig.change(2, remove(1));
+    assert!(matches!(refused, Err(ChangeError::WouldBreakQuorum { .. })), "{refused:?}");
+    third_is_brought_up(&mut rig);
+    rig.carry(2, remove(1));
+}
+
 #[test]
 fn a_full_store_is_given_room_though_a_member_is_dead() {
     let mut rig = steady(Options::default());
@@ -499,6 +625,26 @@ fn the_lease_comes_back_though_the_target_of_a_hand_over_died() {
 }
 
 #[test]
+fn the_lease_comes_back_where_the_leaders_own_write_is_the_last_to_finish() {
+    let mut rig = steady(with(|o| o.lease = true));
+    let (to, told) = (Some(NodeId(2)), rig.node(1).last());
+    rig.step(1, Input::TransferLeader(TransferRequest { to, replace: false })).unwrap();
+    rig.crash(2, 0);
+    rig.at(1).slow_disk = true;
+    // The hand-over is given up with an entry, which n3 has first.
+    for _ in 0..100 {
+        if rig.node(3).last() == told {
+            rig.run(50 * MS);
+        }
+    }
+    assert_eq!((rig.progress(1, 3).0, rig.commit(1)), (told.index.0 + 1, told.index.0));
+    assert!(rig.node(1).lease().is_err());
+    rig.ack(1);
+    rig.run(200 * MS);
+    assert!(rig.node(1).lease().is_ok(), "{:?}", rig.node(1).lease());
+}
+
+#[test]
 fn what_low_priority_holds_is_given_back_entry_by_entry() {
     // A loader with two proposals of 200 kB open, of which the queue takes 20.
     let mut rig = steady(Options::default());
@@ -536,6 +682,36 @@ fn a_member_that_keeps_up_like_the_voters_is_ready() {
         }
     }
     assert!(rig.voters_at(1).0.contains(&4), "{:?}", rig.node(1).peer_readiness(NodeId(4)));
+}
+
+#[test]
+fn where_no_machine_is_spoken_of_who_holds_the_log_is_ready_to_vote_and_to_lead() {
+    let mut rig = steady(with(|o| (o.level, o.ready_lag_max) = (0, 5)));
+    work(&mut rig, 10);
+    let fourth = rig.add_blank();
+    rig.begin_change(1, add_voter(fourth));
+    work(&mut rig, 10);
+    assert_eq!(rig.voters_at(1).0, [1, 2, 3, fourth]);
+    rig.step(1, Input::TransferLeader(TransferRequest::default())).unwrap();
+    rig.run(1_000 * MS);
+    assert!(leader(&rig).is_some_and(|id| id != 1));
+}
+
+#[test]
+fn a_linearizable_read_ends_when_its_member_becomes_a_witness() {
+    let mut rig = steady(Options::default());
+    rig.at(3).slow_apply = true;
+    rig.propose(1, "x");
+    rig.run(100 * MS);
+    let ask =
+        ReadRequest { level: ReadLevel::Linearizable, min_index: LogIndex(0), deadline: None };
+    let now = rig.now;
+    let ticket = rig.at(3).node.read_with(now, ask).unwrap();
+    rig.drain(3);
+    rig.deliver_all();
+    rig.carry(1, ConfigAction::ToWitness { node: NodeId(3) });
+    assert!(rig.at(3).ready.is_empty(), "its machine never saw that entry");
+    assert_eq!(rig.at(3).failed_reads, [(ticket, ReadFailure::ApplyHalted)]);
 }
 
 #[test]

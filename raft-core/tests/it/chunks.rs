@@ -56,6 +56,8 @@ struct Pair {
     reads: Vec<(u64, u32)>,
     /// Writes not yet done: stage, offset, bytes.
     writes: Vec<(StageId, u64, Bytes)>,
+    /// `run` does no write.
+    store_hangs: bool,
     finishes: Vec<StageId>,
     stage: Option<(StageId, Vec<u8>)>,
     description: Option<raft_core::SnapshotMeta>,
@@ -78,6 +80,7 @@ impl Pair {
             to_sender: Vec::new(),
             reads: Vec::new(),
             writes: Vec::new(),
+            store_hangs: false,
             finishes: Vec::new(),
             stage: None,
             description: None,
@@ -170,7 +173,7 @@ impl Pair {
         for _ in 0..10_000 {
             if !self.reads.is_empty() {
                 self.read_one();
-            } else if !self.writes.is_empty() {
+            } else if !self.writes.is_empty() && !self.store_hangs {
                 self.write_one();
             } else if let Some(stage) = self.finishes.pop() {
                 self.tell_receiver(ReceiverInput::Finished { stage });
@@ -521,6 +524,19 @@ fn a_sender_gives_up_in_silence_and_at_the_end_of_its_term() {
     pair.tell_sender(SenderInput::Message(ChunkMessage::Want { stream, session, offset: 0 }));
     pair.tell_sender(SenderInput::Read { offset: 0, bytes: Bytes::from_static(b"short") });
     assert_eq!(pair.ended, [Err(SendFailure::Failed)]);
+}
+
+#[test]
+fn a_sender_gives_up_on_who_answers_and_takes_nothing() {
+    // Its store hangs, or it takes smaller chunks than are made.
+    for (store_hangs, chunk_bytes) in [(true, 64), (false, 128)] {
+        let mut pair = Pair::new();
+        pair.store_hangs = store_hangs;
+        let options = ChunkOptions { chunk_bytes, idle_ns: 100 * MS, ..options() };
+        pair.sender = ChunkSender::new(options, NodeId(1), pair.send.clone(), pair.now);
+        pair.run();
+        assert_eq!((pair.ended, pair.sender.confirmed()), (vec![Err(SendFailure::Failed)], 0));
+    }
 }
 
 #[test]

@@ -473,3 +473,25 @@ fn a_copy_becomes_a_group_of_its_own_and_hears_nothing_of_the_old_one() {
     broken.terms.clear();
     assert!(matches!(fork(&options, broken, to), Err(ForkError::Boot(_))));
 }
+
+#[test]
+fn a_plan_that_only_its_keeper_carried_out_can_be_followed_by_another() {
+    let mut rig = Rig::new(5);
+    rig.elect(1);
+    rig.propose(1, "late");
+    for id in [1, 2, 5] {
+        rig.crash(id, 0);
+    }
+    let first = plan(&mut rig, &[3, 4], 77);
+    let (keeper, other) = (first.keep.0, 7 - first.keep.0);
+    recover(&mut rig, keeper, &first).unwrap();
+    rig.deliver(|e| (e.from.0, e.to.0) == (1, other));
+    rig.lose_all();
+    assert!(accept(&mut rig, other, &first).is_err(), "its log has grown since it was inspected");
+    let second = plan(&mut rig, &[3, 4], 78);
+    accept(&mut rig, 7 - second.keep.0, &second).unwrap();
+    let ticket = recover(&mut rig, second.keep.0, &second).unwrap();
+    rig.run(3_000 * MS);
+    assert!(matches!(rig.ended(second.keep.0, ticket), Some(Ok(_))));
+    assert_eq!(rig.log(3), rig.log(4));
+}

@@ -27,7 +27,7 @@ fn led_with(options: raft_core::Options) -> Rig {
 }
 
 /// n1 and n2 went on to index 9 and compacted; n3 was away since index 1.
-fn one_behind() -> Rig {
+pub(crate) fn one_behind() -> Rig {
     let mut rig = led_with(eager());
     rig.slow_parcels = true;
     for _ in 0..8 {
@@ -575,4 +575,40 @@ fn a_machine_that_kept_its_state_goes_on_where_it_stands() {
     rig.tell(1, 3, 1, append((1, 2), &[1, 1], 4, 9)).unwrap();
     assert_eq!(rig.at(3).asked_takes[0].1.position, at(1, 4));
     assert_eq!(rig.at(3).asked_takes[0].1.settings, settings);
+}
+
+#[test]
+fn nothing_is_applied_before_the_install_of_a_leaders_snapshot_is_reported() {
+    let mut rig = one_behind();
+    rig.slow_parcels = false;
+    rig.at(3).slow_apply = true;
+    rig.run(200 * MS);
+    rig.propose(1, "x");
+    rig.run(200 * MS);
+    assert_eq!((rig.at(3).installs.len(), rig.commit(3)), (1, 10));
+    assert_eq!(rig.applied(3), [(1, None)]);
+    rig.step(3, Input::Applied(LogIndex(9))).unwrap();
+    assert_eq!(rig.applied(3), [(1, None), (10, None)]);
+}
+
+#[test]
+fn a_transfer_to_a_learner_takes_no_voters_place() {
+    let mut options = eager();
+    options.snapshot_sends_max = 1;
+    let mut rig = led_with(options);
+    rig.slow_parcels = true;
+    for _ in 0..8 {
+        rig.propose(1, "x");
+        rig.deliver_among(&[1, 2]);
+    }
+    rig.run(100 * MS);
+    let learner = rig.add_blank();
+    rig.carry(1, crate::membership::add_learner(learner));
+    // The transfer to n3 fails. The learner gets the only place, and keeps it.
+    let (id, failure) = (rig.parcels.remove(0).send.id, SendFailure::Failed);
+    rig.step(1, Input::SnapshotSendFailed { id, failure }).unwrap();
+    rig.run(5_000 * MS);
+    let mut served: Vec<u64> = rig.parcels.iter().map(|parcel| parcel.send.to.0).collect();
+    served.dedup();
+    assert!(served.starts_with(&[learner, 3]), "{served:?}");
 }

@@ -617,3 +617,45 @@ fn a_former_witness_that_leads_sends_a_snapshot_where_its_log_has_stubs() {
     assert_eq!(rig.node(4).applied(), rig.node(3).commit());
     assert!(!kinds(&mut rig, 4).iter().any(|kind| kind.is_stub()));
 }
+
+#[test]
+fn what_is_read_back_for_a_witness_ends_where_the_second_data_disk_does() {
+    let mut options = plain();
+    options.witness_after_data_copy = true;
+    let mut rig = with_witness(options);
+    rig.propose(1, "on two disks");
+    rig.deliver_among(&[1, 2]);
+    let safe = rig.node(2).durable();
+    rig.propose(1, "on one");
+    rig.lose_all();
+    // After a restart n1 has both on its disk alone. n2 votes, and writes nothing more.
+    rig.crash(1, 0);
+    rig.restart(1);
+    rig.expire(1);
+    rig.deliver(is_request);
+    rig.at(2).slow_disk = true;
+    rig.run(500 * MS);
+    assert_eq!((rig.node(1).role(), rig.node(2).durable()), (Role::Leader, safe));
+    assert_eq!(rig.node(3).last().index, safe);
+}
+
+#[test]
+fn a_witness_to_be_that_needs_a_snapshot_gets_one_with_data() {
+    let mut rig = crate::snapshots::one_behind();
+    rig.slow_parcels = false;
+    rig.at(2).up = false;
+    let ticket = rig.begin_change(1, to_witness(3));
+    rig.run(1_000 * MS);
+    assert_eq!(rig.ended(1, ticket), None, "it may still be taken back");
+    assert!(!rig.node(3).snapshot().unwrap().lacks_data());
+    assert_eq!(rig.servers[2].machine, rig.servers[0].machine);
+}
+
+#[test]
+fn a_witness_writes_its_own_snapshot_without_a_further_step() {
+    let mut rig = with_witness(plain());
+    let (now, commit) = (rig.now, rig.node(3).commit());
+    rig.at(3).node.take_snapshot(now).unwrap();
+    rig.drain(3);
+    assert_eq!(rig.at(3).disk.snapshot.as_ref().map(|image| image.meta.index()), Some(commit));
+}
