@@ -464,7 +464,7 @@ pub enum HaltReason {
         /// The entry.
         index: LogIndex,
     },
-    /// The log holds more terms than `Options::term_runs_max` allows.
+    /// The log holds more terms than `Options::term_runs_max`, and more than 1,024.
     TooManyTerms,
     /// Term or index reached the end of the number range.
     NumberRange,

@@ -114,6 +114,7 @@ impl Node {
                 pre_vote_rounds: 0,
                 waited: false,
                 slow_losses: 0,
+                unopposed: 0,
                 needed: false,
             },
             verified: LogIndex::ZERO,

@@ -177,7 +177,7 @@ impl Node {
         d.flag(self.options.can_lead);
         d.flag(self.election.needed);
         d.flag(self.election.waited);
-        d.word(u64::from(self.election.slow_losses));
+        d.word(u64::from(self.election.slow_losses) | u64::from(self.election.unopposed) << 8);
         self.fold_pace(now, |word| d.word(word));
         d.moment(now, self.deadline());
         match &self.role {

@@ -363,6 +363,20 @@ impl Node {
         self.begin_transfer(to, None);
     }
 
+    /// Who could do what hangs here does not want to lead. The next is asked at once. If there is none the
+    /// lead is given up: those of priority 0 take it only where nobody has it.
+    pub(crate) fn offer_was_refused(&mut self) {
+        let [disk, machine, _] = self.hanging();
+        if !(disk || machine) {
+            return;
+        }
+        if self.better_leader().is_none() {
+            self.step_down();
+        } else if let RoleState::Leader(leader) = &mut self.role {
+            leader.offer_at = self.now;
+        }
+    }
+
     /// The most caught-up member that is ready and does what hangs here.
     fn better_leader(&self) -> Option<NodeId> {
         let [disk, machine, store] = self.hanging();

@@ -89,6 +89,9 @@ impl Node {
         if was == Role::Leader {
             // Only a deposed leader has no timer running; others keep theirs (§3.4).
             self.restart_election_timer();
+            if self.own_seat.is_witness() {
+                self.update_contents();
+            }
         }
         if self.leader != leader {
             self.election.needed &= leader.is_none();

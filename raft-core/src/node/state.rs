@@ -33,10 +33,13 @@ pub(crate) struct Election {
     pub(crate) pre_vote_rounds: u32,
     /// It left others the time to stand first.
     pub(crate) waited: bool,
-    /// It refused a candidate for its log and knows of no leader: perhaps it alone can win.
+    /// It knows of no leader, and refused a candidate for its log or was long unopposed: perhaps it
+    /// alone can win.
     pub(crate) needed: bool,
     /// Elections that it lost since somebody led, after its own vote had taken long to write.
     pub(crate) slow_losses: u8,
+    /// Of priority 0: timeouts after which a quorum would have elected it, and still nobody led.
+    pub(crate) unopposed: u8,
 }
 
 /// The machine as seen from here: what it was given and how far it is.

@@ -116,6 +116,8 @@ pub(crate) struct Stored {
     #[serde(default)]
     slow_losses: u8,
     #[serde(default)]
+    unopposed: u8,
+    #[serde(default)]
     needed: bool,
     #[serde(default)]
     pace: Lazy<Pace>,
@@ -152,7 +154,7 @@ same! {
     clock_regressions heard pace;
     election: Election {
         at = election_at, jitter = jitter, retry_at = retry_at, pre_vote_rounds = pre_vote_rounds,
-        waited = waited, needed = needed, slow_losses = slow_losses
+        waited = waited, needed = needed, slow_losses = slow_losses, unopposed = unopposed
     };
     machine: Machine {
         handed = handed, applied = applied, applying = applying, applying_bytes = applying_bytes,

@@ -73,7 +73,7 @@ pub enum BootError {
         /// Which run is wrong, from 0; the number of runs if one is missing or too many.
         run: usize,
     },
-    /// The log holds more distinct terms than `Options::term_runs_max`.
+    /// The log holds more distinct terms than `Options::term_runs_max`, and more than 1,024.
     TooManyTerms {
         /// How many.
         runs: usize,

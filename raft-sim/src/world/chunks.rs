@@ -39,8 +39,8 @@ const STUCK_WITHIN: u64 = 48;
 struct Sending {
     id: u64,
     sender: ChunkSender,
-    /// How many bytes were confirmed, and since when.
-    confirmed: (u64, Ns),
+    /// How many bytes were confirmed in which boot of the receiver, and since when.
+    confirmed: ((u64, u64), Ns),
     bytes: Bytes,
 }
 
@@ -188,7 +188,7 @@ impl<P: Process> World<'_, P> {
         host.transfers.sending.push(Sending {
             id: id.number(),
             sender,
-            confirmed: (0, self.watch.now),
+            confirmed: ((0, 0), self.watch.now),
             bytes,
         });
         self.drive_transfers(n);
@@ -226,8 +226,11 @@ impl<P: Process> World<'_, P> {
             }
             SenderOutput::Send(message) => {
                 let (to, now) = (sending.sender.to(), self.watch.now);
-                if sending.sender.confirmed() != sending.confirmed.0 {
-                    sending.confirmed = (sending.sender.confirmed(), now);
+                let confirmed = sending.sender.confirmed();
+                let boot = self.place(to).map_or(0, |t| self.hosts[usize::from(t)].boot);
+                let sending = &mut self.hosts[n].transfers.sending[at];
+                if (confirmed, boot) != sending.confirmed.0 {
+                    sending.confirmed = ((confirmed, boot), now);
                 }
                 let stuck =
                     now - sending.confirmed.1 > self.election().saturating_mul(STUCK_WITHIN);

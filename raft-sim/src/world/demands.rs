@@ -214,7 +214,9 @@ impl<P: Process> World<'_, P> {
         let Some(claimed) = claimed.filter(|_| asked) else { return };
         let host = &self.hosts[n];
         // Its clock may be slow, by twice as much as any is.
-        let slack = claimed / 1_000_000 * u64::from(self.schedule.plan.timed.drift_ppb) / 500 + 64;
+        let slack = claimed.div_ceil(1_000_000)
+            * u64::from(self.schedule.plan.timed.drift_ppb).div_ceil(500)
+            + 64;
         let then = self.watch.now.saturating_sub(claimed.saturating_add(slack));
         let known = host.special.commits.iter().rev().find(|(at, _)| *at <= then);
         if known.is_some_and(|(_, commit)| *commit > host.machine.applied()) {

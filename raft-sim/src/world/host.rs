@@ -371,7 +371,7 @@ impl<P: Process> World<'_, P> {
             self.check_data_copies(n);
             self.check_leaving(n);
         }
-        if changed.any(Changed::CONFIGURATION) {
+        if changed.any(Changed::CONFIGURATION.and(Changed::LOG)) {
             self.check_voice(n);
         }
         if changed.any(Changed::PEERS) {

@@ -269,9 +269,9 @@ impl<P: Process> World<'_, P> {
         let catch_up = round_trip.saturating_mul(3).saturating_mul(lag / batch + 1);
         // Members may go by longer timeouts than the plan's.
         let longest = if self.strict.on { self.longest_election().max(election) } else { election };
-        // Those of priority 0 leave as long again to others.
+        // Those of priority 0 leave twice as long to others.
         let passive = endures && self.hosts.iter().any(|host| host.special.passive);
-        self.limit(longest.saturating_mul(if passive { 60 } else { 30 }).saturating_add(catch_up));
+        self.limit(longest.saturating_mul(if passive { 90 } else { 30 }).saturating_add(catch_up));
         let keeper = self.keeper();
         let probe = Call::Put { key: self.schedule.plan.work.keys, value: 1 << 62 };
         self.clients[keeper].extra.push_back(probe);

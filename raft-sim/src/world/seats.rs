@@ -94,7 +94,7 @@ impl<P: Process> World<'_, P> {
         wanted.unwrap_or_default().max(view.commit)
     }
 
-    /// The configuration of node `n` has changed. If it has a voice and is no founder, it holds all that
+    /// The log of node `n` has changed. If it has a voice and is no founder, it holds all that
     /// was committed when a leader first spoke to it: what is older may be of a time when it was alone.
     pub(super) fn check_voice(&mut self, n: usize) {
         let host = &self.hosts[n];

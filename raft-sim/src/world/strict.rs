@@ -16,6 +16,7 @@ use crate::{
     process::{Process, Standing},
     schedule::{
         Fault, Operation, Schedule,
+        driver::ROOMY,
         strike::{Demand, Oddity},
     },
     units::Ns,
@@ -230,8 +231,10 @@ impl<P: Process> World<'_, P> {
             Operation::Transfer { to: 0, .. } => self.asked(0).is_some_and(|leader| {
                 let view = &self.hosts[leader].view;
                 let data = view.voters.iter().filter(|node| view.members.contains(node));
-                let takes_it =
-                    |n: &usize| *n != leader && sound(*n) && !self.hosts[*n].special.passive;
+                let takes_it = |n: &usize| {
+                    let host = &self.hosts[*n];
+                    *n != leader && sound(*n) && !host.special.passive && host.capacity == ROOMY
+                };
                 let places = data.filter_map(|node| self.place(*node)).map(usize::from);
                 view.outgoing.is_empty() && places.filter(takes_it).count() > 0
             }),

@@ -80,9 +80,10 @@ impl<P: Process> World<'_, P> {
         // newest version says how far a machine is.
         let useless = self.hosts.iter().any(|host| host.special.useless);
         // A leader of the older one does not ask.
+        let endures = self.strict.demands(Demand::Endurance);
         let all_old = self.hosts.iter().all(|host| host.level < Options::LEVEL_MAX);
-        let joins =
-            self.strict.brings_in_members() && !(all_old && self.strict.demands(Demand::Endurance));
+        let joins = (self.strict.brings_in_members() || endures && self.replacing.is_open())
+            && !(all_old && endures);
         let wanted = self.schedule.plan.versions.finish
             || useless
             || joins

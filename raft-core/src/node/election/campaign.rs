@@ -31,6 +31,9 @@ impl Node {
             return;
         }
         self.look_at_pace();
+        if self.options.priority == 0 && self.role() == Role::Follower {
+            self.judge_unopposed();
+        }
         if !self.may_campaign() {
             self.ask_whether_member();
             self.restart_election_timer();
@@ -62,16 +65,16 @@ impl Node {
         if !asks || self.changes.told_removed {
             return;
         }
-        // Perhaps the voters that it knows were removed as well, and its learners are those of today.
-        let widely = self.has_long_heard_no_leader();
+        let widely = self.asks_learners();
         for peer in &mut self.peers {
             peer.request_due = peer.seat.is_voter() || widely;
         }
         self.leave_fast_path();
     }
 
-    /// Whether even a node of the lowest priority would have stood since a leader was last heard.
-    pub(crate) fn has_long_heard_no_leader(&self) -> bool {
+    /// Who has heard no leader for long was perhaps removed, and the voters that it knows as well.
+    /// Its learners may be the voters of today, who can tell.
+    pub(crate) fn asks_learners(&self) -> bool {
         let heard = self.contact.map_or(self.booted_at, |(_, at)| at);
         let patience = self.options.election_max_ns.saturating_mul(ALONE_TIMEOUTS);
         self.now.since(heard) > patience
@@ -118,6 +121,17 @@ impl Node {
         self.election.at = self.election.at.min(at);
     }
 
+    /// A worse candidate asks in a term in which this node has no part yet. A long wait that its own
+    /// candidacy of an earlier term chose is in vain.
+    pub(super) fn cut_vain_wait(&mut self) {
+        let usual = stretch(self.options.election_max_ns, self.options.priority);
+        let idle =
+            self.role() == Role::Follower && self.hard.vote.is_none() && self.leader.is_none();
+        if idle && !self.election.waited && self.election.at > self.now.plus(usual) {
+            self.restart_election_timer();
+        }
+    }
+
     /// Starts an ordinary election, in a term of at least `min_term`.
     pub(crate) fn begin_election(&mut self, min_term: Term) {
         self.election.waited = false;
@@ -136,7 +150,7 @@ impl Node {
 
     /// Repeats the request to everybody who has not answered (thesis §3.3).
     pub(crate) fn ask_again(&mut self) {
-        let widely = self.has_long_heard_no_leader();
+        let widely = self.asks_learners();
         for peer in &mut self.peers {
             peer.request_due |= peer.granted.is_none() && (peer.seat.is_voter() || widely);
         }

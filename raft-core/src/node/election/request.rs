@@ -3,7 +3,7 @@
 //! An operator may make the election timer run out now, and no more: the election is an ordinary one.
 //! What this node has promised a leader who builds a lease on it is the one thing no request shortens.
 //! A low priority stretches the wait before a campaign. One of priority 0 campaigns only where others
-//! asked and had the shorter log, or nobody has led for long, and hands over as soon as another is level.
+//! asked and had the shorter log, or a quorum has long been left without a leader, and hands over as soon as another is level.
 //! Neither changes how votes are judged, so the group stays live without its favourites.
 
 use crate::{
@@ -13,6 +13,9 @@ use crate::{
     requests::leadership::{CampaignError, TransferRequest},
     types::{Instant, Lifecycle, NUMBER_MAX, Role, Term},
 };
+
+/// So many of its timeouts a node of priority 0 leaves to others: as long as one of priority 1 waits.
+const UNOPPOSED_TIMEOUTS: u8 = 10;
 
 /// The highest priority.
 const PRIORITY_MAX: u8 = 10;
@@ -127,7 +130,7 @@ impl Node {
     pub(crate) fn may_campaign(&self) -> bool {
         self.may_stand()
             && self.options.can_lead
-            && (self.options.priority > 0 || self.is_needed() || self.has_long_heard_no_leader())
+            && (self.options.priority > 0 || self.is_needed())
             && self.lifecycle() == Lifecycle::Running
             && self.has_room_for_a_term()
             // A leader begins with an entry of its own.
@@ -139,6 +142,23 @@ impl Node {
     /// Whether nobody else can win, as far as this node has heard.
     pub(crate) fn is_needed(&self) -> bool {
         self.election.needed || !self.peers.iter().any(|peer| peer.seat.may_lead())
+    }
+
+    /// A timeout has passed at a node of priority 0, which asked the voters at the last one. If for long
+    /// they would have elected it and nobody leads, then nobody else stands who could win.
+    pub(crate) fn judge_unopposed(&mut self) {
+        let lately = self.options.election_max_ns.saturating_mul(2);
+        let led = self.contact.is_some_and(|(_, at)| self.now.since(at) <= lately);
+        let count = self.election.unopposed;
+        self.election.unopposed = match self.is_quorum(true, |peer| peer.granted == Some(true)) {
+            _ if led || self.election.needed => 0,
+            true => count.saturating_add(1).min(UNOPPOSED_TIMEOUTS),
+            // Answers get lost.
+            false => count.saturating_sub(1),
+        };
+        self.peers.iter_mut().for_each(|peer| peer.granted = None);
+        let long = self.election.unopposed == UNOPPOSED_TIMEOUTS;
+        self.election.needed |= long && !self.waits_for_own_work();
     }
 
     /// From now on this node campaigns with `priority`, if it `can_lead` at all.

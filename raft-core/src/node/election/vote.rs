@@ -111,6 +111,7 @@ impl Node {
             }
             Verdict::LogBehind { ours } => {
                 self.election.needed |= !self.leader_alive(from);
+                self.cut_vain_wait();
                 self.note(Note::LogBehind { candidate: from, ours });
             }
         }

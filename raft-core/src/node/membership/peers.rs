@@ -57,10 +57,12 @@ impl Node {
             let other_incarnation =
                 pinned != Incarnation(0) && heard != Incarnation(0) && pinned != heard;
             if now.is_member() && (!was.is_member() || other_incarnation) {
+                let owed = peer.owed.incarnation;
+                let speaks_as = if owed == Incarnation(0) { heard } else { owed };
                 peer.begin_anew(pinned, start());
-                if other_incarnation && self.leader == Some(peer.id) {
+                if self.leader == Some(peer.id) && ![Incarnation(0), speaks_as].contains(&pinned) {
                     // It leads by a newer configuration, and goes on being heard.
-                    peer.owed.incarnation = heard;
+                    peer.owed.incarnation = speaks_as;
                 }
             } else if now.is_member() && pinned != Incarnation(0) {
                 peer.incarnation = pinned;

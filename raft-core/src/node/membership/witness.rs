@@ -8,7 +8,7 @@ use crate::{
     input::Changed,
     node::Node,
     peer::{Content, Peer},
-    types::{LogIndex, LogPosition},
+    types::{LogIndex, LogPosition, Role},
 };
 
 impl Node {
@@ -79,7 +79,9 @@ impl Node {
             };
         }
         let (since, committed) = self.markers.history.at(self.commit);
-        let is_one = self.own_seat.is_witness() && committed.is_witness(self.hard.node);
+        // A leader keeps its data while it brings others level with it.
+        let follows = self.role() != Role::Leader;
+        let is_one = follows && self.own_seat.is_witness() && committed.is_witness(self.hard.node);
         self.changes.witness_from =
             is_one.then(|| self.changes.witness_from.map_or(since, |from| from.min(since)));
         self.changes.tidy();

@@ -66,18 +66,25 @@ impl Node {
         if !open {
             return Err(Rejected::Stale);
         }
-        if answer.reason == TransferRefusal::Ineligible {
-            self.note_unwilling(from);
-        }
+        let offered = leader.transfer.as_ref().is_some_and(|transfer| transfer.ticket.is_none());
         self.close_transfer(OperationFailure::Refused(answer.reason));
+        if answer.reason == TransferRefusal::Ineligible {
+            self.note_unwilling(from, offered);
+        }
         Ok(())
     }
 
     /// `from` does not want to lead. Once nobody who could is left to ask, the others get another turn:
     /// they may want to by now.
-    fn note_unwilling(&mut self, from: NodeId) {
+    fn note_unwilling(&mut self, from: NodeId, offered: bool) {
+        if let Some(peer) = self.peer_mut(from) {
+            peer.unwilling = true;
+        }
+        if offered {
+            self.offer_was_refused();
+        }
         let untried = |peer: &Peer| !peer.unwilling && self.judge_target(peer).is_ok();
-        let again = !self.peers.iter().any(|peer| peer.id != from && untried(peer));
+        let again = !self.peers.iter().any(untried);
         for peer in &mut self.peers {
             peer.unwilling = peer.id == from || peer.unwilling && !again;
         }
