@@ -363,15 +363,17 @@ impl Node {
         self.begin_transfer(to, None);
     }
 
-    /// Who could do what hangs here does not want to lead. The next is asked at once. If there is none the
-    /// lead is given up: those of priority 0 take it only where nobody has it.
+    /// Who could do what this leader cannot does not want to lead. The next is asked at once. If there is none the
+    /// lead is given up, and left alone for long: those of priority 0 take it only where nobody else does.
     pub(crate) fn offer_was_refused(&mut self) {
         let [disk, machine, _] = self.hanging();
-        if !(disk || machine) {
+        if !(disk || machine || self.machine.failed.is_some()) {
             return;
         }
         if self.better_leader().is_none() {
             self.step_down();
+            self.election.at = self.now.plus(self.usual_patience().saturating_mul(2));
+            self.election.waited = true;
         } else if let RoleState::Leader(leader) = &mut self.role {
             leader.offer_at = self.now;
         }

@@ -137,7 +137,9 @@ fn oddities(plan: &Plan, leanings: Leanings, s: &mut Stream) -> Vec<(Ns, Fault)>
             all.push((0, Fault::Unlike { node, how: Oddity::DurableMachine }));
         }
         all.extend(shared.map(|how| (0, Fault::Unlike { node, how })));
-        if any && odd {
+        // A small store that drops nothing would be full for good.
+        let fits = shared != Some(Oddity::KeepsAll) || !matches!(how, Oddity::SmallStore { .. });
+        if any && odd && fits {
             all.push((0, Fault::Unlike { node, how }));
         }
     }

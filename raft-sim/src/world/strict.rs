@@ -330,12 +330,12 @@ impl<P: Process> World<'_, P> {
         }
         let promised = self.strict.demands(Demand::PromisedSnapshots);
         // Who left the group is sent nothing any more, not even a skip: where its machine failed it
-        // stands for good, and no snapshot can be taken of the state after that.
+        // stands for good, and no snapshot can be taken between a command and a skip that is not decided.
         let left = self.asked(0).is_some_and(|leader| {
             let view = &self.hosts[leader].view;
             ![&view.members, &view.voters, &view.outgoing].iter().any(|of| of.contains(&host.id))
         });
-        let stands = left && host.machine_failed;
+        let stands = left && (host.machine_failed || self.poison.skip_asked);
         if promised && host.special.owes_snapshot.is_some() && !stands {
             return Some("a snapshot that was promised is not taken".to_owned());
         }

@@ -100,9 +100,11 @@ impl Node {
     }
 
     /// The incarnation of a peer's disk, as it shows it or the configuration states it; 0 if
-    /// neither.
+    /// neither. Of one that is no member and has not answered this leader, all that is known may be of
+    /// a disk long gone.
     pub(crate) fn heard_incarnation(&self, node: NodeId) -> Incarnation {
-        self.peer(node).map_or(Incarnation(0), |peer| peer.incarnation)
+        let known = |peer: &&Peer| peer.seat.is_member() || peer.heard_at.get().is_some();
+        self.peer(node).filter(known).map_or(Incarnation(0), |peer| peer.incarnation)
     }
 
     /// Forgets the lowest unknown sender if there are more than `max`; never the leader, who may be

@@ -109,7 +109,13 @@ impl Node {
         let Some(transfer) = &mut leader.transfer else { return };
         transfer.due |= heartbeat;
         if now >= transfer.deadline {
+            // The oldest protocol level has no word for a refusal.
+            let (told, to, offered) =
+                (transfer.told.is_some(), transfer.to, transfer.ticket.is_none());
             self.close_transfer(OperationFailure::TimedOut);
+            if told {
+                self.note_unwilling(to, offered);
+            }
         }
     }
 
