@@ -28,7 +28,9 @@ impl Node {
         match self.disabled() {
             Some(DisableReason::MustRejoin) => Lifecycle::Quarantined,
             Some(_) => Lifecycle::Disabled,
-            None if self.is_unknown_disk() || self.wants_data() => Lifecycle::Quarantined,
+            None if self.is_unknown_disk() => Lifecycle::Quarantined,
+            // Who was removed waits for no data any more.
+            None if self.wants_data() && !self.changes.told_removed => Lifecycle::Quarantined,
             None => Lifecycle::Running,
         }
     }

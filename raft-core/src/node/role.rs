@@ -58,6 +58,10 @@ impl Node {
 
     /// Follower of `leader`, or of nobody yet, in `term` (its own or a higher one).
     pub(crate) fn become_follower(&mut self, term: Term, leader: Option<NodeId>) {
+        let elected_in_ns = match &self.role {
+            RoleState::Leader(old) if term > self.hard.term => old.elected_in_ns,
+            _ => 0,
+        };
         if term > self.hard.term {
             self.enter_term(term);
         }
@@ -89,6 +93,8 @@ impl Node {
         if was == Role::Leader {
             // Only a deposed leader has no timer running; others keep theirs (§3.4).
             self.restart_election_timer();
+            // On slow disks its successor needs as long as it did, or the two depose each other for ever.
+            self.part_from_others(elected_in_ns.min(self.usual_patience()) / 2);
             if self.own_seat.is_witness() {
                 self.update_contents();
             }

@@ -23,6 +23,7 @@ impl<P: Process> World<'_, P> {
         host.special.commits.clear();
         host.special.reading.clear();
         host.special.supplies.clear();
+        host.special.restarts += 1;
         host.disk.begin_boot();
         host.label = host.disk.image.snapshot.as_ref().map_or(0, |snapshot| snapshot.meta.label);
         if !host.special.durable_machine {

@@ -200,7 +200,9 @@ impl<P: Process> World<'_, P> {
         }
         let holds = |host: &Host<P>| host.disk.ids.len() as u64 >= view.commit.0;
         let copies = data.iter().filter_map(|node| self.place(**node));
-        if copies.filter(|at| holds(&self.hosts[usize::from(*at)])).count() < 2 {
+        // A leader that is to be a witness has the data for as long as it leads.
+        let own = usize::from(!data.contains(&&self.hosts[n].id));
+        if own + copies.filter(|at| holds(&self.hosts[usize::from(*at)])).count() < 2 {
             let how = "it commits what one disk with data alone holds, beside witnesses that wait";
             let node = self.hosts[n].id;
             self.watch.see(Observation::ContractBroken { node, how });

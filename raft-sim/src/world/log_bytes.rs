@@ -13,7 +13,8 @@ use crate::{
 const SNAPSHOT_BYTES_MIN: u64 = 64 << 10;
 
 impl<P: Process> Host<P> {
-    /// Whether half as much again was applied since its snapshot as its limit in bytes allows.
+    /// Whether more was applied since its snapshot than its limit in bytes allows: by a quarter, and an
+    /// eighth for each restart, which may forget so much.
     pub(super) fn has_outgrown_its_bytes(&self, plan: &Plan) -> bool {
         let image = &self.disk.image;
         let growth = self
@@ -27,7 +28,9 @@ impl<P: Process> Host<P> {
         let applied = newest.next()..=self.machine.applied();
         let above = image.entries.iter().filter(|entry| applied.contains(&entry.position.index));
         let bytes: usize = above.map(|entry| entry.payload.len()).sum();
-        growth > 0 && bytes as u64 > size.max(SNAPSHOT_BYTES_MIN) * growth * 3 / 2
+        growth > 0
+            && bytes as u64
+                > size.max(SNAPSHOT_BYTES_MIN) * growth * (10 + self.special.restarts) / 8
     }
 }
 

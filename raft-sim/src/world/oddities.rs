@@ -49,6 +49,8 @@ pub(super) struct Special {
     pub(super) fed: Vec<Fed>,
     /// When it came to its role.
     pub(super) role_since: Ns,
+    /// Starts since it last took a snapshot.
+    pub(super) restarts: u64,
     /// Options of its own.
     pub(super) tuning: Tuning,
     /// In which term it last told somebody to campaign, and where its log ended then.

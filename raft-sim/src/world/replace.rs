@@ -6,7 +6,7 @@
 //! with that incarnation stated. Nothing is lost by it: a dead voter is one that a quorum does
 //! without, and to the oracles the old life stays a dead node and the new one is another.
 
-use raft_core::{LogIndex, Membership, Term};
+use raft_core::{Incarnation, LogIndex, Membership, Term};
 
 use super::{Event, World, phases::Stage, queue::Class};
 use crate::{
@@ -175,6 +175,12 @@ impl<P: Process> World<'_, P> {
             return;
         }
         match step {
+            // It had no vote, and was taken for the new disk that it is.
+            Step::Remove(_) if voter && view.lives.contains(&(id, Incarnation(life))) => {
+                self.hosts[n].special.seat.unannounced = None;
+                self.replacing.0 = None;
+                self.progress = true;
+            }
             Step::Remove(noticed_at) if self.watch.now < noticed_at && self.in_chaos() => {}
             Step::Remove(_) if member || voter => {
                 self.operate(0, &Operation::Remove { member: id.0 });

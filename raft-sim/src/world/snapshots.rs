@@ -90,6 +90,7 @@ impl<P: Process> World<'_, P> {
         let host = &mut self.hosts[n];
         if snapshot.index() > newest {
             host.disk.image.snapshot = Some(snapshot);
+            host.special.restarts = 0;
         }
         self.snapshots_taken += 1;
         self.step(n, Input::SnapshotTaken { id, digest, size_bytes }, None);

@@ -82,7 +82,7 @@ impl<P: Process> World<'_, P> {
         // A leader of the older one does not ask.
         let endures = self.strict.demands(Demand::Endurance);
         let all_old = self.hosts.iter().all(|host| host.level < Options::LEVEL_MAX);
-        let joins = (self.strict.brings_in_members() || endures && self.replacing.is_open())
+        let joins = (self.strict.brings_in_members() || endures && self.is_somebody_awaited())
             && !(all_old && endures);
         let wanted = self.schedule.plan.versions.finish
             || useless
@@ -97,6 +97,11 @@ impl<P: Process> World<'_, P> {
                 self.relevel(n, Options::LEVEL_MAX, 0, false);
             }
         }
+    }
+
+    /// Whether a disk is being replaced, or an operator's request is open.
+    fn is_somebody_awaited(&self) -> bool {
+        self.replacing.is_open() || self.hosts.iter().any(|host| !host.operations.is_empty())
     }
 
     /// A node has started: if it had gone out of service for an entry that it knows by now, an

@@ -95,7 +95,7 @@ impl Node {
         self.part_from_others(took.min(self.options.election_max_ns));
     }
 
-    fn part_from_others(&mut self, took: u64) {
+    pub(crate) fn part_from_others(&mut self, took: u64) {
         let least = took.saturating_mul(2);
         if self.now.plus(least) > self.election.at {
             let wait = self.election.jitter.between(least, took.saturating_mul(6));
@@ -122,13 +122,15 @@ impl Node {
     }
 
     /// A worse candidate asks in a term in which this node has no part yet. A long wait that its own
-    /// candidacy of an earlier term chose is in vain.
+    /// candidacy of an earlier term chose is in vain, but for the time that the other's election takes.
     pub(super) fn cut_vain_wait(&mut self) {
-        let usual = stretch(self.options.election_max_ns, self.options.priority);
+        let most = self.options.election_max_ns.saturating_mul(OTHERS_FIRST_TIMEOUTS);
+        let at = self.now.plus(stretch(most, self.options.priority));
         let idle =
             self.role() == Role::Follower && self.hard.vote.is_none() && self.leader.is_none();
-        if idle && !self.election.waited && self.election.at > self.now.plus(usual) {
+        if idle && !self.election.waited && self.election.at > at.plus(most) {
             self.restart_election_timer();
+            self.election.at = at.plus(self.election.at.since(self.now));
         }
     }
 

@@ -59,7 +59,8 @@ impl Node {
         // then. An older protocol has no word for what it is to be above. There the round tells
         // whether the answer is old, where no vote hangs on it.
         let mute = above == LogIndex::ZERO && (stated || !peer.seat.is_voter());
-        let old = peer.seat.is_voter() || round <= peer.progress.acked_round;
+        let old =
+            peer.seat.is_voter() && above == LogIndex::ZERO || round <= peer.progress.acked_round;
         if peer.counted_match() > LogIndex::ZERO && above < peer.progress.matched && old {
             return;
         }

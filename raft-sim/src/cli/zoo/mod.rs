@@ -159,7 +159,8 @@ fn fuzz(
     let output = Command::new(tree.program())
         .arg("fuzz")
         .args(["--seeds", &format!("{first}..{end}"), "--jobs", &jobs.to_string()])
-        .args(["--system", &patch.system, "--profile", &patch.profile])
+        .args(["--system", &patch.system])
+        .args(patch.profile.iter().flat_map(|profile| ["--profile", profile]))
         .args(["--fail-fast", "--json", "--quiet", "--no-vacuity-gate", "--shrink-events", "0"])
         // What the code breaks as it is says nothing of the patch.
         .args(tree.known())

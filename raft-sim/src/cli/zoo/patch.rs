@@ -28,9 +28,8 @@ pub(super) struct Patch {
     /// Which system shows it; the node alone if it does not say.
     #[serde(default = "default_system")]
     pub(super) system: String,
-    /// Profile of the seeds; the default one if it does not say.
-    #[serde(default = "default_profile")]
-    pub(super) profile: String,
+    /// Profile of the seeds; the system's own if it does not say.
+    pub(super) profile: Option<String>,
     /// It must be found within this many seeds.
     pub(super) seeds_max: u64,
     /// What changes.
@@ -40,10 +39,6 @@ pub(super) struct Patch {
 
 fn default_system() -> String {
     "core".to_owned()
-}
-
-fn default_profile() -> String {
-    "default".to_owned()
 }
 
 /// One replacement.

@@ -93,9 +93,10 @@ impl Tree {
             .args(["-F", if system == "layer" { "layer" } else { "" }])
             .current_dir(&self.copy)
             .env("CARGO_TARGET_DIR", &self.target)
-            // Whole-program optimisation would cost more than the campaign it speeds up.
+            // A patch changes a function or two, and little else has to be compiled again.
+            .env("CARGO_INCREMENTAL", "1")
             .env("CARGO_PROFILE_RELEASE_LTO", "off")
-            .env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16")
+            .env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "256")
             .env("CARGO_PROFILE_RELEASE_DEBUG", "false")
             .output()
             .map_err(|error| CliError::Internal(format!("cargo cannot be started: {error}")))?;
