@@ -7,7 +7,10 @@ use crate::{naive, process::core::Core, system::System};
 pub fn systems() -> Vec<System> {
     let mut systems = vec![System::of::<Core>()];
     if cfg!(feature = "layer") {
-        systems.push(System::variant::<Core>("layer", Core::LAYER));
+        let mut layer = System::variant::<Core>("layer", Core::LAYER);
+        // What the harsh profile demands it demands of a bare node.
+        layer.profile = "default";
+        systems.push(layer);
     }
     systems.extend(naive::systems());
     systems

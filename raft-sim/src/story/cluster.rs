@@ -3,7 +3,7 @@
 //! Traces state what changed. Put together again, that says what a reader wants to know of any
 //! moment, also for a run that cannot be made any more.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use serde_json::Value;
 
@@ -60,7 +60,7 @@ type Label = (u64, u64, String, u64, u64, u64);
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
     /// Nodes by number.
-    pub(crate) nodes: OrderedMap<u64, NodeNow>,
+    pub nodes: BTreeMap<u64, NodeNow>,
     sent: OrderedMap<Label, VecDeque<Sent>>,
     /// Entries that reached each node.
     arrived: OrderedMap<u64, Arrived>,
@@ -136,7 +136,7 @@ impl Cluster {
             node.disk = hard;
         }
         if line.ev == "boot" {
-            let node = self.nodes.or_default(line.n);
+            let node = self.nodes.entry(line.n).or_default();
             node.up = true;
             node.boots += 1;
             node.writes.clear();
@@ -160,7 +160,7 @@ impl Cluster {
         let last = view.get("last").and_then(Value::as_str).unwrap_or("0/0");
         let last_term = last.split('/').next().and_then(|term| term.parse().ok()).unwrap_or(0);
         let last = last.rsplit('/').next().and_then(|index| index.parse().ok()).unwrap_or(0);
-        let node = self.nodes.or_default(n);
+        let node = self.nodes.entry(n).or_default();
         view.get("role").and_then(Value::as_str).unwrap_or("").clone_into(&mut node.role);
         (node.term, node.vote, node.leader) = (number("term"), number("vote"), number("leader"));
         (node.durable, node.commit, node.applied) =
@@ -199,10 +199,10 @@ impl Cluster {
                 let hard = note
                     .contains("Some(HardRecord")
                     .then(|| (after(note, "term: Term("), after(note, "vote: Some(NodeId(")));
-                self.nodes.or_default(line.n).writes.push_back(hard);
+                self.nodes.entry(line.n).or_default().writes.push_back(hard);
             }
             [who, "is", "down;", ..] => {
-                let node = self.nodes.or_default(name(who).unwrap_or(0));
+                let node = self.nodes.entry(name(who).unwrap_or(0)).or_default();
                 node.up = false;
                 "down".clone_into(&mut node.role);
             }
@@ -214,7 +214,7 @@ impl Cluster {
 impl core::fmt::Display for Cluster {
     /// A line a node.
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        for (n, node) in self.nodes.iter() {
+        for (n, node) in &self.nodes {
             let vote =
                 if node.vote == 0 { "no vote".to_owned() } else { format!("vote n{}", node.vote) };
             let saved = if node.disk == (node.term, node.vote) { "" } else { " (not on disk)" };
