@@ -61,6 +61,11 @@ impl System {
     /// The system `name`: process type `P`, whose processes are told `kind` when they start.
     #[must_use]
     pub fn of_kind<P: Process>(name: &'static str, kind: Kind) -> Self {
+        Self::in_world_of::<P, P>(name, kind)
+    }
+
+    /// The same, run in the world that is compiled for `W`, which stands for `P` among others.
+    pub(crate) fn in_world_of<P: Process, W: Process>(name: &'static str, kind: Kind) -> Self {
         let Kind { variant, promises, liberties, maker } = kind;
         Self {
             name,
@@ -73,7 +78,7 @@ impl System {
             profile: P::PROFILE,
             promises,
             liberties,
-            run: crate::world::run_kind::<P>,
+            run: crate::world::run_kind::<W>,
         }
     }
 

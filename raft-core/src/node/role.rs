@@ -58,8 +58,9 @@ impl Node {
 
     /// Follower of `leader`, or of nobody yet, in `term` (its own or a higher one).
     pub(crate) fn become_follower(&mut self, term: Term, leader: Option<NodeId>) {
+        let called = |old: &Leader| old.transfer.is_some() || !old.alive_transfers.are_none();
         let elected_in_ns = match &self.role {
-            RoleState::Leader(old) if term > self.hard.term => old.elected_in_ns,
+            RoleState::Leader(old) if term > self.hard.term || called(old) => old.elected_in_ns,
             _ => 0,
         };
         if term > self.hard.term {

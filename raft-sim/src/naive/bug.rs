@@ -26,7 +26,8 @@ macro_rules! bugs {
             /// The naive system with this bug.
             #[must_use]
             pub fn as_system(self) -> crate::system::System {
-                crate::system::System::variant::<super::Naive>(self.system(), self as u8)
+                let kind = crate::process::Kind::of::<super::Naive>(self as u8);
+                crate::system::System::in_world_of::<super::Naive, super::Shared>(self.system(), kind)
             }
 
             /// The invariant that this bug breaks first; `None` for the bug-free system.

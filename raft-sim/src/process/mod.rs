@@ -6,6 +6,7 @@
 
 mod boot;
 pub mod core;
+pub(crate) mod either;
 mod label;
 pub mod letter;
 mod liberties;

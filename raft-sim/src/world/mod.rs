@@ -286,6 +286,7 @@ impl<'s, P: Process> World<'s, P> {
         self.look_at_work();
         let limit = Event::PhaseLimit { phase: Stage::Chaos as u8 };
         self.push(self.heals_at(), Class::World, u64::MAX, 0, limit);
+        self.queue.begin();
 
         let mut out_of_events = false;
         while self.stage != Stage::Over && self.watch.violation.is_none() {

@@ -63,6 +63,9 @@ impl PartialOrd for Key {
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
     heap: BinaryHeap<Key>,
+    /// What was known before the run began, the earliest last: most of it is far away, and would make
+    /// the heap deep for everything else.
+    planned: Vec<Key>,
     slab: Vec<Option<T>>,
     free: Vec<u32>,
     sequence: u32,
@@ -72,6 +75,7 @@ impl<T> Queue<T> {
     pub(crate) fn new() -> Self {
         Self {
             heap: BinaryHeap::with_capacity(1024),
+            planned: Vec::new(),
             slab: Vec::with_capacity(1024),
             free: Vec::with_capacity(1024),
             sequence: 0,
@@ -99,13 +103,19 @@ impl<T> Queue<T> {
     /// The earliest event.
     pub(crate) fn pop(&mut self) -> Option<(Ns, T)> {
         loop {
-            let key = self.heap.pop()?;
+            let planned = self.planned.last() > self.heap.peek();
+            let key = if planned { self.planned.pop() } else { self.heap.pop() }?;
             let body = self.slab[key.slot as usize].take();
             self.free.push(key.slot);
             if let Some(body) = body {
                 return Some((key.time, body));
             }
         }
+    }
+
+    /// Sets aside all that is in the queue so far; once, and the order stays the same.
+    pub(crate) fn begin(&mut self) {
+        self.planned = core::mem::take(&mut self.heap).into_sorted_vec();
     }
 
     #[cfg(test)]
@@ -126,6 +136,7 @@ mod tests {
         queue.push(3, Class::Client, 0, "early");
         queue.push(5, Class::Timer, 2 << 8, "late tie");
         queue.push(5, Class::Timer, 1 << 8, "first of equals");
+        queue.begin();
         queue.push(5, Class::Timer, 1 << 8, "second of equals");
         let order: Vec<_> = core::iter::from_fn(|| queue.pop().map(|(_, body)| body)).collect();
         let expected =
