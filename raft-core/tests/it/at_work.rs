@@ -363,7 +363,7 @@ fn what_a_member_said_before_it_held_anything_does_not_empty_its_disk() {
     let third = rig.add_blank();
     let ticket = rig.begin_change(1, add_voter(third));
     let asks = |e: &raft_core::Envelope| match &e.message {
-        raft_core::Message::AppendReply(reply) => {
+        Message::AppendReply(reply) => {
             e.from.0 == third && reply.result == raft_core::AppendResult::NeedSnapshot
         }
         _ => false,
