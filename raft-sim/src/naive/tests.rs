@@ -82,7 +82,8 @@ fn every_oracle_has_a_bug() {
 fn in_the_zoo(oracle: OracleId) -> bool {
     let zoo = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/zoo")).unwrap();
     let lines = [format!("oracle = \"{oracle}\""), format!("# without it: {oracle}")];
-    let mut patches = zoo.map(|patch| std::fs::read_to_string(patch.unwrap().path()).unwrap());
+    let files = zoo.map(|entry| entry.unwrap().path()).filter(|path| path.is_file());
+    let mut patches = files.map(|path| std::fs::read_to_string(path).unwrap());
     patches.any(|patch| patch.lines().any(|line| lines.iter().any(|it| it == line)))
 }
 
