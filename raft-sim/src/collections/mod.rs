@@ -1,7 +1,7 @@
 //! Maps and sorting that do the same in every run, and cost the compiler little.
 //!
 //! The standard library's B-tree and sorts are much code, made anew for every pair of types and every
-//! closure; in this crate that was a fifth of a first build. [`OrderedMap`] and [`Order`] are compiled
+//! closure; in this crate that was a fifth of a first build. `OrderedMap` and `Order` are compiled
 //! once and compare through a pointer. Where an inner loop sorts numbers, `sort_unstable` stays.
 
 mod hash;
