@@ -343,12 +343,7 @@ fn a_member_that_returns_is_refused_if_its_disk_was_emptied() {
     // As the reason says: under an incarnation never used before.
     rig.carry(1, remove(3));
     rig.crash(3, 0);
-    let mut hard = hard_state(3);
-    hard.incarnation = Incarnation(999);
-    let server = rig.at(3);
-    server.disk = Disk::empty(hard);
-    server.blank = true;
-    rig.restart(3);
+    rig.restart_on_new_disk(3, Incarnation(999));
     let (node, incarnation) = (NodeId(3), Incarnation(999));
     rig.carry(1, ConfigAction::AddVoter { node, incarnation, witness: false });
     rig.run(1_000 * MS);
@@ -392,12 +387,7 @@ fn what_a_member_said_before_it_held_anything_does_not_empty_its_disk() {
 fn a_new_disk_that_nobody_announced_says_so() {
     let mut rig = steady(Options::default());
     rig.crash(3, 0);
-    let mut hard = hard_state(3);
-    hard.incarnation = Incarnation(999);
-    let server = rig.at(3);
-    server.disk = Disk::empty(hard);
-    server.blank = true;
-    rig.restart(3);
+    rig.restart_on_new_disk(3, Incarnation(999));
     assert_eq!(rig.node(3).lifecycle(), Lifecycle::Running);
     rig.run(1_000 * MS);
     assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined);
@@ -447,12 +437,7 @@ fn with_a_new_disk() -> Rig {
     }
     rig.carry(1, remove(3));
     rig.crash(3, 0);
-    let mut hard = hard_state(3);
-    hard.incarnation = Incarnation(999);
-    let server = rig.at(3);
-    server.disk = Disk::empty(hard);
-    server.blank = true;
-    rig.restart(3);
+    rig.restart_on_new_disk(3, Incarnation(999));
     rig
 }
 

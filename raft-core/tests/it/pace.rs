@@ -10,7 +10,6 @@ use raft_core::{
 
 use crate::{
     at_work::{leader, steady, work},
-    disk::Disk,
     membership::{add_voter, remove},
     rig::*,
 };
@@ -220,12 +219,7 @@ fn a_disk_replaced_unannounced_is_told_from_a_dead_one() {
     rig.run(2_000 * MS);
     let third = |rig: &Rig| rig.node(1).peers().find(|peer| peer.peer == NodeId(3)).unwrap();
     assert!(third(&rig).silent && third(&rig).replaced_by.is_none(), "it is dead");
-    let mut hard = hard_state(3);
-    hard.incarnation = Incarnation(999);
-    let server = rig.at(3);
-    server.disk = Disk::empty(hard);
-    server.blank = true;
-    rig.restart(3);
+    rig.restart_on_new_disk(3, Incarnation(999));
     rig.run(1_000 * MS);
     assert_eq!(third(&rig).replaced_by, Some(Incarnation(999)));
     assert!(rig.node(1).status().to_string().contains("replaced"), "{}", rig.node(1).status());

@@ -410,6 +410,16 @@ impl Rig {
         server.disk.stages.clear();
     }
 
+    /// Boots from an empty disk that knows no group.
+    pub(crate) fn restart_on_new_disk(&mut self, id: u64, incarnation: Incarnation) {
+        let mut hard = hard_state(id);
+        hard.incarnation = incarnation;
+        let server = self.at(id);
+        server.disk = Disk::empty(hard);
+        server.blank = true;
+        self.restart(id);
+    }
+
     /// Boots from disk with a new boot id.
     pub(crate) fn restart(&mut self, id: u64) {
         self.try_restart(id).unwrap();
