@@ -92,7 +92,8 @@ pub struct Options {
     pub buffer_while_candidate: bool,
     /// Most proposals waiting to be appended: of low priority, or buffered. Default 250.
     pub deferred_max: u32,
-    /// Most payload bytes of those. Default 4 MiB.
+    /// Most payload bytes of those. Low ones count until they are applied, the last 16 KiB and one
+    /// entry a little longer. Default 4 MiB.
     pub deferred_bytes_max: u64,
     /// How long low-priority proposals gather before they are appended; 0 appends them at the
     /// next settle. Default 0.

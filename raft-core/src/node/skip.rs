@@ -81,7 +81,8 @@ impl Node {
         }
         // The target of a transfer campaigns only with a log that ends where it was told. A full
         // store is no reason to refuse: what is skipped lets it be emptied.
-        if self.requests.operations.is_full() || self.transferring().is_some() {
+        let leaves = self.transferring().is_some() || self.leads_as_witness();
+        if self.requests.operations.is_full() || leaves {
             return Err(SkipError::Busy);
         }
         Ok(())

@@ -95,6 +95,7 @@ impl Node {
 
     /// What the queues hold now.
     #[must_use]
+    #[inline]
     pub fn queues(&self) -> Queues {
         let (buffered, deferred) = self.requests.deferred.waiting();
         let (unapplied, unapplied_bytes) = self.apply_backlog();
@@ -175,6 +176,7 @@ impl Node {
     /// Who leads, as this node believes. Advisory only; cleared when the term changes, and never
     /// somebody outside the configuration in force, nor itself once it has halted.
     #[must_use]
+    #[inline]
     pub fn leader_hint(&self) -> Option<NodeId> {
         let over = |leader: NodeId| self.halted.is_some() && leader == self.hard.node;
         self.leader.filter(|leader| self.configuration.is_member(*leader) && !over(*leader))
@@ -200,6 +202,7 @@ impl Node {
 
     /// Last position of the log, durable or not.
     #[must_use]
+    #[inline]
     pub fn last(&self) -> LogPosition {
         self.log.last()
     }

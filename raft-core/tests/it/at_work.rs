@@ -215,8 +215,9 @@ fn a_witness_to_be_that_leads_leaves_no_more_behind_than_others_have() {
     rig.at(2).up = true;
     rig.pass(1_000 * MS);
     rig.elect_among(3, &[2, 3]);
-    rig.propose(3, "x");
     rig.run(200 * MS);
+    let (now, last) = (rig.now, rig.node(3).last());
+    assert!(rig.at(3).node.propose(now, "x".into()).is_err(), "it could be cut off with that");
     // It is decided once both disks with data hold it.
     rig.restart(1);
     // Whenever n3 hears an answer, something newer is on its way to the others.
@@ -228,6 +229,8 @@ fn a_witness_to_be_that_leads_leaves_no_more_behind_than_others_have() {
         rig.deliver(|e| e.to.0 != 3);
         let now = rig.now;
         let _refused = rig.at(3).node.propose(now, "y".into());
+        let _refused = rig.change(3, ConfigAction::Refresh);
+        assert_eq!(rig.node(3).last(), last);
         rig.drain(3);
         rig.deliver(|e| e.to.0 == 3);
     }
@@ -513,20 +516,38 @@ fn who_returns_unstated_is_brought_up_though_it_took_what_was_meant_for_its_old_
     third_is_brought_up(&mut rig);
 }
 
+/// n3 hears heartbeats and answers them, and gets no entry.
+fn starve(rig: &mut Rig, leader: u64) {
+    for _ in 0..10 {
+        rig.tick(leader);
+        for _ in 0..4 {
+            rig.take(|e| e.to.0 == 3 && is_append(e) && !as_append(&e.message).entries.is_empty());
+            rig.deliver(|_| true);
+        }
+    }
+}
+
+#[test]
+fn nobody_counts_on_a_voter_that_knows_its_seat_and_is_not_level() {
+    let mut rig = with_a_new_disk();
+    rig.begin_change(1, third_as_learner(999, false));
+    give_the_snapshot(&mut rig);
+    starve(&mut rig, 1);
+    rig.begin_change(1, promote(3));
+    let seat = rig.node(1).last().index.0;
+    rig.propose(1, "x");
+    starve(&mut rig, 1);
+    // It holds its seat and has run nothing, as one says that may not vote yet.
+    let mut behind = envelope(3, 1, 1, matched(seat, 1));
+    behind.from_incarnation = Incarnation(999);
+    rig.receive(behind).unwrap();
+    assert_eq!((rig.progress(1, 3).0, rig.commit(1)), (seat, seat + 1));
+    let refused = rig.change(1, remove(2));
+    assert!(matches!(refused, Err(ChangeError::WouldBreakQuorum { .. })), "{refused:?}");
+}
+
 #[test]
 fn the_next_leader_does_not_count_on_a_voter_that_has_not_read_of_its_return() {
-    // n3 hears heartbeats and answers them, and gets no entry.
-    let starve = |rig: &mut Rig, leader| {
-        for _ in 0..10 {
-            rig.tick(leader);
-            for _ in 0..4 {
-                rig.take(|e| {
-                    e.to.0 == 3 && is_append(e) && !as_append(&e.message).entries.is_empty()
-                });
-                rig.deliver(|_| true);
-            }
-        }
-    };
     let mut rig = with_a_new_disk();
     rig.begin_change(1, third_as_learner(999, false));
     give_the_snapshot(&mut rig);

@@ -540,6 +540,27 @@ fn a_sender_gives_up_on_who_answers_and_takes_nothing() {
 }
 
 #[test]
+fn a_receiver_that_begins_anew_where_it_was_has_taken_nothing() {
+    let mut pair = Pair::new();
+    let options = ChunkOptions { idle_ns: 100 * MS, ..options() };
+    let mut sut = ChunkSender::new(options, NodeId(1), pair.send.clone(), pair.now);
+    for session in 0..30 {
+        pair.now = pair.now.plus(options.resend_ns.max(50 * MS));
+        let want = ChunkMessage::Want { stream: sut.stream(), session, offset: 0 };
+        sut.step(pair.now, SenderInput::Message(want));
+        while let Some(output) = sut.poll() {
+            if let SenderOutput::Read { offset, len } = output {
+                let bytes = Bytes::from(vec![7; len as usize]);
+                sut.step(pair.now, SenderInput::Read { offset, bytes });
+            }
+        }
+        pair.now = sut.deadline().unwrap_or(pair.now);
+        sut.step(pair.now, SenderInput::Tick);
+    }
+    assert!(sut.has_ended());
+}
+
+#[test]
 fn forged_chunks_are_bounded_and_change_nothing() {
     let mut pair = Pair::new();
     pair.drain();

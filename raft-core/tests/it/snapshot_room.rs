@@ -222,3 +222,13 @@ fn pressure_makes_room_as_long_as_it_lasts() {
     assert_eq!(rig.at(2).asked_takes.len(), taken, "and no longer");
     assert_eq!(rig.servers[1].machine, rig.servers[0].machine);
 }
+
+#[test]
+fn a_leader_makes_room_for_what_was_on_its_way_when_the_store_filled() {
+    let large: &'static str = "7".repeat(10_000).leak();
+    let mut rig = led(|o| (o.snapshot_entries, o.snapshot_bytes) = (0, 0));
+    rig.propose(1, large);
+    rig.step(1, Input::Capacity(Capacity::None)).unwrap();
+    rig.deliver_all();
+    assert_eq!(base(&rig, 1), rig.node(1).last().index.0, "nothing more can come to add up");
+}

@@ -72,7 +72,10 @@ impl Node {
     fn is_role_settled(&self) -> bool {
         let role = match &self.role {
             RoleState::Leader(leader) => {
-                leader.transfer.is_none() && leader.alive_transfers.are_none() && !self.must_leave()
+                leader.transfer.is_none()
+                    && leader.alive_transfers.are_none()
+                    && !self.must_leave()
+                    && !self.leads_as_witness()
             }
             RoleState::Follower => true,
             RoleState::PreCandidate { .. } | RoleState::Candidate => false,

@@ -177,6 +177,9 @@ impl Node {
         if self.commit < leader.opening {
             return Err(ChangeError::NoQuorumInTerm);
         }
+        if self.leads_as_witness() {
+            return Err(ChangeError::ChangeInProgress { index: self.markers.history.newest().0 });
+        }
         Ok(())
     }
 

@@ -29,9 +29,13 @@ impl Node {
     fn has_voice(&self, peer: &Peer) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
         let (matched, supply) = (peer.progress.matched, &peer.progress.supply);
-        self.configuration.is_voter(peer.id)
-            || peer.applied > LogIndex::ZERO
+        peer.applied > LogIndex::ZERO
             || matched > supply.brought && matched >= self.commit.max(leader.opening)
+    }
+
+    /// Whether a peer is yet to get its vote, and could not give it.
+    fn waits_for_a_voice(&self, peer: &Peer) -> bool {
+        !self.configuration.is_voter(peer.id) && !self.has_voice(peer)
     }
 
     /// Whether a peer holds all there is and cannot show that it may vote: an idle group has no entry above
@@ -42,7 +46,7 @@ impl Node {
         // Others say it as soon as their machines have done anything.
         let long = self.now.since(leader.in_force_since) > self.usual_patience();
         let idle = self.commit == last && peer.progress.matched == last && last.0 < NUMBER_MAX;
-        long && idle && !self.has_voice(peer) && self.heard_lately(peer)
+        long && idle && self.waits_for_a_voice(peer) && self.heard_lately(peer)
     }
 
     /// How close to this leader a peer is.
@@ -67,7 +71,10 @@ impl Node {
         // Only by the configuration that made it a member does it know whether what it holds is
         // data, or stubs of a time as a witness.
         let (seated, _) = self.markers.history.newest();
-        if matched >= needed.max(seated) && applied >= needs_applied && self.has_voice(peer) {
+        if matched >= needed.max(seated)
+            && applied >= needs_applied
+            && !self.waits_for_a_voice(peer)
+        {
             Readiness::Ready
         } else {
             Readiness::Lagging { matched, applied, needed: needed.max(seated) }
@@ -105,8 +112,8 @@ impl Node {
             let gains = after.is_voter(*node) && !after.is_witness(*node) && !held(*node);
             let fit = |peer: &Peer| {
                 let knows = before.is_member(*node) && !before.is_witness(*node);
-                // Who has the vote already, but got it in this leadership, may still be without
-                // data.
+                // Who has the vote already, but got it in haste, may still be without data or
+                // without a voice.
                 let counts = after.is_witness(*node) || peer.progress.matched >= peer.counts_from;
                 counts
                     && self.has_voice(peer)

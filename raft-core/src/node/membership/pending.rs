@@ -28,7 +28,7 @@ impl Node {
         }
         let RoleState::Leader(leader) = &self.role else { return };
         // An election may be about to begin by our own wish: it gets a log that stands still.
-        if leader.transfer.is_some() || self.commit < leader.opening {
+        if leader.transfer.is_some() || self.commit < leader.opening || self.leads_as_witness() {
             return;
         }
         if self.markers.history.newest().0 > self.commit || !self.markers.settings.is_empty() {

@@ -85,6 +85,12 @@ impl Node {
             && self.markers.history.newest().0 <= self.commit
     }
 
+    /// Whether this leader is a witness, or is about to be. It lets its log stand still: cut off with more
+    /// than the voters with data have, it would refuse its vote to all who can lead.
+    pub(crate) fn leads_as_witness(&self) -> bool {
+        self.own_seat.is_witness()
+    }
+
     /// Steps down, in the same term, once the configuration without this leader is committed and
     /// its commit was sent. Who stays as a witness first brings a data voter level: with a longer
     /// log than they all have it would refuse its vote to everybody who can lead.

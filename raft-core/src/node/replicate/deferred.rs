@@ -75,7 +75,7 @@ impl Node {
         if self.requests.deferred.is_empty() || self.machine.failed.is_some() {
             return;
         }
-        if self.role() != Role::Leader || self.transferring().is_some() {
+        if self.role() != Role::Leader || self.transferring().is_some() || self.leads_as_witness() {
             return;
         }
         self.drop_overdue();

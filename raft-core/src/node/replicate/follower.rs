@@ -387,7 +387,7 @@ impl Node {
         let round = self.answer.round;
         self.answer.told_round = round;
         self.answer.found = false;
-        if self.hard.newcomer || self.writes.is_newcomer(&self.hard) {
+        if !asks && (self.hard.newcomer || self.writes.is_newcomer(&self.hard)) {
             // It has no vote yet, or none after a crash, so a leader must not count on one: nothing it
             // holds counts as run.
             applied = LogIndex::ZERO;

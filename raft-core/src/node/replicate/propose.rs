@@ -147,10 +147,7 @@ impl Node {
             RoleState::Leader(leader) if leader.transfer.is_some() => {
                 return Err(Rejected::Transferring);
             }
-            // Who has become a witness brings a data voter level, and leaves.
-            RoleState::Leader(_) if self.own_seat.is_witness() && self.must_leave() => {
-                return Err(Rejected::Transferring);
-            }
+            RoleState::Leader(_) if self.leads_as_witness() => return Err(Rejected::Transferring),
             RoleState::Leader(_) => {
                 self.judge_pace_for_proposals()?;
                 // What came before it may not be appended yet.

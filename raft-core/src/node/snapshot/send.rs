@@ -38,8 +38,7 @@ impl Node {
     pub(crate) fn on_need_snapshot(&mut self, peer: NodeId, above: LogIndex, round: u64) {
         let (now, retry_ns) = (self.now, self.options.snapshot_retry_ns);
         let (last, commit) = (self.log.last_index(), self.commit);
-        let transfers =
-            matches!(&self.role, RoleState::Leader(leader) if leader.transfer.is_some());
+        let leaves = self.transferring().is_some() || self.leads_as_witness();
         let stated = self.configuration.incarnation(peer) != Incarnation(0);
         let newest = self.snapshots.newest_index();
         let (seated, _) = self.markers.history.newest();
@@ -90,7 +89,7 @@ impl Node {
         }
         // An idle group has nothing newer to take a snapshot of. No more of it than of snapshots.
         let idle = last <= above && commit == last && now >= peer.progress.supply.after;
-        let grows = idle && !transfers && last.0 < NUMBER_MAX;
+        let grows = idle && !leaves && last.0 < NUMBER_MAX;
         if grows {
             peer.progress.back_off(now, retry_ns);
         }

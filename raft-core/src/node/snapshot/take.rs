@@ -19,7 +19,7 @@ use crate::{
         meta::SnapshotMeta,
         state::{NotDue, Taking},
     },
-    types::{Instant, LogIndex, LogPosition},
+    types::{Instant, LogIndex, LogPosition, Role},
 };
 
 /// A snapshot smaller than this counts as this large when the log is measured against it: a group
@@ -46,10 +46,11 @@ fn judge_policy(options: &Options, entries: u64, bytes: u64, size: u64) -> bool 
     entries > 0 && (by_count || by_bytes)
 }
 
-/// The same at a store that is nearly full: as soon as it frees more than it takes.
-fn judge_pressure(entries: u64, bytes: u64, size: u64) -> bool {
+/// The same at a store that is nearly full: as soon as it frees more than it takes. Small gains
+/// wait for more, if `more` can come.
+fn judge_pressure(entries: u64, bytes: u64, size: u64, more: bool) -> bool {
     let freed = bytes.saturating_add(entries.saturating_mul(ENTRY_BYTES));
-    freed > size.max(GROWTH_FLOOR_BYTES)
+    freed > if more { size.max(GROWTH_FLOOR_BYTES) } else { size }
 }
 
 impl Node {
@@ -165,7 +166,10 @@ impl Node {
         }
         let bytes = sut.grown_bytes();
         let size = sut.newest.as_ref().map_or(0, |meta| meta.size_bytes);
-        let pressed = self.capacity != Capacity::All && judge_pressure(entries, bytes, size);
+        // A leader without room takes no commands.
+        let more = || self.role() != Role::Leader || self.machine.handed < self.log.last_index();
+        let pressed =
+            self.capacity != Capacity::All && judge_pressure(entries, bytes, size, more());
         let asked = sut.wanted || pressed;
         let due = asked || judge_policy(&self.options, entries, bytes, size) || self.terms_press();
         if !due || sut.incoming().is_some() {

@@ -224,6 +224,7 @@ impl ChunkSender {
     }
 
     fn on_want(&mut self, now: Instant, session: u64, offset: u64) {
+        let before = self.confirmed;
         if self.session != Some(session) {
             // It started, or started anew: what it says is where it is.
             self.session = Some(session);
@@ -238,7 +239,9 @@ impl ChunkSender {
             return;
         }
         self.resends = 0;
-        self.moved_at = now;
+        if self.confirmed != before {
+            self.moved_at = now;
+        }
         self.resend_at = now.plus(self.options.resend_ns);
         self.fill_window();
     }
