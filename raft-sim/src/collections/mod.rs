@@ -9,6 +9,15 @@ mod order;
 mod ordered;
 mod places;
 
+use std::collections::BTreeMap;
+
 pub use hash::{FixedHash, FixedHasher, FixedMap, FixedSet};
 pub(crate) use order::Order;
 pub(crate) use ordered::{OrderedMap, OrderedSet};
+
+/// A B-tree of `entries`, where one is promised. Collecting them would bring a sort of their own.
+pub(crate) fn tree<K: Ord, V>(entries: impl IntoIterator<Item = (K, V)>) -> BTreeMap<K, V> {
+    let mut tree = BTreeMap::new();
+    tree.extend(entries);
+    tree
+}

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::fingerprint::Fingerprint;
 use crate::{
-    collections::Order,
+    collections::{Order, OrderedMap},
     schedule::plan::{Axis, Plan},
 };
 
@@ -105,7 +105,7 @@ const fn axis_words(axis: Axis) -> &'static str {
 pub struct Rates {
     runs: u64,
     with: BTreeMap<String, u64>,
-    found: BTreeMap<Fingerprint, Found>,
+    found: OrderedMap<Fingerprint, Found>,
 }
 
 /// The runs of one finding.
@@ -119,7 +119,7 @@ impl Rates {
     /// Counts a run that had these `traits`, and failed with `found` if it did.
     pub(super) fn add(&mut self, traits: &[String], found: Option<Fingerprint>) {
         self.runs += 1;
-        let mut found = found.map(|print| self.found.entry(print).or_default());
+        let mut found = found.map(|print| self.found.or_default(print));
         if let Some(found) = &mut found {
             found.runs += 1;
         }
@@ -135,7 +135,7 @@ impl Rates {
     /// Adds what another part of the campaign counted.
     pub fn join(&mut self, other: &Self) {
         self.add_runs(other.runs, &other.with);
-        for (print, found) in &other.found {
+        for (print, found) in other.found.iter() {
             self.add_found(*print, found.runs, &found.with);
         }
     }
@@ -148,7 +148,7 @@ impl Rates {
 
     /// Adds so many runs of a finding, of which so many had each trait.
     pub fn add_found(&mut self, print: Fingerprint, runs: u64, with: &BTreeMap<String, u64>) {
-        let found = self.found.entry(print).or_default();
+        let found = self.found.or_default(print);
         found.runs += runs;
         with.iter().for_each(|(name, times)| count(&mut found.with, name, *times));
     }

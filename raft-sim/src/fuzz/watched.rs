@@ -181,5 +181,5 @@ enum Word<T> {
 #[expect(clippy::disallowed_methods, reason = "the run itself is on one thread")]
 pub(super) fn spawn(work: impl FnOnce() + Send + 'static) {
     // A thread that hangs cannot be waited for, so none is.
-    drop(thread::spawn(work));
+    drop(thread::spawn(Box::new(work) as Box<dyn FnOnce() + Send>));
 }

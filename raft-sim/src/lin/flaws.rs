@@ -12,7 +12,7 @@ use super::{
     models::kv::Kv,
     search::{Answer, search},
     space::{ClassId, Space, StateId, Traits},
-    split::by_key,
+    split::parts_of,
     twin,
 };
 use crate::workload::kv::{Call, Reply};
@@ -154,7 +154,7 @@ fn flawed_check(history: &[Operation], flaw: Flaw) -> bool {
     }
     let tight = Budget { configurations: 2, ..Budget::default() };
     let budget = if flaw == Flaw::UnknownVerdictIsOk { tight } else { Budget::default() };
-    by_key(&Kv, &history).values().all(|part| {
+    parts_of(&Kv, &history).values().all(|part| {
         let mut space = Flawed { inner: Kv.space(part), flaw, part };
         match search(part, &mut space, &budget, &mut || false).0 {
             Answer::Order(_) => true,

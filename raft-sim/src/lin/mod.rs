@@ -269,7 +269,7 @@ fn search_keys<M: Model>(
     report: &mut Report,
 ) -> Verdict {
     let mut unknown = None;
-    for (key, part) in split::by_key(model, history) {
+    for (key, part) in split::parts_of(model, history) {
         let Judged { judgement, sorted, cost, .. } = judge(model, &key, &part, budget, stop);
         report.add(cost);
         report.keys_sorted += usize::from(sorted);

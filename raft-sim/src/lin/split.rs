@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use super::{history::Operation, model::Model};
+use crate::collections::{OrderedMap, tree};
 
 /// The operations of one key in order of invocation.
 pub type Part<'a, M> = Vec<&'a Operation<<M as Model>::Call, <M as Model>::Reply>>;
@@ -17,13 +18,19 @@ pub fn by_key<'a, M: Model>(
     model: &M,
     history: &'a [Operation<M::Call, M::Reply>],
 ) -> BTreeMap<M::Key, Part<'a, M>> {
-    let mut parts: BTreeMap<M::Key, Part<'a, M>> = BTreeMap::new();
+    tree(parts_of(model, history))
+}
+
+/// The same, at less cost to the compiler.
+pub(super) fn parts_of<'a, M: Model>(
+    model: &M,
+    history: &'a [Operation<M::Call, M::Reply>],
+) -> OrderedMap<M::Key, Part<'a, M>> {
+    let mut parts: OrderedMap<M::Key, Part<'a, M>> = OrderedMap::new();
     for operation in history {
-        parts.entry(model.key(&operation.call)).or_default().push(operation);
+        parts.or_default(model.key(&operation.call)).push(operation);
     }
-    for part in parts.values_mut() {
-        by_time(part);
-    }
+    parts.values_mut().for_each(by_time);
     parts
 }
 

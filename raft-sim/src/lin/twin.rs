@@ -27,14 +27,14 @@ use super::{
     model::Model,
     search::{Answer, search, search_plainly, search_wide},
     space::Interned,
-    split::by_key,
+    split::parts_of,
     stream::{self, Progress},
     window::{Finding, Room, Window, Work, loosened},
 };
 
 /// Whether `history` (any keys) is linearizable. Exponential: for a handful of operations a key.
 pub fn linearizable<M: Model>(model: &M, history: &[Operation<M::Call, M::Reply>]) -> bool {
-    by_key(model, history).values().all(|part| one_key(model, part))
+    parts_of(model, history).values().all(|part| one_key(model, part))
 }
 
 /// The same for one key's operations.
@@ -123,7 +123,7 @@ pub fn compare<M: Model + Clone>(
     {
         return Err(differs("the explanation"));
     }
-    let parts = by_key(model, history);
+    let parts = parts_of(model, history);
     if expected && parts.values().any(|part| late_contradiction(model, part)) {
         return Err(differs("what is said of the last operations"));
     }
@@ -172,7 +172,7 @@ pub fn compare<M: Model + Clone>(
 /// Whether a linearizable history stays so whatever single operation an explanation removes,
 /// together with what it says must go with it.
 fn removals_are_sound<M: Model>(model: &M, history: &[Operation<M::Call, M::Reply>]) -> bool {
-    by_key(model, history).values().all(|part| {
+    parts_of(model, history).values().all(|part| {
         (0..part.len())
             .all(|at| without(model, part, at..at + 1).is_none_or(|rest| one_key(model, &rest)))
     })

@@ -157,8 +157,11 @@ impl<'a> Field<'a> {
     }
 
     fn counts(&self) -> Result<BTreeMap<String, u64>, String> {
-        let one = |name: &String| Ok((name.clone(), self.at(name)?.count()?));
-        self.object()?.keys().map(one).collect()
+        let mut counts = BTreeMap::new();
+        for name in self.object()?.keys() {
+            counts.insert(name.clone(), self.at(name)?.count()?);
+        }
+        Ok(counts)
     }
 
     fn optional<T>(&self, read: impl Fn(&Self) -> Result<T, String>) -> Result<Option<T>, String> {

@@ -8,7 +8,9 @@ use std::path::{Component, Path, PathBuf};
 
 use serde::Deserialize;
 
-use crate::{cli::error::CliError, collections::Order, files, oracle::OracleId};
+use crate::{
+    cli::error::CliError, collections::Order, files, oracle::OracleId, trace::document::typed,
+};
 
 /// File name ending of patches.
 const ENDING: &str = ".patch.toml";
@@ -79,7 +81,9 @@ pub(super) fn load(folder: &Path, wanted: &[String]) -> Result<Vec<Patch>, CliEr
 
 fn parse(path: &Path, text: &str) -> Result<Patch, CliError> {
     let malformed = |why: String| CliError::Malformed { path: path.to_path_buf(), why };
-    let patch: Patch = toml::from_str(text).map_err(|error| malformed(error.to_string()))?;
+    let table = text.parse::<toml::Table>().map_err(|error| malformed(error.to_string()))?;
+    let value = serde_json::to_value(table).map_err(|error| malformed(error.to_string()))?;
+    let patch: Patch = typed(&value).map_err(malformed)?;
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
     if name != Some(format!("{}{ENDING}", patch.id)) {
         return Err(malformed(format!("id `{}` is not the file's name", patch.id)));

@@ -120,8 +120,7 @@ fn members(source: &Path) -> Result<Vec<String>, CliError> {
         path: path.clone(),
         why: format!("{why}; name the workspace that contains raft-sim with --tree"),
     };
-    let manifest: toml::Table =
-        toml::from_str(&text).map_err(|error| not_ours(&error.to_string()))?;
+    let manifest = text.parse::<toml::Table>().map_err(|error| not_ours(&error.to_string()))?;
     let members = manifest
         .get("workspace")
         .and_then(|workspace| workspace.get("members"))

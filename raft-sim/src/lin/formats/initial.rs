@@ -1,6 +1,7 @@
 //! Objects that begin with something: what people say of it, and as states of a model.
 
 use super::{datum::Datum, edn, meaning::Meaning};
+use crate::collections::tree;
 use crate::lin::{
     erased::{Erased, Op, State},
     history::HistoryError,
@@ -91,7 +92,7 @@ impl Begin {
             Self::Everywhere(state) => Starting::every(model, state),
             Self::Keys(states) => {
                 let key = |(at, state): (usize, _)| (model.key(&history[at].call), state);
-                Starting::keys(model, states.into_iter().map(key).collect())
+                Starting::keys(model, tree(states.into_iter().map(key)))
             }
         }
     }

@@ -5,10 +5,10 @@
 //! follows already from a read during which nothing was moved. The shape of histories is that of
 //! Jepsen's bank test.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::{
-    collections::Order,
+    collections::{Order, OrderedMap, OrderedSet, tree},
     lin::{history::Operation, model::Model},
 };
 
@@ -164,15 +164,15 @@ fn told_by_quiet_reads(history: &[Operation<Call, Reply>]) -> BTreeMap<u64, Bala
     let mut first: BTreeMap<u64, Balances> = BTreeMap::new();
     // Per bank: transfers open, what each account has lost to those that returned, and the reads
     // that began in the quiet since.
-    let mut banks: BTreeMap<u64, (usize, Balances, BTreeSet<usize>)> = BTreeMap::new();
+    let mut banks: OrderedMap<u64, (usize, Balances, OrderedSet<usize>)> = OrderedMap::new();
     for (_, returns, position) in ends {
         let operation = &history[position];
         let (Call::Transfer { key, .. } | Call::Read { key }) = operation.call;
-        let (open, lost, quiet) = banks.entry(key).or_default();
+        let (open, lost, quiet) = banks.or_default(key);
         match (operation.call, returns) {
             (Call::Transfer { .. }, false) => {
                 *open += 1;
-                quiet.clear();
+                *quiet = OrderedSet::new();
             }
             (Call::Transfer { from, to, amount, .. }, true) => {
                 *open -= 1;
@@ -189,8 +189,7 @@ fn told_by_quiet_reads(history: &[Operation<Call, Reply>]) -> BTreeMap<u64, Bala
                     let before = |(account, now): (&u64, &i128)| {
                         (*account, now + lost.get(account).copied().unwrap_or_default())
                     };
-                    let held = all.iter().map(before);
-                    first.insert(key, held.collect());
+                    first.insert(key, tree(all.iter().map(before)));
                 }
             }
         }

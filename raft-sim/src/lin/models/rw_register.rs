@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use super::cells::{Asked, Cells};
 use crate::{
-    collections::FixedSet,
+    collections::{FixedSet, tree},
     lin::{history::Operation, model::Model, quick::Quick, space::Space},
 };
 
@@ -85,7 +85,7 @@ impl RwRegister {
             }
         }
         let keys: Vec<u64> = groups.keys().copied().collect();
-        let groups = keys.into_iter().map(|key| (key, root(&mut groups, key))).collect();
+        let groups = tree(keys.into_iter().map(|key| (key, root(&mut groups, key))));
         Self { groups }
     }
 }

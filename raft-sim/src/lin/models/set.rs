@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    collections::{FixedMap, Order},
+    collections::{FixedMap, Order, OrderedSet},
     lin::{
         graph::Graph,
         history::Operation,
@@ -239,6 +239,6 @@ fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
 }
 
 fn illegal(core: impl IntoIterator<Item = u32>) -> Quick {
-    let core: BTreeSet<u32> = core.into_iter().collect();
+    let core: OrderedSet<u32> = core.into_iter().collect();
     Quick::Illegal(core.into_iter().collect())
 }

@@ -6,11 +6,11 @@
 //! list-append as in Elle (Alvaro and Kingsbury 2020). The treatment of appends nobody read is
 //! ours, and makes the answer exact.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::cells::{Asked, Cells};
 use crate::{
-    collections::{FixedMap, FixedSet, Order},
+    collections::{FixedMap, FixedSet, Order, OrderedMap, OrderedSet},
     lin::{
         graph::Graph,
         history::Operation,
@@ -147,7 +147,7 @@ struct List<'a> {
 }
 
 fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
-    let mut lists: BTreeMap<u64, List<'_>> = BTreeMap::new();
+    let mut lists: OrderedMap<u64, List<'_>> = OrderedMap::new();
     let mut writers: FixedMap<(u64, u64), u32> = FixedMap::default();
     for (position, operation) in history.iter().enumerate() {
         for step in &operation.call {
@@ -155,7 +155,7 @@ fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
                 if writers.insert((key, value), position as u32).is_some() {
                     return Quick::NotApplicable;
                 }
-                lists.entry(key).or_default().appends.push((value, position as u32));
+                lists.or_default(key).appends.push((value, position as u32));
             }
         }
     }
@@ -167,7 +167,7 @@ fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
         }
     }
     let mut takes_part: Vec<bool> = history.iter().map(|op| op.returned.is_some()).collect();
-    for (&key, list) in &lists {
+    for (&key, list) in lists.iter() {
         for &(reader, seen) in &list.seen {
             if !list.longest.starts_with(seen) {
                 return illegal([list.by, reader]);
@@ -181,7 +181,7 @@ fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
         }
     }
     let mut graph = Graph::new(history.len() as u32);
-    for (&key, list) in &lists {
+    for (&key, list) in lists.iter() {
         if let Err(core) = connect(&mut graph, key, list, &writers, &takes_part) {
             return illegal(with_longest(history, &lists, core));
         }
@@ -210,7 +210,7 @@ fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
 
 /// Notes what a transaction saw; `false` if that contradicts itself.
 fn note_reads<'a>(
-    lists: &mut BTreeMap<u64, List<'a>>,
+    lists: &mut OrderedMap<u64, List<'a>>,
     reader: u32,
     call: &[Step],
     reply: &'a [Vec<u64>],
@@ -233,7 +233,7 @@ fn note_reads<'a>(
             return false;
         }
         let before = &seen[..seen.len() - mine.len()];
-        let list = lists.entry(key).or_default();
+        let list = lists.or_default(key);
         match first.iter().find(|(list, _)| *list == key) {
             Some((_, earlier)) if *earlier != before => return false,
             Some(_) => {}
@@ -328,7 +328,7 @@ fn connect(
 /// With whoever read most of each list in question: that shows the order of the appends.
 fn with_longest(
     history: &[&Operation<Call, Reply>],
-    lists: &BTreeMap<u64, List<'_>>,
+    lists: &OrderedMap<u64, List<'_>>,
     mut core: Vec<u32>,
 ) -> Vec<u32> {
     for at in 0..core.len() {
@@ -342,6 +342,6 @@ fn with_longest(
 }
 
 fn illegal(core: impl IntoIterator<Item = u32>) -> Quick {
-    let core: BTreeSet<u32> = core.into_iter().collect();
+    let core: OrderedSet<u32> = core.into_iter().collect();
     Quick::Illegal(core.into_iter().collect())
 }

@@ -1,8 +1,9 @@
 //! Histories of counters, sets, queues, locks and banks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::draw::draw;
+use crate::collections::tree;
 use crate::lin::{
     generate::Dice,
     history::Operation,
@@ -138,8 +139,8 @@ pub(super) fn random_lock(dice: &mut Dice) -> Vec<Operation<lock::Call, lock::Re
 /// A bank of three accounts, whose first balances the model is not told.
 pub(super) fn random_bank(dice: &mut Dice) -> Vec<Operation<bank::Call, bank::Reply>> {
     use bank::{Call, Reply};
-    let held: Balances = (0..3).map(|account| (account, i128::from(dice.below(4)))).collect();
-    let known = Bank::new(BTreeMap::from([(0, held.clone())])).with_negative_balances();
+    let held: Balances = tree((0..3).map(|account| (account, i128::from(dice.below(4)))));
+    let known = Bank::new(tree([(0, held.clone())])).with_negative_balances();
     let ask = |dice: &mut Dice, _| match dice.below(2) {
         0 => Call::Read { key: 0 },
         _ => {

@@ -4,6 +4,7 @@ use super::super::{
     codec::{Codec, Tokens, told, unknown_name, wrong_kind},
     datum::Datum,
 };
+use crate::collections::tree;
 use crate::lin::models::bank::{Accounts, Balances, Bank, Call, Reply};
 
 /// `transfer` with `{:from 1, :to 2, :amount 5}`, and `read`, which answers the balance of each
@@ -31,7 +32,7 @@ impl BankCodec {
             }
             other => Err(wrong_kind("a balance", "a number", other)),
         };
-        match value {
+        let balances: Result<Vec<_>, String> = match value {
             Datum::Map(entries) => entries
                 .iter()
                 .map(|(account, held)| Ok((self.account(account), balance(held)?)))
@@ -45,7 +46,8 @@ impl BankCodec {
                 })
                 .collect(),
             other => Err(wrong_kind("what the accounts hold", "a map of balances", other)),
-        }
+        };
+        balances.map(tree)
     }
 
     fn all(&self, balances: &Balances) -> Datum {

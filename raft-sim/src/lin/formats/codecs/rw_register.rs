@@ -10,7 +10,7 @@ use super::{
     nothing,
 };
 use crate::{
-    collections::Order,
+    collections::{Order, tree},
     lin::{
         model::Model,
         models::rw_register::{RwRegister, Step},
@@ -117,10 +117,9 @@ impl Codec for RwRegisterCodec {
         let Datum::Map(entries) = value else {
             return Err(wrong_kind("the first state", "a map of keys and values", value));
         };
-        Ok(entries
-            .iter()
-            .map(|(key, value)| (self.keys.number(key), self.values.number(value)))
-            .collect())
+        Ok(tree(
+            entries.iter().map(|(key, value)| (self.keys.number(key), self.values.number(value))),
+        ))
     }
 
     fn begun(&self, state: &BTreeMap<u64, u64>) -> Option<Datum> {
