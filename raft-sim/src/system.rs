@@ -1,7 +1,6 @@
 //! A system under test by name: what the command line and campaigns hold.
 //!
-//! The world is compiled once per process type; this value hides the type behind
-//! function pointers, so a user's binary lists its systems and gets every command.
+//! This value hides the process type behind function pointers, so a user's binary lists its systems and gets every command.
 
 use core::{
     any::Any,
@@ -12,9 +11,12 @@ use std::panic::catch_unwind;
 use crate::{
     host::{self, Hosted, Raft},
     outcome::{FatesMet, RunOptions, RunOutcome, RunStats, Verdict},
-    process::{Kind, Liberties, Process, Promises},
+    process::{Kind, Liberties, Process, Promises, erased::Family},
     schedule::Schedule,
-    world::observe::{Place, place},
+    world::{
+        observe::{Place, place},
+        run_kind,
+    },
 };
 
 /// One system. Copy it freely.
@@ -37,7 +39,7 @@ pub struct System {
     how: &'static str,
     /// The command line of its process, if it has one of its own.
     command: Option<&'static str>,
-    run: fn(&Schedule, &RunOptions, Kind) -> RunOutcome,
+    family: Family,
 }
 
 // What a maker refers to is shared by all runs, and none leaves anything in it.
@@ -61,11 +63,6 @@ impl System {
     /// The system `name`: process type `P`, whose processes are told `kind` when they start.
     #[must_use]
     pub fn of_kind<P: Process>(name: &'static str, kind: Kind) -> Self {
-        Self::in_world_of::<P, P>(name, kind)
-    }
-
-    /// The same, run in the world that is compiled for `W`, which stands for `P` among others.
-    pub(crate) fn in_world_of<P: Process, W: Process>(name: &'static str, kind: Kind) -> Self {
         let Kind { variant, promises, liberties, maker } = kind;
         Self {
             name,
@@ -78,7 +75,7 @@ impl System {
             profile: P::PROFILE,
             promises,
             liberties,
-            run: crate::world::run_kind::<W>,
+            family: Family::of::<P>(),
         }
     }
 
@@ -122,7 +119,8 @@ impl System {
     #[must_use]
     pub fn run(&self, schedule: &Schedule, options: &RunOptions) -> RunOutcome {
         // Nothing of a run survives it but the outcome, so a broken value cannot be seen later.
-        let caught = catch_unwind(AssertUnwindSafe(|| (self.run)(schedule, options, self.kind())));
+        let run = || run_kind(schedule, options, self.family, self.kind());
+        let caught = catch_unwind(AssertUnwindSafe(run));
         caught.unwrap_or_else(|payload| cut_short(&place(), panic_text(payload.as_ref())))
     }
 }

@@ -10,7 +10,7 @@ use super::{Out, Rule, Sight};
 pub enum News {}
 
 /// Nobody says a word.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Talk {}
 
 impl Talk {

@@ -11,7 +11,7 @@ pub type Asked = Request<Command, Query>;
 pub(super) const LIGHT: u64 = 0;
 
 /// Something that is said.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Talk {
     /// A request.
     Ask(Line, Tag, Asked),

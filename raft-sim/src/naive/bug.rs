@@ -27,7 +27,7 @@ macro_rules! bugs {
             #[must_use]
             pub fn as_system(self) -> crate::system::System {
                 let kind = crate::process::Kind::of::<super::Naive>(self as u8);
-                crate::system::System::in_world_of::<super::Naive, super::Shared>(self.system(), kind)
+                crate::system::System::of_kind::<super::Naive>(self.system(), kind)
             }
 
             /// The invariant that this bug breaks first; `None` for the bug-free system.

@@ -33,9 +33,6 @@ use crate::{
     units::Ns,
 };
 
-/// The type of process whose world serves the naive Raft and systems over a pipe.
-pub(crate) type Shared = crate::process::either::Either<Naive, crate::host::Hosted>;
-
 /// What a leader knows of one follower.
 #[derive(Clone, Debug)]
 struct Peer {

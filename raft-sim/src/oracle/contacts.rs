@@ -133,6 +133,10 @@ impl Contacts {
     /// When the messages of `round` began to leave for `peer`.
     pub(super) fn spoken(&self, leader: usize, peer: usize, term: Term, round: u64) -> Option<Ns> {
         let spoken = self.spoken.get(&(leader, peer))?;
+        // Nearly all answers are to the newest round.
+        if let Some(newest) = spoken.back().filter(|newest| newest.when() == (term, round)) {
+            return Some(newest.at);
+        }
         let place = spoken.binary_search_by_key(&(term, round), Spoken::when).ok()?;
         Some(spoken[place].at)
     }

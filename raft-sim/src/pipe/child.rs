@@ -52,7 +52,7 @@ pub(crate) fn end_all() {
 
 #[expect(clippy::disallowed_methods, reason = "keeps time or drains a pipe, and decides nothing")]
 fn spawn(work: impl FnOnce() + Send + 'static) {
-    drop(thread::spawn(work));
+    drop(thread::spawn(Box::new(work) as Box<dyn FnOnce() + Send>));
 }
 
 pub(super) struct Speaker {

@@ -31,8 +31,7 @@ pub fn system(command: &str) -> Result<System, String> {
     let (name, version, promises, liberties) = heard(&line, words::hello)?;
     let maker = Maker::leak(move |from| Ok(Box::new(Piped::boot(&words, from)?)));
     let kind = Kind { variant: 0, promises, liberties, maker: Some(maker) };
-    Ok(System::in_world_of::<Hosted, crate::naive::Shared>(name.leak(), kind)
-        .run_by(command, version.leak()))
+    Ok(System::of_kind::<Hosted>(name.leak(), kind).run_by(command, version.leak()))
 }
 
 fn heard<T>(line: &[u8], read: impl FnOnce(&mut Fields) -> Said<T>) -> Said<T> {

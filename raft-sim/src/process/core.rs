@@ -6,23 +6,25 @@
 
 use bytes::Bytes;
 use raft_core::{
-    Accepted, Boot, Bootstrap, Configuration, DeferredRefusal, Entries, EntryKind, FetchFailure,
-    FetchId, Fork, HaltReason, HardState, Incarnation, Input as CoreInput, Instant, Issued,
-    LogIndex, LogPosition, Node, NodeId, Options, Origin, Outcome, Output, PeerStatus, PersistAck,
-    Priority, Proposal, ReadLevel, ReadRequest, ReceivedSnapshot, RecoveryPlan, Rejected, Role,
-    SendFailure, Settings, SnapshotId, SnapshotTaken, StageId, inspect, wire,
+    Accepted, Boot, Bootstrap, Configuration, DeferredRefusal, Entries, EntryKind, Envelope,
+    FetchFailure, FetchId, Fork, HaltReason, HardState, Incarnation, Input as CoreInput, Instant,
+    Issued, LogIndex, LogPosition, Node, NodeId, Options, Origin, Outcome, Output, PeerStatus,
+    PersistAck, Priority, Proposal, ReadLevel, ReadRequest, Readiness, ReceivedSnapshot,
+    RecoveryPlan, Rejected, Role, SendFailure, Settings, SnapshotId, SnapshotTaken, StageId,
+    inspect, wire,
 };
 
 use super::{
     Answer, BootRefused, Changed, Effect, Ending, Entry, EntryId, HardRecord, Input, MessageLabel,
     NodeView, Ns, PeerView, Process, Promises, Publish, Start, Stepped, Wording,
     boot::boot_of,
-    mail::Mail,
+    letter::{self, Letter},
     operate::operation_of,
     options::{limit_log, options, tune},
     serving::Held,
-    standing::{Standing, Told, standing_of},
-    view::Loads,
+    standing::{Standing, Told, lasting_of, standing_of},
+    stored::id_of,
+    view::{Loads, fill},
 };
 use crate::{
     digest::Digest,
@@ -46,6 +48,8 @@ pub struct Core {
     words: Vec<(PersistAck, Bytes)>,
     /// In a cluster of mixed versions: what each peer speaks.
     peers: Option<wire::Peers>,
+    /// The box of the last message sent, for the next one that arrives.
+    spare: Option<Box<Envelope>>,
     /// Most entries and payload bytes that low-priority proposals may hold beside the limits of
     /// all others; 0 where there are none of low priority.
     spared: (u64, u64),
@@ -166,6 +170,7 @@ impl Core {
             snapshots,
             words,
             peers,
+            spare: None,
             spared,
             planned,
             labels_all: told.tuning.labels_all,
@@ -213,8 +218,13 @@ impl Core {
                     })
                 }),
             },
-            Output::Send(envelope) => {
-                Effect::Send { to: envelope.to, message: Mail::new(envelope, self.peers.as_mut()) }
+            Output::Send(mut boxed) => {
+                let envelope = core::mem::replace(&mut *boxed, letter::BLANK);
+                self.spare = Some(boxed);
+                Effect::Send {
+                    to: envelope.to,
+                    message: Letter::new(envelope, self.peers.as_mut()),
+                }
             }
             Output::Apply(apply) => Effect::Apply {
                 entries: entries_of(&apply.entries),
@@ -293,7 +303,9 @@ impl Core {
         Some(match input {
             Input::Tick => CoreInput::Tick,
             Input::Receive { message, .. } => {
-                CoreInput::Receive(message.read(self.peers.as_mut())?)
+                let mut boxed = self.spare.take().unwrap_or_else(|| Box::new(letter::BLANK));
+                *boxed = message.read(self.peers.as_mut())?;
+                CoreInput::Receive(boxed)
             }
             Input::Propose(payload) => CoreInput::Propose(payload),
             Input::ProposeWith(payload, offered) => CoreInput::ProposeWith(Box::new(Proposal {
@@ -384,7 +396,7 @@ impl Core {
 }
 
 impl Process for Core {
-    type Message = Mail;
+    type Message = Letter;
     type Ack = PersistAck;
 
     const NAME: &'static str = "core";
@@ -458,6 +470,18 @@ impl Process for Core {
 
     fn standing(&self) -> Option<Standing> {
         Some(standing_of(&self.node))
+    }
+
+    fn lasting(&self) -> Vec<(&'static str, String)> {
+        lasting_of(&self.node)
+    }
+
+    fn peers(&self) -> Vec<PeerStatus> {
+        self.node.peers().collect()
+    }
+
+    fn calls_lagging(&self, peer: NodeId) -> bool {
+        matches!(self.node.peer_readiness(peer), Some(Readiness::Lagging { .. }))
     }
 
     fn plan_recovery(survivors: &[Start<'_>], plan_id: u64) -> Result<RecoveryPlan, String> {
@@ -542,19 +566,16 @@ impl Process for Core {
         view.base = node.log_base();
         let configuration = node.configuration_in_force_ref();
         view.configuration = node.configuration_index();
-        view.voters.clear();
-        view.voters.extend_from_slice(configuration.voters());
-        view.outgoing.clear();
-        view.outgoing.extend_from_slice(configuration.outgoing());
-        view.lives.clear();
-        view.lives.extend_from_slice(&configuration.parts().incarnations);
-        view.members.clear();
-        view.members.extend_from_slice(configuration.voters());
-        let others = [configuration.outgoing(), configuration.learners()];
-        if others.iter().any(|list| !list.is_empty()) {
-            view.members.extend(others.into_iter().flatten());
-            view.members.sort_unstable();
-            view.members.dedup();
+        fill(&mut view.voters, configuration.voters());
+        fill(&mut view.outgoing, configuration.outgoing());
+        fill(&mut view.lives, &configuration.parts().incarnations);
+        fill(&mut view.members, configuration.voters());
+        for others in [configuration.outgoing(), configuration.learners()] {
+            for node in others {
+                if let Err(at) = view.members.binary_search(node) {
+                    view.members.insert(at, *node);
+                }
+            }
         }
         if !configuration.parts().witnesses.is_empty() {
             view.members.retain(|node| !configuration.is_witness(*node));
@@ -593,23 +614,25 @@ impl Process for Core {
     }
 
     fn log_from(&self, from: LogIndex, out: &mut Vec<EntryId>) {
-        out.extend(self.node.entries_from(from).map(|(at, entry)| entry_of(at, entry).id()));
+        for (at, entry) in self.node.entries_from(from) {
+            out.push(id_of(at, entry.kind, (entry.stamp, entry.label), &entry.payload));
+        }
     }
 
-    fn wording(mail: &Mail) -> Option<Wording> {
-        mail.wording()
+    fn wording(letter: &Letter) -> Option<Wording> {
+        letter.wording()
     }
 
-    fn is_same_message(a: &Mail, b: &Mail) -> bool {
-        a.is_same(b)
+    fn is_same_message(a: &Letter, b: &Letter) -> bool {
+        a == b
     }
 
-    fn label(mail: &Mail) -> MessageLabel {
-        mail.label()
+    fn label(letter: &Letter) -> MessageLabel {
+        letter.label()
     }
 
-    fn digest_message(mail: &Mail, d: &mut Digest) {
-        mail.digest(d);
+    fn digest_message(letter: &Letter, d: &mut Digest) {
+        letter.digest(d);
     }
 }
 

@@ -5,9 +5,16 @@
 //! version lacks is really gone, and what it cannot say is not said.
 
 use bytes::Bytes;
-use raft_core::{Entry, Envelope, HardState, LogPosition, SnapshotMeta, wire};
+use raft_core::{
+    BootId, ClusterId, Entry, Envelope, GroupId, HardState, Incarnation, LogPosition, Message,
+    NodeId, ReadIndex, RecoveryEpoch, RoundId, SnapshotMeta, Term, wire,
+};
 
-use crate::digest::Digest;
+use super::{
+    MessageKind, MessageLabel,
+    saying::{fold, label_of},
+};
+use crate::{digest::Digest, layer::Talk};
 
 /// How a message is said in a cluster of mixed versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,55 +36,103 @@ pub struct Letter {
 
 /// What travels.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Said {
-    /// The version it is said in.
-    version: u8,
-    /// The frame; `None` if the version has no words for it.
-    frame: Option<Bytes>,
+pub struct Said(Words);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Words {
+    /// A frame in this version; `None` if the version has no words for it.
+    Frame { version: u8, frame: Option<Bytes> },
+    /// Talk of the layer above, between clients and servers. Its envelope is [`BLANK`].
+    Talk(Talk),
+}
+
+/// An envelope from nobody to nobody.
+pub(super) const BLANK: Envelope = Envelope {
+    cluster: ClusterId(0),
+    group: GroupId(0),
+    epoch: RecoveryEpoch { number: 0, plan_id: 0 },
+    from: NodeId(0),
+    from_incarnation: Incarnation(0),
+    to: NodeId(0),
+    to_incarnation: Incarnation(0),
+    term: Term::ZERO,
+    message: Message::ReadIndex(ReadIndex { context: RoundId { boot: BootId(0), number: 0 } }),
+};
+
+impl Said {
+    /// `envelope` as a node says it that speaks to its peers as `peers` knows them.
+    fn of(envelope: &Envelope, peers: &mut wire::Peers) -> Box<Self> {
+        let mut version = peers.versions(envelope.to).speak();
+        let mut bytes = Vec::with_capacity(256);
+        let frame = match peers.encode(envelope, &mut bytes) {
+            Ok(()) => {
+                // The fifth byte of a frame: an older one if the peer has long been silent.
+                version = bytes.get(4).copied().unwrap_or(version);
+                Some(Bytes::from(bytes))
+            }
+            Err(wire::EncodeError::NotInVersion(_)) => None,
+            // Sizes are the simulator's own: nothing it sends comes near a frame's limit.
+            Err(error) => panic!("the core's message has no bytes: {error}"),
+        };
+        Box::new(Self(Words::Frame { version, frame }))
+    }
 }
 
 impl Letter {
     /// A letter said by a node that speaks to its peers as `peers` knows them.
+    #[inline]
     pub(super) fn new(envelope: Envelope, peers: Option<&mut wire::Peers>) -> Self {
-        let said = peers.map(|peers| {
-            let mut version = peers.versions(envelope.to).speak();
-            let mut bytes = Vec::new();
-            let frame = match peers.encode(&envelope, &mut bytes) {
-                Ok(()) => {
-                    // The fifth byte of a frame: an older one if the peer has long been silent.
-                    version = bytes.get(4).copied().unwrap_or(version);
-                    Some(Bytes::from(bytes))
-                }
-                Err(wire::EncodeError::NotInVersion(_)) => None,
-                // Sizes are the simulator's own: nothing it sends comes near a frame's limit.
-                Err(error) => panic!("the core's message has no bytes: {error}"),
-            };
-            Box::new(Said { version, frame })
-        });
-        Self { envelope, said }
+        Self { said: peers.map(|peers| Said::of(&envelope, peers)), envelope }
+    }
+
+    pub(super) fn of_talk(talk: Talk) -> Self {
+        Self { envelope: BLANK, said: Some(Box::new(Said(Words::Talk(talk)))) }
     }
 
     /// What arrives: the envelope, or what the receiver reads in the frame; `None` if it refuses
-    /// the frame.
+    /// the frame, or this is talk.
+    #[inline]
     pub(super) fn read(self, peers: Option<&mut wire::Peers>) -> Option<Envelope> {
-        match (self.said, peers) {
-            (Some(said), Some(peers)) => Some(peers.decode(said.frame?).ok()?.envelope),
+        match (self.said.map(|said| said.0), peers) {
+            (Some(Words::Talk(_)), _) => None,
+            (Some(Words::Frame { frame, .. }), Some(peers)) => {
+                Some(peers.decode(frame?).ok()?.envelope)
+            }
             _ => Some(self.envelope),
         }
     }
 
-    /// How it is said.
-    pub(super) fn wording(&self) -> Option<Wording> {
-        let said = self.said.as_ref()?;
-        Some(Wording { version: said.version, sayable: said.frame.is_some() })
+    pub(super) fn talk(&self) -> Option<&Talk> {
+        if let Words::Talk(talk) = &self.said.as_ref()?.0 { Some(talk) } else { None }
     }
 
-    /// Folds the bytes that travel.
+    pub(super) fn into_talk(self) -> Option<Talk> {
+        if let Words::Talk(talk) = self.said?.0 { Some(talk) } else { None }
+    }
+
+    pub(super) fn label(&self) -> MessageLabel {
+        let Some(talk) = self.talk() else { return label_of(&self.envelope) };
+        let kind = if talk.is_call() { MessageKind::CALL } else { MessageKind::TALK };
+        MessageLabel::plain(kind, Term::ZERO)
+    }
+
+    /// How it is said.
+    pub(super) fn wording(&self) -> Option<Wording> {
+        let Words::Frame { version, frame } = &self.said.as_ref()?.0 else { return None };
+        Some(Wording { version: *version, sayable: frame.is_some() })
+    }
+
+    /// Folds the bytes that travel, and what they mean.
     pub(super) fn digest(&self, digest: &mut Digest) {
-        if let Some(said) = &self.said {
-            digest.word(u64::from(said.version));
-            digest.bytes(said.frame.as_deref().unwrap_or_default());
+        match self.said.as_ref().map(|said| &said.0) {
+            Some(Words::Talk(talk)) => return digest.bytes(format!("{talk:?}").as_bytes()),
+            Some(Words::Frame { version, frame }) => {
+                digest.word(u64::from(*version));
+                digest.bytes(frame.as_deref().unwrap_or_default());
+            }
+            None => {}
         }
+        fold(&self.envelope, digest);
     }
 }
 
@@ -112,10 +167,7 @@ pub(super) fn stored_entry(
 
 #[cfg(test)]
 mod tests {
-    use raft_core::{
-        AppendReply, AppendResult, BootId, ClusterId, GroupId, Incarnation, LogIndex, Message,
-        NodeId, ReadIndex, RecoveryEpoch, RoundId, Term,
-    };
+    use raft_core::{AppendReply, AppendResult, LogIndex};
 
     use super::*;
 

@@ -6,11 +6,10 @@
 
 mod boot;
 pub mod core;
-pub(crate) mod either;
+pub(crate) mod erased;
 mod label;
 pub mod letter;
 mod liberties;
-pub mod mail;
 mod operate;
 pub mod options;
 mod saying;
@@ -23,7 +22,7 @@ use ::core::fmt;
 
 use bytes::Bytes;
 use raft_core::{
-    Incarnation, LogIndex, LogPosition, NodeId, Origin, RecoveryPlan, Role, SnapshotId,
+    Incarnation, LogIndex, LogPosition, NodeId, Origin, PeerStatus, RecoveryPlan, Role, SnapshotId,
     SnapshotMeta, Term,
 };
 
@@ -491,6 +490,22 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
     /// How it stands, for a process that is held to everything it promises.
     fn standing(&self) -> Option<Standing> {
         None
+    }
+
+    /// What of such a process follows from its disk alone, by name.
+    fn lasting(&self) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
+
+    /// What it knows of its peers, if it leads.
+    fn peers(&self) -> Vec<PeerStatus> {
+        Vec::new()
+    }
+
+    /// Whether it leads, and takes `peer` to be too far behind for a vote or the lead.
+    fn calls_lagging(&self, peer: NodeId) -> bool {
+        let _ = peer;
+        false
     }
 
     /// Takes one input at local time `now`.

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use raft_core::{Instant, Node};
 
-use super::{Answer, Changed, Effect, Input, Ns, Stepped, core::Core, mail::Mail};
+use super::{Answer, Changed, Effect, Input, Ns, Stepped, core::Core, letter::Letter};
 use crate::layer::{Out, Server};
 
 /// The node of a process.
@@ -57,7 +57,9 @@ impl Core {
             Input::Propose(payload) | Input::ProposeWith(payload, _) => {
                 stepped.answer = Some(Answer::Accepted(server.ask(at, payload)));
             }
-            Input::Receive { from, message: Mail::Talk(talk) } => server.hear(at, from, *talk),
+            Input::Receive { from, message } if message.talk().is_some() => {
+                message.into_talk().into_iter().for_each(|talk| server.hear(at, from, talk));
+            }
             Input::Applied(upto) => server.applied(at, upto),
             Input::ApplyFailed(index) => server.fail(at, index),
             input => stepped = self.step_node(now, input),
@@ -76,7 +78,7 @@ impl Core {
                     }
                 }
                 Out::Say(to, talk) => {
-                    return Some(Effect::Send { to, message: Mail::Talk(Box::new(talk)) });
+                    return Some(Effect::Send { to, message: Letter::of_talk(talk) });
                 }
                 Out::News(news) => return Some(Effect::Told(Box::new(news))),
             }

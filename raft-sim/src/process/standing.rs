@@ -2,7 +2,7 @@
 //! must be the same after a restart.
 
 use bytes::Bytes;
-use raft_core::{Lifecycle, LogIndex, Membership, NoLease, Node, PeerStatus, Role};
+use raft_core::{Lifecycle, LogIndex, Membership, NoLease, Node, Queues, Role, Settings};
 
 use crate::{
     schedule::{
@@ -38,7 +38,7 @@ pub struct Told<'a> {
 }
 
 /// What a process says of itself at rest.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Standing {
     /// Its part in the group, as it knows it.
@@ -50,7 +50,7 @@ pub struct Standing {
     /// It calls itself behind.
     pub lagging: bool,
     /// The group's settings as it knows them.
-    pub settings: String,
+    pub settings: Settings,
     /// They are those that the group was founded with: nobody has changed any.
     pub as_founded: bool,
     /// It leads, leases are on, and it has had none for a reason that does not go away by itself.
@@ -69,42 +69,27 @@ pub struct Standing {
     pub fears_a_target: bool,
     /// Its machine has failed, and is given nothing more.
     pub machine_failed: bool,
-    /// What it knows of its peers, if it leads.
-    pub peers: Vec<PeerStatus>,
     /// A joint configuration waits for an explicit request to leave it.
     pub waits_to_leave: bool,
-    /// What follows from its disk alone, by name.
-    pub lasting: Vec<(&'static str, String)>,
 }
 
 /// How our node stands.
 pub(super) fn standing_of(node: &Node) -> Standing {
     let status = node.status();
+    let Queues { reads, proposals, buffered, deferred, operations, .. } = status.queues;
     let health = status.health();
-    let queues = status.queues;
     let parts = status.configuration.parts();
     let leased = node.options().lease && node.options().check_quorum;
     let no_lease = match &status.lease {
         Err(why) if leased && status.role == Role::Leader => Some(why.to_string()),
         _ => None,
     };
-    let settings = format!("{:?}", status.settings);
-    let lasting = vec![
-        ("settings", settings.clone()),
-        ("configuration", format!("{parts:?} of {}", status.configuration_index)),
-        ("membership", status.membership.to_string()),
-        ("lifecycle", status.lifecycle.to_string()),
-        ("last position", status.last.to_string()),
-        ("label", format!("{:?}", status.label)),
-        ("term", status.term.to_string()),
-        ("vote", format!("{:?}", status.vote)),
-    ];
     Standing {
         membership: status.membership,
         running: status.lifecycle == Lifecycle::Running,
         live: health.live,
         lagging: health.lagging,
-        settings,
+        settings: status.settings,
         as_founded: status.settings.version == 0,
         election_ns: status.settings.election_max_ns,
         promise_ns: status.settings.election_min_ns,
@@ -112,14 +97,24 @@ pub(super) fn standing_of(node: &Node) -> Standing {
         hands_over: status.transferring.is_some(),
         fears_a_target: matches!(status.lease, Err(NoLease::TransferAlive { .. })),
         machine_failed: node.apply_halted().is_some(),
-        peers: node.peers().collect(),
         no_lease,
-        open: queues.reads
-            + queues.proposals
-            + queues.buffered
-            + queues.deferred
-            + queues.operations,
+        open: reads + proposals + buffered + deferred + operations,
         waits_to_leave: parts.explicit_leave,
-        lasting,
     }
+}
+
+/// What of our node follows from its disk alone.
+pub(super) fn lasting_of(node: &Node) -> Vec<(&'static str, String)> {
+    let status = node.status();
+    let parts = status.configuration.parts();
+    vec![
+        ("settings", format!("{:?}", status.settings)),
+        ("configuration", format!("{parts:?} of {}", status.configuration_index)),
+        ("membership", status.membership.to_string()),
+        ("lifecycle", status.lifecycle.to_string()),
+        ("last position", status.last.to_string()),
+        ("label", format!("{:?}", status.label)),
+        ("term", status.term.to_string()),
+        ("vote", format!("{:?}", status.vote)),
+    ]
 }

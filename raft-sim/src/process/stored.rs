@@ -1,6 +1,6 @@
 //! What a disk holds, as the simulator sees it: entries, the hard state, snapshots.
 
-use std::sync::Arc;
+use std::{cell::RefCell, sync::Arc};
 
 use bytes::Bytes;
 use raft_core::{
@@ -34,19 +34,49 @@ impl Entry {
     /// What oracles compare: a hash over everything but the index.
     #[must_use]
     pub fn id(&self) -> EntryId {
-        let kind = EntryKind(self.kind);
-        let mut d = Digest::new();
-        d.word(self.position.term.0);
-        d.word(u64::from(kind.base().0));
-        d.word(self.stamp);
-        d.word(self.label);
-        // A stub is the same entry: its payload is the digest of what it stands for.
-        match <[u8; 8]>::try_from(&*self.payload) {
-            Ok(digest) if kind.is_stub() => d.word(u64::from_le_bytes(digest)),
-            _ => d.word(payload_digest(&self.payload)),
-        }
-        EntryId { position: self.position, hash: d.value() }
+        id_of(self.position, EntryKind(self.kind), (self.stamp, self.label), &self.payload)
     }
+}
+
+/// [`Entry::id`] of the entry with these parts.
+pub(super) fn id_of(
+    position: LogPosition,
+    kind: EntryKind,
+    (stamp, label): (u64, u64),
+    payload: &Bytes,
+) -> EntryId {
+    let mut d = Digest::new();
+    d.word(position.term.0);
+    d.word(u64::from(kind.base().0));
+    d.word(stamp);
+    d.word(label);
+    // A stub is the same entry: its payload is the digest of what it stands for.
+    match <[u8; 8]>::try_from(&**payload) {
+        Ok(digest) if kind.is_stub() => d.word(u64::from_le_bytes(digest)),
+        _ if payload.len() < LONG_BYTES => d.word(payload_digest(payload)),
+        _ => d.word(long_digest(position.index, payload)),
+    }
+    EntryId { position, hash: d.value() }
+}
+
+/// Each node writes, holds and applies the same payloads, and comparing is quicker than a digest.
+fn long_digest(index: LogIndex, payload: &Bytes) -> u64 {
+    LONG.with_borrow_mut(|known| {
+        let (known, digest) = &mut known[index.0 as usize % LONG_KEPT];
+        if !core::ptr::eq(&**known, &**payload) && known != payload {
+            (*known, *digest) = (payload.clone(), payload_digest(payload));
+        }
+        *digest
+    })
+}
+
+/// The digests of payloads from this length on are remembered, of so many.
+const LONG_BYTES: usize = 128;
+const LONG_KEPT: usize = 128;
+
+thread_local! {
+    static LONG: RefCell<[(Bytes, u64); LONG_KEPT]> =
+        const { RefCell::new([const { (Bytes::new(), 0) }; LONG_KEPT]) };
 }
 
 /// An entry reduced to its position and a hash of its content.

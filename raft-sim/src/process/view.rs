@@ -139,3 +139,17 @@ pub struct NodeView {
     /// Sizes and limits.
     pub loads: Loads,
 }
+
+/// Whether two lists of a view are equal. They are so short that a call of `memcmp` would take longest.
+#[inline]
+pub(crate) fn same<T: PartialEq>(one: &[T], other: &[T]) -> bool {
+    one.len() == other.len() && (0..one.len()).all(|at| one[at] == other[at])
+}
+
+/// Makes a list of a view equal to `wanted`, which it nearly always is.
+#[inline]
+pub(super) fn fill<T: Copy + PartialEq>(list: &mut Vec<T>, wanted: &[T]) {
+    if !same(list, wanted) {
+        wanted.clone_into(list);
+    }
+}

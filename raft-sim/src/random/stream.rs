@@ -84,6 +84,10 @@ impl Purpose {
     pub const LEANINGS: Self = Self(31);
     /// The limits of its members that no plan has a word for.
     pub const TUNING: Self = Self(32);
+    /// What a harsh run is about, if it is about one matter.
+    pub const FOCUS: Self = Self(33);
+    /// The faults of that matter.
+    pub const EPISODES: Self = Self(34);
 }
 
 /// One stream.

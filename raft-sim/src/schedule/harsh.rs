@@ -9,6 +9,7 @@ use crate::{
     random::stream::{Purpose, Stream},
     schedule::{
         Fault, Operation,
+        focus::Focus,
         leanings::{self, Leanings},
         plan::{Axis, Plan},
         strike::{Demand, Hanging, LogBytes, Moment, Oddity, Strike},
@@ -25,7 +26,7 @@ pub(crate) const HARSH: &str = "harsh";
 pub(super) const VOTERS: [u32; 7] = [16, 20, 36, 8, 15, 1, 4];
 
 /// All that a run can be held to.
-const DEMANDS: [Demand; 11] = [
+const DEMANDS: [Demand; 12] = [
     Demand::DataAge,
     Demand::PromisedSnapshots,
     Demand::Frugality,
@@ -37,6 +38,7 @@ const DEMANDS: [Demand; 11] = [
     Demand::Portions,
     Demand::Truth,
     Demand::Endurance,
+    Demand::Reasons,
 ];
 
 impl Plan {
@@ -44,6 +46,11 @@ impl Plan {
     #[must_use]
     pub(crate) fn is_harsh(&self) -> bool {
         self.profile == HARSH
+    }
+
+    /// What the run of `seed` is about, if it is about one matter.
+    pub(super) fn focus(&self, seed: u64) -> Option<Focus> {
+        Focus::of(&self.stratum, seed).filter(|_| self.is_harsh()).map(|(focus, _)| focus)
     }
 
     /// How many nodes timed faults may strike: the first voters, or also those who join later.
@@ -70,6 +77,9 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     all.extend(leanings::faults(plan, seed));
     all.extend(log_bytes(plan, seed));
     all.extend(chunks(plan, seed));
+    if let Some(focus) = plan.focus(seed) {
+        all.extend(focus.faults(plan, &mut Stream::new(seed, Purpose::EPISODES)));
+    }
     all
 }
 
@@ -88,10 +98,11 @@ pub(super) fn weigh(plan: &mut Plan, seed: u64) {
     }
 }
 
-/// Snapshots that travel in chunks, in every fourth run.
+/// Snapshots that travel in chunks, in every fourth run and where members are sick.
 fn chunks(plan: &Plan, seed: u64) -> Option<(Ns, Fault)> {
     let mut s = Stream::new(seed, Purpose::CHUNKS);
-    let some = s.one_in(1, 4) && plan.has(Axis::Snapshots);
+    let some = s.one_in(1, 4) || plan.focus(seed) == Some(Focus::Sickness);
+    let some = some && plan.has(Axis::Snapshots);
     let (bytes, window) = (s.log_uniform(8, 64) as u32, s.between(1, 4) as u32);
     // A snapshot of heavy entries has no more chunks than another.
     let bytes = bytes * (plan.work.padding / 256).max(1);

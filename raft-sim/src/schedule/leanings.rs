@@ -5,6 +5,7 @@ use crate::{
     random::stream::{Purpose, Stream},
     schedule::{
         Fault, Operation,
+        focus::Focus,
         plan::{Axis, Plan},
         strike::{Moment, Oddity, Strike, Tuning},
         timed::times,
@@ -86,8 +87,9 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     let (e, nodes) = (plan.knobs.election_ns, u64::from(plan.nodes()));
     let (retained, terms) = (s.log_uniform(1, 16), s.between(1, 8) as u32);
     let few_terms = s.one_in(1, 6);
+    let lagging = leanings.lagging || plan.focus(seed) == Some(Focus::Sickness);
     let tuning = Tuning {
-        retained_entries: if leanings.lagging { retained } else { 0 },
+        retained_entries: if lagging { retained } else { 0 },
         lagging_entries: s.log_uniform(2, 64),
         ready_lag: if s.one_in(1, 2) { s.log_uniform(8, 64) } else { 0 },
         term_runs: if few_terms && plan.has(Axis::Snapshots) { terms } else { 0 },

@@ -8,8 +8,10 @@ mod admission;
 pub mod axes;
 pub mod check;
 pub(crate) mod driver;
+mod focus;
 mod harsh;
 pub mod keep;
+mod kinds;
 mod leanings;
 mod operate;
 mod ops;
@@ -20,7 +22,7 @@ pub mod swarm;
 mod timed;
 mod upgrade;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+use serde::{Deserialize, Serialize};
 
 use crate::{
     random::prf::RunKey,
@@ -66,7 +68,7 @@ pub struct TimedFault {
 }
 
 /// Kinds of timed faults.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(remote = "Self", tag = "kind", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Fault {
@@ -132,7 +134,7 @@ pub enum Fault {
         /// Time down.
         down_ns: Ns,
         /// Even below the level of entries that are in some log already.
-        #[serde(default, skip_serializing_if = "is_false")]
+        #[serde(skip_serializing_if = "is_false")]
         hostile: bool,
     },
     /// The node stops and its disk is gone for good; an operator replaces it.
@@ -146,12 +148,12 @@ pub enum Fault {
         /// Who is lost.
         nodes: Vec<u64>,
         /// They are not dead: their links to the survivors are cut, and they go on.
-        #[serde(default, skip_serializing_if = "is_false")]
+        #[serde(skip_serializing_if = "is_false")]
         alive: bool,
         /// How long until the operator gives them up.
         plan_after_ns: Ns,
         /// How long after that they are heard again; 0 for never.
-        #[serde(default, skip_serializing_if = "is_zero")]
+        #[serde(skip_serializing_if = "is_zero")]
         back_after_ns: Ns,
     },
     /// The next command that any machine comes to makes every machine fail.
@@ -161,14 +163,14 @@ pub enum Fault {
         /// What has to happen.
         moment: Moment,
         /// To which node; 0 for any.
-        #[serde(default, skip_serializing_if = "is_zero")]
+        #[serde(skip_serializing_if = "is_zero")]
         node: u64,
         /// How many outputs of that step are still carried out.
-        #[serde(default, skip_serializing_if = "is_zero")]
+        #[serde(skip_serializing_if = "is_zero")]
         after_outputs: u64,
         /// What strikes it.
         strike: Strike,
-        /// How long it is down or cut off.
+        /// How long it is down, cut off or rushed.
         for_ns: Ns,
     },
     /// A disk or a machine hangs without an error.
@@ -186,7 +188,7 @@ pub enum Fault {
         /// Whose.
         node: u64,
         /// An operator takes the command for one that no machine can run, and has it skipped.
-        #[serde(default, skip_serializing_if = "is_false")]
+        #[serde(skip_serializing_if = "is_false")]
         skipped: bool,
     },
     /// The disk of a node that was removed for good is emptied, and the node goes on under the name
@@ -205,7 +207,7 @@ pub enum Fault {
     /// Work of an operator when all is mended: one after the other, under a leader that stays.
     Upkeep {
         /// Who is asked; 0 for whoever leads.
-        #[serde(default, skip_serializing_if = "is_zero")]
+        #[serde(skip_serializing_if = "is_zero")]
         node: u64,
         /// What for.
         what: Operation,
@@ -226,7 +228,7 @@ pub enum Fault {
     /// others by their stricter forms.
     Strict {
         /// What else is asked for.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
         also: Vec<Demand>,
     },
     /// Anything this version does not know: kept as it is, applied as nothing, counted as refused.
@@ -235,7 +237,7 @@ pub enum Fault {
 }
 
 /// What operators ask for.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "op", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Operation {
@@ -253,7 +255,7 @@ pub enum Operation {
         /// Without data.
         witness: bool,
         /// Which life of its disk; 0 for whichever is heard first.
-        #[serde(default, skip_serializing_if = "is_zero")]
+        #[serde(skip_serializing_if = "is_zero")]
         life: u64,
     },
     /// Let a learner vote.
@@ -311,7 +313,6 @@ pub enum Operation {
     /// Campaign now.
     Campaign {
         /// In a term at least so far above the node's own; 0 for the next.
-        #[serde(default)]
         ahead: u64,
     },
     /// Step down.
@@ -437,7 +438,7 @@ impl Operation {
 }
 
 /// One exceptional fate, keyed by what it is about.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(remote = "Self", tag = "kind", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Exception {
@@ -446,13 +447,13 @@ pub enum Exception {
         /// Which message.
         id: MessageId,
         /// Lost altogether.
-        #[serde(default, skip_serializing_if = "is_false")]
+        #[serde(skip_serializing_if = "is_false")]
         lost: bool,
         /// Delay instead of the ordinary one.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         delay_ns: Option<Ns>,
         /// Extra copies, each with its delay.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
         copies_ns: Vec<Ns>,
     },
     /// A disk operation that takes another time than the ordinary.
@@ -478,7 +479,7 @@ pub enum Exception {
         /// Key of all draws from then on.
         key: RunKey,
         /// What is listed counts no more, and the plan's laws draw exceptional fates.
-        #[serde(default, skip_serializing_if = "is_false")]
+        #[serde(skip_serializing_if = "is_false")]
         drawn: bool,
     },
     /// Anything this version does not know: kept, counted as not applied.
@@ -531,69 +532,6 @@ pub struct DiskOpId {
     pub last: u64,
     /// Which one of its like in this boot.
     pub nth: u64,
-}
-
-/// Serialises the known kinds as derived and everything else as it came. A known kind with a
-/// field that is missing or of a wrong type is an error, not an unknown kind.
-macro_rules! open_kinds {
-    ($name:ident, $what:literal) => {
-        impl Serialize for $name {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                match self {
-                    Self::Unknown(value) => value.serialize(serializer),
-                    known => Self::serialize(known, serializer),
-                }
-            }
-        }
-
-        impl<'de> Deserialize<'de> for $name {
-            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                let value = serde_json::Value::deserialize(deserializer)?;
-                match value.get("kind").and_then(serde_json::Value::as_str) {
-                    None => Err(D::Error::custom(concat!($what, " without a `kind`"))),
-                    Some(kind) if Self::KINDS.contains(&kind) => {
-                        let name = kind.to_owned();
-                        Self::deserialize(value)
-                            .map_err(|error| D::Error::custom(format!("{name}: {error}")))
-                    }
-                    Some(_) => Ok(Self::Unknown(value)),
-                }
-            }
-        }
-    };
-}
-
-open_kinds!(Fault, "a fault");
-open_kinds!(Exception, "an exception");
-
-impl Fault {
-    /// Kinds this version knows.
-    pub const KINDS: &'static [&'static str] = &[
-        "cut",
-        "clog",
-        "kill",
-        "power-loss",
-        "pause",
-        "operate",
-        "relevel",
-        "poison",
-        "lose-disk",
-        "lose-majority",
-        "at-moment",
-        "hang",
-        "break-machine",
-        "unlike",
-        "upkeep",
-        "slow-disks",
-        "chunks",
-        "wipe-removed",
-        "strict",
-    ];
-}
-
-impl Exception {
-    /// Kinds this version knows.
-    pub const KINDS: &'static [&'static str] = &["message", "disk", "power-loss", "redraw"];
 }
 
 impl DiskOpId {

@@ -43,10 +43,12 @@ pub enum Strike {
     CutOff,
     /// It hears old messages again, perhaps of terms that are long over.
     OldMessages,
+    /// All clients that think or pause turn to it at once, and do not think for a while.
+    Rush,
 }
 
 /// How one member differs from the others, throughout.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "is", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Oddity {
@@ -151,4 +153,7 @@ pub enum Demand {
     /// More is left as it is: a machine that failed alone stays so, members join among old releases and
     /// return without their incarnation stated, and reads hang with their disk.
     Endurance,
+    /// A refusal has a true reason, what the leader knows to do harm is refused, and no voter waits for a
+    /// snapshot behind those who do not vote.
+    Reasons,
 }

@@ -2,7 +2,8 @@
 //!
 //! Runs with all faults at once hide what only one of them would show, so each axis is on in half
 //! of the runs. Every number is drawn whether its axis is on or not: switching an axis by hand
-//! moves nothing else. Swarm testing (Groce et al., ISSTA 2012). Ranges:.
+//! moves nothing else. Swarm testing (Groce et al., ISSTA 2012).
+//! The ranges are in `docs/FORMATS.md`.
 
 use core::fmt;
 
@@ -15,7 +16,9 @@ use crate::{
     schedule::{
         Schedule, admission,
         axes::AxisChoice,
-        driver, harsh,
+        driver,
+        focus::Focus,
+        harsh,
         harsh::HARSH,
         leanings::{self, Leanings},
         operate, ops,
@@ -178,6 +181,10 @@ pub fn plan_with(name: &str, seed: u64, choice: &AxisChoice) -> Result<Plan, Unk
     if name == HARSH && matches!(stratum, "swarm" | "everything") {
         drawn_axes.extend(Leanings::of(seed).0.axes());
     }
+    let mut focus = Focus::of(stratum, seed).filter(|_| name == HARSH);
+    if let Some((focus, s)) = &mut focus {
+        focus.narrow(&mut drawn_axes, s);
+    }
     // Operators of the harsh profile replace disks while members come and go.
     let drawn = drawn_axes.clone();
     let excluding = |other: &&Axis| **other != Axis::Replace || name != HARSH;
@@ -215,6 +222,9 @@ pub fn plan_with(name: &str, seed: u64, choice: &AxisChoice) -> Result<Plan, Unk
         harsh::weigh(&mut plan, seed);
         leanings::lean(&mut plan, seed);
     }
+    if let Some((focus, s)) = &mut focus {
+        focus.shape(&mut plan, s);
+    }
     let on: Vec<Axis> =
         Axis::ALL.iter().copied().filter(|axis| choice.is_on(*axis, &drawn_axes)).collect();
     plan.keep_only(&on);
@@ -231,6 +241,9 @@ pub fn schedule(plan: Plan, seed: u64, system: &str) -> Schedule {
     let mut ops = ops::draw_ops(&plan, &mut Stream::new(seed, Purpose::WORKLOAD));
     ops::draw_reads(&plan, &mut ops, &mut Stream::new(seed, Purpose::READS));
     admission::draw_terms(&plan, &mut ops, &mut Stream::new(seed, Purpose::TERMS));
+    if let Some(focus) = plan.focus(seed) {
+        focus.set_terms(&plan, &mut ops);
+    }
     Schedule {
         version: Schedule::VERSION,
         system: system.to_owned(),

@@ -10,8 +10,7 @@ use raft_core::{LogIndex, Role};
 use super::{Event, World, host::Host, phases::Stage, queue::Class, strict::longest_timeouts};
 use crate::{
     oracle::{Observation, OracleId},
-    process::Process,
-    schedule::{Schedule, driver::ROOMY, strike::Demand},
+    schedule::{Schedule, driver::ROOMY},
     units::Ns,
 };
 
@@ -42,11 +41,11 @@ pub(super) struct AtWork {
 }
 
 impl AtWork {
-    /// What `schedule` asks for, of so many nodes.
-    pub(super) fn new(schedule: &Schedule, nodes: usize, also: &[Demand]) -> Self {
+    /// For so many nodes, if progress is `asked` for.
+    pub(super) fn new(schedule: &Schedule, nodes: usize, asked: bool) -> Self {
         let knobs = &schedule.plan.knobs;
         // Without these two a single member that was away may depose every leader.
-        let on = also.contains(&Demand::Progress) && knobs.pre_vote && knobs.check_quorum;
+        let on = asked && knobs.pre_vote && knobs.check_quorum;
         Self { on, sound: vec![None; nodes], heard: vec![None; nodes * nodes], ..Self::default() }
     }
 
@@ -69,7 +68,7 @@ impl AtWork {
     }
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// The first look, and the next after each.
     pub(super) fn look_at_work(&mut self) {
         if self.at_work.on && self.stage == Stage::Chaos {
@@ -100,7 +99,7 @@ impl<P: Process> World<'_, P> {
 
     /// Whether nothing is wrong with a member: it is up, its disk takes everything, its machine runs,
     /// and nobody has told it to stand back.
-    fn is_sound(&self, host: &Host<P>) -> bool {
+    fn is_sound(&self, host: &Host) -> bool {
         let special = &host.special;
         let up = host.process.is_some() && host.paused_until <= self.watch.now && !host.disabled;
         let disk = &host.disk.image.hard;
@@ -230,11 +229,11 @@ impl<P: Process> World<'_, P> {
     /// Whether one of `group` that holds data could lead it, and bring up all others by entries.
     fn has_the_log(&self, group: u32) -> bool {
         let of = || self.hosts.iter().enumerate().filter(|(n, _)| group >> n & 1 == 1);
-        let end = |host: &Host<P>| host.disk.ids.last().map(|id| id.position);
+        let end = |host: &Host| host.disk.ids.last().map(|id| id.position);
         let longest = of().map(|(_, host)| end(host)).max().flatten();
         let shortest = of().map(|(_, host)| host.disk.image.last()).min().unwrap_or_default();
         let holds =
-            |host: &Host<P>| host.view.members.is_empty() || host.view.members.contains(&host.id);
+            |host: &Host| host.view.members.is_empty() || host.view.members.contains(&host.id);
         let data = of().filter(|(_, host)| holds(host));
         let copies = if self.schedule.plan.conditions.after_copy { 2 } else { 1 };
         data.clone().count() >= copies

@@ -6,11 +6,11 @@ use super::World;
 use crate::{
     layer::WRAPPER_BYTES_MAX,
     oracle::Observation,
-    process::{Changed, Process, Start, Stepped},
+    process::{Changed, Start, Stepped},
     workload::kv::Command,
 };
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// Starts the process of node `n` from its disk.
     pub(crate) fn boot(&mut self, n: usize) {
         let host = &mut self.hosts[n];

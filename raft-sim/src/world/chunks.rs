@@ -5,6 +5,8 @@
 //! snapshot that did not come whole outlives the process: the next offer of it goes on there.
 //! Thesis §5.1.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use raft_core::{
     Incarnation, Instant, LogIndex, NodeId, Origin, ReceivedSnapshot, SendFailure, SendSnapshot,
@@ -19,7 +21,7 @@ use super::{Event, World, event::Flight, post::Name, queue::Class};
 use crate::{
     disk::{Part, latency},
     oracle::{Observation, sometimes::Mark},
-    process::{Input, MessageKind, MessageLabel, Process, Snapshot},
+    process::{Input, MessageKind, MessageLabel, Snapshot},
     schedule::{
         Fault, Schedule,
         strike::{Demand, Hanging},
@@ -55,6 +57,8 @@ pub(super) struct Transfers {
     wakes_at: Option<Ns>,
     /// The last piece handed to the disk is written then.
     written_at: Ns,
+    /// Pieces that wait for a disk that hangs.
+    held: VecDeque<Piece>,
     /// There was a beginning on disk when this boot began.
     left_behind: bool,
     /// The last snapshot that was begun and thrown away before it was whole.
@@ -93,10 +97,10 @@ pub(super) fn sizes(schedule: &Schedule) -> Option<(u32, u32)> {
     })
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// Whether snapshots travel in chunks.
     pub(super) fn in_chunks(&self, n: usize) -> bool {
-        let origin = self.hosts[n].process.as_ref().and_then(P::origin);
+        let origin = self.hosts[n].process.as_ref().and_then(|it| it.origin());
         self.chunks.is_some() && origin.is_some()
     }
 
@@ -297,17 +301,42 @@ impl<P: Process> World<'_, P> {
             self.push(at, Class::Storage, n as u64, 9, Event::Piece { node: n as u8, boot, piece });
             return false;
         }
+        if self.strict.demands(Demand::Reasons) {
+            return self.on_piece_in_turn(n, *piece);
+        }
+        // Schedules that do not ask for more have the driver's clock hang with its disk.
         let event = Event::Piece { node: n as u8, boot, piece };
         let Some(Event::Piece { piece, .. }) = self.put_off(n, Hanging::Disk, event) else {
             return false;
         };
         self.begin(25, "piece", n);
+        self.take_piece(n, *piece);
+        true
+    }
+
+    /// Pieces wait in their order while the disk hangs, and time goes on.
+    fn on_piece_in_turn(&mut self, n: usize, piece: Piece) -> bool {
+        self.begin(25, "piece", n);
+        match piece {
+            Piece::Due => self.take_piece(n, piece),
+            _ => self.hosts[n].transfers.held.push_back(piece),
+        }
+        while !self.hosts[n].special.disk_hangs(self.watch.now)
+            && let Some(piece) = self.hosts[n].transfers.held.pop_front()
+        {
+            self.take_piece(n, piece);
+        }
+        self.wake_transfers(n);
+        true
+    }
+
+    fn take_piece(&mut self, n: usize, piece: Piece) {
         let host = &mut self.hosts[n];
         let now = Instant(host.clock.local(self.watch.now));
-        let input = match *piece {
+        let input = match piece {
             Piece::Written { stage, offset, bytes } => {
                 let part = host.disk.part.as_mut().filter(|part| part.stage == stage);
-                let Some(part) = part else { return true };
+                let Some(part) = part else { return };
                 part.bytes.truncate(offset as usize);
                 part.bytes.extend_from_slice(&bytes);
                 ReceiverInput::Written { stage, upto: part.bytes.len() as u64 }
@@ -325,16 +354,17 @@ impl<P: Process> World<'_, P> {
             receiver.step(now, input);
         }
         self.drive_transfers(n);
-        true
     }
 
     fn wake_transfers(&mut self, n: usize) {
+        let again = self.watch.now.saturating_add(self.election());
         let host = &mut self.hosts[n];
-        let Transfers { receiver, sending, wakes_at, .. } = &mut host.transfers;
+        let Transfers { receiver, sending, wakes_at, held, .. } = &mut host.transfers;
         let sending = sending.iter().filter_map(|sending| sending.sender.deadline());
         let receiver = receiver.iter().filter_map(ChunkReceiver::deadline);
-        let Some(due) = sending.chain(receiver).min() else { return };
-        let at = host.clock.world(due.0).max(self.watch.now + 1);
+        let due = sending.chain(receiver).min().map(|due| host.clock.world(due.0));
+        let Some(at) = due.into_iter().chain(held.front().map(|_| again)).min() else { return };
+        let at = at.max(self.watch.now + 1);
         if wakes_at.is_none_or(|before| at < before) {
             *wakes_at = Some(at);
             let (node, boot, piece) = (n as u8, host.boot, Box::new(Piece::Due));
@@ -355,7 +385,7 @@ impl<P: Process> World<'_, P> {
             _ => 0,
         };
         let (kind, term, last) = (MessageKind::CHUNK, stream.term, stream.position.index.0);
-        self.post(n, t, Name { kind, term, first, last }, message, Event::Chunk);
+        self.post(n, t, Name { kind, term, first, last }, message, Event::chunk);
     }
 
     /// The receiver of node `n` asks for a snapshot from `offset` on.
@@ -367,8 +397,8 @@ impl<P: Process> World<'_, P> {
     }
 
     /// What one side said arrives at the other.
-    pub(super) fn on_chunk(&mut self, flight: Box<Flight<ChunkMessage>>) -> bool {
-        let Some(flight) = self.arrives(flight, Event::Chunk) else { return false };
+    pub(super) fn on_chunk(&mut self, flight: Flight<ChunkMessage>) -> bool {
+        let Some(flight) = self.arrives(flight, Event::chunk) else { return false };
         let (f, n, number) = (usize::from(flight.from), usize::from(flight.to), flight.number);
         self.begin(24, "chunk", n);
         self.watch.digest.word(flight.link() << 8 | u64::from(flight.copy));

@@ -12,7 +12,6 @@ use super::{
 use crate::{
     collections::Order,
     oracle::{Observation, OracleId},
-    process::Process,
     schedule::{plan::Axis, strike::Demand},
     units::Ns,
     workload::reads::Level,
@@ -28,7 +27,7 @@ const READS_MAX: u32 = 4;
 /// How often an entry may be sent to one peer, where nothing is lost.
 const SENDS_MAX: u64 = 4;
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// While faults last: whatever node `n` has accepted ends in bounded time.
     pub(super) fn check_ages(&mut self, n: usize) {
         if !self.watch.events.is_multiple_of(16) || !self.schedule.plan.knobs.check_quorum {
@@ -65,7 +64,7 @@ impl<P: Process> World<'_, P> {
 
     /// For how long hanging disks and machines may have kept the voters that `host` knows from deciding
     /// anything.
-    fn hang_of_a_quorum(&self, host: &Host<P>) -> Ns {
+    fn hang_of_a_quorum(&self, host: &Host) -> Ns {
         let hang = |node: &NodeId| {
             let at = self.place(*node).map(usize::from);
             at.map_or(0, |at| self.hosts[at].special.longest_hang)
@@ -103,7 +102,7 @@ impl<P: Process> World<'_, P> {
         let host = &self.hosts[n];
         // The layer keeps what its clients ask for, and offers it elsewhere.
         let judged = self.strict.demands(Demand::Promptness) && self.layer.is_none();
-        let standing = host.process.as_ref().filter(|_| judged).and_then(P::standing);
+        let standing = host.process.as_ref().filter(|_| judged).and_then(|it| it.standing());
         // What an earlier lead left open may have been cut off, and waits for no machine.
         let leads = host.view.role == Role::Leader;
         let waits = |asked: &Asked| leads && asked.at > host.special.role_since;
@@ -151,7 +150,8 @@ impl<P: Process> World<'_, P> {
         }
         reading[at].1 += 1;
         let (_, times, since) = reading[at];
-        let standing = host.process.as_ref().filter(|_| times > READS_MAX).and_then(P::standing);
+        let standing =
+            host.process.as_ref().filter(|_| times > READS_MAX).and_then(|it| it.standing());
         // Each time it may wait as long as it has waited.
         let doublings = |election: Ns| ((self.watch.now - since) / election.max(1) + 1).ilog2();
         if standing.is_some_and(|it| times > READS_MAX + doublings(it.election_ns)) {
@@ -198,7 +198,7 @@ impl<P: Process> World<'_, P> {
         {
             return;
         }
-        let holds = |host: &Host<P>| host.disk.ids.len() as u64 >= view.commit.0;
+        let holds = |host: &Host| host.disk.ids.len() as u64 >= view.commit.0;
         let copies = data.iter().filter_map(|node| self.place(**node));
         // A leader that is to be a witness has the data for as long as it leads.
         let own = usize::from(!data.contains(&&self.hosts[n].id));

@@ -5,7 +5,6 @@
 //! what was asked shortly before is still waited for.
 
 use super::{World, service::owes};
-use crate::process::Process;
 
 /// How far draining is.
 #[derive(Debug, Default)]
@@ -16,7 +15,7 @@ pub(super) struct Draining {
     closed: bool,
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// Draining begins.
     pub(super) fn begin_draining(&mut self) {
         self.draining.first = self.history.len();

@@ -13,8 +13,8 @@ use super::{
 };
 use crate::{
     oracle::{Observation, sometimes::Mark},
-    process::{Entry, Input, Process},
-    schedule::{Expectation, Operation, driver::ROOMY},
+    process::{Entry, Input, erased::Erased},
+    schedule::{Expectation, Operation, driver::ROOMY, strike::Demand},
 };
 
 /// Why a node is to halt although its disk is intact.
@@ -26,7 +26,7 @@ pub(super) enum Halts {
     WriteFailed,
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// What is to be told to node `n`; `None` if there is nothing true to say, or it would do harm
     /// that no operator may do.
     pub(super) fn spelt_out(&self, n: usize, what: &Operation) -> Option<Operation> {
@@ -46,7 +46,7 @@ impl<P: Process> World<'_, P> {
                 Some(Operation::Conditional { expect: *expect, force: false, what: what.clone() })
             }
             // To vote without its data it must have some, or the group may have none left.
-            Operation::PromoteNow { member } if self.is_behind(n, what) => {
+            Operation::PromoteNow { member } if self.is_behind(n, what) && !self.joins(*member) => {
                 Some(Operation::Promote { member: *member })
             }
             // The survivors of a lost majority are needed.
@@ -70,7 +70,7 @@ impl<P: Process> World<'_, P> {
             | Operation::LeaveJoint => &[],
             _ => return false,
         };
-        let counts = |host: &&Host<P>| match named {
+        let counts = |host: &&Host| match named {
             [] => view.members.contains(&host.id),
             named => named.contains(&host.id.0),
         };
@@ -89,6 +89,18 @@ impl<P: Process> World<'_, P> {
         })
     }
 
+    /// Whether `member` takes in data, and only has no voice yet. A leader that is held to its reasons may be
+    /// asked to count on it.
+    fn joins(&self, member: u64) -> bool {
+        let takes_data = |host: &Host| {
+            let (image, own) = (&host.disk.image, &host.view);
+            let stubs = image.is_hollow() || host.has_passed_over();
+            image.last() > LogIndex::ZERO && !stubs && !own.voters.contains(&host.id)
+        };
+        let host = self.node_at(member).map(|at| &self.hosts[at]);
+        self.strict.demands(Demand::Reasons) && host.is_some_and(takes_data)
+    }
+
     /// Whether a transport could bring a message from `n` to `t` and back.
     fn reaches(&self, n: usize, t: usize) -> bool {
         let links = &self.net.links;
@@ -96,7 +108,7 @@ impl<P: Process> World<'_, P> {
     }
 
     /// Gives node `n` a reason to halt for this boot. It must, whatever it is busy with.
-    pub(super) fn halt(&mut self, n: usize, halts: Halts, input: Input<P>) -> bool {
+    pub(super) fn halt(&mut self, n: usize, halts: Halts, input: Input<Erased>) -> bool {
         self.hosts[n].halts = Some(halts);
         self.step(n, input, None);
         let host = &mut self.hosts[n];
@@ -221,6 +233,9 @@ impl<P: Process> World<'_, P> {
             self.at_work.refused();
         }
         self.watch.see(Observation::OpDeclined { op, node, why });
+        if why == "queue-full" && !self.history.is_read(op) {
+            self.check_full(n);
+        }
         if full && why == "commit-stalled" {
             self.watch.see(Observation::Met { mark: Mark::StoreWasFull });
         }

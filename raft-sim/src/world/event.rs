@@ -7,7 +7,7 @@ use raft_core::{Term, chunk::ChunkMessage};
 
 use super::{chunks::Piece, snapshots::Shipment};
 use crate::{
-    process::{Process, Snapshot},
+    process::{Snapshot, erased::AnyMessage},
     units::Ns,
     world::client::Request,
     world::history::Response,
@@ -43,15 +43,15 @@ impl<M> Flight<M> {
 
 /// One event. Queues move it around, so what is large is boxed.
 #[derive(Debug)]
-pub(crate) enum Event<P: Process> {
+pub(crate) enum Event {
     /// A message arrives.
-    Deliver(Box<Flight<P::Message>>),
+    Deliver(Flight<AnyMessage>),
     /// A timer may be due.
     Timer { node: u8, generation: u32 },
     /// A write is complete on disk.
     WriteDone { node: u8, boot: u64, sequence: u64 },
     /// A process that stood still learns of a completed write.
-    WriteTold { node: u8, boot: u64, ack: P::Ack },
+    WriteTold { node: u8, boot: u64, ack: u64 },
     /// Entries read from disk are there.
     ReadDone { node: u8, boot: u64, id: u64, first: u64, last: u64, bytes_max: u64 },
     /// The machine has finished the batch at the head of the apply lane.
@@ -96,7 +96,11 @@ pub(crate) enum Event<P: Process> {
     Piece { node: u8, boot: u64, piece: Box<Piece> },
 }
 
-impl<P: Process> Event<P> {
+impl Event {
+    pub(super) fn chunk(flight: Flight<ChunkMessage>) -> Self {
+        Self::Chunk(Box::new(flight))
+    }
+
     /// Number in digests. Frozen.
     pub(crate) const fn code(&self) -> u64 {
         match self {

@@ -10,12 +10,12 @@ use super::{Event, World, driver::Halts, moments::Armed, phases::Stage, queue::C
 use crate::{
     net::partition::all_links_of,
     oracle::Observation,
-    process::{Input, Process},
+    process::Input,
     schedule::{Fault, Operation, plan::Axis},
     units::Ns,
 };
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     pub(super) fn made(&mut self, axis: Axis, applied: bool) {
         let count = &mut self.axes[axis as usize];
         if applied {
@@ -187,14 +187,18 @@ impl<P: Process> World<'_, P> {
             // It may be taken in the very step that promises it.
             self.hosts[n].special.owes_snapshot = Some(self.hosts[n].view.applied);
         }
+        let harms = self.must_refuse(n, what);
         self.step(n, Input::Operate(what.clone()), None);
         let accepted = self.operated;
+        if accepted && harms {
+            self.broken(n, "it agrees to leave the group to voters that cannot vote yet");
+        }
         if accepted {
             self.check_stays(n, what);
         } else {
             self.hosts[n].special.owes_snapshot = owed;
         }
-        let open = |host: &super::host::Host<P>| transfer.filter(|t| host.operations.contains(t));
+        let open = |host: &super::host::Host| transfer.filter(|t| host.operations.contains(t));
         let host = &mut self.hosts[n];
         let displaced = transfer.is_some() && open(host).is_none();
         host.transfer = match what {

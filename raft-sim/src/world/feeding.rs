@@ -5,7 +5,7 @@ use raft_core::{LogIndex, Role, Term};
 
 use super::World;
 use crate::{
-    process::{Claim, MessageKind, MessageLabel, PeerView, Process},
+    process::{Claim, MessageKind, MessageLabel, PeerView},
     schedule::strike::Demand,
 };
 
@@ -21,7 +21,7 @@ pub(super) struct Fed {
     answered: u64,
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     fn fed(&mut self, n: usize, t: usize) -> &mut Fed {
         let nodes = self.hosts.len();
         let host = &mut self.hosts[n];
@@ -82,8 +82,7 @@ impl<P: Process> World<'_, P> {
     }
 
     fn calls_silent(&self, n: usize, t: usize) -> bool {
-        let standing = self.hosts[n].process.as_ref().and_then(P::standing);
-        let mut peers = standing.into_iter().flat_map(|standing| standing.peers);
+        let mut peers = self.hosts[n].peers().into_iter();
         peers.any(|peer| peer.peer == self.hosts[t].id && peer.silent)
     }
 }

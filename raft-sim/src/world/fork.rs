@@ -10,7 +10,10 @@ use super::World;
 use crate::{
     disk::Disk,
     oracle::{Observation, sometimes::Mark},
-    process::{Effect, Entry, Input, Process, Snapshot, Start},
+    process::{
+        Effect, Entry, Input, Snapshot, Start,
+        erased::{Erased, Family, Running},
+    },
     units::Ns,
     workload::kv::Machine,
 };
@@ -19,19 +22,19 @@ use crate::{
 const STEPS_MAX: u64 = 1 << 20;
 
 /// A copy that runs alone.
-struct Alone<P: Process> {
-    process: P,
-    disk: Disk<P::Ack>,
+struct Alone {
+    process: Running,
+    disk: Disk<u64>,
     machine: Machine,
     now: Ns,
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// Forks the disk of node `n`, which has applied everything that is committed.
     pub(super) fn fork(&mut self, n: usize) {
         let host = &self.hosts[n];
         let (node, upto, state) = (host.id, host.machine.applied(), host.machine.digest());
-        let alone = Alone::<P>::of(&self.start_of(n));
+        let alone = Alone::of(self.family, &self.start_of(n));
         match alone.and_then(|alone| alone.reaches(upto, state)) {
             Ok(()) => self.watch.see(Observation::Met { mark: Mark::DiskForked }),
             Err(why) => {
@@ -42,10 +45,10 @@ impl<P: Process> World<'_, P> {
     }
 }
 
-impl<P: Process> Alone<P> {
+impl Alone {
     /// A fork of the disk that `start` names.
-    fn of(start: &Start<'_>) -> Result<Self, String> {
-        let (hard, decree) = P::fork(start, 1)?;
+    fn of(family: Family, start: &Start<'_>) -> Result<Self, String> {
+        let (hard, decree) = (family.fork)(start, 1)?;
         let mut disk = Disk::new();
         disk.image = start.image.clone();
         disk.image.hard = hard;
@@ -53,7 +56,7 @@ impl<P: Process> Alone<P> {
         let incarnation = Incarnation(start.incarnation.0 + 1);
         let start = Start { incarnation, boot: start.boot + 1, image: &disk.image, ..*start };
         let process =
-            P::boot(&start).map_err(|refused| format!("does not start: {}", refused.0))?;
+            (family.boot)(&start).map_err(|refused| format!("does not start: {}", refused.0))?;
         let now = start.now;
         disk.begin_boot();
         let machine = disk.image.machine();
@@ -81,7 +84,7 @@ impl<P: Process> Alone<P> {
         if same { Ok(()) } else { Err(format!("is in another state at {upto}")) }
     }
 
-    fn execute(&mut self, effect: Effect<P>, upto: LogIndex) -> Result<(), String> {
+    fn execute(&mut self, effect: Effect<Erased>, upto: LogIndex) -> Result<(), String> {
         let input = match effect {
             Effect::Persist { ack, hard, truncate_from, entries, snapshot } => {
                 if snapshot.is_some() {
@@ -126,7 +129,7 @@ impl<P: Process> Alone<P> {
         }
     }
 
-    fn install(&mut self, meta: &SnapshotMeta) -> Result<Input<P>, String> {
+    fn install(&mut self, meta: &SnapshotMeta) -> Result<Input<Erased>, String> {
         let held = self.disk.image.snapshot.as_ref();
         let held = held.filter(|held| Snapshot::index(held) == meta.index());
         let held = held.ok_or("installs a snapshot that its disk does not hold")?;

@@ -10,7 +10,7 @@ use raft_core::{ClusterId, LogIndex, LogPosition, Term};
 use super::{Event, World, queue::Class};
 use crate::{
     oracle::{Observation, sometimes::Mark},
-    process::{EntryId, Input, Process},
+    process::{EntryId, Input},
     schedule::plan::{Axis, FoundingPlan},
     workload::kv::Machine,
 };
@@ -31,7 +31,7 @@ impl FoundingPlan {
     }
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// Behind what the group of this run begins, if it is founded in it.
     pub(super) fn founding(&self) -> Option<LogPosition> {
         self.schedule.plan.founding.begins_after().filter(|_| self.kind.promises.operable)

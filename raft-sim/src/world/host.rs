@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use raft_core::{LogIndex, NodeId, Role, SnapshotMeta, Term};
+use raft_core::{LogIndex, NodeId, PeerStatus, Role, SnapshotMeta, Term};
 
 use super::{
     Event, World,
@@ -21,7 +21,10 @@ use crate::{
     collections::FixedMap,
     disk::{Disk, Write, latency},
     oracle::{Observation, Published, sometimes::Mark},
-    process::{Answer, Changed, Effect, Ending, Entry, Input, NodeView, Process, Stepped},
+    process::{
+        Answer, Changed, Effect, Ending, Entry, Input, NodeView, Stepped,
+        erased::{Erased, Running},
+    },
     schedule::driver::ROOMY,
     units::Ns,
     workload::{
@@ -58,12 +61,11 @@ pub(super) enum Lane {
 
 /// One node.
 #[derive(Debug)]
-pub(crate) struct Host<P: Process> {
+pub(crate) struct Host {
     pub(crate) id: NodeId,
-    pub(crate) process: Option<P>,
-    pub(super) shadow: Option<P>,
+    pub(crate) process: Option<Running>,
+    pub(super) shadow: Option<Running>,
     pub(super) shadowed: bool,
-    pub(super) shadow_view: NodeView,
     pub(super) shadow_steps: u64,
     /// Starts so far.
     pub(crate) boot: u64,
@@ -73,7 +75,7 @@ pub(crate) struct Host<P: Process> {
     pub(crate) outside: bool,
     pub(crate) paused_until: Ns,
     pub(crate) clock: Clock,
-    pub(crate) disk: Disk<P::Ack>,
+    pub(crate) disk: Disk<u64>,
     pub(crate) machine: Machine,
     /// The label of the last entry applied.
     pub(super) label: u64,
@@ -119,14 +121,13 @@ pub(crate) struct Host<P: Process> {
     pub(super) transfers: Transfers,
 }
 
-impl<P: Process> Host<P> {
+impl Host {
     pub(crate) fn new(id: NodeId, clock: Clock, shadowed: bool, level: u8) -> Self {
         Self {
             id,
             process: None,
             shadow: None,
             shadowed,
-            shadow_view: NodeView::default(),
             shadow_steps: 0,
             boot: 0,
             refused: false,
@@ -178,8 +179,13 @@ impl<P: Process> Host<P> {
         self.process.as_ref().map_or(self.mute, |process| !process.can_vote())
     }
 
+    /// What it knows of its peers, if it leads.
+    pub(super) fn peers(&self) -> Vec<PeerStatus> {
+        self.process.as_ref().map_or_else(Vec::new, |it| it.peers())
+    }
+
     /// A write joined what every crash leaves: tell it and make it part of the disk.
-    pub(super) fn publish(&mut self, watch: &mut Watch, write: Write<P::Ack>) {
+    pub(super) fn publish(&mut self, watch: &mut Watch, write: Write<u64>) {
         watch.see(Observation::PersistDurable {
             node: self.id,
             sequence: write.sequence,
@@ -218,11 +224,11 @@ impl<P: Process> Host<P> {
 /// More outputs of one step than any system can mean.
 const OUTPUTS_MAX: usize = 100_000;
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// Gives `input` to node `n` and carries out what follows.
     ///
     /// Returns whether it was refused.
-    pub(crate) fn step(&mut self, n: usize, input: Input<P>, asked: Option<Asked>) -> bool {
+    pub(crate) fn step(&mut self, n: usize, input: Input<Erased>, asked: Option<Asked>) -> bool {
         let host = &mut self.hosts[n];
         let Some(process) = &mut host.process else { return false };
         let now = host.clock.local(self.watch.now);
@@ -247,13 +253,11 @@ impl<P: Process> World<'_, P> {
         let host = &mut self.hosts[n];
         let Some(process) = &mut host.process else { return };
         let mut effects = core::mem::take(&mut self.effects);
-        while let Some(effect) = process.poll() {
-            effects.push(effect);
-            if effects.len() == OUTPUTS_MAX {
-                let how = "it hands out work without end: `poll` never runs dry";
-                self.watch.see(Observation::ContractBroken { node: host.id, how });
-                return;
-            }
+        process.poll_into(&mut effects, OUTPUTS_MAX);
+        if effects.len() == OUTPUTS_MAX {
+            let how = "it hands out work without end: `poll` never runs dry";
+            self.watch.see(Observation::ContractBroken { node: host.id, how });
+            return;
         }
         let settled = process.settled();
         stepped.changed = stepped.changed.and(settled.changed);
@@ -291,9 +295,11 @@ impl<P: Process> World<'_, P> {
             }
             _ => {}
         }
-        let left = struck.map_or(usize::MAX, |armed| armed.outputs_left());
+        if let Some(armed) = struck {
+            effects.truncate(armed.outputs_left());
+        }
         if !effects.is_empty() {
-            for effect in effects.drain(..).take(left) {
+            for effect in effects.drain(..) {
                 self.execute(n, effect);
             }
         }
@@ -313,7 +319,7 @@ impl<P: Process> World<'_, P> {
     fn tell_heard(&mut self, n: usize) {
         let host = &mut self.hosts[n];
         let node = host.id;
-        while let Some((from, label)) = host.process.as_mut().and_then(P::heard) {
+        while let Some((from, label)) = host.process.as_mut().and_then(|it| it.heard()) {
             self.watch.see(Observation::Delivered { node, from, label: &label });
         }
     }
@@ -370,6 +376,7 @@ impl<P: Process> World<'_, P> {
             self.at_work.committed(after.commit, self.watch.now);
             self.check_data_copies(n);
             self.check_leaving(n);
+            self.check_readiness(n);
         }
         if changed.any(Changed::CONFIGURATION.and(Changed::LOG)) {
             self.check_voice(n);
@@ -413,11 +420,12 @@ impl<P: Process> World<'_, P> {
         }
     }
 
-    fn execute(&mut self, n: usize, effect: Effect<P>) {
+    fn execute(&mut self, n: usize, effect: Effect<Erased>) {
         match effect {
             Effect::Persist { ack, hard, truncate_from, entries, snapshot } => {
-                if snapshot.as_ref().is_some_and(|publish| publish.stage.is_none()) {
-                    // A witness describes its snapshot by itself.
+                if snapshot.is_some() {
+                    // A witness describes its snapshot by itself, and one that was sent is newer than any
+                    // that was promised.
                     self.hosts[n].special.owes_snapshot = None;
                 }
                 let snapshot = snapshot.and_then(|publish| self.published(n, *publish));
@@ -540,7 +548,7 @@ impl<P: Process> World<'_, P> {
     /// Sees to it that a timer event comes no later than the process's deadline.
     pub(crate) fn arm_timer(&mut self, n: usize) {
         let host = &mut self.hosts[n];
-        let Some(deadline) = host.process.as_ref().and_then(Process::deadline) else { return };
+        let Some(deadline) = host.process.as_ref().and_then(|it| it.deadline()) else { return };
         // A later deadline leaves the earlier event in place; it re-arms when it comes.
         if deadline < host.timer_local {
             let at = host.clock.world(deadline).max(self.watch.now);
@@ -561,7 +569,7 @@ impl<P: Process> World<'_, P> {
         }
         host.timer_forgotten();
         let local = host.clock.local(self.watch.now);
-        let Some(deadline) = host.process.as_ref().and_then(Process::deadline) else {
+        let Some(deadline) = host.process.as_ref().and_then(|it| it.deadline()) else {
             return false;
         };
         if deadline > local {

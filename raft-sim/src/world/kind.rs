@@ -7,10 +7,7 @@
 use raft_core::Role;
 
 use super::{World, host::Host, phases::Stage};
-use crate::{
-    process::{MessageKind, Process},
-    units::Ns,
-};
+use crate::{process::MessageKind, units::Ns};
 
 /// Votes that were asked for within so many election timeouts are still being asked for.
 const LATELY: u64 = 10;
@@ -22,13 +19,13 @@ pub(super) struct Campaigns(Ns);
 impl Campaigns {
     /// A message of this kind is sent.
     pub(super) fn note(&mut self, kind: MessageKind, now: Ns) {
-        if [MessageKind::PRE_VOTE, MessageKind::REQUEST_VOTE].contains(&kind) {
+        if matches!(kind, MessageKind::PRE_VOTE | MessageKind::REQUEST_VOTE) {
             self.0 = now;
         }
     }
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// What the present phase waits for, in words without a number.
     pub(super) fn missing_in_kind(&self) -> &'static str {
         let alive = self.core().filter(|host| host.process.is_some());
@@ -62,7 +59,7 @@ impl<P: Process> World<'_, P> {
         }
     }
 
-    fn unquiet_in_kind(&self, leader: &Host<P>) -> &'static str {
+    fn unquiet_in_kind(&self, leader: &Host) -> &'static str {
         let commit = leader.view.commit;
         if self.replacing.is_open() {
             "a lost disk is not replaced"

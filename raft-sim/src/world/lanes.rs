@@ -9,18 +9,18 @@ use super::{Event, World, host::Lane, queue::Class};
 use crate::{
     disk::latency,
     oracle::{Observation, Published},
-    process::{Effect, Entry, EntryId, Input, Process, Snapshot},
+    process::{Effect, Entry, EntryId, Input, Snapshot, erased::Erased},
     schedule::DiskOpId,
     units::Ns,
     workload::kv::Reply,
     world::history::Told,
 };
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     pub(super) fn hand_to_disk(
         &mut self,
         n: usize,
-        ack: P::Ack,
+        ack: u64,
         hard: Option<crate::process::HardRecord>,
         truncate_from: Option<LogIndex>,
         entries: Vec<Entry>,
@@ -70,7 +70,7 @@ impl<P: Process> World<'_, P> {
     }
 
     /// Tells which configurations are about to be written.
-    pub(super) fn tell_configurations(&mut self, n: usize, effects: &[Effect<P>]) {
+    pub(super) fn tell_configurations(&mut self, n: usize, effects: &[Effect<Erased>]) {
         for effect in effects {
             let Effect::Persist { entries, .. } = effect else { continue };
             for entry in entries {
@@ -107,6 +107,10 @@ impl<P: Process> World<'_, P> {
         while let Some(write) = host.disk.next_durable() {
             host.publish(&mut self.watch, write);
         }
+        if self.recovering.is_planned() {
+            self.check_plan_again();
+        }
+        let host = &self.hosts[n];
         if host.paused_until > self.watch.now {
             let (at, boot) = (host.paused_until, host.boot);
             let event = Event::WriteTold { node: n as u8, boot, ack };

@@ -6,7 +6,7 @@ use super::World;
 use crate::{
     layer::{Rule, Sight},
     oracle::{Observation, OracleId, sometimes::Mark},
-    process::{Entry, Process},
+    process::Entry,
     workload::kv::{Call, Command, Machine},
 };
 
@@ -37,7 +37,7 @@ pub(super) const fn mark_of(sight: Sight) -> Mark {
 /// First byte of an entry with a command that every machine carries out.
 const RUN: u8 = 1;
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// A read as the layer is asked for it: its machine is not the simulator's.
     pub(super) fn read_above(&self, op: u64, key: u32) -> Option<bytes::Bytes> {
         let read = || Command { op, call: Call::Get { key } }.encode(0);

@@ -8,10 +8,9 @@ use crate::{
     lin::{self, history::Operation},
     oracle::{OracleId, Violation},
     outcome::{LinHow, Verdict},
-    process::Process,
 };
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// Judges the epoch `before`, if there was one, and then the last. The history that speaks for
     /// the run is the last one that was looked at.
     pub(super) fn judge_epochs(

@@ -5,14 +5,14 @@ use raft_core::{LogIndex, Role};
 use super::{World, host::Host};
 use crate::{
     oracle::{Observation, sometimes::Mark},
-    process::{Process, Snapshot},
+    process::Snapshot,
     schedule::{driver::ROOMY, plan::Plan},
 };
 
 /// A snapshot counts as at least so large where the log's growth is measured by it.
 const SNAPSHOT_BYTES_MIN: u64 = 64 << 10;
 
-impl<P: Process> Host<P> {
+impl Host {
     /// Whether more was applied since its snapshot than its limit in bytes allows: by a quarter, and an
     /// eighth for each restart, which may forget so much.
     pub(super) fn has_outgrown_its_bytes(&self, plan: &Plan) -> bool {
@@ -34,7 +34,7 @@ impl<P: Process> Host<P> {
     }
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     fn bytes_decided(&mut self, mark: Mark) {
         self.watch.see(Observation::Met { mark });
     }

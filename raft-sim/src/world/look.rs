@@ -3,9 +3,8 @@
 use serde_json::{Map, Value};
 
 use super::World;
-use crate::process::Process;
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// Adds to the trace what every process says of itself.
     #[cold]
     pub(super) fn show_processes(&mut self) {

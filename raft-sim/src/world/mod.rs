@@ -34,6 +34,7 @@ mod phases;
 mod poison;
 mod post;
 mod queue;
+mod reasons;
 mod recover;
 mod replace;
 mod seats;
@@ -60,7 +61,10 @@ use crate::{
     net::Net,
     oracle::{OracleId, OracleLevel, OracleSetup, Oracles},
     outcome::{AxisCount, FatesMet, LinHow, RunOptions, RunOutcome, RunStats, Verdict},
-    process::{Effect, EntryId, Input, Kind, Process, Snapshot},
+    process::{
+        Effect, EntryId, Input, Kind, Process, Snapshot,
+        erased::{AnyMessage, Erased, Family},
+    },
     schedule::{
         Fault, Schedule,
         plan::{Axis, VersionPlan},
@@ -77,19 +81,20 @@ const CHOOSE_SHADOW: u64 = 0x10;
 /// Runs `schedule` on processes of type `P`.
 #[must_use]
 pub fn run<P: Process>(schedule: &Schedule, options: &RunOptions, variant: u8) -> RunOutcome {
-    run_kind::<P>(schedule, options, Kind::of::<P>(variant))
+    run_kind(schedule, options, Family::of::<P>(), Kind::of::<P>(variant))
 }
 
 /// The same for processes of one `kind`.
-pub(crate) fn run_kind<P: Process>(
+pub(crate) fn run_kind(
     schedule: &Schedule,
     options: &RunOptions,
+    family: Family,
     kind: Kind,
 ) -> RunOutcome {
     if let Err(impossible) = schedule.check() {
         return refused(&impossible.to_string());
     }
-    World::<P>::new(schedule, options, kind).run()
+    World::new(schedule, options, family, kind).run()
 }
 
 /// The outcome of a schedule that cannot be run.
@@ -107,15 +112,16 @@ fn refused(why: &str) -> RunOutcome {
 }
 
 /// Everything there is in one run.
-struct World<'s, P: Process> {
+struct World<'s> {
     schedule: &'s Schedule,
     options: &'s RunOptions,
+    family: Family,
     kind: Kind,
-    queue: Queue<Event<P>>,
+    queue: Queue<Event>,
     fates: Fates,
     net: Net,
     voters: Vec<NodeId>,
-    hosts: Vec<Host<P>>,
+    hosts: Vec<Host>,
     clients: Vec<Client>,
     /// Nodes that clients turn to, by position.
     targets: Vec<u8>,
@@ -131,7 +137,7 @@ struct World<'s, P: Process> {
     poison: poison::Poison,
     replacing: replace::Replacing,
     recovering: recover::Recovering,
-    moments: moments::Moments<P::Message>,
+    moments: moments::Moments<AnyMessage>,
     strict: strict::Strict,
     /// Bytes of a chunk and how many travel at once, where snapshots do so.
     chunks: Option<(u32, u32)>,
@@ -152,14 +158,15 @@ struct World<'s, P: Process> {
     progress: bool,
     axes: Vec<AxisCount>,
     reordered: u64,
-    effects: Vec<Effect<P>>,
+    effects: Vec<Effect<Erased>>,
+    compared: shadow::Compared,
     scratch: Vec<EntryId>,
     /// Snapshots taken, where nodes send them in messages of their own.
     shelf: Vec<Snapshot>,
 }
 
-impl<'s, P: Process> World<'s, P> {
-    fn new(schedule: &'s Schedule, options: &'s RunOptions, kind: Kind) -> Self {
+impl<'s> World<'s> {
+    fn new(schedule: &'s Schedule, options: &'s RunOptions, family: Family, kind: Kind) -> Self {
         let plan = &schedule.plan;
         let operable = kind.promises.operable;
         let nodes = if operable || kind.liberties.members_only { plan.nodes() } else { plan.voters }
@@ -196,7 +203,7 @@ impl<'s, P: Process> World<'s, P> {
                 let mut host = Host::new(id, clock, shadow(n), level);
                 host.special = oddities::Special::of(schedule, id.0, operable);
                 // The layer's machine lives in memory.
-                host.special.durable_machine &= !P::answers_itself(kind.variant);
+                host.special.durable_machine &= !(family.answers_itself)(kind.variant);
                 host
             })
             .collect();
@@ -209,6 +216,7 @@ impl<'s, P: Process> World<'s, P> {
         Self {
             schedule,
             options,
+            family,
             kind,
             queue: Queue::new(),
             fates,
@@ -229,9 +237,9 @@ impl<'s, P: Process> World<'s, P> {
             recovering: recover::Recovering::default(),
             moments: moments::Moments::new(nodes, old_messages),
             chunks: chunks::sizes(schedule),
-            at_work: at_work::AtWork::new(schedule, nodes, &strict.also),
+            at_work: at_work::AtWork::new(schedule, nodes, strict.demands(Demand::Progress)),
             strict,
-            layer: crate::layer::Judge::of(P::answers_itself(kind.variant)),
+            layer: crate::layer::Judge::of((family.answers_itself)(kind.variant)),
             operator_called: false,
             snapshots_installed: 0,
             config_changes: 0,
@@ -245,12 +253,13 @@ impl<'s, P: Process> World<'s, P> {
             axes: vec![AxisCount::default(); Axis::ALL.len()],
             reordered: 0,
             effects: Vec::with_capacity(64),
+            compared: shadow::Compared::default(),
             scratch: Vec::with_capacity(64),
             shelf: Vec::new(),
         }
     }
 
-    fn push(&mut self, at: Ns, class: Class, a: u64, b: u64, event: Event<P>) {
+    fn push(&mut self, at: Ns, class: Class, a: u64, b: u64, event: Event) {
         let tie = self.fates.tie(event.code(), a, b);
         self.queue.push(at, class, tie, event);
     }
@@ -313,7 +322,7 @@ impl<'s, P: Process> World<'s, P> {
     }
 
     /// Delivers one event. Whether it reached a process or a disk.
-    fn turn(&mut self, event: Event<P>) -> bool {
+    fn turn(&mut self, event: Event) -> bool {
         match event {
             Event::Deliver(flight) => self.on_deliver(flight),
             Event::Timer { node, generation } => {
@@ -454,7 +463,7 @@ impl<'s, P: Process> World<'s, P> {
             Event::Recovery { back: true } => self.on_heard_again(),
             Event::Found { node, boot } => self.on_found(usize::from(node), boot),
             Event::Look => self.on_look(),
-            Event::Chunk(flight) => self.on_chunk(flight),
+            Event::Chunk(flight) => self.on_chunk(*flight),
             Event::Piece { node, boot, piece } => self.on_piece(usize::from(node), boot, piece),
             Event::AtWork => {
                 self.on_at_work();

@@ -8,7 +8,7 @@ use raft_core::{EntryKind, Role};
 use super::{Event, World, event::Flight, host::Asked, queue::Class};
 use crate::{
     net::partition::all_links_of,
-    process::{Answer, Effect, Process},
+    process::{Answer, Effect, erased::Erased},
     schedule::{
         plan::Axis,
         strike::{Moment, Strike},
@@ -43,7 +43,7 @@ impl Armed {
             Strike::Kill | Strike::PowerLoss | Strike::PowerLossOfAll => {
                 usize::try_from(self.after_outputs).unwrap_or(usize::MAX)
             }
-            Strike::CutOff | Strike::OldMessages => usize::MAX,
+            Strike::CutOff | Strike::OldMessages | Strike::Rush => usize::MAX,
         }
     }
 }
@@ -54,13 +54,15 @@ pub(super) struct Moments<M> {
     waiting: Vec<Armed>,
     /// By receiver: some of what it was sent. Empty where no old message ever comes again.
     heard: Vec<Vec<Flight<M>>>,
+    /// Until then clients do not think.
+    pub(super) rush_until: Ns,
 }
 
 impl<M: Clone> Moments<M> {
     /// `keeps` if old messages will come again.
     pub(super) fn new(nodes: usize, keeps: bool) -> Self {
         let heard = if keeps { vec![Vec::new(); nodes] } else { Vec::new() };
-        Self { waiting: Vec::new(), heard }
+        Self { waiting: Vec::new(), heard, rush_until: 0 }
     }
 
     pub(super) fn arm(&mut self, armed: Armed) {
@@ -93,19 +95,19 @@ impl<M: Clone> Moments<M> {
     }
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// What strikes node `n` now, which has just been stepped and asks for `effects`.
     pub(super) fn strikes(
         &mut self,
         n: usize,
-        effects: &[Effect<P>],
+        effects: &[Effect<Erased>],
         asked: Option<&Asked>,
         answer: Option<Answer>,
     ) -> Option<Armed> {
         let host = &self.hosts[n];
         let (before, after) = (&host.before, &host.view);
         let accepted = matches!(answer, Some(Answer::Accepted(_)));
-        let writes = |wanted: &dyn Fn(&Effect<P>) -> bool| effects.iter().any(wanted);
+        let writes = |wanted: &dyn Fn(&Effect<Erased>) -> bool| effects.iter().any(wanted);
         let comes = |moment| match moment {
             Moment::Elected => after.role == Role::Leader && before.role != Role::Leader,
             Moment::ChangeWritten => writes(&|effect| match effect {
@@ -179,6 +181,10 @@ impl<P: Process> World<'_, P> {
                 self.push(at, Class::World, 6 << 32, sent, Event::CutEnds { number });
                 self.made(Axis::Partition, true);
             }
+            Strike::Rush => {
+                self.moments.rush_until = self.watch.now.saturating_add(for_ns);
+                self.rush(n);
+            }
             Strike::OldMessages => {
                 let heard = self.moments.heard.get(n).map_or(&[][..], |heard| heard);
                 let again: Vec<_> = heard.iter().take(AGAIN).cloned().collect();
@@ -188,7 +194,7 @@ impl<P: Process> World<'_, P> {
                     let at = self.watch.now.saturating_add(1 + nth as Ns);
                     let (link, number) = (u64::from(flight.from) << 8 | n as u64, flight.number);
                     // It comes by another way than what its link may have dropped.
-                    let event = Event::Deliver(Box::new(Flight { number: u64::MAX, ..flight }));
+                    let event = Event::Deliver(Flight { number: u64::MAX, ..flight });
                     self.push(at, Class::Network, link, number, event);
                 }
             }

@@ -8,10 +8,9 @@ use super::{
 use crate::{
     layer::{Answered, Deed, News, Outcome},
     oracle::Observation,
-    process::Process,
 };
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// The layer of node `n` tells something.
     pub(super) fn on_news(&mut self, n: usize, news: News) {
         match &news {

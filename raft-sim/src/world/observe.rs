@@ -13,7 +13,7 @@ use crate::{
     digest::{Digest, hex},
     oracle::{Observation, Oracles, Violation, sometimes::Mark},
     outcome::Line,
-    process::{Changed, NodeView},
+    process::{Changed, NodeView, view::same},
     units::Ns,
 };
 
@@ -370,9 +370,9 @@ pub(crate) fn differ(before: &NodeView, after: &NodeView) -> Changed {
     bit(before.base != after.base, Changed::BASE);
     bit(
         before.configuration != after.configuration
-            || before.voters != after.voters
-            || before.outgoing != after.outgoing
-            || before.members != after.members,
+            || !same(&before.voters, &after.voters)
+            || !same(&before.outgoing, &after.outgoing)
+            || !same(&before.members, &after.members),
         Changed::CONFIGURATION,
     );
     Changed(bits)

@@ -5,7 +5,7 @@ use raft_core::{LogIndex, NodeId, Term};
 
 use super::{Event, World, feeding::Fed, host::Host, queue::Class, seats::Seat, supply::Supply};
 use crate::{
-    process::{BootRefused, Input, Process, Told},
+    process::{BootRefused, Input, Told, erased::Running},
     schedule::{
         Fault, Operation, Schedule,
         driver::ROOMY,
@@ -59,6 +59,8 @@ pub(super) struct Special {
     pub(super) sent: Vec<u64>,
     /// Snapshots that it wanted brought to peers in this boot.
     pub(super) supplies: Vec<Supply>,
+    /// At so many looks in a row it left a voter without a snapshot, and served others.
+    pub(super) voter_waited: u8,
     /// What the world knows of its part in the group.
     pub(super) seat: Seat,
     /// If its disk is lost, it is started with another before anybody is told.
@@ -133,7 +135,11 @@ impl Special {
 
     /// Whether its disk or its machine hangs.
     pub(super) const fn hangs(&self, now: Ns) -> bool {
-        self.disk_hangs_until > now || self.machine_hangs_until > now
+        self.disk_hangs(now) || self.machine_hangs_until > now
+    }
+
+    pub(super) const fn disk_hangs(&self, now: Ns) -> bool {
+        self.disk_hangs_until > now
     }
 
     /// Whatever hangs goes on, or was replaced.
@@ -163,10 +169,10 @@ fn make_smaller(plan: &mut Plan, by: u32) {
     }
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// A process of node `n`, started from what its disk holds now. A driver that is told that
     /// something is missing looks it up.
-    pub(super) fn process_from_disk(&self, n: usize) -> Result<P, BootRefused> {
+    pub(super) fn process_from_disk(&self, n: usize) -> Result<Running, BootRefused> {
         let (start, host) = (self.start_of(n), &self.hosts[n]);
         let special = &host.special;
         let machine = (host.machine.applied(), &special.skipped[..]);
@@ -181,11 +187,11 @@ impl<P: Process> World<'_, P> {
             tuning: special.tuning,
             group: special.plan.is_some().then_some(&self.schedule.plan),
         };
-        let booted = P::boot_as(&self.kind, &start, &told);
+        let booted = (self.family.boot_as)(&self.kind, &start, &told);
         if !told.no_marks || booted.is_ok() {
             return booted;
         }
-        P::boot_as(&self.kind, &start, &Told { no_marks: false, ..told })
+        (self.family.boot_as)(&self.kind, &start, &Told { no_marks: false, ..told })
     }
 
     /// The driver of node `n` tells whether its store has room.
@@ -218,7 +224,7 @@ impl<P: Process> World<'_, P> {
     }
 
     /// Puts off `event` of node `n` if what it waits for hangs.
-    pub(super) fn put_off(&mut self, n: usize, what: Hanging, event: Event<P>) -> Option<Event<P>> {
+    pub(super) fn put_off(&mut self, n: usize, what: Hanging, event: Event) -> Option<Event> {
         let special = &self.hosts[n].special;
         let until = match what {
             Hanging::Disk => special.disk_hangs_until,
@@ -298,18 +304,18 @@ impl<P: Process> World<'_, P> {
     /// Whether the others are a quorum without node `n`, whoever's configuration counts, and hold
     /// whatever was committed.
     fn do_without(&self, n: usize) -> bool {
-        let useful = |host: &Host<P>| {
+        let useful = |host: &Host| {
             !host.outside && !host.refused && !host.is_lost() && !host.special.useless
         };
         let id = self.hosts[n].id;
         // Who joins has no voice before a leader has brought it level; a founder has.
-        let heard = |host: &Host<P>| {
+        let heard = |host: &Host| {
             let holds = host.disk.image.last() > LogIndex::ZERO;
             (holds || self.voters.contains(&host.id)) && !host.is_mute()
         };
         let sound = |node| {
             let at = self.place(node).map(usize::from);
-            let counts = |host: &Host<P>| useful(host) && heard(host);
+            let counts = |host: &Host| useful(host) && heard(host);
             node != id && at.is_some_and(|at| counts(&self.hosts[at]))
         };
         self.hosts.iter().filter(|host| useful(host)).all(|host| {

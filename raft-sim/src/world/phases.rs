@@ -8,7 +8,7 @@ use raft_core::{NodeId, Role};
 use super::{Event, World, host::Host, queue::Class};
 use crate::{
     oracle::{Observation, Phase},
-    process::{Input, Process},
+    process::Input,
     schedule::{
         Operation,
         {plan::Axis, strike::Demand},
@@ -49,12 +49,12 @@ impl Stage {
     }
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     pub(super) fn election(&self) -> Ns {
         self.schedule.plan.knobs.election_ns.max(1)
     }
 
-    pub(super) fn core(&self) -> impl Iterator<Item = &Host<P>> {
+    pub(super) fn core(&self) -> impl Iterator<Item = &Host> {
         self.hosts.iter().filter(|host| !host.outside)
     }
 
@@ -67,7 +67,7 @@ impl<P: Process> World<'_, P> {
         // Who missed a configuration that is committed wins no election by the one before it.
         let committed = self.core().map(|host| &host.view).filter(|v| v.configuration <= v.commit);
         let newest = committed.map(|view| view.configuration).max().unwrap_or_default();
-        let counts = |host: &&Host<P>| !host.refused && host.view.configuration >= newest;
+        let counts = |host: &&Host| !host.refused && host.view.configuration >= newest;
         self.core().filter(counts).any(|host| {
             let view = &host.view;
             let voters = if view.voters.is_empty() { &self.voters } else { &view.voters };
@@ -83,13 +83,13 @@ impl<P: Process> World<'_, P> {
             return false;
         };
         let votes = |node| newest.view.voters.contains(node) || newest.view.outgoing.contains(node);
-        let campaigns = |host: &Host<P>| host.view.role == Role::Candidate;
+        let campaigns = |host: &Host| host.view.role == Role::Candidate;
         !newest.view.voters.is_empty() && self.core().any(|h| campaigns(h) && !votes(&h.id))
     }
 
     /// Those of the core that hold data by the configuration of whoever leads; all of it where
     /// membership never changes.
-    pub(super) fn members(&self) -> impl Iterator<Item = &Host<P>> {
+    pub(super) fn members(&self) -> impl Iterator<Item = &Host> {
         let leader = self.watch.oracles.leader_now().and_then(|node| self.place(node));
         let leader = leader.map(|at| &self.hosts[usize::from(at)].view.members);
         self.core().filter(move |host| {
@@ -132,7 +132,7 @@ impl<P: Process> World<'_, P> {
         if self.replacing.is_open() {
             return false;
         }
-        let rests = |host: &Host<P>| {
+        let rests = |host: &Host| {
             host.process.is_some()
                 && host.machine.applied() == commit
                 && host.view.applied == commit

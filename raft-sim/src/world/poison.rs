@@ -10,7 +10,7 @@ use raft_core::LogIndex;
 use super::{World, host::Lane};
 use crate::{
     oracle::{Observation, sometimes::Mark},
-    process::{Entry, Input, Process},
+    process::{Entry, Input},
     schedule::Operation,
     world::history::Told,
 };
@@ -80,7 +80,7 @@ impl Poison {
     }
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// The next command is a poisonous one. Not while there is another.
     pub(super) fn arm_poison(&mut self) -> bool {
         let free = self.kind.promises.operable && !self.poison.armed && !self.poison.is_open();

@@ -7,7 +7,7 @@ use super::{Event, World, event::Flight, queue::Class};
 use crate::{
     net::link::Passage,
     oracle::Observation,
-    process::{Input, MessageKind, Process},
+    process::{Input, MessageKind, erased::AnyMessage},
     schedule::MessageId,
 };
 
@@ -19,12 +19,12 @@ pub(super) struct Name {
     pub(super) last: u64,
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// Sends a message of node `n`.
-    pub(super) fn send(&mut self, n: usize, to: NodeId, message: P::Message) {
+    pub(super) fn send(&mut self, n: usize, to: NodeId, message: AnyMessage) {
         let Some(t) = self.place(to) else { return };
-        let label = P::label(&message);
-        if let Some(wording) = P::wording(&message)
+        let label = message.label();
+        if let Some(wording) = message.wording()
             && !self.is_said(n, usize::from(t), wording, &label)
         {
             return;
@@ -56,16 +56,16 @@ impl<P: Process> World<'_, P> {
     }
 
     /// A message is due at its receiver.
-    pub(super) fn on_deliver(&mut self, flight: Box<Flight<P::Message>>) -> bool {
+    pub(super) fn on_deliver(&mut self, flight: Flight<AnyMessage>) -> bool {
         let Some(flight) = self.arrives(flight, Event::Deliver) else { return false };
         let (f, n) = (usize::from(flight.from), usize::from(flight.to));
         self.begin(1, "deliver", n);
-        let label = P::label(&flight.message);
+        let label = flight.message.label();
         if label.kind != MessageKind::CALL {
             self.moments.hear(&flight);
         }
         self.watch.digest.word(flight.link() << 8 | u64::from(flight.copy));
-        P::digest_message(&flight.message, &mut self.watch.digest);
+        flight.message.digest(&mut self.watch.digest);
         let (from, term, copy) = (self.hosts[f].id, flight.term, flight.copy);
         let foreign = self.crosses_epochs(f, n, flight.number);
         if self.watch.tracing() {
@@ -103,7 +103,7 @@ impl<P: Process> World<'_, P> {
         t: u8,
         name: Name,
         message: M,
-        event: fn(Box<Flight<M>>) -> Event<P>,
+        event: impl Fn(Flight<M>) -> Event,
     ) {
         let Name { kind, term, first, last } = name;
         let (from, boot) = (self.hosts[n].id.0, self.hosts[n].boot);
@@ -122,7 +122,7 @@ impl<P: Process> World<'_, P> {
             return;
         }
         let (from, copy, kept) = (n as u8, false, false);
-        let flight = Box::new(Flight { from, to: t, copy, kept, boot, term, number, message });
+        let flight = Flight { from, to: t, copy, kept, boot, term, number, message };
         let link = flight.link();
         let copies = if kind == MessageKind::CALL { 0 } else { fate.copies };
         for late in fate.copies_ns.iter().take(usize::from(copies)) {
@@ -139,9 +139,9 @@ impl<P: Process> World<'_, P> {
     /// `event`.
     pub(super) fn arrives<M>(
         &mut self,
-        mut flight: Box<Flight<M>>,
-        event: fn(Box<Flight<M>>) -> Event<P>,
-    ) -> Option<Box<Flight<M>>> {
+        mut flight: Flight<M>,
+        event: impl Fn(Flight<M>) -> Event,
+    ) -> Option<Flight<M>> {
         let (f, n) = (usize::from(flight.from), usize::from(flight.to));
         let (link, number) = (flight.link(), flight.number);
         let passage = self.net.links.pass(f, n, number, flight.kept, self.watch.now);

@@ -1,6 +1,6 @@
 //! The event queue: one total order over everything that will happen.
 //!
-//! Small keys in a binary heap, bodies in a slab beside it. Events are ordered by
+//! Small keys in a short list and a binary heap, bodies in a slab beside them. Events are ordered by
 //! world time, then class, then a keyed tie (so that simultaneous events are permuted by the run's
 //! key and not by accident), then order of insertion.
 
@@ -59,9 +59,15 @@ impl PartialOrd for Key {
     }
 }
 
+/// Keys that are kept in order by moving them one by one.
+const NEAR_MAX: usize = 32;
+
 /// The queue.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
+    /// What comes before all of the heap, the earliest last. Most events are due soon after they are made,
+    /// while the heap is full of timeouts.
+    near: Vec<Key>,
     heap: BinaryHeap<Key>,
     /// What was known before the run began, the earliest last: most of it is far away, and would make
     /// the heap deep for everything else.
@@ -74,6 +80,7 @@ pub(crate) struct Queue<T> {
 impl<T> Queue<T> {
     pub(crate) fn new() -> Self {
         Self {
+            near: Vec::with_capacity(NEAR_MAX + 1),
             heap: BinaryHeap::with_capacity(1024),
             planned: Vec::new(),
             slab: Vec::with_capacity(1024),
@@ -95,16 +102,35 @@ impl<T> Queue<T> {
             }
         };
         let rank = (class as u64) << 56 | tie >> 8;
-        self.heap.push(Key { time, rank, sequence: self.sequence, slot });
+        self.place(Key { time, rank, sequence: self.sequence, slot });
         // Wraps after 2^32 events: order among exact ties only, and still the same every time.
         self.sequence = self.sequence.wrapping_add(1);
+    }
+
+    #[inline]
+    fn place(&mut self, key: Key) {
+        if self.heap.peek().is_some_and(|first| *first > key) {
+            return self.heap.push(key);
+        }
+        self.near.push(key);
+        let near = self.near.as_mut_slice();
+        let mut at = near.len() - 1;
+        while at > 0 && near[at - 1] > key {
+            near[at] = near[at - 1];
+            at -= 1;
+        }
+        near[at] = key;
+        if near.len() > NEAR_MAX {
+            self.heap.extend(self.near.drain(..NEAR_MAX / 2));
+        }
     }
 
     /// The earliest event.
     pub(crate) fn pop(&mut self) -> Option<(Ns, T)> {
         loop {
-            let planned = self.planned.last() > self.heap.peek();
-            let key = if planned { self.planned.pop() } else { self.heap.pop() }?;
+            let planned = self.planned.last() > self.near.last().or(self.heap.peek());
+            let next = if planned { self.planned.pop() } else { self.near.pop() };
+            let key = next.or_else(|| self.heap.pop())?;
             let body = self.slab[key.slot as usize].take();
             self.free.push(key.slot);
             if let Some(body) = body {
@@ -115,18 +141,22 @@ impl<T> Queue<T> {
 
     /// Sets aside all that is in the queue so far; once, and the order stays the same.
     pub(crate) fn begin(&mut self) {
+        self.heap.extend(self.near.drain(..));
         self.planned = core::mem::take(&mut self.heap).into_sorted_vec();
     }
 
     #[cfg(test)]
     fn len(&self) -> usize {
-        self.heap.len()
+        self.near.len() + self.heap.len()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
+    use crate::random::stream::{Purpose, Stream};
 
     #[test]
     fn orders_by_time_class_tie_and_insertion() {
@@ -142,6 +172,26 @@ mod tests {
         let expected =
             ["early", "world", "first of equals", "second of equals", "late tie", "client"];
         assert_eq!(order, expected);
+    }
+
+    #[test]
+    fn any_mix_of_soon_and_late_comes_out_in_order() {
+        let mut s = Stream::new(1, Purpose::PLAN);
+        let (mut queue, mut twin, mut now) = (Queue::new(), BTreeSet::new(), 0);
+        for number in 0..20_000 {
+            let (at, tie) = (now + s.log_uniform(1, 10_000) - 1, s.below(3) << 8);
+            queue.push(at, Class::Timer, tie, number);
+            twin.insert((at, tie, number));
+            if number == 50 {
+                queue.begin();
+            }
+            // Spells in which it grows, and in which it runs dry.
+            for _ in 0..if number > 50 { s.below(2 + number / 500 % 2 * 3) } else { 0 } {
+                let next = queue.pop();
+                assert_eq!(next, twin.pop_first().map(|(at, _, number)| (at, number)));
+                now = next.map_or(now, |(at, _)| at);
+            }
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use super::{Event, World, phases::Stage, queue::Class};
 use crate::{
     collections::Order,
     oracle::{Observation, sometimes::Mark},
-    process::{Input, Process, Start},
+    process::{Input, Start},
     units::Ns,
 };
 
@@ -43,7 +43,7 @@ impl Recovering {
     }
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// `nodes` are lost, to be given up `plan_after` from now. Whether that leaves somebody, and
     /// no quorum.
     pub(super) fn lose_majority(
@@ -109,7 +109,7 @@ impl<P: Process> World<'_, P> {
             self.take_back();
             return true;
         }
-        match self.plan_recovery() {
+        match self.plan_recovery(1) {
             Ok(plan) => self.begin_epoch(plan),
             Err(why) => self.watch.note(|| format!("no plan: {why}")),
         }
@@ -135,10 +135,22 @@ impl<P: Process> World<'_, P> {
         (0..self.hosts.len()).for_each(|n| self.boot_soon(n));
     }
 
-    fn plan_recovery(&self) -> Result<RecoveryPlan, String> {
+    fn plan_recovery(&self, plan_id: u64) -> Result<RecoveryPlan, String> {
         let survivors = (0..self.hosts.len()).filter(|n| !self.is_lost(*n));
         let starts: Vec<Start<'_>> = survivors.map(|n| self.start_of(n)).collect();
-        P::plan_recovery(&starts, 1)
+        (self.family.plan_recovery)(&starts, plan_id)
+    }
+
+    /// The keeper, and what an operator would get who inspects all survivors once more, while the plan has
+    /// reached only some of their disks.
+    pub(super) fn plan_again(&self) -> Option<(usize, Result<RecoveryPlan, String>)> {
+        let plan = self.recovering.plan.as_ref()?;
+        let survivors = (0..self.hosts.len()).filter(|n| !self.is_lost(*n));
+        let mut disks = survivors.map(|n| &self.hosts[n].disk.image.hard);
+        let half_done = disks.clone().any(|hard| hard.epoch != plan.epoch);
+        let keeper = self.place(plan.keep)?.into();
+        (half_done && disks.all(|hard| hard.disabled.is_none()))
+            .then(|| (keeper, self.plan_recovery(2)))
     }
 
     /// Everybody of the epoch that ends is down or was given up, and every connection broken.

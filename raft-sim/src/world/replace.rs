@@ -12,7 +12,6 @@ use super::{Event, World, phases::Stage, queue::Class};
 use crate::{
     disk::Disk,
     oracle::{Observation, sometimes::Mark},
-    process::Process,
     schedule::{Operation, strike::Demand},
     units::Ns,
     workload::kv::Machine,
@@ -46,7 +45,7 @@ impl Replacing {
     }
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// Node `n` loses its disk. Whether it did.
     pub(super) fn lose_disk(&mut self, n: usize) -> bool {
         if self.strict.on {
@@ -122,7 +121,7 @@ impl<P: Process> World<'_, P> {
         let (view, host) = (&self.hosts[leader].view, &self.hosts[n]);
         let named = [&view.voters, &view.outgoing, &view.members];
         // A witness without a vote is in none of the lists.
-        let standing = host.process.as_ref().and_then(P::standing);
+        let standing = host.process.as_ref().and_then(|it| it.standing());
         let witness = standing.is_some_and(|it| it.membership == Membership::Witness);
         let gone = !witness && !named.iter().any(|list| list.contains(&host.id));
         let decided = view.configuration <= view.commit && !view.voters.is_empty();
@@ -153,6 +152,7 @@ impl<P: Process> World<'_, P> {
         self.call_operator();
         let Some(leader) = self.asked(0) else { return false };
         self.begin(19, "operator", leader);
+        self.try_skip(leader);
         self.skip_poison(leader);
         self.replace(leader);
         true

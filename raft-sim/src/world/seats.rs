@@ -5,7 +5,7 @@ use raft_core::{Configuration, LogIndex, Membership, NodeId, Role, Term};
 
 use super::{World, host::Host};
 use crate::{
-    process::{MessageKind, MessageLabel, Process},
+    process::{MessageKind, MessageLabel},
     schedule::strike::Demand,
 };
 
@@ -32,7 +32,7 @@ impl Seat {
     }
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// Node `n` writes `configuration` at `index`.
     pub(super) fn note_witnesses(
         &mut self,
@@ -83,8 +83,7 @@ impl<P: Process> World<'_, P> {
     /// How far witnesses of node `n` may be: as far as one voter with data ever was, or two.
     fn held_as_data(&self, n: usize) -> LogIndex {
         let view = &self.hosts[n].view;
-        let data =
-            |host: &&Host<P>| view.voters.contains(&host.id) && view.members.contains(&host.id);
+        let data = |host: &&Host| view.voters.contains(&host.id) && view.members.contains(&host.id);
         let (mut most, mut second) = (None, None);
         for copy in self.hosts.iter().filter(data).map(|host| Some(host.special.seat.longest)) {
             second = second.max(most.min(copy));
@@ -115,7 +114,7 @@ impl<P: Process> World<'_, P> {
         if !left || !view.voters.contains(id) || view.members.contains(id) {
             return;
         }
-        let level = |host: &Host<P>| view.members.contains(&host.id) && host.view.last >= view.last;
+        let level = |host: &Host| view.members.contains(&host.id) && host.view.last >= view.last;
         if self.strict.demands(Demand::Seats) && !self.hosts.iter().any(level) {
             self.broken(n, "it leaves the lead as a witness, ahead of every disk with data");
         }
@@ -126,13 +125,12 @@ impl<P: Process> World<'_, P> {
     pub(super) fn check_unannounced(&mut self, n: usize, from: usize) {
         let host = &self.hosts[n];
         let Some(heard) = host.special.seat.unannounced else { return };
-        let standing = |host: &Host<P>| host.process.as_ref().and_then(P::standing);
-        let (Some(own), Some(leading)) = (standing(host), standing(&self.hosts[from])) else {
-            return;
-        };
+        let own = host.process.as_ref().and_then(|it| it.standing());
+        let Some(own) = own.filter(|_| self.hosts[from].process.is_some()) else { return };
         let is_old =
             |(peer, life): (NodeId, u64)| peer == host.id && (1..host.life).contains(&life);
-        let meant = leading.peers.iter().any(|peer| is_old((peer.peer, peer.incarnation.0)));
+        let meant =
+            self.hosts[from].peers().iter().any(|peer| is_old((peer.peer, peer.incarnation.0)));
         // The oldest protocol level has no word for whom a message is meant, and a leader may name nobody.
         let meant = meant && host.view.term == Term::ZERO;
         let unaware =

@@ -7,11 +7,9 @@
 use raft_core::LogIndex;
 
 use super::{World, host::Asked};
-use crate::{
-    oracle::Observation, process::Process, units::Ns, workload::reads::Level, world::history::Told,
-};
+use crate::{oracle::Observation, units::Ns, workload::reads::Level, world::history::Told};
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// The process of node `n` says that a read may be answered from `index` on.
     pub(super) fn on_read_ready(
         &mut self,

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     oracle::Observation,
-    process::{Input, MessageKind, Process},
+    process::{Input, MessageKind},
     schedule::MessageId,
     units::Ns,
     workload::{
@@ -50,7 +50,7 @@ const CHOOSE_TARGET: u64 = 0x15;
 /// Timeouts a client waits at most before it gives up in any case.
 const PATIENCE_MAX: u32 = 16;
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// The client that the world itself uses: probes and final reads.
     pub(crate) fn keeper(&self) -> usize {
         self.clients.len() - 1
@@ -75,6 +75,17 @@ impl<P: Process> World<'_, P> {
         let attempt = self.clients[client].attempt;
         let event = Event::ClientWakes { client: client as u32, attempt };
         self.push(at, Class::Client, client as u64, attempt, event);
+    }
+
+    /// All clients that are not waiting for an answer go on now, at node `n`.
+    pub(super) fn rush(&mut self, n: usize) {
+        for client in 0..self.keeper() {
+            let state = &mut self.clients[client];
+            if state.open.as_ref().map_or(state.thinking, |open| !open.waiting) {
+                state.hint = Some(n as u8);
+                self.wake_after(client, 0);
+            }
+        }
     }
 
     /// A client goes on: with the next attempt of its operation, or with its next operation.
@@ -367,7 +378,8 @@ impl<P: Process> World<'_, P> {
         let state = &mut self.clients[client];
         let Some(&place) = state.ops.get(state.begun) else { return };
         state.thinking = true;
-        let pause = self.schedule.ops[place as usize].think_ns;
+        let rushed = self.watch.now < self.moments.rush_until;
+        let pause = if rushed { 0 } else { self.schedule.ops[place as usize].think_ns };
         self.wake_after(client, pause);
     }
 

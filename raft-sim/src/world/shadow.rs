@@ -6,14 +6,22 @@
 use super::{World, observe::first_difference};
 use crate::{
     oracle::Observation,
-    process::{Effect, NodeView, Process},
+    process::{Effect, NodeView, erased::Erased},
 };
 
+/// Room for what is compared.
+#[derive(Debug, Default)]
+pub(super) struct Compared {
+    twins: Vec<Effect<Erased>>,
+    own: NodeView,
+    view: NodeView,
+}
+
 /// Whether two outputs are equal in every field. The frequent ones are compared as they are.
-fn is_same<P: Process>(a: &Effect<P>, b: &Effect<P>) -> bool {
+fn is_same(a: &Effect<Erased>, b: &Effect<Erased>) -> bool {
     match (a, b) {
         (Effect::Send { to, message }, Effect::Send { to: other_to, message: other }) => {
-            to == other_to && P::is_same_message(message, other)
+            to == other_to && message.is_same(other)
         }
         (
             Effect::Apply { entries: a, first_ticket: a_ticket, skipped: a_skipped },
@@ -39,32 +47,32 @@ fn is_same<P: Process>(a: &Effect<P>, b: &Effect<P>) -> bool {
     }
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// Compares what node `n` and its shadow made of the same input.
-    pub(super) fn compare_shadow(&mut self, n: usize, effects: &[Effect<P>]) {
+    pub(super) fn compare_shadow(&mut self, n: usize, effects: &[Effect<Erased>]) {
         let host = &mut self.hosts[n];
         let (Some(process), Some(shadow)) = (&host.process, &mut host.shadow) else { return };
-        let mut what = None;
-        for effect in effects {
-            let twin = shadow.poll();
-            if what.is_none() && !twin.as_ref().is_some_and(|twin| is_same(effect, twin)) {
-                what = Some(format!("output {effect:?} against {twin:?}"));
-            }
-        }
-        if let Some(extra) = shadow.poll() {
+        let Compared { twins, own, view } = &mut self.compared;
+        shadow.poll_into(twins, effects.len() + 1);
+        let differs = |at: &usize| !twins.get(*at).is_some_and(|twin| is_same(&effects[*at], twin));
+        let mut what = (0..effects.len())
+            .find(differs)
+            .map(|at| format!("output {:?} against {:?}", effects[at], twins.get(at)));
+        if let Some(extra) = twins.get(effects.len()) {
             what.get_or_insert(format!("one output more: {extra:?}"));
         }
-        let mut view = core::mem::take(&mut host.shadow_view);
-        let mut own = NodeView::default();
-        process.view(&mut own);
-        shadow.view(&mut view);
-        if let Some(field) = first_difference(&own, &view) {
+        twins.clear();
+        if !process.names_writes_as(&**shadow) {
+            what.get_or_insert("the name of a write".to_owned());
+        }
+        process.view(own);
+        shadow.view(view);
+        if let Some(field) = first_difference(own, view) {
             what.get_or_insert(format!("view: {field}"));
         }
         if process.deadline() != shadow.deadline() {
             what.get_or_insert("deadline".to_owned());
         }
-        host.shadow_view = view;
         host.shadow_steps += 1;
         if let Some(what) = what {
             let node = host.id;

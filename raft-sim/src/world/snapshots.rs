@@ -13,7 +13,7 @@ use super::{Event, World, phases::Stage, queue::Class};
 use crate::{
     disk::latency,
     oracle::Observation,
-    process::{EntryId, Input, MessageKind, MessageLabel, Process, Publish, Snapshot},
+    process::{EntryId, Input, MessageKind, MessageLabel, Publish, Snapshot},
     schedule::{MessageId, plan::Axis},
     units::Ns,
     workload::kv::Machine,
@@ -42,7 +42,7 @@ pub(crate) struct Shipment {
     pub(crate) snapshot: Snapshot,
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// The machine of node `n` stands where a snapshot is wanted: capture it and write it in the
     /// background.
     pub(super) fn capture(&mut self, n: usize, id: u64, meta: &SnapshotMeta) {

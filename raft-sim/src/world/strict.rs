@@ -13,7 +13,7 @@ use super::{Event, World, host::Host, phases::Stage, queue::Class};
 use crate::{
     collections::Order,
     oracle::{Observation, OracleId},
-    process::{Process, Standing},
+    process::Standing,
     schedule::{
         Fault, Operation, Schedule,
         driver::ROOMY,
@@ -32,7 +32,8 @@ const TRIES: u32 = 4;
 pub(super) struct Strict {
     /// The run is held to everything.
     pub(super) on: bool,
-    pub(super) also: Vec<Demand>,
+    /// A bit for each demand.
+    also: u32,
     /// What is left to do, and who is asked.
     upkeep: VecDeque<(u64, Operation)>,
     /// Every write takes so long at least.
@@ -61,7 +62,7 @@ impl Strict {
                 Fault::SlowDisks { write_ns } => strict.write_ns = strict.write_ns.max(*write_ns),
                 Fault::Strict { also } => {
                     strict.on = true;
-                    strict.also.clone_from(also);
+                    strict.also = also.iter().fold(0, |bits, it| bits | 1 << *it as u32);
                 }
                 _ => {}
             }
@@ -70,8 +71,8 @@ impl Strict {
     }
 
     /// Whether the run is held to this as well.
-    pub(super) fn demands(&self, demand: Demand) -> bool {
-        self.also.contains(&demand)
+    pub(super) const fn demands(&self, demand: Demand) -> bool {
+        self.also >> demand as u32 & 1 == 1
     }
 
     /// Whether somebody is still to join, or to get a part.
@@ -97,7 +98,7 @@ pub(super) fn longest_timeouts(schedule: &Schedule, then: Ns) -> u64 {
     percent.max().unwrap_or(100).max(100)
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// Everybody agrees: from here on everything is asked for.
     pub(super) fn begin_upkeep(&mut self) {
         self.stage = Stage::Upkeep;
@@ -324,7 +325,7 @@ impl<P: Process> World<'_, P> {
     }
 
     /// A snapshot that `host` should have taken, or a promise that it should have let go of.
-    fn owes(&self, host: &Host<P>) -> Option<String> {
+    fn owes(&self, host: &Host) -> Option<String> {
         if host.special.useless || host.process.is_none() {
             return None;
         }
@@ -339,7 +340,7 @@ impl<P: Process> World<'_, P> {
         if promised && host.special.owes_snapshot.is_some() && !stands {
             return Some("a snapshot that was promised is not taken".to_owned());
         }
-        let promise = host.process.as_ref().and_then(P::standing).map(|it| it.promise_ns);
+        let promise = host.process.as_ref().and_then(|it| it.standing()).map(|it| it.promise_ns);
         let bound = promise.is_some_and(|promise| host.disk.image.hard.promise > promise);
         if bound && !left && self.strict.demands(Demand::Promptness) {
             return Some("its disk holds a longer promise than the settings give".to_owned());
@@ -364,17 +365,15 @@ impl<P: Process> World<'_, P> {
         for n in order {
             let host = &self.hosts[n];
             let still = !host.outside && !host.special.useless && host.disk.open.is_empty();
-            let Some(standing) = host.process.as_ref().filter(|_| still).and_then(P::standing)
-            else {
-                continue;
-            };
+            let Some(process) = host.process.as_ref().filter(|_| still) else { continue };
+            let Some(standing) = process.standing() else { continue };
             let node = host.id;
             let broken = match self.process_from_disk(n) {
                 Err(refused) => Some(format!("{node} would not start again: {}", refused.0)),
                 Ok(mut copy) => {
                     while copy.poll().is_some() {}
-                    let then = copy.standing().unwrap_or_default();
-                    let pairs = standing.lasting.iter().zip(&then.lasting);
+                    let (now, then) = (process.lasting(), copy.lasting());
+                    let pairs = now.iter().zip(&then);
                     // What a driver may leave out is unknown until a leader tells it.
                     let told = |name| match name {
                         "label" => !self.hosts[n].special.no_label,
@@ -395,12 +394,7 @@ impl<P: Process> World<'_, P> {
 }
 
 /// What of `host` is not as its leader and the newest configuration say.
-fn amiss<P: Process>(
-    lead: &Host<P>,
-    leading: &Standing,
-    host: &Host<P>,
-    standing: &Standing,
-) -> Option<String> {
+fn amiss(lead: &Host, leading: &Standing, host: &Host, standing: &Standing) -> Option<String> {
     let (of, id) = (&lead.view, &host.id);
     let votes = of.voters.contains(id) || of.outgoing.contains(id);
     let holds = of.members.contains(id);

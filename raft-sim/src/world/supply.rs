@@ -5,7 +5,7 @@ use raft_core::{LogIndex, NodeId, PeerStatus, ProgressState, Role, Term};
 
 use super::{World, host::Host, oddities::Special};
 use crate::{
-    process::{Input, Process},
+    process::Input,
     schedule::{driver::ROOMY, strike::Demand},
 };
 
@@ -23,6 +23,12 @@ pub(super) struct Supply {
     state: State,
 }
 
+impl Supply {
+    const fn travels(&self) -> bool {
+        matches!(self.state, State::Travels | State::Outrun)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     /// It travels, and the log behind it is there.
@@ -34,17 +40,17 @@ enum State {
     Missed(u8),
 }
 
-impl<P: Process> Host<P> {
+impl Host {
     /// What this node says of `peer`, if it leads as it did `under` that term and configuration.
     fn status_of(&self, peer: NodeId, under: (Term, LogIndex)) -> Option<PeerStatus> {
         let view = &self.view;
         let same = view.role == Role::Leader && (view.term, view.configuration) == under;
-        let standing = self.process.as_ref().filter(|_| same && view.members.contains(&peer))?;
-        standing.standing()?.peers.into_iter().find(|status| status.peer == peer)
+        let process = self.process.as_ref().filter(|_| same && view.members.contains(&peer))?;
+        process.peers().into_iter().find(|status| status.peer == peer)
     }
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// Node `n` wants the snapshot of `index` brought to `to`, perhaps once more under the same `id`.
     pub(super) fn note_supply(&mut self, n: usize, id: u64, to: NodeId, index: LogIndex) {
         self.place(to).into_iter().for_each(|t| self.feed_anew(n, t.into()));
@@ -100,21 +106,50 @@ impl<P: Process> World<'_, P> {
                     self.broken(n, "a member is back and waits for a snapshot, and none is sent");
                 }
             }
+            let waits = self.strict.demands(Demand::Reasons) && self.voter_waits_behind_others(n);
+            let looks = &mut self.hosts[n].special.voter_waited;
+            *looks = if waits { looks.saturating_add(1) } else { 0 };
+            if *looks > WAITS_MAX {
+                self.broken(n, "a voter waits for a snapshot behind members that do not vote");
+            }
         }
     }
 
-    fn supply_now(&self, host: &Host<P>, supply: &Supply) -> State {
-        let travels = |supply: &Supply| matches!(supply.state, State::Travels | State::Outrun);
-        if travels(supply) {
+    /// Whether node `n` sends snapshots to learners alone, while a voter that answers needs one and was
+    /// never offered any.
+    fn voter_waits_behind_others(&self, n: usize) -> bool {
+        let host = &self.hosts[n];
+        let (view, supplies) = (&host.view, &host.special.supplies);
+        let mut served = supplies.iter().filter(|supply| supply.travels()).peekable();
+        let votes = |peer: &NodeId| view.voters.contains(peer) || view.outgoing.contains(peer);
+        if served.peek().is_none() || served.any(|supply| votes(&supply.to)) {
+            return false;
+        }
+        let waits = |peer: &PeerStatus| {
+            let offered = supplies.iter().any(|supply| supply.to == peer.peer);
+            let needs = peer.state == ProgressState::Snapshot && !peer.silent && !offered;
+            needs && votes(&peer.peer) && self.takes_any_snapshot(peer.peer)
+        };
+        self.could_send(host) && host.peers().iter().any(waits)
+    }
+
+    /// One that lacks data may need a snapshot that is yet to be taken.
+    fn takes_any_snapshot(&self, peer: NodeId) -> bool {
+        let image = self.place(peer).map(|at| &self.hosts[usize::from(at)].disk.image);
+        image.is_some_and(|image| image.last() > LogIndex::ZERO && !image.is_hollow())
+    }
+
+    fn could_send(&self, host: &Host) -> bool {
+        host.paused_until <= self.watch.now && !self.poison.skip_asked
+    }
+
+    fn supply_now(&self, host: &Host, supply: &Supply) -> State {
+        if supply.travels() {
             return supply.state;
         }
         let Some(peer) = host.status_of(supply.to, supply.under) else { return State::Failed };
-        // One that lacks data may need a snapshot that is yet to be taken.
-        let image = self.place(supply.to).map(|at| &self.hosts[usize::from(at)].disk.image);
-        let plain = image.is_some_and(|image| image.last() > LogIndex::ZERO && !image.is_hollow());
-        let free = host.paused_until <= self.watch.now
-            && !host.special.supplies.iter().any(travels)
-            && !self.poison.skip_asked;
+        let plain = self.takes_any_snapshot(supply.to);
+        let free = self.could_send(host) && !host.special.supplies.iter().any(Supply::travels);
         match supply.state {
             _ if peer.silent => State::Missed(0),
             State::Missed(waits) if peer.state == ProgressState::Snapshot && plain && free => {

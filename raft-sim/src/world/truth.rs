@@ -4,12 +4,9 @@
 use raft_core::Role;
 
 use super::World;
-use crate::{
-    process::Process,
-    schedule::{Operation, strike::Demand},
-};
+use crate::schedule::{Operation, strike::Demand};
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// Asks those that could have something untrue to say.
     pub(super) fn look_at_reports(&mut self) {
         if !self.strict.demands(Demand::Truth) {
@@ -23,7 +20,7 @@ impl<P: Process> World<'_, P> {
             let past = |(term, told)| term == view.term && view.commit > told;
             let outdone = view.role == Role::Leader && host.special.called.is_some_and(past);
             let asked = host.process.as_ref().filter(|_| behind || outdone);
-            let Some(standing) = asked.and_then(P::standing) else { continue };
+            let Some(standing) = asked.and_then(|it| it.standing()) else { continue };
             if behind && !standing.lagging && standing.known_commit.since(view.applied) > limit {
                 self.broken(n, "it knows that it is far behind, and says that it is not");
             } else if outdone && standing.fears_a_target {
@@ -37,7 +34,7 @@ impl<P: Process> World<'_, P> {
         let host = &self.hosts[n];
         let stays = matches!(what, Operation::Transfer { to, .. } if *to == host.id.0);
         let asked = host.process.as_ref().filter(|_| stays && self.strict.demands(Demand::Truth));
-        if asked.and_then(P::standing).is_some_and(|standing| standing.hands_over) {
+        if asked.and_then(|it| it.standing()).is_some_and(|standing| standing.hands_over) {
             self.broken(n, "it agrees to keep the lead, and hands it over");
         }
     }

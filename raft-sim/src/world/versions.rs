@@ -10,7 +10,7 @@ use raft_core::{DisableReason, EntryKind, NodeId, Options};
 use super::{Event, World, phases::Stage, queue::Class};
 use crate::{
     oracle::{Observation, sometimes::Mark},
-    process::{Entry, Input, MessageLabel, Process, Wording},
+    process::{Entry, Input, MessageLabel, Wording},
     schedule::{Operation, strike::Demand},
     units::Ns,
 };
@@ -30,7 +30,7 @@ impl Versions {
     }
 }
 
-impl<P: Process> World<'_, P> {
+impl World<'_> {
     /// The level that node `n` is started with; `None` where there is only one.
     pub(super) fn level(&self, n: usize) -> Option<u8> {
         self.versions.mixed.then(|| self.hosts[n].level)

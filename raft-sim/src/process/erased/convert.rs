@@ -1,0 +1,103 @@
+//! Inputs and effects between a process's own types and those that stand for all.
+
+use std::collections::VecDeque;
+
+use super::{AnyMessage, Erased};
+use crate::process::{Effect, Input, Process};
+
+/// The writes of one process that have not ended, under numbers that count up.
+#[derive(Debug)]
+pub(super) struct Acks<P: Process> {
+    pub(super) open: VecDeque<(u64, P::Ack)>,
+    last: u64,
+}
+
+impl<P: Process> Acks<P> {
+    pub(super) const fn new() -> Self {
+        Self { open: VecDeque::new(), last: 0 }
+    }
+
+    fn number(&mut self, ack: P::Ack) -> u64 {
+        self.last += 1;
+        self.open.push_back((self.last, ack));
+        self.last
+    }
+
+    pub(super) fn get(&self, number: u64) -> Option<P::Ack> {
+        self.open.iter().rev().find(|(of, _)| *of == number).map(|(_, ack)| *ack)
+    }
+
+    fn take(&mut self, number: u64) -> Option<P::Ack> {
+        let at = self.open.iter().position(|(of, _)| *of == number)?;
+        self.open.remove(at).map(|(_, ack)| ack)
+    }
+}
+
+/// `input` as `P` takes it, unless it is of a message or a write that is not its own.
+#[inline]
+pub(super) fn input_of<P: Process>(input: Input<Erased>, acks: &mut Acks<P>) -> Option<Input<P>> {
+    Some(match input {
+        Input::Tick => Input::Tick,
+        Input::Receive { from, message } => Input::Receive { from, message: message.open::<P>()? },
+        Input::Propose(it) => Input::Propose(it),
+        Input::ProposeWith(first, second) => Input::ProposeWith(first, second),
+        Input::Read => Input::Read,
+        Input::ReadWith(it) => Input::ReadWith(it),
+        Input::Persisted(it) => Input::Persisted(acks.take(it)?),
+        Input::PersistFailed(it) => Input::PersistFailed(acks.take(it)?),
+        Input::Applied(it) => Input::Applied(it),
+        Input::ApplyFailed(it) => Input::ApplyFailed(it),
+        Input::EntriesRead { id, entries } => Input::EntriesRead { id, entries },
+        Input::EntriesReadBusy { id } => Input::EntriesReadBusy { id },
+        Input::StepDown => Input::StepDown,
+        Input::Operate(it) => Input::Operate(it),
+        Input::Found { voters, after } => Input::Found { voters, after },
+        Input::Recover(it) => Input::Recover(it),
+        Input::SnapshotTaken { id, digest, size_bytes } => {
+            Input::SnapshotTaken { id, digest, size_bytes }
+        }
+        Input::SnapshotFailed { id } => Input::SnapshotFailed { id },
+        Input::SnapshotSent { id } => Input::SnapshotSent { id },
+        Input::SnapshotSendFailed { id, overloaded } => {
+            Input::SnapshotSendFailed { id, overloaded }
+        }
+        Input::SnapshotReceived { stage, meta, from, term, origin } => {
+            Input::SnapshotReceived { stage, meta, from, term, origin }
+        }
+    })
+}
+
+/// `effect` without its types.
+#[inline]
+pub(super) fn effect_of<P: Process>(effect: Effect<P>, acks: &mut Acks<P>) -> Effect<Erased> {
+    match effect {
+        Effect::Persist { ack, hard, truncate_from, entries, snapshot } => {
+            Effect::Persist { ack: acks.number(ack), hard, truncate_from, entries, snapshot }
+        }
+        Effect::Send { to, message } => Effect::Send { to, message: AnyMessage::of::<P>(message) },
+        Effect::Apply { entries, first_ticket, skipped } => {
+            Effect::Apply { entries, first_ticket, skipped }
+        }
+        Effect::ReadReady { ticket, index, staleness } => {
+            Effect::ReadReady { ticket, index, staleness }
+        }
+        Effect::ReadFailed { ticket } => Effect::ReadFailed { ticket },
+        Effect::Ended { first_ticket, count, how } => Effect::Ended { first_ticket, count, how },
+        Effect::ReadEntries { id, first, last, bytes_max } => {
+            Effect::ReadEntries { id, first, last, bytes_max }
+        }
+        Effect::RoleChanged { role, term } => Effect::RoleChanged { role, term },
+        Effect::TakeSnapshot { id, meta } => Effect::TakeSnapshot { id, meta },
+        Effect::SendSnapshot { id, to, term, origin, meta } => {
+            Effect::SendSnapshot { id, to, term, origin, meta }
+        }
+        Effect::InstallSnapshot { meta } => Effect::InstallSnapshot { meta },
+        Effect::DiscardSnapshot { stage } => Effect::DiscardSnapshot { stage },
+        Effect::CompactTo(it) => Effect::CompactTo(it),
+        Effect::Admitted { deferred, ticket } => Effect::Admitted { deferred, ticket },
+        Effect::OperationEnded { ticket, done } => Effect::OperationEnded { ticket, done },
+        Effect::Halted(it) => Effect::Halted(it),
+        Effect::Rebuild => Effect::Rebuild,
+        Effect::Told(it) => Effect::Told(it),
+    }
+}

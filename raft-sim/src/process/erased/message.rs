@@ -1,0 +1,92 @@
+//! A message of any type of process.
+
+use core::{any::Any, fmt};
+
+use crate::{
+    digest::Digest,
+    process::{MessageLabel, Process, Wording},
+};
+
+/// What [`Process`] says of its messages.
+trait Says: Any + fmt::Debug {
+    fn copy(&self) -> AnyMessage;
+    fn label(&self) -> MessageLabel;
+    fn wording(&self) -> Option<Wording>;
+    fn digest(&self, digest: &mut Digest);
+    fn is_same(&self, other: &dyn Any) -> bool;
+}
+
+struct MessageOf<P: Process>(P::Message);
+
+impl<P: Process> fmt::Debug for MessageOf<P> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl<P: Process> Says for MessageOf<P> {
+    fn copy(&self) -> AnyMessage {
+        AnyMessage::of::<P>(self.0.clone())
+    }
+
+    fn label(&self) -> MessageLabel {
+        P::label(&self.0)
+    }
+
+    fn wording(&self) -> Option<Wording> {
+        P::wording(&self.0)
+    }
+
+    fn digest(&self, digest: &mut Digest) {
+        P::digest_message(&self.0, digest);
+    }
+
+    fn is_same(&self, other: &dyn Any) -> bool {
+        other.downcast_ref::<Self>().is_some_and(|other| P::is_same_message(&self.0, &other.0))
+    }
+}
+
+/// One message.
+pub(crate) struct AnyMessage(Box<dyn Says>);
+
+impl AnyMessage {
+    #[inline]
+    pub(super) fn of<P: Process>(message: P::Message) -> Self {
+        Self(Box::new(MessageOf::<P>(message)))
+    }
+
+    /// The message, if it is one of `P`.
+    #[inline]
+    pub(super) fn open<P: Process>(self) -> Option<P::Message> {
+        let any: Box<dyn Any> = self.0;
+        any.downcast::<MessageOf<P>>().ok().map(|message| message.0)
+    }
+
+    pub(crate) fn label(&self) -> MessageLabel {
+        self.0.label()
+    }
+
+    pub(crate) fn wording(&self) -> Option<Wording> {
+        self.0.wording()
+    }
+
+    pub(crate) fn digest(&self, digest: &mut Digest) {
+        self.0.digest(digest);
+    }
+
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.0.is_same(&*other.0)
+    }
+}
+
+impl Clone for AnyMessage {
+    fn clone(&self) -> Self {
+        self.0.copy()
+    }
+}
+
+impl fmt::Debug for AnyMessage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}

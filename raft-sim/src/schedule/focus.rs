@@ -1,0 +1,178 @@
+//! Harsh runs about one matter, with little else going on.
+//!
+//! Where half of all troubles are on, no leader stays for long and nothing lasts. What needs a long
+//! illness, a steady load or several steps in a row happens only in a run that is otherwise quiet.
+
+use crate::{
+    random::stream::{Purpose, Stream},
+    schedule::{
+        ClientOp, Fault, Operation,
+        partition::isolate,
+        plan::{Axis, Plan},
+        strike::{Hanging, Moment, Strike},
+        timed::times,
+    },
+    units::Ns,
+};
+
+/// What a run is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Focus {
+    /// Troubles meet at one member and last: it is cut off, hangs, and its machine fails.
+    Sickness,
+    /// Many clients write much, with low priority and without a pause.
+    Bulk,
+    /// An operator replaces voters, and waits for nothing.
+    Haste,
+    /// Leaders fall while parts change, and clients rush to the next one.
+    Succession,
+}
+
+impl Focus {
+    /// That of a harsh run of `stratum`, if it has one, and what is drawn next.
+    pub(super) fn of(stratum: &str, seed: u64) -> Option<(Self, Stream)> {
+        let mut s = Stream::new(seed, Purpose::FOCUS);
+        let all = [Self::Sickness, Self::Bulk, Self::Haste, Self::Succession];
+        let focus = *all.get(s.weighted(&[4, 1, 3, 2, 54]))?;
+        (stratum == "swarm").then_some((focus, s))
+    }
+
+    /// Leaves few of `axes`, and adds those that it needs.
+    pub(super) fn narrow(self, axes: &mut Vec<Axis>, s: &mut Stream) {
+        axes.retain(|axis| s.one_in(1, 5) && !axis.excludes(Axis::Membership));
+        axes.extend(match self {
+            Self::Sickness => &[Axis::Snapshots, Axis::SnapshotPolicy, Axis::Membership][..],
+            Self::Bulk => &[Axis::Admission, Axis::Delay],
+            Self::Haste => &[Axis::Membership, Axis::Leadership, Axis::Delay],
+            Self::Succession => &[Axis::ConditionalChanges, Axis::Delay],
+        });
+    }
+
+    /// Moves the amounts of `plan`.
+    pub(super) fn shape(self, plan: &mut Plan, s: &mut Stream) {
+        let work = &mut plan.work;
+        match self {
+            Self::Bulk => {
+                (work.clients, work.think_mean_ns, work.burst) = (8, 1, 0);
+                work.padding = 8 << 10;
+                let admission = &mut plan.admission;
+                (admission.proposals, admission.deferred, admission.apply_queue) = (64, 64, 64);
+                admission.deferred_bytes = s.log_uniform(32 << 10, 128 << 10);
+                admission.apply_queue_bytes = 1 << 20;
+                admission.batch_ns = 0;
+                return;
+            }
+            Self::Sickness => {
+                plan.snapshots.every_entries = s.log_uniform(3, 24) as u32;
+                plan.snapshots.keep_entries = s.between(1, 3) as u32;
+            }
+            Self::Haste => {
+                plan.knobs.append_entries = s.between(1, 2) as u32;
+                plan.knobs.inflight_messages = 1;
+                // Each vote is needed, and there is always somebody new.
+                (plan.voters, plan.operate.spares) = (s.between(2, 3) as u32, 3);
+            }
+            Self::Succession => {
+                (work.clients, plan.conditions.witnesses) = (8, true);
+                plan.voters = plan.voters.clamp(3, 5);
+            }
+        }
+        plan.disk.slow_node = plan.disk.slow_node.min(plan.voters.into());
+        // Clients last as long as the troubles, and other operators come seldom.
+        work.think_mean_ns = plan.chaos_ns / u64::from(work.ops.max(1)) * u64::from(work.clients);
+        work.burst = 0;
+        plan.operate.change_gap_ns *= 8;
+        plan.operate.lead_gap_ns *= 8;
+        plan.conditions.gap_ns *= 8;
+    }
+
+    /// Draws its faults, as far as their axes are on.
+    pub(super) fn faults(self, plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
+        let (axis, episode): (_, Episode) = match self {
+            Self::Sickness => (Axis::Snapshots, illness),
+            Self::Haste => (Axis::Membership, replacement),
+            Self::Succession => (Axis::ConditionalChanges, succession),
+            Self::Bulk => return Vec::new(),
+        };
+        let e = plan.knobs.election_ns;
+        let gap = if plan.has(axis) { s.log_uniform(8 * e, 40 * e) } else { 0 };
+        times(plan, gap, s).into_iter().flat_map(|at| episode(plan, at, s)).collect()
+    }
+
+    /// Gives clients' requests their terms.
+    pub(super) fn set_terms(self, plan: &Plan, ops: &mut [ClientOp]) {
+        if self == Self::Bulk && plan.has(Axis::Admission) {
+            ops.iter_mut().for_each(|op| op.with.low = !op.call.is_read());
+        }
+    }
+}
+
+/// Draws what happens from a time on.
+type Episode = fn(&Plan, Ns, &mut Stream) -> Vec<(Ns, Fault)>;
+
+fn asked(at: Ns, what: Operation) -> (Ns, Fault) {
+    (at, Fault::Operate { node: 0, what })
+}
+
+/// One member misses entries, and something of it hangs meanwhile and beyond. A spare has just joined.
+fn illness(plan: &Plan, at: Ns, s: &mut Stream) -> Vec<(Ns, Fault)> {
+    let (e, nodes) = (plan.knobs.election_ns, u64::from(plan.nodes()));
+    let node = s.between(1, nodes);
+    let (cut_at, away) = (at + s.between(0, 2 * e), s.log_uniform(2 * e, 16 * e));
+    let (shape, links) = ("isolate-one".to_owned(), isolate(node, nodes));
+    let mut all = vec![(cut_at, Fault::Cut { shape, links, for_ns: away, drop_inflight: false })];
+    if node > u64::from(plan.voters) {
+        all.push(asked(at, Operation::AddLearner { member: node, witness: false }));
+    }
+    let for_ns = away + s.log_uniform(4 * e, 80 * e);
+    match s.weighted(&[2, 1, 2]) {
+        0 => all.push((cut_at + s.below(away), Fault::Hang { node, what: Hanging::Disk, for_ns })),
+        1 => {
+            all.push((at, Fault::Hang { node, what: Hanging::Machine, for_ns }));
+            all.push((at, Fault::BreakMachine { node, skipped: false }));
+        }
+        _ => {}
+    }
+    all
+}
+
+/// A spare is added and given its vote, the lead moves, and another voter is removed: each soon after the
+/// last, whatever became of that.
+fn replacement(plan: &Plan, mut at: Ns, s: &mut Stream) -> Vec<(Ns, Fault)> {
+    let (e, nodes) = (plan.knobs.election_ns, u64::from(plan.nodes()));
+    let member = s.between(u64::from(plan.voters).min(nodes - 1) + 1, nodes);
+    let steps = [
+        Operation::AddLearner { member, witness: false },
+        Operation::PromoteNow { member },
+        Operation::Transfer { to: 0, replace: false },
+        Operation::Remove { member: s.between(1, u64::from(plan.voters)) },
+    ];
+    let later = |what| {
+        at += s.log_uniform(e / 2, 4 * e);
+        asked(at, what)
+    };
+    steps.into_iter().map(later).collect()
+}
+
+/// A voter is to be a witness, or to hold data again. The leader is cut off before it can say that this is
+/// decided, the voter is told to stand, and whoever is elected is rushed.
+fn succession(plan: &Plan, at: Ns, s: &mut Stream) -> Vec<(Ns, Fault)> {
+    let (e, member) = (plan.knobs.election_ns, s.between(1, u64::from(plan.voters)));
+    let what = match s.weighted(&[3, 1, 1]) {
+        0 => Operation::ToWitness { member },
+        1 => Operation::Demote { member },
+        _ => Operation::AddVoter { member, witness: false, life: 0 },
+    };
+    let way = plan.net.delay_min_ns + plan.net.delay_mean_ns + plan.disk.latency_mean_ns;
+    let (cut_at, for_ns) = (at + s.between(way, 3 * way), s.log_uniform(e, 3 * e));
+    let (shape, links) = ("isolate-leader".to_owned(), Vec::new());
+    let cut = Fault::Cut { shape, links, for_ns, drop_inflight: s.one_in(1, 2) };
+    let stand = Fault::Operate { node: member, what: Operation::Campaign { ahead: 0 } };
+    let (moment, strike, for_ns) = (Moment::Elected, Strike::Rush, s.log_uniform(e / 4, 2 * e));
+    vec![
+        asked(at, what),
+        (cut_at, cut),
+        (cut_at, Fault::AtMoment { moment, node: 0, after_outputs: 0, strike, for_ns }),
+        (cut_at + s.between(e, e + e / 4), stand),
+    ]
+}
