@@ -53,8 +53,8 @@ impl System {
         Self::variant::<P>(P::NAME, 0)
     }
 
-    /// The system `name`: process type `P`, whose processes are told `variant` when they start. A
-    /// family of systems that differ in one number is compiled once.
+    /// The system `name`: process type `P`, whose processes are told `variant` when they start. So
+    /// one type stands for systems that differ in one number.
     #[must_use]
     pub fn variant<P: Process>(name: &'static str, variant: u8) -> Self {
         Self::of_kind::<P>(name, Kind::of::<P>(variant))

@@ -45,6 +45,7 @@ mod read_levels;
 mod recovery;
 mod removal;
 mod requests;
+mod returning;
 mod rsm_layers;
 mod rsm_log;
 mod rsm_machines;

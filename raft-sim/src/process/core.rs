@@ -6,19 +6,18 @@
 
 use bytes::Bytes;
 use raft_core::{
-    Accepted, Boot, Bootstrap, Configuration, DeferredRefusal, Entries, EntryKind, Envelope,
-    FetchFailure, FetchId, Fork, HaltReason, HardState, Incarnation, Input as CoreInput, Instant,
-    Issued, LogIndex, LogPosition, Node, NodeId, Options, Origin, Outcome, Output, PeerStatus,
-    PersistAck, Priority, Proposal, ReadLevel, ReadRequest, Readiness, ReceivedSnapshot,
-    RecoveryPlan, Rejected, Role, SendFailure, Settings, SnapshotId, SnapshotTaken, StageId,
-    inspect, wire,
+    Accepted, Boot, Bootstrap, Configuration, DeferredRefusal, Entries, EntryKind, FetchFailure,
+    FetchId, Fork, HaltReason, HardState, Incarnation, Input as CoreInput, Instant, Issued,
+    LogIndex, LogPosition, Node, NodeId, Options, Origin, Outcome, Output, PeerStatus, PersistAck,
+    Priority, Proposal, ReadLevel, ReadRequest, Readiness, ReceivedSnapshot, RecoveryPlan,
+    Rejected, Role, SendFailure, Settings, SnapshotId, SnapshotTaken, StageId, inspect, wire,
 };
 
 use super::{
     Answer, BootRefused, Changed, Effect, Ending, Entry, EntryId, HardRecord, Input, MessageLabel,
     NodeView, Ns, PeerView, Process, Promises, Publish, Start, Stepped, Wording,
     boot::boot_of,
-    letter::{self, Letter},
+    letter::Letter,
     operate::operation_of,
     options::{limit_log, options, tune},
     serving::Held,
@@ -48,8 +47,6 @@ pub struct Core {
     words: Vec<(PersistAck, Bytes)>,
     /// In a cluster of mixed versions: what each peer speaks.
     peers: Option<wire::Peers>,
-    /// The box of the last message sent, for the next one that arrives.
-    spare: Option<Box<Envelope>>,
     /// Most entries and payload bytes that low-priority proposals may hold beside the limits of
     /// all others; 0 where there are none of low priority.
     spared: (u64, u64),
@@ -170,7 +167,6 @@ impl Core {
             snapshots,
             words,
             peers,
-            spare: None,
             spared,
             planned,
             labels_all: told.tuning.labels_all,
@@ -200,6 +196,7 @@ impl Core {
         }
     }
 
+    #[inline]
     pub(super) fn effect_of(&mut self, output: Output) -> Option<Effect<Self>> {
         Some(match output {
             Output::Persist(write) => Effect::Persist {
@@ -218,14 +215,10 @@ impl Core {
                     })
                 }),
             },
-            Output::Send(mut boxed) => {
-                let envelope = core::mem::replace(&mut *boxed, letter::BLANK);
-                self.spare = Some(boxed);
-                Effect::Send {
-                    to: envelope.to,
-                    message: Letter::new(envelope, self.peers.as_mut()),
-                }
-            }
+            Output::Send(envelope) => Effect::Send {
+                to: envelope.to,
+                message: Letter::new(*envelope, self.peers.as_mut()),
+            },
             Output::Apply(apply) => Effect::Apply {
                 entries: entries_of(&apply.entries),
                 first_ticket: apply.first_ticket.map(|ticket| ticket.0),
@@ -299,13 +292,12 @@ impl Core {
         Some(self.snapshots.swap_remove(at))
     }
 
+    #[inline]
     fn input_of(&mut self, input: Input<Self>) -> Option<CoreInput> {
         Some(match input {
             Input::Tick => CoreInput::Tick,
             Input::Receive { message, .. } => {
-                let mut boxed = self.spare.take().unwrap_or_else(|| Box::new(letter::BLANK));
-                *boxed = message.read(self.peers.as_mut())?;
-                CoreInput::Receive(boxed)
+                CoreInput::Receive(Box::new(message.read(self.peers.as_mut())?))
             }
             Input::Propose(payload) => CoreInput::Propose(payload),
             Input::ProposeWith(payload, offered) => CoreInput::ProposeWith(Box::new(Proposal {
@@ -363,6 +355,7 @@ impl Core {
 }
 
 impl Core {
+    #[inline]
     pub(super) fn step_node(&mut self, now: Ns, input: Input<Self>) -> Stepped {
         let operated = matches!(input, Input::Operate(_) | Input::Found { .. });
         let Some(input) = self.input_of(input) else { return Stepped::default() };
@@ -514,12 +507,15 @@ impl Process for Core {
         }
     }
 
+    #[inline]
     fn step(&mut self, now: Ns, input: Input<Self>) -> Stepped {
         match self.node {
             Held::Alone(_) => self.step_node(now, input),
             Held::Serving(_) => self.step_served(now, input),
         }
     }
+
+    #[inline]
     fn poll(&mut self) -> Option<Effect<Self>> {
         loop {
             let output = match &mut self.node {
@@ -532,6 +528,7 @@ impl Process for Core {
         }
     }
 
+    #[inline]
     fn settled(&mut self) -> Stepped {
         let settled = match &mut self.node {
             Held::Alone(node) => node.take_settled(),
@@ -543,6 +540,7 @@ impl Process for Core {
         Stepped { answer: None, ..self.stepped(&settled) }
     }
 
+    #[inline]
     fn deadline(&self) -> Option<Ns> {
         let deadline = match &self.node {
             Held::Alone(node) => node.deadline(),
@@ -551,6 +549,7 @@ impl Process for Core {
         deadline.map(|at| at.0)
     }
 
+    #[inline]
     fn view(&self, view: &mut NodeView) {
         let node = &self.node;
         let options = node.options();
@@ -619,6 +618,7 @@ impl Process for Core {
         }
     }
 
+    #[inline]
     fn wording(letter: &Letter) -> Option<Wording> {
         letter.wording()
     }
@@ -627,10 +627,12 @@ impl Process for Core {
         a == b
     }
 
+    #[inline]
     fn label(letter: &Letter) -> MessageLabel {
         letter.label()
     }
 
+    #[inline]
     fn digest_message(letter: &Letter, d: &mut Digest) {
         letter.digest(d);
     }

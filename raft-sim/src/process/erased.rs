@@ -22,12 +22,15 @@ use crate::digest::Digest;
 /// A process that has started.
 pub(crate) type Running = Box<dyn AnyProcess>;
 
+/// The hard state of a fork, and the entry that it appends.
+type Forked = (HardRecord, Entry);
+
 /// What a type of process does before there is one; each as in [`Process`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Family {
     pub(crate) boot: fn(&Start<'_>) -> Result<Running, BootRefused>,
     pub(crate) boot_as: fn(&Kind, &Start<'_>, &Told<'_>) -> Result<Running, BootRefused>,
-    pub(crate) fork: fn(&Start<'_>, u64) -> Result<(HardRecord, Entry), String>,
+    pub(crate) fork: fn(&Start<'_>, u64) -> Result<Forked, String>,
     pub(crate) plan_recovery: fn(&[Start<'_>], u64) -> Result<RecoveryPlan, String>,
     pub(crate) answers_itself: fn(u8) -> bool,
 }

@@ -47,7 +47,7 @@ enum Words {
 }
 
 /// An envelope from nobody to nobody.
-pub(super) const BLANK: Envelope = Envelope {
+const BLANK: Envelope = Envelope {
     cluster: ClusterId(0),
     group: GroupId(0),
     epoch: RecoveryEpoch { number: 0, plan_id: 0 },

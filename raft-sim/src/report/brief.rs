@@ -193,10 +193,9 @@ fn tried(text: &mut String, account: &Account<'_>) {
     let seeds = if sums.runs == 0 { "none".to_owned() } else { sums.seeds.to_string() };
     line!(
         text,
-        "{} simulated clusters of {} {}, seeds {seeds}, in {} s ({} events a second)",
+        "{} simulated clusters of {}, seeds {seeds}, in {} s ({} events a second)",
         grouped(sums.runs),
-        subject.system,
-        subject.system_version,
+        format!("{} {}", subject.system, subject.system_version).trim_end(),
         seconds(wall_ms),
         grouped(per_second(sums.events, wall_ms)),
     );

@@ -41,10 +41,14 @@ impl Focus {
     pub(super) fn narrow(self, axes: &mut Vec<Axis>, s: &mut Stream) {
         axes.retain(|axis| s.one_in(1, 5) && !axis.excludes(Axis::Membership));
         axes.extend(match self {
-            Self::Sickness => &[Axis::Snapshots, Axis::SnapshotPolicy, Axis::Membership][..],
+            Self::Sickness => {
+                &[Axis::Snapshots, Axis::SnapshotPolicy, Axis::Membership, Axis::Partition][..]
+            }
             Self::Bulk => &[Axis::Admission, Axis::Delay],
             Self::Haste => &[Axis::Membership, Axis::Leadership, Axis::Delay],
-            Self::Succession => &[Axis::ConditionalChanges, Axis::Delay],
+            Self::Succession => {
+                &[Axis::ConditionalChanges, Axis::Leadership, Axis::Partition, Axis::Delay]
+            }
         });
     }
 
@@ -78,12 +82,13 @@ impl Focus {
             }
         }
         plan.disk.slow_node = plan.disk.slow_node.min(plan.voters.into());
-        // Clients last as long as the troubles, and other operators come seldom.
+        // Clients last as long as the troubles, and other operators and cuts come seldom.
         work.think_mean_ns = plan.chaos_ns / u64::from(work.ops.max(1)) * u64::from(work.clients);
         work.burst = 0;
         plan.operate.change_gap_ns *= 8;
         plan.operate.lead_gap_ns *= 8;
         plan.conditions.gap_ns *= 8;
+        plan.timed.partition_gap_ns *= 8;
     }
 
     /// Draws its faults, as far as their axes are on.
@@ -96,7 +101,15 @@ impl Focus {
         };
         let e = plan.knobs.election_ns;
         let gap = if plan.has(axis) { s.log_uniform(8 * e, 40 * e) } else { 0 };
-        times(plan, gap, s).into_iter().flat_map(|at| episode(plan, at, s)).collect()
+        let mut all: Vec<_> =
+            times(plan, gap, s).into_iter().flat_map(|at| episode(plan, at, s)).collect();
+        all.retain(|(_, fault)| match fault {
+            Fault::Cut { .. } => plan.has(Axis::Partition),
+            Fault::Operate { what, .. } if what.axis() == Axis::Membership => plan.members_change(),
+            Fault::Operate { what, .. } => plan.has(what.axis()),
+            _ => true,
+        });
+        all
     }
 
     /// Gives clients' requests their terms.
@@ -175,4 +188,34 @@ fn succession(plan: &Plan, at: Ns, s: &mut Stream) -> Vec<(Ns, Fault)> {
         (cut_at, Fault::AtMoment { moment, node: 0, after_outputs: 0, strike, for_ns }),
         (cut_at + s.between(e, e + e / 4), stand),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schedule::{axes::AxisChoice, swarm};
+
+    #[test]
+    fn each_matter_comes_up_in_runs_with_few_axes_whatever_is_switched_off() {
+        let mut axes = [const { Vec::new() }; 4];
+        for seed in 0..2_000 {
+            let plan = swarm::plan("harsh", seed).unwrap();
+            let Some(focus) = plan.focus(seed) else { continue };
+            axes[focus as usize].push(plan.axes.len());
+            for axis in [Axis::Membership, Axis::Snapshots, Axis::Admission, Axis::Delay] {
+                let choice = AxisChoice { only: Vec::new(), without: vec![axis] };
+                let plan = swarm::plan_with("harsh", seed, &choice).unwrap();
+                assert_eq!(swarm::schedule(plan, seed, "core").check(), Ok(()), "seed {seed}");
+            }
+            let choice = AxisChoice { only: vec![Axis::Snapshots], without: Vec::new() };
+            let plan = swarm::plan_with("harsh", seed, &choice).unwrap();
+            for timed in swarm::schedule(plan, seed, "core").faults {
+                assert!(!matches!(timed.fault, Fault::Cut { .. } | Fault::Operate { .. }));
+            }
+            assert_eq!(swarm::plan("default", seed).unwrap().focus(seed), None);
+        }
+        for counts in axes {
+            assert!(counts.len() > 10 && counts.iter().sum::<usize>() < 8 * counts.len());
+        }
+    }
 }

@@ -242,7 +242,7 @@ fn armed(node: &str, moment: Moment, strike: Strike, for_ns: Ns) -> String {
         Strike::PowerLossOfAll => "all nodes lose power",
         Strike::CutOff => "it is cut off",
         Strike::OldMessages => "it hears old messages again",
-        Strike::Rush => "all clients turn to it at once",
+        Strike::Rush => "clients rush to it",
     };
     format!("the first time {node} {moment} {strike}{}", down(for_ns))
 }

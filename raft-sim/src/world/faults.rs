@@ -191,7 +191,7 @@ impl World<'_> {
         self.step(n, Input::Operate(what.clone()), None);
         let accepted = self.operated;
         if accepted && harms {
-            self.broken(n, "it agrees to leave the group to voters that cannot vote yet");
+            self.broken(n, "it agrees to leave the group to voters that cannot vote");
         }
         if accepted {
             self.check_stays(n, what);

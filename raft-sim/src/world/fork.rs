@@ -183,7 +183,7 @@ mod tests {
             image: &image,
         };
         let reaches = |start: &Start<'_>, state| {
-            Alone::<Core>::of(start).unwrap().reaches(LogIndex(4), state)
+            Alone::of(Family::of::<Core>(), start).unwrap().reaches(LogIndex(4), state)
         };
         assert_eq!(reaches(&start, machine.digest()), Ok(()));
         let other = reaches(&start, machine.digest() ^ 1).unwrap_err();

@@ -380,6 +380,7 @@ impl World<'_> {
         }
         if changed.any(Changed::CONFIGURATION.and(Changed::LOG)) {
             self.check_voice(n);
+            self.check_witness_appends(n);
         }
         if changed.any(Changed::PEERS) {
             self.check_portions(n);

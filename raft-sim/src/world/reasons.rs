@@ -3,11 +3,17 @@
 
 use raft_core::{LogIndex, NodeId, PeerStatus, Role};
 
-use super::World;
-use crate::schedule::{Operation, strike::Demand};
+use super::{World, host::Host};
+use crate::{
+    process::NodeView,
+    schedule::{Operation, strike::Demand},
+    units::Ns,
+};
 
 /// Bytes of low priority that may still count when they are applied, beside one entry.
 const COUNTED_LATE: u64 = 16 << 10;
+/// After so many of the shortest election timeouts without an answer, no leader counts on a voter.
+const UNHEARD_FOR: u64 = 3;
 
 impl World<'_> {
     /// Node `n` has refused a write since a queue is full. One is, or nearly so.
@@ -59,6 +65,19 @@ impl World<'_> {
         }
     }
 
+    /// The log of node `n` has changed. If it leads as a witness it has taken nothing that it could be cut
+    /// off with.
+    pub(super) fn check_witness_appends(&mut self, n: usize) {
+        let Host { id, before, view, .. } = &self.hosts[n];
+        let leads = |view: &NodeView| {
+            view.role == Role::Leader && view.voters.contains(id) && !view.members.contains(id)
+        };
+        let grown = before.term == view.term && view.last.index > before.last.index;
+        if leads(before) && leads(view) && grown && self.strict.demands(Demand::Reasons) {
+            self.broken(n, "it leads as a witness, and lets its log grow");
+        }
+    }
+
     /// The machine of `leader` stands still. If it was told that another has run that entry, an operator
     /// who asks for a skip without looking is refused.
     pub(super) fn try_skip(&mut self, leader: usize) {
@@ -75,7 +94,7 @@ impl World<'_> {
     }
 
     /// Whether node `n` must refuse `what`: it takes the vote of one that answers, and of those who would be
-    /// left so many are still being brought up that the others could elect nobody.
+    /// left so many are silent, or still being brought up, that the others could elect nobody.
     pub(super) fn must_refuse(&self, n: usize, what: &Operation) -> bool {
         let (Operation::Remove { member } | Operation::Demote { member }) = *what else {
             return false;
@@ -92,13 +111,21 @@ impl World<'_> {
                 serves && begun && host.view.last.index < view.configuration && host.is_mute()
             })
         };
+        let (peers, now) = (host.peers(), host.clock.local(self.watch.now));
+        let heard = |node: NodeId, within: Ns| {
+            let lately = |peer: &&PeerStatus| {
+                peer.answered_at.is_some_and(|at| now.saturating_sub(at.0) <= within)
+            };
+            peers.iter().filter(lately).find(|peer| peer.peer == node)
+        };
+        let long = self.longest_election().saturating_mul(UNHEARD_FOR);
+        let lost =
+            |node: &&NodeId| **node != host.id && heard(**node, long).is_none() || joins(node);
         let left = view.voters.iter().filter(|voter| **voter != member);
-        let mute = left.clone().filter(joins).count();
-        let level = |peer: &PeerStatus| peer.peer == member && peer.matched == view.last.index;
-        let since = host.clock.local(self.watch.now).saturating_sub(self.election() / 2);
-        let lately = |peer: &PeerStatus| peer.answered_at.is_some_and(|at| at.0 >= since);
-        let answers = || member == host.id || host.peers().iter().any(|it| level(it) && lately(it));
-        mute > 0 && 2 * mute >= left.count() && answers()
+        let seated = |peer: &PeerStatus| peer.matched > view.configuration;
+        let answers = member == host.id || heard(member, self.election() / 4).is_some_and(seated);
+        let lost = left.clone().filter(lost).count();
+        view.role == Role::Leader && answers && lost > 0 && 2 * lost >= left.count()
     }
 
     /// The disk of a survivor has changed. While a recovery is half done, it can be planned anew.

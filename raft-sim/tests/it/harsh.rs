@@ -73,6 +73,18 @@ fn a_fault_strikes_at_its_moment_and_once() {
 }
 
 #[test]
+fn clients_that_rush_do_not_think() {
+    let (moment, strike) = (Moment::ProposalAccepted, Strike::Rush);
+    let lasts = |for_ns| {
+        let fault = Fault::AtMoment { moment, node: 0, after_outputs: 0, strike, for_ns };
+        let ran = System::of::<Core>().run(&with(3, [fault]), &RunOptions::default());
+        assert_eq!(ran.verdict, Verdict::Clean);
+        ran.stats.virtual_ns
+    };
+    assert!(lasts(60_000_000_000) < lasts(0));
+}
+
+#[test]
 fn a_sound_group_is_well_and_a_restart_changes_nothing() {
     let upkeep = [
         Operation::Transfer { to: 0, replace: false },

@@ -29,13 +29,18 @@ impl Node {
     fn has_voice(&self, peer: &Peer) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
         let (matched, supply) = (peer.progress.matched, &peer.progress.supply);
-        peer.applied > LogIndex::ZERO
+        self.configuration.is_voter(peer.id)
+            || peer.applied > LogIndex::ZERO
             || matched > supply.brought && matched >= self.commit.max(leader.opening)
     }
 
-    /// Whether a peer is yet to get its vote, and could not give it.
-    fn waits_for_a_voice(&self, peer: &Peer) -> bool {
-        !self.configuration.is_voter(peer.id) && !self.has_voice(peer)
+    /// Whether a voter may have got its vote in haste, and be unable to give it yet: it says that it has
+    /// run nothing, and is behind. That is all a voter says that speaks level 0, so one that is sent all
+    /// that is committed is believed.
+    fn may_be_mute(&self, peer: &Peer) -> bool {
+        let (seated, _) = self.markers.history.newest();
+        let behind = peer.progress.next <= self.commit || peer.progress.matched < seated;
+        peer.applied == LogIndex::ZERO && behind
     }
 
     /// Whether a peer holds all there is and cannot show that it may vote: an idle group has no entry above
@@ -46,7 +51,7 @@ impl Node {
         // Others say it as soon as their machines have done anything.
         let long = self.now.since(leader.in_force_since) > self.usual_patience();
         let idle = self.commit == last && peer.progress.matched == last && last.0 < NUMBER_MAX;
-        long && idle && self.waits_for_a_voice(peer) && self.heard_lately(peer)
+        long && idle && !self.has_voice(peer) && self.heard_lately(peer)
     }
 
     /// How close to this leader a peer is.
@@ -71,10 +76,7 @@ impl Node {
         // Only by the configuration that made it a member does it know whether what it holds is
         // data, or stubs of a time as a witness.
         let (seated, _) = self.markers.history.newest();
-        if matched >= needed.max(seated)
-            && applied >= needs_applied
-            && !self.waits_for_a_voice(peer)
-        {
+        if matched >= needed.max(seated) && applied >= needs_applied && self.has_voice(peer) {
             Readiness::Ready
         } else {
             Readiness::Lagging { matched, applied, needed: needed.max(seated) }
@@ -112,8 +114,8 @@ impl Node {
             let gains = after.is_voter(*node) && !after.is_witness(*node) && !held(*node);
             let fit = |peer: &Peer| {
                 let knows = before.is_member(*node) && !before.is_witness(*node);
-                // Who has the vote already, but got it in haste, may still be without data or
-                // without a voice.
+                // Who has the vote already, but got it in this leadership, may still be without
+                // data.
                 let counts = after.is_witness(*node) || peer.progress.matched >= peer.counts_from;
                 counts
                     && self.has_voice(peer)
@@ -129,7 +131,9 @@ impl Node {
         let mut others = halves.into_iter().flatten().filter(copies).peekable();
         let starved =
             self.options.witness_after_data_copy && others.peek().is_some() && !others.any(answers);
-        let helps = |node: &NodeId| answers(node) && !(starved && after.is_witness(*node));
+        let mute = |node: &NodeId| self.peer(*node).is_some_and(|peer| self.may_be_mute(peer));
+        let helps =
+            |node: &NodeId| answers(node) && !mute(node) && !(starved && after.is_witness(*node));
         // A joint configuration keeps all data; what it is left for may not.
         let last = leave(after);
         let drops = lets_go_of_data(before, last.as_ref().unwrap_or(after));

@@ -195,9 +195,6 @@ impl Node {
 
     /// Whether an entry that stands for a read may be appended.
     fn judge_query_entry(&mut self) -> Result<(), Rejected> {
-        if self.leads_as_witness() {
-            return Err(Rejected::Transferring);
-        }
         if self.requests.tickets.open_count() >= self.options.proposals_max {
             return Err(Rejected::QueueFull);
         }
