@@ -9,6 +9,7 @@
 use alloc::boxed::Box;
 
 use crate::{
+    error::ReadFailure,
     error::UnknownReason,
     input::Changed,
     node::Node,
@@ -142,6 +143,12 @@ impl Node {
             self.machine.applying.push((index, 0));
             self.snapshots.installing.set(Some(index));
             self.outbox.push_back(Output::InstallSnapshot(meta.clone()));
+            // It may be of a time before this node was a witness, and empties the machine all the same.
+            if meta.lacks_data()
+                && let Some(reads) = self.requests.reads.made()
+            {
+                reads.fail_waiting(ReadFailure::ApplyHalted);
+            }
         }
         self.snapshots.sizes.note(index, self.snapshots.handed_out.bytes);
         assert!(index >= self.snapshots.newest_index(), "a published snapshot is never older");
