@@ -187,7 +187,8 @@ fn idle_connections_keep_nobody_out() {
         .collect();
     let mut client = servers.leader(PATIENCE).unwrap().1;
     client.write(KvCommand::put("a", "b")).unwrap();
-    assert!(metric(&address, "excess_connections") >= 88);
+    // Each connection enters on a thread of its own, and those may be overtaken.
+    wait_for("excess_connections", || metric(&address, "excess_connections") >= 88);
     let log = fs::read_to_string(servers.log(NodeId(1))).unwrap();
     assert!(log.contains("too many are connected"), "{log}");
     drop(idle);
