@@ -1,6 +1,7 @@
 //! A system under test by name: what the command line and campaigns hold.
 //!
-//! This value hides the process type behind function pointers, so a user's binary lists its systems and gets every command.
+//! This value hides the process type behind function pointers, so a user's binary lists its systems
+//! and gets every command.
 
 use core::{
     any::Any,

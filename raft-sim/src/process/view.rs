@@ -140,6 +140,13 @@ pub struct NodeView {
     pub loads: Loads,
 }
 
+impl NodeView {
+    /// Whether `node` votes and holds no data.
+    pub(crate) fn is_witness(&self, node: NodeId) -> bool {
+        self.voters.contains(&node) && !self.members.contains(&node)
+    }
+}
+
 /// Whether two lists of a view are equal. They are so short that a call of `memcmp` would take longest.
 #[inline]
 pub(crate) fn same<T: PartialEq>(one: &[T], other: &[T]) -> bool {

@@ -77,10 +77,9 @@ impl World<'_> {
         self.core().filter(counts).any(|host| {
             let image = &host.disk.image;
             let is_voter = view.voters.contains(&host.id);
-            let is_witness = is_voter && !view.members.contains(&host.id);
+            let is_witness = view.is_witness(host.id);
             // Who left as a witness and has not heard of it takes what arrives for stubs.
-            let own = &host.view;
-            let takes_stubs = own.voters.contains(&host.id) && !own.members.contains(&host.id);
+            let takes_stubs = host.view.is_witness(host.id);
             // The first voters began with all there was: nothing.
             let began = is_voter && self.voters.contains(&host.id) && host.life == 1;
             let empty = image.last() == LogIndex::ZERO && !began;

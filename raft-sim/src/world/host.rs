@@ -424,10 +424,10 @@ impl World<'_> {
     fn execute(&mut self, n: usize, effect: Effect<Erased>) {
         match effect {
             Effect::Persist { ack, hard, truncate_from, entries, snapshot } => {
-                if snapshot.is_some() {
-                    // A witness describes its snapshot by itself, and one that was sent is newer than any
-                    // that was promised.
-                    self.hosts[n].special.owes_snapshot = None;
+                if let Some(publish) = &snapshot {
+                    // A witness describes its snapshot by itself; one that was sent must be new enough.
+                    let (own, index) = (publish.stage.is_none(), publish.meta.index());
+                    self.hosts[n].special.owes_snapshot.take_if(|owed| own || index >= *owed);
                 }
                 let snapshot = snapshot.and_then(|publish| self.published(n, *publish));
                 self.hand_to_disk(n, ack, hard, truncate_from, entries, snapshot);

@@ -107,9 +107,7 @@ impl World<'_> {
         while let Some(write) = host.disk.next_durable() {
             host.publish(&mut self.watch, write);
         }
-        if self.recovering.is_planned() {
-            self.check_plan_again();
-        }
+        self.check_plan_again();
         let host = &self.hosts[n];
         if host.paused_until > self.watch.now {
             let (at, boot) = (host.paused_until, host.boot);

@@ -69,9 +69,7 @@ impl World<'_> {
     /// off with.
     pub(super) fn check_witness_appends(&mut self, n: usize) {
         let Host { id, before, view, .. } = &self.hosts[n];
-        let leads = |view: &NodeView| {
-            view.role == Role::Leader && view.voters.contains(id) && !view.members.contains(id)
-        };
+        let leads = |view: &NodeView| view.role == Role::Leader && view.is_witness(*id);
         let grown = before.term == view.term && view.last.index > before.last.index;
         if leads(before) && leads(view) && grown && self.strict.demands(Demand::Reasons) {
             self.broken(n, "it leads as a witness, and lets its log grow");

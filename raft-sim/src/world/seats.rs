@@ -72,7 +72,7 @@ impl World<'_> {
         }
         let (commit, to) = (view.commit, self.hosts[t].id);
         let settled = view.outgoing.is_empty() && view.configuration <= commit;
-        let witness = settled && view.voters.contains(&to) && !view.members.contains(&to);
+        let witness = settled && view.is_witness(to);
         if label.kind == MessageKind::APPEND && witness && label.last > self.held_as_data(n) {
             self.broken(n, "it sends a witness what too few disks hold as data");
         }
@@ -111,7 +111,7 @@ impl World<'_> {
         let Host { id, before, view, .. } = &self.hosts[n];
         let left =
             before.role == Role::Leader && view.role != Role::Leader && before.term == view.term;
-        if !left || !view.voters.contains(id) || view.members.contains(id) {
+        if !left || !view.is_witness(*id) {
             return;
         }
         let level = |host: &Host| view.members.contains(&host.id) && host.view.last >= view.last;
