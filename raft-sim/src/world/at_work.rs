@@ -203,6 +203,7 @@ impl World<'_> {
         halves.sort_unstable();
         halves.dedup();
         halves.retain(|half| *half != 0);
+        let voters = halves.iter().fold(0, |all, half| all | half);
         let longer = |since_then: Option<Ns>| since_then.is_some_and(|at| at <= since);
         let hears = |n: usize| {
             let all = (0..nodes).filter(|at| longer(self.at_work.heard[n * nodes + at]));
@@ -218,7 +219,10 @@ impl World<'_> {
         while group != 0 {
             let meets = |half: &u32| (half & group).count_ones() * 2 > half.count_ones();
             let whole = |(n, hears): &(usize, u32)| group >> n & 1 == 0 || group & !hears == 0;
-            if halves.iter().all(meets) && sound.iter().all(whole) && self.has_the_log(group) {
+            if halves.iter().all(meets)
+                && sound.iter().all(whole)
+                && self.has_the_log(group & voters)
+            {
                 return !halves.is_empty();
             }
             group = (group - 1) & all;
@@ -226,7 +230,8 @@ impl World<'_> {
         false
     }
 
-    /// Whether one of `group` that holds data could lead it, and bring up all others by entries.
+    /// Whether one of the voters in `group` that holds data could lead them, and bring up all others by
+    /// entries. A learner's copy, or a spare disk, is none that a witness may wait for.
     fn has_the_log(&self, group: u32) -> bool {
         let of = || self.hosts.iter().enumerate().filter(|(n, _)| group >> n & 1 == 1);
         let end = |host: &Host| host.disk.ids.last().map(|id| id.position);
