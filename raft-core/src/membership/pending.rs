@@ -61,8 +61,8 @@ pub(crate) struct Changes {
     pub(crate) witness_from: Option<LogIndex>,
     /// The highest index whose data this disk may lack; 0 for none.
     pub(crate) stubs: LogIndex,
-    /// What counts as applied was passed over by a witness: until the next install its machine has none
-    /// of it.
+    /// What counts as applied was passed over by a witness, or by a snapshot without data: until the next
+    /// install is reported the machine has none of it.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) passed_over: bool,
     /// An uncommitted configuration that makes a data voter a witness: it commits only when enough

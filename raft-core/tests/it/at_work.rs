@@ -466,6 +466,31 @@ fn no_read_is_answered_from_a_snapshot_without_data_that_still_names_a_voter() {
 }
 
 #[test]
+fn an_emptied_machine_answers_no_read_until_the_snapshot_that_fills_it_is_installed() {
+    let mut rig = steady(Options::default());
+    let snapshot = |rig: &mut Rig| {
+        rig.propose(1, "x");
+        rig.deliver_among(&[1, 2]);
+        rig.lose_all();
+        rig.step(1, Input::TakeSnapshot).unwrap();
+        rig.node(1).snapshot().unwrap().clone()
+    };
+    let meta = Box::new(snapshot(&mut rig).without_data());
+    rig.receive(envelope(1, 3, 1, Message::InstallMeta(InstallMeta { meta, round: 1 }))).unwrap();
+    let full = snapshot(&mut rig);
+    let image = rig.at(1).disk.image(&full).unwrap();
+    rig.at(3).slow_apply = true;
+    rig.stage(3, image, 1, 1).unwrap();
+    assert_eq!(rig.at(3).installs.last(), Some(&full));
+    let now = rig.now;
+    let read = ReadRequest { level: ReadLevel::Local, ..ReadRequest::default() };
+    assert_eq!(rig.at(3).node.read_with(now, read), Err(ReadError::NoData));
+    let installed = rig.execute_next(3).unwrap();
+    rig.step(3, installed).unwrap();
+    assert!(rig.at(3).node.read_with(now, read).is_ok());
+}
+
+#[test]
 fn the_only_member_with_data_stands_whatever_its_priority() {
     let mut rig = Rig::with(1, with(|o| o.priority = 0));
     rig.run(5_000 * MS);

@@ -28,6 +28,8 @@ impl World<'_> {
         host.label = host.disk.image.snapshot.as_ref().map_or(0, |snapshot| snapshot.meta.label);
         if !host.special.durable_machine {
             host.machine = host.disk.image.machine();
+            let snapshot = host.disk.image.snapshot.as_ref();
+            host.special.hollow_machine = snapshot.is_some_and(|held| held.meta.lacks_data());
         }
         self.net.nth[n].clear();
         let booted = self.process_from_disk(n);

@@ -31,6 +31,8 @@ pub(super) struct Special {
     pub(super) skipped: Vec<LogIndex>,
     /// Its disk was emptied in this life.
     pub(super) emptied: bool,
+    /// Its machine was made from a snapshot without data.
+    pub(super) hollow_machine: bool,
     /// Its store drops nothing.
     pub(super) keeps_all: bool,
     /// Its store is full at so many bytes of log; 0 for never.

@@ -95,6 +95,7 @@ impl World<'_> {
         let host = &mut self.hosts[n];
         host.disk = Disk::new();
         host.machine = Machine::new();
+        host.special.hollow_machine = false;
         host.special.skipped.clear();
         host.special.emptied = false;
         host.life += 1;
@@ -134,6 +135,7 @@ impl World<'_> {
         let host = &mut self.hosts[n];
         host.disk = Disk::new();
         host.machine = Machine::new();
+        host.special.hollow_machine = false;
         host.special.skipped.clear();
         host.special.emptied = true;
         let node = host.id;

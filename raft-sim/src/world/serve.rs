@@ -33,6 +33,9 @@ impl World<'_> {
         if asked.how.level == Level::Local && self.strict.on {
             self.check_claimed_age(n, staleness);
         }
+        if self.strict.on && self.hosts[n].special.hollow_machine {
+            self.broken(n, "a read is ready at a machine that a snapshot without data has emptied");
+        }
         if too_old {
             self.watch.note(|| format!("operation {} refused: too old", asked.op));
             self.respond(n, asked, Told::Refused(None));

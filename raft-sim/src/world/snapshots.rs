@@ -308,6 +308,7 @@ impl World<'_> {
         host.label = meta.label;
         host.machine_failed = false;
         host.special.machine_replaced();
+        host.special.hollow_machine = meta.lacks_data();
         // Without data there is no state to compare.
         let machine = (!meta.lacks_data()).then(|| host.machine.digest());
         self.snapshots_installed += 1;

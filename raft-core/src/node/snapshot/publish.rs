@@ -9,8 +9,7 @@
 use alloc::boxed::Box;
 
 use crate::{
-    error::ReadFailure,
-    error::UnknownReason,
+    error::{ReadFailure, UnknownReason},
     input::Changed,
     node::Node,
     options::Options,
@@ -143,6 +142,10 @@ impl Node {
             self.machine.applying.push((index, 0));
             self.snapshots.installing.set(Some(index));
             self.outbox.push_back(Output::InstallSnapshot(meta.clone()));
+            // The disk has the data now; the machine only when the install is reported.
+            if self.lacks_data() {
+                self.changes.passed_over = true;
+            }
             // It may be of a time before this node was a witness, and empties the machine all the same.
             if meta.lacks_data()
                 && let Some(reads) = self.requests.reads.made()
