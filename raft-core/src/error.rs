@@ -544,8 +544,8 @@ pub enum ReadFailure {
     DeadlinePassed,
     /// The node halted or was shut down.
     Halted,
-    /// The machine will not get to the index that the read waits for: it failed, or this member has
-    /// become a witness. Ask another member.
+    /// The machine will not get to the index that the read waits for: it failed, this member has
+    /// become a witness, or a snapshot without data has emptied it. Ask another member.
     ApplyHalted,
     /// The machine panicked over the question, and goes on. It may do so at every member.
     Panicked,

@@ -101,7 +101,9 @@ impl Node {
 
     /// The machine failed while applying `index`; everything before it was applied.
     pub(crate) fn on_apply_failed(&mut self, index: LogIndex) -> Result<(), Rejected> {
-        if index <= self.machine.applied || index > self.machine.handed {
+        // A snapshot may bring the data of what a witness has counted as applied.
+        let done = index <= self.machine.applied && *self.snapshots.installing != Some(index);
+        if done || index > self.machine.handed {
             return Err(Rejected::AppliedTooFar);
         }
         if let Some(at) = *self.snapshots.installing {

@@ -3,9 +3,9 @@
 //! Set up, act, check, with the defaults on unless said otherwise.
 
 use raft_core::{
-    Capacity, ConfigAction, ConfigChange, Input, InstallMeta, LogIndex, Membership, Message,
-    NoLease, NodeId, Options, Outcome, Priority, Proposal, ReadError, ReadFailure, ReadLevel,
-    ReadRequest, Role, Settings, TransferRequest, UnknownReason,
+    Capacity, ConfigAction, ConfigChange, Input, LogIndex, Membership, NoLease, NodeId, Options,
+    Outcome, Priority, Proposal, ReadFailure, ReadLevel, ReadRequest, Role, Settings,
+    TransferRequest, UnknownReason,
 };
 
 use crate::{membership::*, rig::*, server::Server};
@@ -444,50 +444,6 @@ fn a_read_ends_when_its_member_becomes_a_witness() {
     assert_eq!(rig.node(3).membership(), Membership::Witness);
     assert!(rig.at(3).ready.is_empty(), "its machine never saw that entry");
     assert_eq!(rig.at(3).failed_reads, [(ticket, ReadFailure::ApplyHalted)]);
-}
-
-#[test]
-fn no_read_is_answered_from_a_snapshot_without_data_that_still_names_a_voter() {
-    let mut rig = steady(Options::default());
-    rig.propose(1, "x");
-    rig.deliver_among(&[1, 2]);
-    rig.lose_all();
-    rig.step(1, Input::TakeSnapshot).unwrap();
-    let meta = Box::new(rig.node(1).snapshot().unwrap().clone().without_data());
-    assert!(meta.lacks_data() && meta.index() > rig.node(3).commit());
-    let (now, min_index) = (rig.now, meta.index());
-    let read = ReadRequest { level: ReadLevel::Local, min_index, deadline: None };
-    let ticket = rig.at(3).node.read_with(now, read).unwrap();
-    rig.receive(envelope(1, 3, 1, Message::InstallMeta(InstallMeta { meta, round: 1 }))).unwrap();
-    assert_eq!((rig.node(3).membership(), rig.node(3).applied()), (Membership::Voter, min_index));
-    assert!(rig.at(3).ready.is_empty(), "its machine is empty");
-    assert_eq!(rig.at(3).failed_reads, [(ticket, ReadFailure::ApplyHalted)]);
-    assert_eq!(rig.at(3).node.read_with(now, read), Err(ReadError::NoData));
-}
-
-#[test]
-fn an_emptied_machine_answers_no_read_until_the_snapshot_that_fills_it_is_installed() {
-    let mut rig = steady(Options::default());
-    let snapshot = |rig: &mut Rig| {
-        rig.propose(1, "x");
-        rig.deliver_among(&[1, 2]);
-        rig.lose_all();
-        rig.step(1, Input::TakeSnapshot).unwrap();
-        rig.node(1).snapshot().unwrap().clone()
-    };
-    let meta = Box::new(snapshot(&mut rig).without_data());
-    rig.receive(envelope(1, 3, 1, Message::InstallMeta(InstallMeta { meta, round: 1 }))).unwrap();
-    let full = snapshot(&mut rig);
-    let image = rig.at(1).disk.image(&full).unwrap();
-    rig.at(3).slow_apply = true;
-    rig.stage(3, image, 1, 1).unwrap();
-    assert_eq!(rig.at(3).installs.last(), Some(&full));
-    let now = rig.now;
-    let read = ReadRequest { level: ReadLevel::Local, ..ReadRequest::default() };
-    assert_eq!(rig.at(3).node.read_with(now, read), Err(ReadError::NoData));
-    let installed = rig.execute_next(3).unwrap();
-    rig.step(3, installed).unwrap();
-    assert!(rig.at(3).node.read_with(now, read).is_ok());
 }
 
 #[test]

@@ -20,6 +20,7 @@ mod driver_journal;
 mod driver_log;
 mod driver_transfers;
 mod driver_world;
+mod emptied;
 mod fetch;
 mod hostile;
 mod install;

@@ -21,6 +21,12 @@ impl Node {
         self.changes.stubs > newest.map_or(LogIndex::ZERO, |meta| meta.index())
     }
 
+    /// Whether the machine lacks what counts as applied, whatever the disk holds by now.
+    pub(crate) fn machine_is_hollow(&self) -> bool {
+        self.changes.passed_over
+            || self.snapshots.newest.as_ref().is_some_and(|meta| meta.lacks_data())
+    }
+
     /// The last stub that a snapshot has brought the data of. The log may keep it, but has nothing to give.
     pub(crate) fn filled_stubs(&self) -> LogIndex {
         if self.lacks_data() { LogIndex::ZERO } else { self.changes.stubs }

@@ -188,7 +188,7 @@ impl Node {
             Membership::Blank | Membership::Witness => Err(Rejected::NoData),
             // A leader outside its own configuration leads until that is committed.
             _ if !self.belongs() && self.role() != Role::Leader => Err(Rejected::NotInGroup),
-            _ if self.changes.passed_over || self.lacks_data() => Err(Rejected::NoData),
+            _ if self.machine_is_hollow() || self.lacks_data() => Err(Rejected::NoData),
             Membership::Removed | Membership::Learner | Membership::Voter => Ok(()),
         }
     }

@@ -143,14 +143,14 @@ impl Node {
             self.snapshots.installing.set(Some(index));
             self.outbox.push_back(Output::InstallSnapshot(meta.clone()));
             // The disk has the data now; the machine only when the install is reported.
-            if self.lacks_data() {
+            if self.machine_is_hollow() {
                 self.changes.passed_over = true;
             }
             // It may be of a time before this node was a witness, and empties the machine all the same.
             if meta.lacks_data()
                 && let Some(reads) = self.requests.reads.made()
             {
-                reads.fail_waiting(ReadFailure::ApplyHalted);
+                reads.fail_all(ReadFailure::ApplyHalted);
             }
         }
         self.snapshots.sizes.note(index, self.snapshots.handed_out.bytes);
@@ -180,6 +180,8 @@ impl Node {
             self.machine.applying.push((index, 0));
             self.snapshots.installing.set(Some(index));
             self.outbox.push_back(Output::InstallSnapshot(meta));
+            // Nothing tells whether the snapshot before this one had emptied it.
+            self.changes.passed_over = true;
         }
     }
 
