@@ -88,6 +88,8 @@ impl Purpose {
     pub const FOCUS: Self = Self(33);
     /// The faults of that matter.
     pub const EPISODES: Self = Self(34);
+    /// Installs that fail.
+    pub const INSTALLS: Self = Self(35);
 }
 
 /// One stream.

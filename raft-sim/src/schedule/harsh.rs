@@ -77,6 +77,7 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     all.extend(leanings::faults(plan, seed));
     all.extend(log_bytes(plan, seed));
     all.extend(chunks(plan, seed));
+    all.extend(failed_installs(plan, seed));
     if let Some(focus) = plan.focus(seed) {
         all.extend(focus.faults(plan, &mut Stream::new(seed, Purpose::EPISODES)));
     }
@@ -107,6 +108,15 @@ fn chunks(plan: &Plan, seed: u64) -> Option<(Ns, Fault)> {
     // A snapshot of heavy entries has no more chunks than another.
     let bytes = bytes * (plan.work.padding / 256).max(1);
     some.then_some((0, Fault::Chunks { bytes, window }))
+}
+
+/// Members whose installs fail, in every tenth run with snapshots.
+fn failed_installs(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
+    if !plan.has(Axis::Snapshots) || !Stream::new(seed, Purpose::INSTALLS).one_in(1, 10) {
+        return Vec::new();
+    }
+    let nodes = 1..=u64::from(plan.nodes());
+    nodes.map(|node| (0, Fault::Unlike { node, how: Oddity::FailsInstalls })).collect()
 }
 
 /// Members with limits of their log in bytes, each with its own: a few entries' worth.

@@ -113,6 +113,7 @@ kinds! { Oddity by "is":
     "forgets-marks" ForgetsMarks
     "comes-unannounced" ComesUnannounced
     "tuned" Tuned(Tuning)
+    "fails-installs" FailsInstalls
 }
 
 /// Any other kind is an error.

@@ -81,6 +81,8 @@ pub enum Oddity {
     ComesUnannounced,
     /// It has options of its own that no plan has a word for.
     Tuned(Tuning),
+    /// Each install of a snapshot fails at the first attempt, and its driver says so.
+    FailsInstalls,
 }
 
 /// Options of one member; 0 leaves one as the plan has it.

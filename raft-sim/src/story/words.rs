@@ -259,6 +259,7 @@ fn oddity(how: &Oddity) -> String {
         ),
         Oddity::TellsNoLabel => "its driver does not tell the last entry's label".to_owned(),
         Oddity::ForgetsMarks => "its driver forgets to look up the log markers".to_owned(),
+        Oddity::FailsInstalls => "it installs each snapshot at the second attempt".to_owned(),
         Oddity::Tuned(_) => "it has options of its own".to_owned(),
         Oddity::ComesUnannounced => "it starts with a new disk before anybody is told".to_owned(),
     }

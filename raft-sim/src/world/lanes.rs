@@ -190,6 +190,12 @@ impl World<'_> {
             Some(Lane::Apply { entries, first_ticket, skipped }) => {
                 (entries, first_ticket, skipped)
             }
+            Some(Lane::Install(meta)) if host.special.install_fails(meta.index()) => {
+                self.watch.note(|| format!("the install of {} fails", meta.index()));
+                self.run_lane(n);
+                self.step(n, Input::ApplyFailed(meta.index()), None);
+                return;
+            }
             Some(Lane::Install(meta)) => {
                 let index = meta.index();
                 let installed = self.install(n, &meta);

@@ -33,6 +33,8 @@ pub(super) struct Special {
     pub(super) emptied: bool,
     /// Its machine was made from a snapshot without data.
     pub(super) hollow_machine: bool,
+    /// If its installs fail at first: the last one that did.
+    failed_install: Option<LogIndex>,
     /// Its store drops nothing.
     pub(super) keeps_all: bool,
     /// Its store is full at so many bytes of log; 0 for never.
@@ -116,10 +118,16 @@ impl Special {
                 Oddity::TellsNoLabel => special.no_label = true,
                 Oddity::ForgetsMarks => special.no_marks = true,
                 Oddity::Tuned(tuning) => special.tuning = *tuning,
+                Oddity::FailsInstalls => special.failed_install = Some(LogIndex::ZERO),
                 Oddity::ComesUnannounced => special.hasty = true,
             }
         }
         special
+    }
+
+    /// Whether this attempt to install the snapshot of `index` fails.
+    pub(super) fn install_fails(&mut self, index: LogIndex) -> bool {
+        self.failed_install.as_mut().is_some_and(|last| core::mem::replace(last, index) != index)
     }
 
     /// Whether its disk or its machine hangs until somebody replaces it.
