@@ -11,7 +11,7 @@ use std::sync::{
 
 use signal_hook::consts::{SIGINT, SIGTERM};
 
-use crate::{cli::print, exit::Exit, pipe};
+use crate::{cli::print, exit::Exit};
 
 /// A flag that SIGINT or SIGTERM raises. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -57,7 +57,7 @@ pub(super) fn end_at_once() {
     if let Ok(mut signals) = signal_hook::iterator::Signals::new([SIGINT, SIGTERM]) {
         let wait = move || {
             let signal = signals.forever().next().and_then(|signal| usize::try_from(signal).ok());
-            pipe::end_all();
+            crate::pipe::end_all();
             std::process::exit(signal.and_then(exit_of).map_or(130, |exit| i32::from(exit.code())))
         };
         #[expect(clippy::disallowed_methods, reason = "waits for a signal, outside any run")]
@@ -88,7 +88,7 @@ fn raise_on_signals(flag: &Arc<AtomicUsize>) -> std::io::Result<()> {
                 }
                 Some(watch) if watch.elapsed() < ONE_STOP => {}
                 Some(_) => {
-                    pipe::end_all();
+                    crate::pipe::end_all();
                     std::process::exit(exit_of(signal).map_or(130, |exit| i32::from(exit.code())))
                 }
             }
