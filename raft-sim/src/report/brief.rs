@@ -14,7 +14,7 @@ use crate::{
     oracle::{OracleId, sometimes::Mark},
     report::rate::{per_second, seconds},
     schedule::plan::Axis,
-    story::rules::rule_of,
+    story::{rules::rule_of, words},
 };
 
 /// Findings told here; the report has all.
@@ -212,10 +212,10 @@ fn tried(text: &mut String, account: &Account<'_>) {
     let terms = &sums.per_run.terms;
     line!(
         text,
-        "  {:<10} {} writes committed; half of the clusters had {} leaders or more, one had {}",
+        "  {:<10} {} writes committed; half of the clusters had {} or more, one had {}",
         "Clients",
         grouped(sums.commits),
-        terms.percentile(50),
+        words::count(terms.percentile(50), "leader"),
         terms.max(),
     );
     reached(text, sums);

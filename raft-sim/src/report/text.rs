@@ -11,6 +11,7 @@ use crate::{
     oracle::{OracleId, sometimes::Mark},
     report::rate::{per_second, seconds},
     schedule::plan::Axis,
+    story::words,
 };
 
 /// Findings shown in the block; all are in the report and were told when they were met.
@@ -21,11 +22,12 @@ const FINDINGS_SHOWN: usize = 5;
 pub fn progress(sums: &Summary, findings: usize, wall_ms: u64) -> String {
     let virtual_ms = u64::try_from(sums.virtual_ns / 1_000_000).unwrap_or(u64::MAX);
     format!(
-        "{} runs ({}/s), {} commits, {} virtual seconds a second, {findings} findings, {} excused",
+        "{} runs ({}/s), {} commits, {} virtual seconds a second, {}, {} excused",
         sums.runs,
         per_second(sums.runs, wall_ms),
         sums.commits,
         virtual_ms / wall_ms.max(1),
+        words::count(findings as u64, "finding"),
         sums.excused,
     )
 }
