@@ -1,11 +1,9 @@
 //! Three nodes in one process on real files: they write, take snapshots, lose power in the middle of
 //! a write, and go on from their files. `Server` is a whole driver; only its network is a list.
-use std::{
-    fs::{self, File, OpenOptions},
-    hash::{BuildHasher, RandomState},
-    io::{self, ErrorKind, Write},
-    path::{Path, PathBuf},
-};
+use std::fs::{self, File, OpenOptions};
+use std::hash::{BuildHasher, RandomState};
+use std::io::{self, ErrorKind, Write};
+use std::path::{Path, PathBuf};
 
 use raft_core::{
     ClusterId, Configuration, GroupId, HardState, Incarnation, Input, Instant, Node, NodeId,
@@ -87,8 +85,7 @@ impl Server {
         save(&dir, &mut journal)?; // the number of this boot, before anybody hears of it
         let mut o = Options::default(); // with a log so short that snapshots are taken and sent
         (o.snapshot_entries, o.snapshot_keep_entries, o.retained_entries_max) = (5, 0, 5);
-        let callers = Callers::new(&o);
-        let node = Node::boot(o, journal.boot()?, now)?;
+        let (callers, node) = (Callers::new(&o), Node::boot(o, journal.boot()?, now)?);
         Ok(Self { dir, journal, node, machine, callers, outbox: Vec::new() })
     }
 
@@ -167,9 +164,8 @@ impl Server {
 
 /// Lets time pass until somebody leads and everybody has his answer. Returns the leader.
 fn settle<'a>(servers: &'a mut [Server], now: &mut Instant) -> Result<&'a mut Server> {
-    while servers.iter().all(|server| server.node.role() != Role::Leader)
-        || servers.iter().any(|server| !server.callers.is_empty())
-    {
+    let leads = |server: &Server| server.node.role() == Role::Leader;
+    while !servers.iter().any(leads) || servers.iter().any(|server| !server.callers.is_empty()) {
         *now = servers.iter().filter_map(|server| server.node.deadline()).min().unwrap_or(*now);
         servers.iter_mut().try_for_each(|server| server.step(*now, Input::Tick))?;
         while let Some((to, fact, data)) = servers.iter_mut().find_map(|s| s.outbox.pop()) {
@@ -177,7 +173,7 @@ fn settle<'a>(servers: &'a mut [Server], now: &mut Instant) -> Result<&'a mut Se
             server.receive(*now, fact, data)?;
         }
     }
-    servers.iter_mut().find(|s| s.node.role() == Role::Leader).ok_or("somebody leads".into())
+    servers.iter_mut().find(|server| leads(server)).ok_or("somebody leads".into())
 }
 
 fn run(dir: &Path) -> Result<()> {
