@@ -127,6 +127,8 @@ mod requests;
 mod role;
 #[cfg(feature = "rsm")]
 pub mod rsm;
+#[cfg(feature = "rsm")]
+pub mod server;
 mod settings;
 mod snapshot;
 mod status;

@@ -92,21 +92,19 @@ mod log;
 #[cfg(feature = "postcard")]
 pub mod recording;
 mod replay;
-#[cfg(feature = "rsm")]
-mod server;
 mod snapshots;
 mod tape;
 mod transfers;
 
+#[cfg(feature = "rsm")]
+pub use crate::server::{
+    Fact, Figure, FileTask, Folder, Halted, MachineTask, NOTE_FILE, Server, Todo, Who,
+};
+pub use crate::snapshot::stored::{NoSnapshotFile, SnapshotFile, StoredSnapshot};
 pub use backup::NoBackup;
 pub use callers::{AnyTicket, Callers, End, TurnedAway};
 pub use error::{JournalError, Mistake};
 pub use journal::{Batch, Journal};
 pub use log::MemoryLog;
-#[cfg(feature = "rsm")]
-pub use server::{
-    Fact, Figure, FileTask, Folder, Halted, MachineTask, NOTE_FILE, Server, Todo, Who,
-};
-pub use snapshots::{NoSnapshotFile, SnapshotFile, StoredSnapshot};
 pub use tape::Happened;
 pub use transfers::{FileReport, FileWork, TransferOutput, Transfers};

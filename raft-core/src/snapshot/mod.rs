@@ -10,6 +10,7 @@ pub mod chunk;
 pub(crate) mod meta;
 pub(crate) mod sizes;
 pub(crate) mod state;
+pub(crate) mod stored;
 
 use core::fmt;
 

@@ -19,11 +19,10 @@ use super::{
 };
 use crate::{
     base::cursor::{Cursor, CursorError, put_bytes, put_u64},
-    driver::StoredSnapshot,
     log::Entries,
     membership::configuration::Configuration,
     output::Persist,
-    snapshot::meta::SnapshotMeta,
+    snapshot::{meta::SnapshotMeta, stored::StoredSnapshot},
     storage::HardState,
     types::{BootId, LogIndex},
 };

@@ -3,10 +3,10 @@
 use alloc::{boxed::Box, string::String, vec::Vec};
 use core::fmt;
 
-use super::super::{Batch, FileReport, FileWork, Mistake, SnapshotFile};
 use crate::{
     BootstrapError, ChooseError, HaltReason, NodeId, SnapshotId, SnapshotMeta,
     client::protocol::{FrameOf, Hello},
+    driver::{Batch, FileReport, FileWork, Mistake, SnapshotFile},
     rsm::{Event, Format, Job, Report, Save, StartError},
 };
 

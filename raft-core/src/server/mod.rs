@@ -17,7 +17,6 @@ use alloc::{
     vec::Vec,
 };
 
-use super::{Journal, Mistake, SnapshotFile, StoredSnapshot, TransferOutput, Transfers};
 use crate::{
     Accepted, Capacity, Incarnation, Input, Instant, Lifecycle, Node, NodeId, Options, Output,
     Rejected, Role, SnapshotMeta, TransferRequest,
@@ -26,13 +25,14 @@ use crate::{
         Desk, Tag,
         protocol::{Book, Frame, FrameOf, Hello, Operate},
     },
+    driver::{Journal, Mistake, SnapshotFile, StoredSnapshot, TransferOutput, Transfers},
     rsm::{Event, Format, MachineHalf, ProtocolHalf, Replica, Work},
     wire,
 };
 use founding::Founding;
 pub use work::{Fact, Figure, FileTask, Folder, Halted, MachineTask, Todo, Who};
 
-/// The file with the newest [`FileWork::Note`](super::FileWork::Note).
+/// The file with the newest [`FileWork::Note`](crate::driver::FileWork::Note).
 pub const NOTE_FILE: &str = "incoming";
 /// What a frame adds to a message, at most.
 const HEADER_BYTES: u32 = 1 << 10;
