@@ -3,6 +3,7 @@
 //! Each check is a pure function from a [`tree::Tree`] to complaints, so it is shown to fail on a
 //! small bad tree before it is trusted with the real one.
 
+mod core_order;
 mod docs;
 mod layers;
 mod order;
@@ -53,4 +54,9 @@ fn only_its_own_folder_knows_the_node() {
         &layers::check(&Tree::read()),
         "move the method to raft-core/src/node/, or pass what it needs instead of the node",
     );
+}
+
+#[test]
+fn public_modules_of_the_core_form_no_cycle() {
+    assert_none(&core_order::check(&Tree::read()), "move the shared item to the lower module");
 }
