@@ -1,0 +1,148 @@
+//! Callers are told once, whatever becomes of their requests.
+
+use raft_core::{
+    Apply, DeferredRefusal, Entries, Entry, EntryKind, HaltReason, LogIndex, LogPosition,
+    OperationFailure, OperationTicket, Options, Outcome, Output, ReadFailure, ReadLevel,
+    ReadTicket, Term, Ticket, UnknownReason,
+    driver::{Callers, End},
+};
+
+use crate::driver::world::World;
+
+/// Random outputs of a real cluster: each request that was accepted is answered exactly once, every
+/// answered command is in all machines, and no read misses one.
+#[test]
+fn everybody_is_told_once_and_what_was_answered_stays() {
+    let mut ends = std::collections::BTreeMap::new();
+    let (mut crashes, mut torn, mut installed, mut written) = (0, 0, 0, 0);
+    for seed in 0..28 {
+        let mut world = World::new(seed);
+        for _ in 0..3_000 {
+            world.one_event();
+        }
+        world.settle();
+        let machine = &world.hosts[0].machine;
+        assert!(world.hosts.iter().all(|host| host.machine == *machine), "seed {seed}");
+        for command in &world.told.written {
+            let times = machine.iter().filter(|ran| *ran == command).count();
+            assert_eq!(times, 1, "seed {seed}: command {command} was answered");
+        }
+        for host in &world.hosts {
+            // The newest, one that a peer may still be sent, and what came last.
+            assert!(host.files.snapshots.len() <= 3, "{:?}", host.files.snapshots.keys());
+        }
+        world.shut_down();
+        for request in 1..=world.requests() {
+            let times = world.told.times.get(&request);
+            assert_eq!(times, Some(&1), "seed {seed}: request {request}");
+        }
+        assert!(world.hosts.iter().all(|host| host.callers.is_empty()));
+        (crashes, torn, installed) =
+            (crashes + world.crashes, torn + world.torn, installed + world.installed);
+        written += world.told.written.len();
+        for (end, times) in &world.told.ends {
+            *ends.entry(*end).or_insert(0) += times;
+        }
+    }
+    // Otherwise it was not worth running.
+    for end in ["readable", "unreadable", "not applied", "gone"] {
+        assert!(ends.get(end).is_some_and(|times| *times > 5), "{end}: {ends:?}");
+    }
+    let seen = (crashes, torn, installed, written);
+    assert!(crashes > 50 && torn > 10 && installed > 10 && written > 500, "{seen:?}");
+}
+
+#[test]
+fn nobody_waits_for_a_ticket_of_somebody_else_or_beyond_the_bound() {
+    let mut options = Options::default();
+    (options.proposals_max, options.apply_inflight_entries_max) = (1, 1);
+    (options.deferred_max, options.reads_max) = (1, 1);
+    let mut callers = Callers::new(&options);
+    callers.wait(Ticket(1), "Ann").unwrap();
+    let away = callers.wait(Ticket(1), "Bob").unwrap_err();
+    assert_eq!((away.caller, away.taken), ("Bob", true));
+    let mut next = 2;
+    while callers.wait(Ticket(next), "Eve").is_ok() {
+        next += 1;
+    }
+    let away = callers.wait(Ticket(next), "Bob").unwrap_err();
+    assert_eq!((away.caller, away.taken), ("Bob", false));
+    assert_eq!(callers.len(), 4 + 255);
+    assert_eq!((callers.take(Ticket(1)), callers.take(Ticket(1))), (Some("Ann"), None));
+}
+
+/// Three commands from index 5 on, proposed here as tickets 7 to 9.
+fn apply(skipped: bool) -> Apply {
+    let command = |index| {
+        let entry = Entry { kind: EntryKind::COMMAND, ..Entry::default() };
+        (LogPosition::new(Term(1), LogIndex(index)), entry)
+    };
+    let entries = Entries::collect((5..=7).map(command)).unwrap();
+    Apply { entries, first_ticket: Some(Ticket(7)), skipped }
+}
+
+#[test]
+fn every_way_to_end_reaches_those_it_is_about_and_nobody_else() {
+    let all = || {
+        let mut callers = Callers::new(&Options::default());
+        (6..=10).for_each(|ticket| callers.wait(Ticket(ticket), ticket).unwrap());
+        callers.wait(ReadTicket(7), 107).unwrap();
+        callers.wait(OperationTicket(7), 207).unwrap();
+        callers
+    };
+    let ended = |output: Output| all().ended(&output);
+    let (index, level) = (LogIndex(4), ReadLevel::Local);
+    let ready = Output::ReadReady {
+        ticket: ReadTicket(7),
+        index,
+        term: Term(1),
+        level,
+        staleness_ns: None,
+    };
+    assert_eq!(ended(ready), [(107, End::Readable { index, level, staleness_ns: None })]);
+    let reason = ReadFailure::DeadlinePassed;
+    let failed = Output::ReadFailed { ticket: ReadTicket(7), reason };
+    assert_eq!(ended(failed), [(107, End::Unreadable(reason))]);
+    let end = |result| Output::OperationEnded { ticket: OperationTicket(7), result };
+    assert_eq!(ended(end(Ok(index))), [(207, End::Done(index))]);
+    let failure = OperationFailure::TimedOut;
+    assert_eq!(ended(end(Err(failure))), [(207, End::Failed(failure))]);
+    let outcome = Outcome::Unknown(UnknownReason::LeadershipLost);
+    let range = Output::Outcome { first: Ticket(9), count: 5, outcome };
+    assert_eq!(ended(range), [9, 10].map(|caller| (caller, End::NotApplied(outcome))));
+    assert_eq!(ended(Output::Apply(apply(true))), [7, 8, 9].map(|caller| (caller, End::Skipped)));
+    assert_eq!(ended(Output::Halted(HaltReason::Shutdown)).len(), 7);
+    // What is applied is answered by the machine, in order.
+    let mut callers = all();
+    assert_eq!(callers.ended(&Output::Apply(apply(false))), []);
+    let answered: Vec<_> =
+        callers.applied(&apply(false)).map(|(at, who)| (at.position.index.0, who)).collect();
+    assert_eq!(answered, [(5, Some(7)), (6, Some(8)), (7, Some(9))]);
+    assert_eq!(callers.applied(&apply(false)).filter(|(_, who)| who.is_some()).count(), 0);
+}
+
+#[test]
+fn who_was_put_off_is_known_by_his_new_ticket() {
+    let mut callers = Callers::new(&Options::default());
+    let deferred = Ticket(1 << 63 | 1);
+    callers.wait(deferred, "Ann").unwrap();
+    callers.wait(Ticket(1 << 63 | 2), "Bob").unwrap();
+    let admitted = Output::Admitted { deferred, ticket: Ticket(8), index: LogIndex(6) };
+    assert_eq!(callers.ended(&admitted), []);
+    let outcome = Outcome::Refused(DeferredRefusal::Halted);
+    let refused = Output::Outcome { first: Ticket(1 << 63 | 1), count: 2, outcome };
+    assert_eq!(callers.ended(&refused), [("Bob", End::NotApplied(outcome))]);
+    let told: Vec<_> = callers.applied(&apply(false)).filter_map(|(_, caller)| caller).collect();
+    assert_eq!(told, ["Ann"]);
+}
+
+#[test]
+fn the_caller_of_the_last_ticket_there_is_hears_too() {
+    let mut callers = Callers::new(&Options::default());
+    let first = Ticket(u64::MAX);
+    callers.wait(first, "Ann").unwrap();
+    let outcome = Outcome::Superseded;
+    assert!(callers.ended(&Output::Outcome { first, count: 0, outcome }).is_empty());
+    let told = callers.ended(&Output::Outcome { first, count: 1, outcome });
+    assert_eq!(told, [("Ann", End::NotApplied(outcome))]);
+}

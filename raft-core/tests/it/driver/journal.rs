@@ -1,0 +1,622 @@
+//! The journal's file after every crash and every kind of damage.
+
+use std::collections::BTreeSet;
+
+use raft_core::{
+    ChooseError, ClusterId, Configuration, Fork, ForkError, GroupId, HaltReason, HardState,
+    Incarnation, Input, Instant, Node, NodeId, Options, Output, Role, SnapshotMeta, SnapshotTaken,
+    StageId,
+    chunk::SnapshotDigest,
+    driver::{Batch, Journal, JournalError, MemoryLog, Mistake, SnapshotFile},
+    wire::RecordError,
+};
+
+use crate::{
+    driver::world::{World, tear},
+    rig::with,
+    wire::format::checksum,
+};
+
+/// Every batch of a random run with elections, cuts, snapshots and compactions, and the file it was
+/// written to.
+fn batches(seed: u64) -> (World, Vec<(Vec<u8>, Batch)>) {
+    let mut world = World::new(seed);
+    for _ in 0..1_500 {
+        world.one_event();
+    }
+    let batches = std::mem::take(&mut world.batches);
+    (world, batches)
+}
+
+/// The log that a file holds.
+fn log_of(file: &[u8]) -> MemoryLog {
+    Journal::open(file).unwrap().log().clone()
+}
+
+/// Files that go on where the one before ends hold what a single one would, through crashes, cuts and
+/// snapshots, and go when the log has moved on.
+#[test]
+fn a_journal_in_segments_loses_nothing_and_stays_small() {
+    let (mut files, mut damaged) = (0, 0);
+    for seed in 0..12 {
+        let mut world = World::in_segments(seed, 300 + 100 * (seed % 5));
+        for _ in 0..3_000 {
+            world.one_event();
+        }
+        world.settle();
+        world.write_all();
+        for host in &world.hosts {
+            // What was compacted since may still be in the files.
+            let upto = host.journal.log().first().prev();
+            // What a snapshot covers is kept for convenience.
+            let covered = host.journal.log().snapshot().map_or(upto, |meta| meta.index().max(upto));
+            let above = |log: &MemoryLog| {
+                let mut log = log.clone();
+                log.compact_to(covered).is_ok().then_some(log)
+            };
+            let mut found = log_of(&host.files.whole());
+            found.compact_to(upto).unwrap();
+            assert_eq!(found, *host.journal.log(), "seed {seed}");
+            let live: usize = host.journal.log().runs().map(|run| 100 * run.len() as usize).sum();
+            let size = host.files.whole().len();
+            assert!(size < 4_000 + 10 * live, "seed {seed}: {size} bytes for {live}");
+            files = files.max(host.files.older.len());
+            // A file that is missing, or not whole, is noticed if it was needed.
+            for (at, (file, _)) in host.files.older.iter().enumerate() {
+                for kept in [0, file.len() / 16 * 8, file.len() - 8] {
+                    let mut older = host.files.older.clone();
+                    older[at].0.truncate(kept);
+                    let older = older.into_iter().flat_map(|(file, _)| file);
+                    let spoilt: Vec<u8> = older.chain(host.files.journal.clone()).collect();
+                    match Journal::open(&spoilt) {
+                        Ok(journal) if journal.log().first() > covered.next() => damaged += 1,
+                        Ok(journal) => {
+                            let found = above(journal.log());
+                            assert_eq!(found, above(host.journal.log()), "seed {seed}");
+                        }
+                        Err(_) => damaged += 1,
+                    }
+                }
+            }
+        }
+    }
+    assert!(files > 1 && damaged > 20, "{files} files, {damaged} damaged");
+}
+
+/// Cuts the file at every byte of every batch: what was durable before is there, and whatever more
+/// there is, is the beginning of the batch. The node boots.
+#[test]
+fn a_crash_at_every_byte_loses_nothing_that_was_durable() {
+    let (mut cuts, mut torn) = (0, 0);
+    for seed in 0..4 {
+        let (world, batches) = batches(seed);
+        for (before, batch) in batches.iter().filter(|(_, batch)| !batch.is_new_file()).step_by(3) {
+            let new: Vec<u8> = batch.pieces().flatten().collect();
+            let (old, whole) = (log_of(before), [&before[..], &new].concat());
+            let mut last = old.clone();
+            for cut in 0..=new.len() {
+                let file = &whole[..before.len() + cut];
+                let mut journal = Journal::open(file).unwrap();
+                if *journal.log() != last {
+                    // Another write of the batch is complete.
+                    assert_eq!(journal.torn_bytes(), 0);
+                    last = journal.log().clone();
+                }
+                torn += u32::from(journal.torn_bytes() > 0);
+                let first = journal.next_batch().unwrap();
+                journal.synced(first).unwrap();
+                let boot = journal.boot().unwrap();
+                Node::boot(Options::default(), boot, world.now).unwrap();
+                cuts += 1;
+            }
+            assert_eq!(last, log_of(&whole));
+        }
+    }
+    assert!(cuts > 5_000 && torn > 4_000, "{cuts} {torn}");
+}
+
+/// Whatever sectors of the last batch are missing: it is cut, never taken for damage.
+#[test]
+fn sectors_that_were_never_written_are_the_end_of_the_log() {
+    let mut times = 0;
+    for seed in 0..6 {
+        let (mut world, batches) = batches(seed);
+        for (before, batch) in batches.iter().filter(|(_, batch)| !batch.is_new_file()) {
+            let new: Vec<u8> = batch.pieces().flatten().collect();
+            let old = log_of(before);
+            for _ in 0..8 {
+                let file = tear(&mut world.dice, before, &new);
+                let found = log_of(&file);
+                assert!(found.hard_state().term >= old.hard_state().term);
+                times += 1;
+            }
+        }
+    }
+    assert!(times > 1_000, "{times}");
+}
+
+/// Changes every byte of a whole file: that is told, or nothing is lost.
+#[test]
+fn damage_at_every_byte_is_told() {
+    let mut told = 0;
+    for seed in 0..3 {
+        let (world, _) = batches(seed);
+        for host in &world.hosts {
+            let mut file = host.files.journal.clone();
+            let whole = log_of(&file);
+            for at in 0..file.len() {
+                for change in [0x01, 0x80, 0xff] {
+                    file[at] ^= change;
+                    match Journal::open(&file) {
+                        Ok(journal) => assert_eq!(*journal.log(), whole, "byte {at} ^ {change:#x}"),
+                        Err(_) => told += 1,
+                    }
+                    file[at] ^= change;
+                }
+            }
+        }
+    }
+    assert!(told > 5_000, "{told}");
+    assert_eq!(Journal::open(&[]).unwrap_err(), JournalError::Empty);
+}
+
+/// A group of one, whose journal and file the test holds.
+struct Solo {
+    journal: Journal,
+    node: Node,
+    now: Instant,
+    file: Vec<u8>,
+}
+
+impl Solo {
+    /// A new one, whose log is compacted with every snapshot.
+    fn new() -> Self {
+        Self::keeping(0)
+    }
+
+    /// A new one that keeps so many entries below a snapshot.
+    fn keeping(entries: u64) -> Self {
+        Self::on(new_journal(1), entries)
+    }
+
+    fn on(mut journal: Journal, keep: u64) -> Self {
+        let mut file = Vec::new();
+        assert_eq!(journal.boot(), Err(Mistake::BootNotDurable));
+        save(&mut journal, &mut file);
+        let options = with(|o| (o.snapshot_keep_entries, o.entry_bytes_max) = (keep, 4 << 20));
+        let node = Node::boot(options, journal.boot().unwrap(), Instant(0)).unwrap();
+        assert_eq!(journal.boot(), Err(Mistake::BootedAlready));
+        let mut solo = Self { journal, node, now: Instant(0), file };
+        solo.now = solo.node.deadline().unwrap();
+        solo.node.step(solo.now, Input::Tick).unwrap();
+        solo.rest();
+        solo
+    }
+
+    /// Does what the node asks for, and writes nothing.
+    fn work(&mut self) {
+        while let Some(output) = self.node.poll() {
+            match output {
+                Output::Persist(write) => self.journal.write(&write).unwrap(),
+                Output::Apply(apply) => {
+                    self.node.step(self.now, Input::Applied(apply.last())).unwrap();
+                }
+                Output::TakeSnapshot { id, meta } => {
+                    let taken = SnapshotTaken::of(id, b"data");
+                    let stage = self.journal.new_stage().unwrap();
+                    self.journal.snapshot_taken(stage, *meta, taken).unwrap();
+                }
+                Output::CompactTo(index) => self.journal.compact_to(index).unwrap(),
+                Output::ReadEntries(ask) => {
+                    self.node.step(self.now, self.journal.answer(&ask)).unwrap();
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// The same until nothing is left to be written.
+    fn rest(&mut self) {
+        loop {
+            self.work();
+            let reports = save(&mut self.journal, &mut self.file);
+            if reports.is_empty() {
+                return;
+            }
+            for report in reports {
+                self.node.step(self.now, report).unwrap();
+            }
+        }
+    }
+
+    fn propose(&mut self, payload: Vec<u8>) {
+        self.node.propose(self.now, payload.into()).unwrap();
+    }
+}
+
+fn new_journal(secret: u64) -> Journal {
+    let hard = HardState::new(ClusterId(7), GroupId(1), NodeId(1), Incarnation(1));
+    Journal::new(hard, Configuration::new([NodeId(1)]).unwrap(), secret)
+}
+
+fn save(journal: &mut Journal, file: &mut Vec<u8>) -> Vec<Input> {
+    let Some(batch) = journal.next_batch() else { return Vec::new() };
+    if batch.is_new_file() {
+        file.clear();
+    }
+    file.extend(batch.pieces().flatten());
+    journal.synced(batch).unwrap()
+}
+
+/// Payloads without a long stretch of zeros.
+fn noise(len: usize) -> Vec<u8> {
+    (0..len).map(|at| (at % 251) as u8 + 1).collect()
+}
+
+/// A sector that was durable and is lost is damage, whether it reads as zeros or as anything else.
+#[test]
+fn a_lost_sector_in_the_middle_is_told() {
+    for size in [20, 300, 900] {
+        let mut solo = Solo::new();
+        let mut last = 0;
+        while solo.file.len() < 12_000 {
+            last = solo.file.len();
+            solo.propose(noise(size));
+            solo.rest();
+        }
+        for sector in 0..last / 512 {
+            for fill in [0, 0xff] {
+                let mut file = solo.file.clone();
+                file[sector * 512..(sector + 1) * 512].fill(fill);
+                let told = Journal::open(&file).map(|journal| journal.log().last());
+                let damaged = matches!(told, Err(JournalError::Damaged { .. }));
+                assert!(damaged, "sector {sector} of {size}: {told:?}");
+            }
+        }
+    }
+}
+
+/// A record with this tag and format, whole and in its frame.
+fn record(tag: u8, format: u8, body: &[u8]) -> Vec<u8> {
+    let mut head = vec![tag, format, 0, 0];
+    head.extend((body.len() as u32).to_le_bytes());
+    let sum = checksum(&[&head[..], &[0; 8]].concat(), body);
+    let length = 16 + body.len() as u32;
+    let frame = [length.to_le_bytes(), (!length).to_le_bytes()].concat();
+    [&frame[..], &head, &sum.to_le_bytes(), body].concat()
+}
+
+#[test]
+fn records_of_a_later_release_are_refused_by_name() {
+    let solo = Solo::new();
+    let at = solo.file.len() as u64;
+    let open = |more: &[u8]| Journal::open(&[&solo.file[..], more].concat()).unwrap_err();
+    for (tag, format, why) in [
+        (b'w', 2, RecordError::Format { found: 2 }),
+        (b'x', 1, RecordError::Tag { found: b'x' }),
+        (b's', 1, RecordError::Tag { found: b's' }),
+    ] {
+        let told = open(&record(tag, format, b"something new"));
+        assert_eq!(told, JournalError::Unreadable { at, why });
+    }
+    assert!(matches!(open(&record(b'w', 1, &[7])), JournalError::Unreadable { .. }), "no field");
+    let told = Journal::open(&record(b'j', 2, b"new")).unwrap_err();
+    assert_eq!(told, JournalError::Unreadable { at: 0, why: RecordError::Format { found: 2 } });
+}
+
+#[test]
+fn a_file_put_together_from_others_is_refused() {
+    let mut solo = Solo::new();
+    let before = solo.file.len();
+    solo.propose(noise(9));
+    solo.rest();
+    let (head, tail) = solo.file.split_at(before);
+    let at = solo.file.len() as u64;
+    let twice = [head, tail, tail].concat();
+    assert_eq!(Journal::open(&twice).unwrap_err(), JournalError::OutOfOrder { at });
+    assert_eq!(Journal::open(tail).unwrap_err(), JournalError::OutOfOrder { at: 0 });
+    let again = [head, tail, head].concat();
+    assert_eq!(Journal::open(&again).unwrap_err(), JournalError::OutOfOrder { at });
+}
+
+/// The payload of the write that is cut short holds whole records that claim to come later.
+#[test]
+fn a_payload_that_looks_like_a_journal_does_not_pass_for_one() {
+    let mut other = Solo::new();
+    for _ in 0..20 {
+        other.propose(noise(30));
+        other.rest();
+    }
+    let mut solo = Solo::new();
+    let before = solo.file.clone();
+    solo.propose([noise(300), other.file].concat());
+    solo.rest();
+    for cut in before.len()..solo.file.len() - 8 {
+        let journal = Journal::open(&solo.file[..cut]).unwrap();
+        assert_eq!(journal.torn_bytes(), (cut - before.len()) as u64);
+    }
+}
+
+/// The command under way is another journal, and power loss takes its first sector alone.
+#[test]
+fn a_journal_in_a_payload_vouches_for_nothing() {
+    let mut other = Solo::on(new_journal(2), 0);
+    for _ in 0..100 {
+        other.propose(noise(1));
+        other.rest();
+    }
+    for pad in 0..8 {
+        let mut solo = Solo::new();
+        solo.propose(noise(9));
+        solo.rest();
+        let (before, last) = (solo.file.len(), solo.journal.log().last());
+        solo.propose([noise(pad), other.file.clone()].concat());
+        solo.rest();
+        solo.file[before..(before / 512 + 1) * 512].fill(0);
+        let journal = Journal::open(&solo.file).unwrap();
+        assert_eq!(journal.log().last(), last);
+    }
+}
+
+/// A payload of a great many frames hides neither damage before it, nor that it was cut short itself.
+#[test]
+fn a_payload_of_frames_does_not_end_the_search_for_damage() {
+    let frame = [700_000_u32.to_le_bytes(), (!700_000_u32).to_le_bytes()].concat();
+    for pad in 0..8 {
+        let mut solo = Solo::new();
+        let before = solo.file.len();
+        // Two records of one write, and one that says that they were durable.
+        solo.propose(vec![0; 700_000]);
+        solo.propose([noise(pad), frame.repeat(120_000)].concat());
+        solo.rest();
+        let whole = solo.file.len();
+        let mut cut = solo.file.clone();
+        cut[before..(before / 512 + 1) * 512].fill(0);
+        assert!(Journal::open(&cut).unwrap().torn_bytes() > 0);
+        solo.propose(noise(9));
+        solo.rest();
+        assert!(solo.file.len() > whole);
+        solo.file[300_000] ^= 1;
+        let told = Journal::open(&solo.file).unwrap_err();
+        assert_eq!(told, JournalError::Damaged { at: before as u64 });
+    }
+}
+
+/// A writer still has a batch of the journal before, which was opened from the same file.
+#[test]
+fn a_batch_of_an_earlier_journal_is_refused() {
+    let file = Solo::new().file;
+    let late = Journal::open(&file).unwrap().next_batch().unwrap();
+    let mut journal = Journal::open(&file).unwrap();
+    let own = journal.next_batch().unwrap();
+    assert_eq!(journal.synced(late), Err(Mistake::OtherBatch));
+    assert_eq!(journal.boot(), Err(Mistake::BootNotDurable));
+    assert_eq!(journal.synced(own), Ok(Vec::new()));
+}
+
+/// The machine is empty, and the digest comes from the tool for data in pieces.
+#[test]
+fn an_empty_machine_is_whole_whatever_the_digest_of_nothing() {
+    let mut solo = Solo::new();
+    solo.node.take_snapshot(solo.now).unwrap();
+    while let Some(output) = solo.node.poll() {
+        let Output::TakeSnapshot { id, meta } = output else { continue };
+        let taken = SnapshotTaken { id, digest: SnapshotDigest::new().finish(), size_bytes: 0 };
+        assert_ne!(taken.digest, 0);
+        let stage = solo.journal.new_stage().unwrap();
+        solo.journal.snapshot_taken(stage, *meta, taken).unwrap();
+    }
+    solo.rest();
+    let mut snapshot = Journal::open(&solo.file).unwrap().snapshot().unwrap().clone();
+    assert_eq!((snapshot.meta.digest, snapshot.file()), (0, None));
+    assert!(snapshot.is_whole(b"") && !snapshot.is_whole(b"x"));
+    snapshot.meta.digest = SnapshotDigest::of(b""); // as a leader may describe it
+    assert!(snapshot.is_whole(b""));
+    snapshot.meta.digest = SnapshotMeta::WITHOUT_DATA;
+    assert!(!snapshot.is_whole(b""));
+}
+
+/// A long write takes several records, and none of them counts without the last.
+#[test]
+fn a_write_of_many_records_is_there_as_a_whole_or_not_at_all() {
+    let mut solo = Solo::new();
+    let (before, last) = (solo.file.len(), solo.journal.log().last());
+    for size in [700_000, 700_000, 3_000_000, 5, 900_000] {
+        solo.propose(noise(size));
+    }
+    solo.work();
+    let batch = solo.journal.next_batch().unwrap();
+    let pieces: Vec<_> = batch.pieces().collect();
+    assert!(pieces.len() == 3 && pieces.iter().all(|piece| piece.len() < 4_000_000));
+    assert_eq!(solo.journal.next_batch(), None, "one after the other");
+    solo.file.extend(pieces.concat());
+    for cut in (before..solo.file.len()).step_by(99_991).chain([solo.file.len() - 8]) {
+        let journal = Journal::open(&solo.file[..cut]).unwrap();
+        assert_eq!(journal.log().last(), last);
+        assert_eq!(journal.torn_bytes(), (cut - before) as u64);
+    }
+    assert_eq!(Journal::open(&solo.file).unwrap().log(), solo.journal.log());
+}
+
+/// What gathers while a batch is written shares the next one, and is acknowledged with it.
+#[test]
+fn nothing_is_acknowledged_before_its_batch_is_durable() {
+    let mut solo = Solo::new();
+    solo.propose(noise(5));
+    solo.work();
+    let first = solo.journal.next_batch().unwrap();
+    for _ in 0..3 {
+        solo.propose(noise(5));
+        solo.work();
+    }
+    assert_eq!(solo.journal.next_batch(), None);
+    assert!(matches!(first.clone().failed(), Input::PersistFailed(_)));
+    let again = first.clone();
+    assert_eq!(solo.journal.synced(first).unwrap().len(), 1);
+    assert_eq!(solo.journal.synced(again), Err(Mistake::OtherBatch));
+    let second = solo.journal.next_batch().unwrap();
+    let halt = second.clone().failed();
+    assert_eq!(solo.journal.synced(second).unwrap().len(), 3);
+    solo.node.step(solo.now, halt).unwrap();
+    assert_eq!(solo.node.halted(), Some(HaltReason::PersistFailed));
+    // A batch without a write halts the node too.
+    let mut again = Journal::open(&solo.file).unwrap();
+    assert_eq!(again.next_batch().unwrap().failed(), Input::Shutdown);
+}
+
+#[test]
+fn a_file_is_written_anew_when_most_of_it_is_of_no_use() {
+    let mut solo = Solo::new();
+    let mut longest = 0;
+    for round in 0..40 {
+        solo.propose(noise(10_000));
+        solo.rest();
+        if round % 4 == 3 {
+            solo.node.take_snapshot(solo.now).unwrap();
+            solo.rest();
+        }
+        longest = longest.max(solo.file.len());
+        let again = Journal::open(&solo.file).unwrap();
+        assert_eq!(again.log().last(), solo.journal.log().last());
+    }
+    assert!((70_000..200_000).contains(&longest), "{longest}");
+    assert_eq!(solo.journal.take_garbage().len(), 9, "all snapshots but the newest");
+}
+
+/// An older snapshot will do if the log goes on from it, and nothing else.
+#[test]
+fn a_damaged_snapshot_gives_way_to_the_one_before_it_if_nothing_is_lost() {
+    let mut solo = Solo::keeping(1_000);
+    assert_eq!(solo.journal.snapshot(), None);
+    for payload in [5, 6] {
+        solo.propose(noise(payload));
+        solo.rest();
+        solo.node.take_snapshot(solo.now).unwrap();
+        solo.rest();
+    }
+    let mut journal = Journal::open(&solo.file).unwrap();
+    let newest = journal.snapshot().unwrap().clone();
+    assert!(newest.is_whole(b"data") && !newest.is_whole(b"date") && !newest.is_whole(b""));
+    let known = [newest.file().unwrap().to_string(), "snapshot-68719476736".into()];
+    for file in known.iter().map(String::as_str).chain(["snapshot-9", "snapshot-09", "journal"]) {
+        journal.found(file);
+    }
+    let garbage: Vec<_> = journal.take_garbage().iter().map(ToString::to_string).collect();
+    assert_eq!(garbage, ["snapshot-9"]);
+    journal.snapshot_is_damaged().unwrap();
+    let older = journal.snapshot().unwrap().clone();
+    assert!(older.meta.index() < newest.meta.index());
+    assert_eq!(journal.take_garbage(), [newest.file().unwrap()]);
+    journal.snapshot_is_damaged().unwrap();
+    assert_eq!(journal.snapshot(), None, "the log begins at 1");
+    let again = Solo::on(journal, 0);
+    assert!(again.node.applied() >= newest.meta.index());
+    // With the log compacted there is nothing to go back to.
+    let mut solo = Solo::new();
+    solo.propose(noise(200_000));
+    solo.rest();
+    solo.node.take_snapshot(solo.now).unwrap();
+    solo.rest();
+    let mut journal = Journal::open(&solo.file).unwrap();
+    assert!(matches!(journal.snapshot_is_damaged(), Err(ChooseError::Gap { .. })));
+    assert!(journal.snapshot().is_some(), "nothing changed");
+}
+
+/// Neither after a crash nor beside a receiver of chunks, which counts on by itself.
+/// Groups whose members have the same ids would else hold their elections in step.
+#[test]
+fn each_disk_and_each_boot_has_a_seed_of_its_own() {
+    let mut seeds = BTreeSet::new();
+    for secret in 0..3 {
+        let mut file = Vec::new();
+        let mut journal = new_journal(secret);
+        for _ in 0..3 {
+            save(&mut journal, &mut file);
+            seeds.insert(journal.boot().unwrap().seed);
+            journal = Journal::open(&file).unwrap();
+        }
+    }
+    assert_eq!(seeds.len(), 9);
+}
+
+#[test]
+fn no_number_of_a_snapshot_is_given_twice() {
+    let (mut journal, mut file, mut seen) = (new_journal(1), Vec::new(), BTreeSet::new());
+    for _ in 0..3 {
+        assert_eq!(journal.new_stage(), Err(Mistake::BootNotDurable));
+        assert_eq!(journal.new_stages(), Err(Mistake::BootNotDurable));
+        save(&mut journal, &mut file);
+        for _ in 0..3 {
+            let first = journal.new_stages().unwrap();
+            assert!((first..first + 1_000).all(|stage| seen.insert(stage)));
+            assert!(seen.insert(journal.new_stage().unwrap().0));
+        }
+        journal = Journal::open(&file).unwrap();
+    }
+}
+
+#[test]
+fn what_a_transfer_goes_on_with_is_no_garbage() {
+    let mut journal = Journal::open(&Solo::new().file).unwrap();
+    let part = StageId(7);
+    journal.found("snapshot-7");
+    journal.found("snapshot-8");
+    journal.keep(part);
+    journal.found("snapshot-7");
+    assert_eq!(journal.take_garbage(), [SnapshotFile(StageId(8))]);
+    journal.discard(part);
+    journal.discard(part);
+    assert_eq!(journal.take_garbage(), [SnapshotFile(part)]);
+}
+
+/// Power fails when its data is durable and the journal does not name it yet. Whoever deletes what
+/// was left may do so at any time.
+#[test]
+fn a_snapshot_taken_again_after_a_crash_is_another_file() {
+    let mut solo = Solo::new();
+    let before = solo.file.clone();
+    solo.node.take_snapshot(solo.now).unwrap();
+    solo.rest();
+    let left = solo.journal.snapshot().unwrap().file().unwrap();
+    let mut journal = Journal::open(&before).unwrap();
+    journal.found(&left.to_string());
+    let mut solo = Solo::on(journal, 0);
+    solo.node.take_snapshot(solo.now).unwrap();
+    solo.rest();
+    assert_eq!(solo.journal.take_garbage(), [left]);
+    let live = solo.journal.snapshot().unwrap().stage.unwrap();
+    assert_ne!(SnapshotFile(live), left);
+    solo.journal.discard(live);
+    assert_eq!(solo.journal.take_garbage(), [], "the journal names it");
+}
+
+/// A copy of a disk goes on as a group of its own, with all that the old one held.
+#[test]
+fn a_copy_is_forked_into_a_group_of_one() {
+    let mut solo = Solo::new();
+    for size in [5, 6, 7] {
+        solo.propose(noise(size));
+        solo.rest();
+    }
+    solo.node.take_snapshot(solo.now).unwrap();
+    solo.rest();
+    solo.propose(noise(8));
+    solo.rest();
+    let copy = Journal::open(&solo.file).unwrap();
+    let before = copy.log().inspect().unwrap();
+    assert_eq!((before.node, before.last), (NodeId(1), solo.journal.log().last()));
+    let to = Fork { group: GroupId(9), node: NodeId(4), incarnation: Incarnation(1), plan_id: 3 };
+    let same = Fork { group: GroupId(1), node: NodeId(1), ..to };
+    let refused = copy.clone().fork(&Options::default(), same);
+    assert_eq!(refused, Err(ForkError::Incarnation));
+    let forked = Solo::on(copy.fork(&Options::default(), to).unwrap(), 0);
+    let after = Journal::open(&forked.file).unwrap().log().inspect().unwrap();
+    assert_eq!(
+        (after.node, after.group, after.incarnation),
+        (NodeId(4), GroupId(9), to.incarnation)
+    );
+    assert_eq!(after.configuration.voters(), [NodeId(4)]);
+    assert_eq!(forked.node.role(), Role::Leader);
+    // The decree, and what a new leader begins with.
+    assert_eq!(forked.node.applied(), before.last.index.plus(2));
+}

@@ -1,0 +1,280 @@
+//! Disks, machines and members that stand still for a while: who leads meanwhile and afterwards,
+//! and how soon work goes on. What shows it is finished writes.
+
+use std::collections::BTreeMap;
+
+use raft_core::{
+    Capacity, ConfigAction, Incarnation, Input, LogIndex, NodeId, Options, ProposeError, Rejected,
+    Role, Stall,
+};
+
+use crate::{
+    election::liveness::{leader, steady, work},
+    membership::changes::{add_voter, remove},
+    rig::*,
+};
+
+/// Commands that the machine of somebody who is up has applied.
+fn finished(rig: &Rig) -> u64 {
+    rig.ids().into_iter().map(|id| rig.node(id).applied().0).max().unwrap()
+}
+
+/// All disks stand still for so long while a client writes.
+fn outage(rig: &mut Rig, seconds: u64) {
+    for id in 1..=3 {
+        rig.at(id).slow_disk = true;
+    }
+    work(rig, 10 * seconds);
+    for id in 1..=3 {
+        rig.at(id).slow_disk = false;
+        rig.ack(id);
+    }
+}
+
+/// The machine of `id` does all that it was given.
+fn catch_up(rig: &mut Rig, id: u64) {
+    rig.at(id).slow_apply = false;
+    while !rig.at(id).lane.is_empty() {
+        if let Some(done) = rig.execute_next(id) {
+            rig.step(id, done).unwrap();
+        }
+    }
+}
+
+#[test]
+fn one_outage_does_not_hide_the_next_leader_that_hangs() {
+    for seconds in [5, 60, 600] {
+        let mut rig = steady(Options::default());
+        outage(&mut rig, seconds);
+        work(&mut rig, 100);
+        assert_eq!((leader(&rig), rig.node(1).term().0), (Some(1), 1), "it hung for all");
+        rig.at(1).slow_disk = true;
+        let before = finished(&rig);
+        work(&mut rig, 60);
+        assert_ne!(leader(&rig), Some(1), "{seconds} s are over");
+        assert!(finished(&rig) > before + 15, "{} writes", finished(&rig) - before);
+    }
+}
+
+#[test]
+fn an_outage_of_an_idle_group_is_not_remembered_for_its_whole_length() {
+    let mut rig = steady(Options::default());
+    outage(&mut rig, 600);
+    rig.run(1_000 * MS);
+    rig.at(1).slow_disk = true;
+    work(&mut rig, 400);
+    assert_ne!(leader(&rig), Some(1), "half a minute at most");
+}
+
+/// A client writes for ten writes' time while each write of a server takes so long.
+fn write_slowly(rig: &mut Rig, takes: impl Fn(u64) -> u64) {
+    for id in 1..=3 {
+        rig.at(id).slow_disk = true;
+    }
+    let mut began = BTreeMap::new();
+    for _ in 0..takes(1) / 10 {
+        work(rig, 1);
+        for id in 1..=3 {
+            while let Some((write, _)) = rig.at(id).open.front() {
+                let write = (id, write.ack.sequence());
+                let now = rig.now;
+                if now.since(*began.entry(write).or_insert(now)) < takes(id) * MS {
+                    break;
+                }
+                rig.ack_nth(id, 0).unwrap();
+            }
+        }
+    }
+}
+
+#[test]
+fn where_every_write_takes_long_leadership_stays_and_writes_end() {
+    // The leader is the fastest of them, or the slowest.
+    for slower in [0, 200] {
+        for takes in [1_000, 5_000, 20_000] {
+            let mut rig = steady(Options::default());
+            let (term, before) = (rig.node(1).term(), finished(&rig));
+            write_slowly(&mut rig, |id| takes + if id == 1 { slower } else { 100 });
+            let now = (leader(&rig), rig.node(1).term());
+            assert_eq!(now, (Some(1), term), "{takes} ms a write, {slower} slower");
+            assert!(finished(&rig) > before + 10, "{takes}: {}", finished(&rig) - before);
+        }
+    }
+}
+
+#[test]
+fn a_follower_that_hangs_lets_others_go_first() {
+    for wait in 0..20 {
+        let mut rig = steady(Options::default());
+        rig.at(2).slow_apply = true;
+        work(&mut rig, 50);
+        rig.run(wait * 37 * MS);
+        rig.crash(1, 0);
+        let before = finished(&rig);
+        work(&mut rig, 20);
+        assert_eq!(leader(&rig), Some(3), "after {wait} times 37 ms");
+        assert!(finished(&rig) > before);
+    }
+}
+
+#[test]
+fn who_hangs_does_not_stand_before_a_piece_of_its_work_has_ended() {
+    let mut rig = steady(Options::default());
+    rig.at(1).slow_apply = true;
+    work(&mut rig, 60);
+    let next = leader(&rig).unwrap();
+    assert_ne!(next, 1);
+    // Only n1 may lead once that one is gone.
+    rig.step(5 - next, Input::SetEligibility { priority: 10, can_lead: false }).unwrap();
+    rig.crash(next, 0);
+    rig.run(20_000 * MS);
+    assert_eq!(rig.node(1).role(), Role::Follower);
+    catch_up(&mut rig, 1);
+    let before = finished(&rig);
+    work(&mut rig, 20);
+    assert_eq!(leader(&rig), Some(1));
+    assert!(finished(&rig) > before);
+}
+
+#[test]
+fn who_alone_can_win_stands_though_its_machine_hangs() {
+    let mut rig = steady(Options::default());
+    rig.crash(3, 0);
+    rig.at(2).slow_apply = true;
+    work(&mut rig, 50);
+    rig.crash(1, 0);
+    rig.restart(3);
+    let before = rig.node(2).last().index;
+    work(&mut rig, 100);
+    assert_eq!(leader(&rig), Some(3), "it has the log by now, and a machine that works");
+    assert!(rig.node(3).applied() > before);
+}
+
+#[test]
+fn status_names_what_hangs_and_for_how_long() {
+    let mut rig = steady(Options::default());
+    let idle = rig.node(1).status();
+    assert_eq!((idle.stall, idle.work_ages_ns()), (None, [None; 3]));
+    for id in 1..=3 {
+        rig.at(id).slow_disk = true;
+    }
+    work(&mut rig, 100);
+    for id in 1..=3 {
+        let status = rig.node(id).status();
+        let [write, apply, install] = status.work_ages_ns();
+        assert!(write.unwrap() >= 9_000 * MS && apply.is_none() && install.is_none());
+        assert_eq!((status.stall, status.health().live), (Some(Stall::Disk), false), "n{id}");
+    }
+    let now = rig.now;
+    assert_eq!(rig.at(1).node.propose(now, "x".into()), Err(ProposeError::DiskHangs));
+    for id in 1..=3 {
+        rig.at(id).slow_disk = false;
+        rig.at(id).slow_apply = true;
+        rig.ack(id);
+    }
+    work(&mut rig, 100);
+    let status = rig.node(2).status();
+    assert!(status.work_ages_ns()[1].unwrap() >= 9_000 * MS, "{status}");
+    assert_eq!((status.stall, status.health().live), (Some(Stall::Machine), false));
+    let refused = rig.step(1, Input::Propose("x".into()));
+    assert_eq!(refused, Err(Rejected::MachineHangs));
+    for id in 1..=3 {
+        catch_up(&mut rig, id);
+    }
+    rig.run(200 * MS);
+    let status = rig.node(1).status();
+    assert_eq!((status.stall, status.health().live), (None, true));
+    rig.step(1, Input::Capacity(Capacity::None)).unwrap();
+    assert_eq!(rig.node(1).stall(), Some(Stall::Store));
+}
+
+#[test]
+fn a_member_that_was_away_is_supplied_at_once() {
+    for seconds in [5, 60, 130] {
+        let mut rig = steady(with(|o| {
+            (o.snapshot_entries, o.snapshot_keep_entries, o.retained_entries_max) = (20, 5, 5);
+        }));
+        rig.crash(3, 0);
+        work(&mut rig, 10 * seconds);
+        rig.restart(3);
+        // The group needs it now.
+        rig.crash(2, 0);
+        let before = finished(&rig);
+        work(&mut rig, 5);
+        assert!(finished(&rig) > before, "away for {seconds} s");
+        assert!(rig.node(3).applied() > LogIndex(10 * seconds), "{}", rig.node(3).status());
+    }
+}
+
+#[test]
+fn a_disk_replaced_unannounced_is_told_from_a_dead_one() {
+    // Both leaders know the incarnation of who joined: the configuration has it.
+    let mut rig = Rig::joined_by(1, 2, plain());
+    rig.elect_among(1, &[1]);
+    for id in [2, 3] {
+        rig.carry(1, add_voter(id));
+        rig.run(300 * MS);
+    }
+    rig.crash(3, 0);
+    rig.run(2_000 * MS);
+    let third = |rig: &Rig| rig.node(1).peers().find(|peer| peer.peer == NodeId(3)).unwrap();
+    assert!(third(&rig).silent && third(&rig).replaced_by.is_none(), "it is dead");
+    rig.restart_on_new_disk(3, Incarnation(999));
+    rig.run(1_000 * MS);
+    assert_eq!(third(&rig).replaced_by, Some(Incarnation(999)));
+    assert!(rig.node(1).status().to_string().contains("replaced"), "{}", rig.node(1).status());
+    // The next leader learns it too.
+    rig.elect_among(2, &[1, 2]);
+    rig.run(1_000 * MS);
+    let seen = rig.node(2).peers().find(|peer| peer.peer == NodeId(3)).unwrap();
+    assert_eq!(seen.replaced_by, Some(Incarnation(999)));
+    // As it says: removed, and added in the new incarnation.
+    rig.carry(2, remove(3));
+    let (node, incarnation) = (NodeId(3), Incarnation(999));
+    rig.carry(2, ConfigAction::AddVoter { node, incarnation, witness: false });
+    rig.crash(1, 0);
+    let before = finished(&rig);
+    work(&mut rig, 5);
+    assert!(finished(&rig) > before, "n3 counts");
+    assert_eq!(rig.node(2).peers().find(|peer| peer.replaced_by.is_some()), None);
+}
+
+/// How long n1 takes to lead after a restart.
+fn until_it_leads(rig: &mut Rig) -> u64 {
+    rig.crash(1, 0);
+    rig.restart(1);
+    let from = rig.now;
+    while rig.node(1).role() != Role::Leader {
+        rig.run(MS);
+    }
+    rig.propose(1, "x");
+    rig.now.since(from) / MS
+}
+
+#[test]
+fn a_sole_voter_stands_at_once_unless_a_promise_binds_it() {
+    for priority in [10, 1, 0] {
+        let mut rig = Rig::with(1, with(|o| o.priority = priority));
+        rig.run(5_000 * MS);
+        assert!(until_it_leads(&mut rig) <= 2, "priority {priority}");
+        rig.run(MS);
+        assert_eq!(rig.node(1).applied(), rig.node(1).last().index, "and its writes end");
+    }
+    // The others go. That is not decided yet, as far as n1 knows, and its leader may still lead.
+    let mut rig = steady(Options::default());
+    rig.pass(1_000 * MS);
+    rig.elect(2);
+    rig.run(200 * MS);
+    let voters = vec![NodeId(1)];
+    rig.begin_change(2, ConfigAction::ReplaceVoters { voters, explicit_leave: false });
+    while rig.voters_at(1) != (vec![1], vec![]) {
+        rig.deliver(|_| true);
+    }
+    rig.lose_all();
+    rig.crash(2, 0);
+    rig.crash(3, 0);
+    let promise = rig.at(1).disk.hard.promise_ns / MS;
+    assert!(promise > 0, "it followed n2");
+    let took = until_it_leads(&mut rig);
+    assert!((promise..=promise + 2).contains(&took), "{took} ms for a promise of {promise}");
+}

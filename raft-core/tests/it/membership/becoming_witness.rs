@@ -1,0 +1,245 @@
+//! Data that is to be let go of, and a disk lost before that is decided.
+
+use raft_core::{
+    ConfigAction, Incarnation, Input, Lifecycle, LogIndex, Membership, Message, NodeId,
+    OperationFailure, Options, Role,
+};
+
+use crate::{membership::changes::*, rig::*};
+
+fn to_witness(node: u64) -> ConfigAction {
+    ConfigAction::ToWitness { node: NodeId(node) }
+}
+
+fn add_witness(node: u64) -> ConfigAction {
+    ConfigAction::AddVoter { node: NodeId(node), incarnation: Incarnation(0), witness: true }
+}
+
+/// Whoever of `side` leads, once it has committed a write.
+fn works_among(rig: &mut Rig, side: &[u64]) -> u64 {
+    let leader = side.iter().copied().find(|id| rig.node(*id).role() == Role::Leader);
+    let leader = leader.expect("somebody leads");
+    rig.propose(leader, "after");
+    rig.run(200 * MS);
+    let node = rig.node(leader);
+    assert_eq!(node.commit(), node.last().index, "{}", node.status());
+    leader
+}
+
+/// n2 alone hears from n1 that the change is decided, and lets go; then n1 is lost.
+fn tell_only_n2(rig: &mut Rig) {
+    rig.deliver(|e| e.to.0 != 1);
+    rig.deliver(|e| e.to.0 == 1);
+    rig.pass(60 * MS);
+    rig.tick(1);
+    rig.deliver(|e| e.to.0 == 2);
+    assert_eq!((rig.commit(2), rig.commit(3)), (rig.commit(1), rig.commit(1) - 1));
+    rig.lose_all();
+    rig.at(1).up = false;
+}
+
+/// Who lacks entries is sent one at a time.
+fn one_by_one() -> Options {
+    let mut options = plain();
+    options.append_bytes_max = 1;
+    options
+}
+
+#[test]
+fn a_voter_keeps_its_data_if_the_disk_beside_it_is_lost() {
+    let mut rig = led();
+    let ticket = rig.begin_change(1, to_witness(2));
+    rig.deliver(|e| e.to.0 == 2);
+    rig.at(3).up = false;
+    rig.run(3_000 * MS);
+    assert_eq!(rig.ended(1, ticket), Some(Err(OperationFailure::Overruled)));
+    assert_eq!(works_among(&mut rig, &[1, 2]), 1);
+    assert_eq!(rig.node(2).membership(), Membership::Voter);
+    assert_eq!(rig.servers[1].machine, rig.servers[0].machine, "two copies as before");
+    // The lost one is replaced, and then the change can be made.
+    rig.carry(1, remove(3));
+    let ticket = rig.begin_change(1, to_witness(2));
+    rig.run(100 * MS);
+    assert!(matches!(rig.ended(1, ticket), Some(Ok(_))));
+}
+
+#[test]
+fn a_new_leader_takes_the_change_back_that_it_finds() {
+    // Whether it was to let go of its own data or of that of another.
+    for (witness, other) in [(2, 3), (3, 2)] {
+        let mut rig = led();
+        rig.begin_change(1, to_witness(witness));
+        rig.deliver(|e| e.to.0 != 1);
+        rig.lose_all();
+        rig.at(1).up = false;
+        rig.run(6_000 * MS);
+        works_among(&mut rig, &[2, 3]);
+        for id in [witness, other] {
+            assert_eq!(rig.node(id).membership(), Membership::Voter);
+        }
+        assert_eq!(rig.servers[1].machine, rig.servers[2].machine);
+        rig.at(1).up = true;
+        rig.run(1_000 * MS);
+        assert_eq!(rig.node(1).membership(), Membership::Voter);
+        assert_eq!(rig.servers[0].machine, rig.servers[2].machine);
+    }
+}
+
+#[test]
+fn what_an_earlier_leader_has_decided_is_not_taken_back() {
+    let mut rig = led();
+    rig.begin_change(1, to_witness(2));
+    tell_only_n2(&mut rig);
+    rig.run(3_000 * MS);
+    assert_eq!(works_among(&mut rig, &[2, 3]), 3);
+    assert_eq!(rig.node(2).membership(), Membership::Witness);
+}
+
+#[test]
+fn nor_is_it_if_who_has_let_go_cannot_say_so() {
+    // n2 speaks level 0, which has no word for how far it is.
+    let mut rig = led();
+    rig.begin_change(1, to_witness(2));
+    tell_only_n2(&mut rig);
+    let end = rig.now.plus(5_000 * MS);
+    while rig.now < end {
+        while !rig.net.is_empty() {
+            for envelope in rig.net.iter_mut().filter(|e| e.from.0 == 2) {
+                if let Message::AppendReply(reply) = &mut envelope.message {
+                    reply.applied = LogIndex(0);
+                }
+            }
+            rig.deliver(|_| true);
+        }
+        rig.pass(10 * MS);
+        for id in [2, 3] {
+            rig.step(id, Input::Tick).unwrap();
+        }
+    }
+    assert_eq!(works_among(&mut rig, &[2, 3]), 3);
+    assert_eq!(rig.node(2).membership(), Membership::Witness);
+}
+
+#[test]
+fn nor_if_who_has_let_go_is_away() {
+    // Three of five are a majority without n1, which decided it, and n2.
+    let mut rig = Rig::joined_by(4, 1, plain());
+    rig.elect_among(1, &[1, 2, 3, 4]);
+    rig.carry(1, add_witness(5));
+    rig.run(100 * MS);
+    rig.begin_change(1, to_witness(2));
+    tell_only_n2(&mut rig);
+    rig.at(2).up = false;
+    rig.run(5_000 * MS);
+    let leader = works_among(&mut rig, &[3, 4]);
+    // Were it to hold data again, it could not vote now before it is given some.
+    rig.at(leader).up = false;
+    rig.at(2).up = true;
+    rig.run(5_000 * MS);
+    works_among(&mut rig, &[7 - leader]);
+}
+
+#[test]
+fn a_voter_that_lags_keeps_its_data_too() {
+    let mut rig = Rig::with(3, one_by_one());
+    rig.elect(1);
+    rig.at(3).up = false;
+    let ticket = rig.begin_change(1, to_witness(2));
+    rig.run(100 * MS);
+    rig.at(2).slow_disk = true;
+    for _ in 0..5 {
+        rig.propose(1, "x");
+    }
+    rig.run(3_000 * MS);
+    // It is taken back and decided without n2, whose log ends between the two.
+    rig.crash(2, 0);
+    rig.at(2).slow_disk = false;
+    rig.lose_all();
+    rig.at(3).up = true;
+    rig.run(1_000 * MS);
+    assert_eq!(rig.ended(1, ticket), Some(Err(OperationFailure::Overruled)));
+    rig.restart(2);
+    rig.run(100 * MS);
+    assert_eq!(rig.node(2).lifecycle(), Lifecycle::Running, "it needs no snapshot");
+    assert_eq!(rig.servers[1].machine, rig.servers[0].machine);
+}
+
+#[test]
+fn who_asked_for_the_change_hears_that_it_was_taken_back() {
+    let mut rig = Rig::with(3, one_by_one());
+    rig.elect(1);
+    let ticket = rig.begin_change(1, to_witness(2));
+    rig.deliver(|e| e.to.0 != 1);
+    rig.lose_all();
+    rig.at(1).up = false;
+    rig.run(1_000 * MS);
+    let leader = if rig.node(2).role() == Role::Leader { 2 } else { 3 };
+    rig.propose(leader, "between");
+    rig.run(3_000 * MS);
+    rig.at(1).up = true;
+    rig.run(1_000 * MS);
+    assert_eq!(rig.ended(1, ticket), Some(Err(OperationFailure::Overruled)));
+}
+
+#[test]
+fn a_voter_leaves_although_the_disk_that_was_to_hold_its_data_is_lost() {
+    let mut rig = Rig::joined_by(3, 1, plain());
+    rig.elect_among(1, &[1, 2, 3]);
+    rig.carry(1, add_witness(4));
+    rig.run(100 * MS);
+    let ticket = rig.begin_change(1, remove(2));
+    rig.at(3).up = false;
+    rig.run(500 * MS);
+    assert_eq!(rig.ended(1, ticket), None, "it may still come back");
+    rig.run(3_000 * MS);
+    assert!(matches!(rig.ended(1, ticket), Some(Ok(_))), "{}", rig.node(1).status());
+    assert_eq!(works_among(&mut rig, &[1, 4]), 1);
+}
+
+#[test]
+fn who_has_no_vote_yet_is_what_it_was_last_asked_for_as() {
+    let mut rig = Rig::joined_by(3, 1, plain());
+    rig.elect_among(1, &[1, 2, 3]);
+    rig.propose(1, "before");
+    rig.at(4).up = false;
+    let without = rig.begin_change(1, add_witness(4));
+    rig.deliver_among(&[1, 2, 3]);
+    let with = rig.begin_change(1, add_voter(4));
+    assert_eq!(rig.ended(1, without), Some(Err(OperationFailure::Overruled)));
+    rig.at(4).up = true;
+    rig.run(1_000 * MS);
+    assert!(matches!(rig.ended(1, with), Some(Ok(_))), "{}", rig.node(1).status());
+    assert_eq!(rig.node(4).membership(), Membership::Voter);
+    assert_eq!(rig.servers[3].machine, rig.servers[0].machine);
+}
+
+#[test]
+fn a_learner_that_holds_stubs_gets_data_before_it_votes() {
+    let mut rig = Rig::joined_by(3, 1, plain());
+    rig.elect_among(1, &[1, 2, 3]);
+    rig.propose(1, "before");
+    let action =
+        ConfigAction::AddLearner { node: NodeId(4), incarnation: Incarnation(0), witness: true };
+    rig.carry(1, action);
+    rig.propose(1, "as a stub");
+    rig.run(100 * MS);
+    assert_eq!(rig.node(4).membership(), Membership::Witness);
+    let ticket = rig.begin_change(1, add_voter(4));
+    rig.deliver(|_| true);
+    assert_eq!(rig.node(4).lifecycle(), Lifecycle::Quarantined, "it waits for a snapshot");
+    assert_eq!(rig.ended(1, ticket), None);
+    rig.run(10_000 * MS);
+    assert!(matches!(rig.ended(1, ticket), Some(Ok(_))), "{}", rig.node(1).status());
+    assert_eq!(rig.node(4).membership(), Membership::Voter);
+    assert_eq!(rig.servers[3].machine, rig.servers[0].machine);
+    // And back, and back again, without being asked to leave.
+    for (action, membership) in
+        [(add_witness(4), Membership::Witness), (add_voter(4), Membership::Voter)]
+    {
+        rig.carry(1, ConfigAction::Demote { node: NodeId(4) });
+        rig.begin_change(1, action);
+        rig.run(10_000 * MS);
+        assert_eq!(rig.node(4).membership(), membership, "{}", rig.node(1).status());
+        assert_eq!(rig.voters_at(1).0, [1, 2, 3, 4]);
+    }
+}

@@ -1,0 +1,8 @@
+//! Membership changes, learners and witnesses.
+
+pub(crate) mod becoming_witness;
+pub(crate) mod changes;
+pub(crate) mod joint;
+pub(crate) mod removal;
+pub(crate) mod returning;
+pub(crate) mod witness;

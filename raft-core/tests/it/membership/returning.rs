@@ -1,0 +1,322 @@
+//! Members that come back with an empty disk, or another one: they are brought up, and nobody counts on
+//! their vote before they can give it.
+
+use raft_core::{
+    ChangeError, ConfigAction, Configuration, Incarnation, Input, Lifecycle, Membership, Message,
+    NodeId, OperationFailure, OperationTicket, Options, Readiness, Role,
+};
+
+use crate::{
+    election::liveness::{leader, steady},
+    membership::changes::*,
+    rig::*,
+};
+
+#[test]
+fn a_wiped_member_under_its_old_incarnation_has_no_vote_before_it_is_level() {
+    // n1 founded the group alone; what it is sent first says so.
+    let mut rig = Rig::joined_by(1, 2, plain());
+    rig.elect_among(1, &[1]);
+    for id in [2, 3] {
+        rig.carry(1, add_voter(id));
+        rig.run(300 * MS);
+    }
+    rig.elect(2);
+    rig.carry(2, remove(1));
+    rig.run(300 * MS);
+    rig.crash(1, 0);
+    let hard = hard_state(1);
+    let server = rig.at(1);
+    server.disk = Disk::empty(hard);
+    server.blank = true;
+    rig.restart(1);
+    rig.begin_change(2, add_voter(1));
+    for _ in 0..50 {
+        if rig.node(1).configuration_in_force_ref() == &Configuration::default() {
+            rig.tick(2);
+            rig.deliver(|_| true);
+        }
+    }
+    rig.lose_all();
+    rig.crash(2, 0);
+    for _ in 0..20 {
+        rig.tick(1);
+    }
+    assert_eq!(rig.node(1).role(), Role::Follower, "it knows a group of one, and it is not that");
+    rig.restart(2);
+    rig.run(5_000 * MS);
+    let leader = leader(&rig).unwrap();
+    rig.carry(leader, add_voter(1));
+    rig.run(1_000 * MS);
+    assert_eq!(rig.node(1).membership(), Membership::Voter);
+}
+
+/// n3 leaves a group of three, led by n1, and comes back with its disk or with an empty one.
+fn comes_back(wiped: bool) -> (Rig, OperationTicket) {
+    let mut rig = steady(Options::default());
+    rig.propose(1, "x");
+    rig.run(100 * MS);
+    rig.carry(1, remove(3));
+    rig.crash(3, 0);
+    if wiped {
+        let server = rig.at(3);
+        server.disk = Disk::empty(hard_state(3));
+        server.blank = true;
+    }
+    rig.restart(3);
+    let ticket = rig.begin_change(1, add_voter(3));
+    rig.run(1_000 * MS);
+    (rig, ticket)
+}
+
+#[test]
+fn a_member_that_returns_is_refused_if_its_disk_was_emptied() {
+    let (mut rig, ticket) = comes_back(false);
+    assert!(matches!(rig.ended(1, ticket), Some(Ok(_))));
+    assert_eq!(rig.node(3).membership(), Membership::Voter);
+
+    let (mut rig, ticket) = comes_back(true);
+    assert_eq!(rig.ended(1, ticket), Some(Err(OperationFailure::Emptied)));
+    assert_eq!(rig.node(3).membership(), Membership::Learner);
+    let promote = ConfigAction::Promote { node: NodeId(3), if_ready: false };
+    assert_eq!(rig.change(1, promote), Err(ChangeError::NotReady(Readiness::Emptied)));
+    // As the reason says: under an incarnation never used before.
+    rig.carry(1, remove(3));
+    rig.crash(3, 0);
+    rig.restart_on_new_disk(3, Incarnation(999));
+    let (node, incarnation) = (NodeId(3), Incarnation(999));
+    rig.carry(1, ConfigAction::AddVoter { node, incarnation, witness: false });
+    rig.run(1_000 * MS);
+    assert_eq!(rig.node(3).membership(), Membership::Voter);
+}
+
+#[test]
+fn what_a_member_said_before_it_held_anything_does_not_empty_its_disk() {
+    let mut rig = Rig::with(2, Options::default());
+    rig.elect(1);
+    rig.run(200 * MS);
+    let third = rig.add_blank();
+    let ticket = rig.begin_change(1, add_voter(third));
+    let asks = |e: &raft_core::Envelope| match &e.message {
+        Message::AppendReply(reply) => {
+            e.from.0 == third && reply.result == raft_core::AppendResult::NeedSnapshot
+        }
+        _ => false,
+    };
+    let mut late = None;
+    for _ in 0..100 {
+        late = late.or_else(|| rig.net.iter().find(|e| asks(e)).cloned());
+        rig.deliver(|_| true);
+        rig.pass(10 * MS);
+        for id in rig.ids() {
+            rig.step(id, Input::Tick).unwrap();
+        }
+    }
+    rig.run(500 * MS);
+    assert!(matches!(rig.ended(1, ticket), Some(Ok(_))));
+    rig.carry(1, remove(third));
+    // It comes back with the disk it had, and a copy of its first words is still under way.
+    let ticket = rig.begin_change(1, add_voter(third));
+    rig.receive(late.expect("it was empty once")).unwrap();
+    rig.run(1_000 * MS);
+    assert!(matches!(rig.ended(1, ticket), Some(Ok(_))), "{:?}", rig.ended(1, ticket));
+    assert_eq!(rig.node(third).membership(), Membership::Voter);
+}
+
+#[test]
+fn a_new_disk_that_nobody_announced_says_so() {
+    let mut rig = steady(Options::default());
+    rig.crash(3, 0);
+    rig.restart_on_new_disk(3, Incarnation(999));
+    assert_eq!(rig.node(3).lifecycle(), Lifecycle::Running);
+    rig.run(1_000 * MS);
+    assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined);
+    rig.carry(1, remove(3));
+    let (node, incarnation) = (NodeId(3), Incarnation(999));
+    rig.carry(1, ConfigAction::AddVoter { node, incarnation, witness: false });
+    rig.run(1_000 * MS);
+    assert_eq!(rig.node(3).lifecycle(), Lifecycle::Running, "the group knows of it now");
+}
+
+#[test]
+fn a_leader_with_a_replaced_disk_takes_in_others() {
+    // The newest snapshot is of the time of its first disk.
+    let mut rig = Rig::joined_by(1, 1, plain());
+    rig.elect_among(1, &[1]);
+    rig.carry(1, add_voter(2));
+    rig.run(300 * MS);
+    rig.step(1, Input::TakeSnapshot).unwrap();
+    rig.carry(1, remove(2));
+    rig.run(300 * MS);
+    let mut hard = hard_state(2);
+    hard.incarnation = Incarnation(999);
+    rig.crash(2, 0);
+    let server = rig.at(2);
+    server.disk = Disk::empty(hard);
+    server.blank = true;
+    rig.restart(2);
+    let (node, incarnation) = (NodeId(2), Incarnation(999));
+    rig.carry(1, ConfigAction::AddVoter { node, incarnation, witness: false });
+    rig.run(300 * MS);
+    rig.elect(2);
+    let third = rig.add_blank();
+    rig.carry(2, add_voter(third));
+    rig.run(300 * MS);
+    assert_eq!(rig.node(third).membership(), Membership::Voter);
+}
+
+/// n1 leads n2. n3 was a learner and is removed; its disk, 103, has made way for an empty one, 999.
+/// n1 has a snapshot of index 1, and both have one of index 2, which names the old disk.
+fn with_a_new_disk() -> Rig {
+    let mut rig = Rig::joined_by(2, 1, plain());
+    rig.elect_among(1, &[1, 2]);
+    rig.step(1, Input::TakeSnapshot).unwrap();
+    assert_eq!(rig.carry(1, third_as_learner(103, false)), 2);
+    for id in [1, 2] {
+        rig.step(id, Input::TakeSnapshot).unwrap();
+    }
+    rig.carry(1, remove(3));
+    rig.crash(3, 0);
+    rig.restart_on_new_disk(3, Incarnation(999));
+    rig
+}
+
+fn third_as_learner(incarnation: u64, witness: bool) -> ConfigAction {
+    ConfigAction::AddLearner { node: NodeId(3), incarnation: Incarnation(incarnation), witness }
+}
+
+/// n1 brings up n3 as far as the snapshot that names its old disk; what follows is lost.
+fn give_the_snapshot(rig: &mut Rig) {
+    for _ in 0..100 {
+        rig.tick(1);
+        rig.deliver(|_| true);
+        rig.deliver_parcels();
+        if let Some(image) = &rig.at(3).disk.snapshot {
+            assert_eq!(image.meta.configuration.incarnation(NodeId(3)), Incarnation(103));
+            return rig.lose_all();
+        }
+    }
+    panic!("n3 is sent no snapshot");
+}
+
+#[track_caller]
+fn third_is_brought_up(rig: &mut Rig) {
+    rig.run(3_000 * MS);
+    let leader = leader(rig).unwrap();
+    assert_eq!(rig.progress(leader, 3).0, rig.node(leader).last().index.0);
+    assert_eq!(rig.node(3).lifecycle(), Lifecycle::Running);
+}
+
+#[test]
+fn who_returns_unstated_is_brought_up_by_the_next_leader_too() {
+    let mut rig = with_a_new_disk();
+    rig.begin_change(1, add_learner(3));
+    give_the_snapshot(&mut rig);
+    rig.elect_among(2, &[1, 2]);
+    third_is_brought_up(&mut rig);
+}
+
+#[test]
+fn who_returns_unstated_is_brought_up_though_its_old_disk_is_heard_first() {
+    let mut rig = with_a_new_disk();
+    rig.begin_change(1, add_learner(3));
+    let mut late = envelope(3, 1, 1, matched(2, 1));
+    late.from_incarnation = Incarnation(103);
+    rig.receive(late).unwrap();
+    third_is_brought_up(&mut rig);
+}
+
+#[test]
+fn who_returns_unstated_is_brought_up_from_a_snapshot_without_data() {
+    let mut rig = with_a_new_disk();
+    rig.begin_change(1, third_as_learner(0, true));
+    give_the_snapshot(&mut rig);
+    assert!(rig.node(3).snapshot().unwrap().lacks_data());
+    third_is_brought_up(&mut rig);
+}
+
+#[test]
+fn who_returns_unstated_is_brought_up_though_it_took_what_was_meant_for_its_old_disk() {
+    let mut rig = with_a_new_disk();
+    let early = rig.at(1).disk.older[0].clone();
+    rig.stage(3, early, 1, 1).unwrap();
+    // The first makes it level, the second names the old disk.
+    for entries in [entries(1, &[]), rig.entries_of(1, 2, 2)] {
+        let mut old = envelope(1, 3, 1, append((1, 1), &[], 1, 1));
+        let Message::AppendEntries(append) = &mut old.message else { unreachable!() };
+        (append.entries, old.to_incarnation) = (entries, Incarnation(0));
+        rig.receive(old).unwrap();
+    }
+    assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined);
+    rig.elect_among(2, &[1, 2]);
+    rig.begin_change(2, add_learner(3));
+    third_is_brought_up(&mut rig);
+}
+
+/// n3 hears heartbeats and answers them, and gets no entry.
+fn starve(rig: &mut Rig, leader: u64) {
+    for _ in 0..10 {
+        rig.tick(leader);
+        for _ in 0..4 {
+            rig.take(|e| e.to.0 == 3 && is_append(e) && !as_append(&e.message).entries.is_empty());
+            rig.deliver(|_| true);
+        }
+    }
+}
+
+#[test]
+fn nobody_counts_on_a_voter_that_knows_its_seat_and_is_not_level() {
+    let mut rig = with_a_new_disk();
+    rig.begin_change(1, third_as_learner(999, false));
+    give_the_snapshot(&mut rig);
+    starve(&mut rig, 1);
+    rig.begin_change(1, promote(3));
+    let seat = rig.node(1).last().index.0;
+    starve(&mut rig, 1);
+    rig.begin_change(1, ConfigAction::Refresh);
+    starve(&mut rig, 1);
+    // It holds its seat and has run nothing, as one says that may not vote yet.
+    let mut behind = envelope(3, 1, 1, matched(seat, 1));
+    behind.from_incarnation = Incarnation(999);
+    rig.receive(behind).unwrap();
+    assert_eq!((rig.progress(1, 3).0, rig.commit(1)), (seat, seat + 1));
+    let refused = rig.change(1, remove(2));
+    assert!(matches!(refused, Err(ChangeError::WouldBreakQuorum { .. })), "{refused:?}");
+}
+
+#[test]
+fn a_voter_that_has_run_nothing_and_whose_disk_lags_is_alive_and_counts() {
+    let lagging = || {
+        let mut rig = Rig::with(3, Options::default());
+        rig.at(3).slow_apply = true;
+        rig.elect(1);
+        rig.run(200 * MS);
+        rig.at(3).slow_disk = true;
+        rig.propose(1, "x");
+        rig.run(200 * MS);
+        rig
+    };
+    assert!(lagging().change(1, remove(2)).is_ok(), "as at level 0, where none says how far it is");
+    let mut rig = lagging();
+    rig.crash(2, 0);
+    rig.run(2_000 * MS);
+    let refused = rig.change(1, remove(3));
+    assert!(matches!(refused, Err(ChangeError::WouldBreakQuorum { .. })), "{refused:?}");
+}
+
+#[test]
+fn the_next_leader_does_not_count_on_a_voter_that_has_not_read_of_its_return() {
+    let mut rig = with_a_new_disk();
+    rig.begin_change(1, third_as_learner(999, false));
+    give_the_snapshot(&mut rig);
+    starve(&mut rig, 1);
+    rig.begin_change(1, promote(3));
+    starve(&mut rig, 1);
+    rig.elect_among(2, &[1, 2]);
+    starve(&mut rig, 2);
+    assert_eq!((rig.node(3).last(), rig.node(3).lifecycle()), (at(1, 2), Lifecycle::Quarantined));
+    let refused = rig.change(2, remove(1));
+    assert!(matches!(refused, Err(ChangeError::WouldBreakQuorum { .. })), "{refused:?}");
+    third_is_brought_up(&mut rig);
+    rig.carry(2, remove(1));
+}

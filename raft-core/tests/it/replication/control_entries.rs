@@ -1,0 +1,217 @@
+//! Entries the core itself acts on, from a leader that is mistaken or means harm.
+//!
+//! Set up, act, check.
+
+use raft_core::{
+    Boot, BootError, ConfigAction, Entry, EntryKind, HaltReason, LogIndex, LogPosition, Message,
+    NodeId, Role,
+};
+
+use crate::{
+    membership::changes::{add_learner, add_voter, remove},
+    rig::*,
+};
+
+#[test]
+fn what_a_leader_may_leave_open_is_bounded() {
+    // A hostile leader's configurations are taken up to a bound, and go on when they commit.
+    let mut rig = Rig::new(3);
+    let entry = |index: u64| {
+        let kind = EntryKind::CONFIGURATION;
+        let payload = raft_core::Configuration::new((1..=3).map(NodeId)).unwrap().encode();
+        (at(1, index), Entry { kind, payload, ..Default::default() })
+    };
+    let entries = raft_core::Entries::collect((1..=1_500).map(entry)).unwrap();
+    let message = |commit, round| {
+        Message::AppendEntries(raft_core::AppendEntries {
+            previous: at(0, 0),
+            entries: entries.clone(),
+            commit: LogIndex(commit),
+            round,
+            void_transfer: 0,
+        })
+    };
+    rig.tell(2, 1, 1, message(0, 1)).unwrap();
+    assert_eq!(rig.only_reply(1), matched(1_024, 1));
+    rig.tell(2, 1, 1, message(1_000, 2)).unwrap();
+    rig.tell(2, 1, 1, message(1_000, 3)).unwrap();
+    assert_eq!((rig.node(1).last().index.0, rig.node(1).halted()), (1_500, None));
+}
+
+#[test]
+fn a_blank_configuration_halts_and_one_of_a_newer_format_disables() {
+    let blank = raft_core::Configuration::default().encode();
+    for (payload, readable) in [(blank, true), (bytes::Bytes::from_static(b"\x09"), false)] {
+        let mut rig = Rig::new(3);
+        let kind = EntryKind::CONFIGURATION;
+        let entry = Entry { kind, payload, ..Default::default() };
+        let message = Message::AppendEntries(raft_core::AppendEntries {
+            previous: at(0, 0),
+            entries: raft_core::Entries::collect([(at(1, 1), entry)]).unwrap(),
+            commit: LogIndex(0),
+            round: 1,
+            void_transfer: 0,
+        });
+        rig.tell(2, 1, 1, message).unwrap();
+        let index = LogIndex(1);
+        let halted = readable.then_some(HaltReason::UnreadableEntry { index });
+        assert_eq!(rig.node(1).halted(), halted);
+        let kind = kind.0;
+        let disabled = raft_core::DisableReason::UnsupportedEntry { index, kind };
+        assert_eq!(rig.node(1).disabled(), (!readable).then_some(disabled));
+    }
+}
+
+#[test]
+fn settings_that_are_left_out_are_missed_too() {
+    // An older election timeout would be a shorter promise than the one a lease counts on.
+    let mut rig = Rig::new(3);
+    rig.elect(1);
+    let slow = with(|o| o.election_max_ns *= 2).settings();
+    rig.carry(1, ConfigAction::SetSettings(slow));
+    let at = rig.commit(1);
+    rig.crash(2, 0);
+    let refused = rig.restart_with(2, |boot| boot.marks.retain(|(p, _)| p.index.0 < at));
+    assert_eq!(refused.err(), Some(BootError::MarkLeftOut { index: LogIndex(at) }));
+    rig.restart_with(2, |_| ()).unwrap();
+    assert_eq!(rig.node(2).settings().election_max_ns, slow.election_max_ns);
+}
+
+#[test]
+fn a_log_marker_is_still_missed_after_a_newer_one_was_cut_off() {
+    // Found by the simulator: the hard state then knew of none.
+    let mut rig = Rig::joined_by(3, 1, plain());
+    rig.elect_among(1, &[1, 2, 3]);
+    let slow = with(|o| o.election_max_ns *= 2).settings();
+    rig.carry(1, ConfigAction::SetSettings(slow));
+    let index = LogIndex(rig.commit(1));
+    rig.begin_change(1, add_learner(4));
+    rig.deliver_among(&[1, 4]);
+    assert!(rig.node(1).last().index > index, "on the disk of the leader alone");
+    rig.elect_among(2, &[2, 3]);
+    rig.run(1_000 * MS);
+    assert_eq!(rig.node(1).configuration_index(), LogIndex::ZERO, "it was cut off");
+    rig.crash(1, 0);
+    let refused = rig.restart_with(1, |boot| boot.marks.clear());
+    assert_eq!(refused.err(), Some(BootError::MarkLeftOut { index }));
+}
+
+#[test]
+fn a_node_that_was_not_told_of_a_configuration_halts_where_it_finds_it() {
+    // Else it would go on counting by the voters before it, and two majorities might not meet.
+    for told in [true, false] {
+        let mut rig = Rig::new(5);
+        rig.elect(1);
+        rig.carry(1, remove(5));
+        let index = rig.node(1).status().configuration_index;
+        rig.crash(2, 0);
+        let refused = rig.restart_with(2, |boot| boot.marks.clear());
+        assert_eq!(refused.err(), Some(BootError::MarkLeftOut { index }));
+        // The hard states of earlier releases do not say that there is one.
+        let earlier = |boot: &mut Boot| {
+            boot.hard_state.marker = LogPosition::ZERO;
+            boot.marks.retain(|_| told);
+        };
+        rig.restart_with(2, earlier).unwrap();
+        rig.run(200 * MS);
+        let halted = rig.node(2).halted();
+        assert_eq!(halted, (!told).then_some(HaltReason::MarkNotTold { index }));
+    }
+}
+
+/// n1 leads three, with n4 and n5 outside. Machines fail at the second command, which is skipped
+/// below a change of settings and two of members: `(index, kind)` of each log marker.
+fn marked() -> (Rig, Vec<(u64, EntryKind)>) {
+    let mut rig = Rig::joined_by(3, 2, plain());
+    rig.elect_among(1, &[1, 2, 3]);
+    let all = [1, 2, 3, 4, 5];
+    all.iter().for_each(|id| rig.at(*id).poison = Some("poison"));
+    let slow = with(|o| o.election_max_ns = 600 * MS).settings();
+    rig.carry(1, ConfigAction::SetSettings(slow));
+    rig.carry(1, add_learner(4));
+    rig.propose(1, "poison");
+    rig.deliver_all();
+    let failure = rig.node(1).apply_halted().unwrap();
+    let now = rig.now;
+    rig.at(1).node.skip_entry(now, failure.index, failure.digest.unwrap()).unwrap();
+    rig.drain(1);
+    rig.run(100 * MS);
+    for id in [1, 2, 3, 4] {
+        rig.crash(id, 0);
+        rig.restart(id);
+    }
+    // Who joins is given a snapshot, so that it does not run what is skipped; n2 takes none.
+    rig.elect_among(3, &[1, 2, 3]);
+    rig.run(1_000 * MS);
+    rig.carry(3, add_voter(5));
+    let log = &rig.at(2).disk.log;
+    // The first leader tells the settings that all begin with: those are missed by nobody.
+    let marks = log.iter().skip(1).filter(|(_, entry)| entry.kind.is_mark());
+    let marks = marks.map(|(at, entry)| (at.index.0, entry.kind)).collect();
+    (rig, marks)
+}
+
+/// After a driver that gave the newest configuration alone: two leaders took writes.
+#[test]
+fn each_log_marker_that_is_left_out_is_missed() {
+    let (mut rig, marks) = marked();
+    for kind in [EntryKind::CONFIGURATION, EntryKind::SETTINGS, EntryKind::SKIP] {
+        assert!(marks.iter().rev().skip(1).any(|mark| mark.1 == kind), "{marks:?}");
+    }
+    rig.crash(2, 0);
+    let start = |rig: &mut Rig, keep: &dyn Fn(LogPosition, &Entry) -> bool| {
+        rig.restart_with(2, |boot: &mut Boot| boot.marks.retain(|(at, entry)| keep(*at, entry)))
+    };
+    for (index, _) in &marks {
+        let index = LogIndex(*index);
+        let refused = start(&mut rig, &|at, _| at.index != index);
+        assert_eq!(refused, Err(BootError::MarkLeftOut { index }));
+    }
+    let newest = LogIndex(marks.last().unwrap().0);
+    assert!(start(&mut rig, &|at, _| at.index == newest).is_err(), "the newest is not enough");
+    assert!(start(&mut rig, &|_, entry| entry.kind == EntryKind::CONFIGURATION).is_err());
+    start(&mut rig, &|_, _| true).unwrap();
+    rig.run(6_000 * MS);
+    let leader = rig.ids().into_iter().find(|id| rig.node(*id).role() == Role::Leader);
+    let leader = leader.unwrap();
+    let ticket = rig.propose(leader, "after");
+    rig.run(300 * MS);
+    assert!(rig.applied(leader).iter().any(|(_, told)| *told == Some(ticket.0)), "it is written");
+    let machine = rig.at(leader).machine;
+    assert_eq!(rig.at(2).machine, machine);
+}
+
+/// What a snapshot covers need not be told, whichever of the two was written last.
+#[test]
+fn log_markers_below_a_snapshot_are_missed_by_nobody() {
+    let (mut rig, marks) = marked();
+    let now = rig.now;
+    rig.at(2).node.take_snapshot(now).unwrap();
+    rig.drain(2);
+    rig.crash(2, 0);
+    assert!(rig.at(2).disk.hard.marker.index.0 == marks.last().unwrap().0);
+    assert_eq!(rig.at(2).disk.hard.markers().len(), marks.len() - 1);
+    rig.restart_with(2, |boot| assert_eq!(boot.marks, [])).unwrap();
+    rig.run(2_000 * MS);
+    assert_eq!(rig.node(2).halted(), None);
+}
+
+#[test]
+fn what_is_read_back_is_compared_with_what_boot_was_told() {
+    // Hard states of earlier releases name the newest log marker, or none.
+    let (mut rig, marks) = marked();
+    rig.crash(2, 0);
+    let disk = rig.at(2).disk.clone();
+    for (index, kind) in &marks[..marks.len() - 1] {
+        rig.at(2).disk = disk.clone();
+        let earlier = |boot: &mut Boot| {
+            boot.hard_state.set_markers(Vec::new());
+            boot.marks.retain(|(at, _)| at.index.0 != *index);
+        };
+        rig.restart_with(2, earlier).unwrap();
+        rig.run(400 * MS);
+        let why = HaltReason::MarkNotTold { index: LogIndex(*index) };
+        assert_eq!(rig.node(2).halted(), Some(why), "{kind}");
+        rig.crash(2, 0);
+    }
+}

@@ -1,0 +1,98 @@
+//! A lock service: one worker at a time, and the next is told when it is its turn.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use raft_core::{
+    Options,
+    rsm::{Applying, Fired, Machine, Serde, SessionId},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{rig::MS, rsm::clients::Town};
+
+#[derive(Default, Serialize, Deserialize)]
+struct Devices(BTreeMap<String, Device>);
+
+#[derive(Default, Serialize, Deserialize)]
+struct Device {
+    /// Who uses it, then who waits.
+    users: VecDeque<SessionId>,
+    /// Counts its users: the device refuses whoever comes with a lower number than the last.
+    turn: u64,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Command {
+    Use(String),
+    Leave(String),
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+enum Place {
+    Yours { turn: u64 },
+    Behind(usize),
+    None,
+}
+
+impl Device {
+    fn leave(&mut self, user: SessionId) {
+        self.turn += u64::from(self.users.front() == Some(&user));
+        self.users.retain(|other| *other != user);
+    }
+}
+
+impl Machine for Devices {
+    type Command = Command;
+    type Reply = Place;
+    type Query = String;
+    type Answer = Option<SessionId>;
+    fn apply(&mut self, at: &Applying, command: Command) -> Place {
+        let Some(user) = at.session else { return Place::None };
+        match command {
+            Command::Use(name) => {
+                let device = self.0.entry(name).or_default();
+                if !device.users.contains(&user) {
+                    device.users.push_back(user);
+                }
+                match device.users.iter().position(|other| *other == user) {
+                    Some(0) => Place::Yours { turn: device.turn },
+                    place => Place::Behind(place.unwrap_or_default()),
+                }
+            }
+            Command::Leave(name) => {
+                self.0.entry(name).or_default().leave(user);
+                Place::None
+            }
+        }
+    }
+    fn query(&self, name: String) -> Option<SessionId> {
+        self.0.get(&name)?.users.front().copied()
+    }
+    fn session_ended(&mut self, _: &Applying, user: SessionId) {
+        self.0.values_mut().for_each(|device| device.leave(user));
+    }
+}
+
+fn printer(command: fn(String) -> Command) -> Command {
+    command("printer".to_owned())
+}
+
+#[test]
+fn the_printer_is_handed_on_and_its_old_user_is_known_by_its_turn() {
+    let mut town = Town::new(Options::default(), 3, || Serde(Devices::default()));
+    town.open();
+    assert_eq!(town.call(0, printer(Command::Use)), Place::Yours { turn: 0 });
+    assert_eq!(town.call(1, printer(Command::Use)), Place::Behind(1));
+    assert_eq!(town.call(2, printer(Command::Use)), Place::Behind(2));
+    let (turn, user) = town.watch(1, "printer".to_owned());
+    assert_eq!(user, town.clients[0].session());
+    // The user's line is cut: it still thinks that the printer is its own.
+    town.asleep.insert(0);
+    town.fired.clear();
+    town.wait(11_000 * MS);
+    assert!(matches!(&town.fired[..], [(1, watch, Fired::Changed { .. })] if *watch == turn));
+    // What the old one sends now comes with a lower number, and is refused by the printer.
+    assert_eq!(town.call(1, printer(Command::Use)), Place::Yours { turn: 1 });
+    town.call(1, printer(Command::Leave));
+    assert_eq!(town.call(2, printer(Command::Use)), Place::Yours { turn: 2 });
+}

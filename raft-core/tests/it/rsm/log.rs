@@ -1,0 +1,138 @@
+//! One log is one state, in whatever batches it is applied and from whatever snapshot.
+
+use bytes::Bytes;
+use raft_core::{
+    BootId, Input, Instant, Options, Output, SnapshotMeta,
+    driver::MemoryLog,
+    rsm::{Applying, Event, Machine, Replica, Response, Serde, SessionId, Write},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    rig::{MS, with},
+    rsm::world::World,
+};
+
+/// Keeps all it was told: equal states mean equal replies, in equal order, at equal times.
+#[derive(Default, Serialize, Deserialize)]
+struct Diary {
+    live: Vec<SessionId>,
+    lines: Vec<(u64, u64, Option<SessionId>, u64)>,
+}
+
+impl Machine for Diary {
+    type Command = u64;
+    type Reply = (u64, usize);
+    type Query = ();
+    type Answer = ();
+    fn apply(&mut self, at: &Applying, command: u64) -> (u64, usize) {
+        self.live.extend(at.session.filter(|session| !self.live.contains(session)));
+        self.lines.push((at.index.0, at.now_ns, at.session, command));
+        // What a command finds depends on who is still there.
+        (at.now_ns, self.live.len())
+    }
+    fn query(&self, (): ()) {}
+    fn session_ended(&mut self, at: &Applying, session: SessionId) {
+        self.live.retain(|live| *live != session);
+        self.lines.push((at.index.0, at.now_ns, Some(session), u64::MAX));
+    }
+}
+
+/// A log with sessions that come, repeat themselves and expire.
+fn lively(seed: u64) -> MemoryLog {
+    let mut world = World::new(1, Options::default(), || Serde(Diary::default()));
+    world.dice.0 += seed;
+    let mut sessions = Vec::new();
+    for step in 0..300_u64 {
+        let roll = world.dice.below(100);
+        let write = match (roll, sessions.len() as u64) {
+            (0..15, _) | (_, 0) => Write::Open { nonce: u128::from(step / 3), ttl_ns: 0 },
+            (15..30, _) => Write::Run(step),
+            (30..35, open) => Write::Close { session: sessions[world.dice.below(open) as usize] },
+            (_, open) => Write::InSession {
+                session: sessions[world.dice.below(open) as usize],
+                serial: 1 + world.dice.below(9),
+                acknowledged: world.dice.below(3),
+                command: step,
+            },
+        };
+        if let Response::Opened { session, .. } = world.write(&write) {
+            sessions.push(session);
+        }
+        if world.dice.below(4) == 0 {
+            let pause = world.dice.below(500) * MS;
+            world.wait(pause);
+        }
+    }
+    world.hosts.swap_remove(0).disk.log
+}
+
+/// Runs the log to its end. Returns the state there, and the snapshots taken on the way.
+fn replay(
+    mut log: MemoryLog,
+    image: Option<Bytes>,
+    options: Options,
+) -> (Bytes, Vec<(SnapshotMeta, Bytes)>) {
+    let boot = log.boot(BootId(1_000), 1);
+    let end = boot.last.next(); // the opening entry of its own term
+    let machine = Serde(Diary::default());
+    let mut sut = Replica::boot(options, boot, machine, image, Instant(0)).unwrap();
+    let mut snapshots = Vec::new();
+    while sut.applied() < end {
+        let now = sut.deadline().unwrap();
+        sut.step(now, Input::Tick).unwrap();
+        while let Some(event) = sut.poll() {
+            match event {
+                Event::Output(Output::Persist(write)) => {
+                    log.write(&write).unwrap();
+                    sut.step(now, Input::Persisted(write.ack)).unwrap();
+                }
+                Event::Output(Output::ReadEntries(ask)) => {
+                    sut.step(now, log.answer(&ask)).unwrap();
+                }
+                Event::Save(save) => {
+                    let (data, meta, taken) = save.finish();
+                    snapshots.push((meta, data));
+                    sut.step(now, Input::SnapshotTaken(taken)).unwrap();
+                }
+                _ => {}
+            }
+        }
+    }
+    assert_eq!(sut.applied(), end);
+    (sut.machine_half().image().unwrap().into_bytes(), snapshots)
+}
+
+#[test]
+fn batches_do_not_matter() {
+    for seed in 0..4 {
+        let log = lively(seed);
+        let batches = |max| with(|o| o.apply_inflight_entries_max = max);
+        let (whole, _) = replay(log.clone(), None, Options::default());
+        for max in [1, 2, 7] {
+            let (state, _) = replay(log.clone(), None, batches(max));
+            assert!(state == whole, "seed {seed}, batches of {max}");
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_and_the_log_behind_it_are_the_log() {
+    let log = lively(9);
+    let options = with(|o| {
+        (o.snapshot_entries, o.snapshot_keep_entries) = (13, 10_000);
+        (o.retained_entries_max, o.apply_inflight_entries_max) = (10_000, 3);
+    });
+    let (whole, snapshots) = replay(log.clone(), None, options);
+    assert!(snapshots.len() > 15, "{}", snapshots.len());
+    for (meta, image) in snapshots {
+        let mut log = log.clone();
+        if meta.index() > log.last().index {
+            continue;
+        }
+        let index = meta.index();
+        log.snapshot_taken(meta).unwrap();
+        let (state, _) = replay(log, Some(image), Options::default());
+        assert!(state == whole, "from {index}");
+    }
+}

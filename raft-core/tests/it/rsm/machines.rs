@@ -1,0 +1,315 @@
+//! The machines that are ready to use.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use raft_core::{
+    LogIndex, Options,
+    rsm::{
+        Applying, Codec, Format, Machine, Plain, Response, SessionId, Write,
+        machines::{
+            Change, Changed, Counter, CounterCommand, Expect, Guard, Item, Kv, KvAnswer, KvCommand,
+            KvLimits, KvQuery, KvRefusal, KvReply, LockCommand, LockReply, Locks, Queue,
+            QueueAnswer, QueueCommand, QueueQuery, QueueReply, shard,
+        },
+    },
+};
+
+use crate::{
+    dice::Dice,
+    rig::{MS, with},
+    rsm::world::World,
+};
+
+fn key(number: u64) -> Bytes {
+    format!("key-{number:03}").into()
+}
+
+fn get(kv: &Kv, key: &Bytes) -> Option<Item> {
+    match kv.query(KvQuery::Get(key.clone())) {
+        KvAnswer::Item(item) => item,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn image<M: Format>(machine: &M) -> Bytes {
+    machine.capture().unwrap().collect::<Vec<_>>().concat().into()
+}
+
+#[test]
+fn versions_count_writes_and_begin_anew_with_the_key() {
+    let mut kv = Kv::default();
+    let mut put = |index, command| kv.apply(&Applying::at(LogIndex(index), 0), command);
+    let done = |previous, version, index| {
+        KvReply::Done(Changed::Put { previous, version, modified: LogIndex(index) })
+    };
+    assert_eq!(put(3, KvCommand::put("x", "a")), done(None, 1, 3));
+    assert_eq!(put(5, KvCommand::put("x", "a")), done(Some(1), 2, 5));
+    let gone = |previous| KvReply::Done(Changed::Deleted { previous });
+    assert_eq!(put(6, KvCommand::delete("x")), gone(Some(2)));
+    assert_eq!(put(7, KvCommand::delete("x")), gone(None));
+    assert_eq!(put(8, KvCommand::put("x", "b")), done(None, 1, 8));
+    let item = get(&kv, &"x".into()).unwrap();
+    assert_eq!((item.created, item.modified, item.version), (LogIndex(8), LogIndex(8), 1));
+}
+
+#[test]
+fn each_expectation_holds_exactly_when_it_says() {
+    let mut kv = Kv::default();
+    kv.apply(&Applying::at(LogIndex(4), 0), KvCommand::put("there", "v"));
+    let value = |value: &'static str| Expect::Value(value.into());
+    for (expect, there, gone) in [
+        (Expect::Absent, false, true),
+        (Expect::Present, true, false),
+        (Expect::Version(1), true, false),
+        (Expect::Version(0), false, false),
+        (Expect::Modified(LogIndex(4)), true, false),
+        (Expect::Modified(LogIndex(0)), false, false),
+        (value("v"), true, false),
+        (value(""), false, false),
+    ] {
+        for (key, holds) in [("there", there), ("gone", gone)] {
+            let cas = KvCommand::cas(expect.clone(), Change::put(key, "new"));
+            let mut copy = kv.clone();
+            let reply = copy.apply(&Applying::at(LogIndex(9), 0), cas);
+            assert_eq!(matches!(reply, KvReply::Done(_)), holds, "{expect:?} of {key}");
+            assert_eq!(image(&copy) != image(&kv), holds, "a mismatch changes nothing");
+        }
+    }
+}
+
+#[test]
+fn a_transaction_is_one_change_or_none() {
+    let mut kv = Kv::default();
+    let at = Applying::at(LogIndex(1), 0);
+    kv.apply(&at, KvCommand::put("a", "1"));
+    let guard = |key: &'static str, expect| Guard { key: key.into(), expect };
+    let mut transact = |guards: Vec<Guard>, then: Vec<Change>| {
+        let otherwise = vec![Change::put("missed", "")];
+        kv.apply(&at, KvCommand::Transact { guards, then, otherwise })
+    };
+    let both = vec![guard("a", Expect::Present), guard("b", Expect::Absent)];
+    let moves = || vec![Change::Delete("a".into()), Change::put("b", "1")];
+    let KvReply::Transacted { held: true, changed } = transact(both.clone(), moves()) else {
+        panic!("both hold")
+    };
+    assert_eq!(changed.len(), 2);
+    assert!(matches!(transact(both, moves()), KvReply::Transacted { held: false, .. }));
+    // One change of it is not allowed: nothing of it happens.
+    let refused = transact(vec![], vec![Change::put("c", "1"), Change::put_ephemeral("d", "1")]);
+    assert_eq!(refused, KvReply::Refused(KvRefusal::NeedsSession));
+    assert_eq!(kv.query(KvQuery::Count), KvAnswer::Count(2));
+    let limits = KvLimits { key_bytes_max: 1, value_bytes_max: 2, items_max: 2 };
+    kv.apply(&at, KvCommand::SetLimits(limits));
+    let refused = KvReply::Refused;
+    assert_eq!(kv.apply(&at, KvCommand::put("long", "")), refused(KvRefusal::TooLarge));
+    assert_eq!(kv.apply(&at, KvCommand::put("x", "long")), refused(KvRefusal::TooLarge));
+    let many = KvCommand::Transact {
+        guards: vec![],
+        then: vec![Change::put("x", ""); 3],
+        otherwise: vec![],
+    };
+    assert_eq!(kv.apply(&at, many), refused(KvRefusal::TooMany));
+}
+
+/// Against a plain map, with sessions that end, and an image now and then.
+#[test]
+fn it_is_a_map_whose_ephemeral_keys_go_with_their_owners() {
+    let (mut kv, mut model) = (Kv::default(), BTreeMap::<Bytes, (Bytes, Option<SessionId>)>::new());
+    let mut dice = Dice(0x51ed);
+    let (mut ended, mut restored) = (0, 0);
+    for step in 1..=20_000 {
+        let session = SessionId(1 + dice.below(5));
+        let at = Applying::at(LogIndex(step), step).by(session);
+        let (name, value) = (key(dice.below(300)), Bytes::from(step.to_string()));
+        match dice.below(100) {
+            0..70 => {
+                let ephemeral = dice.flip();
+                let (put, owner) = if ephemeral {
+                    (Change::put_ephemeral(name.clone(), value.clone()), Some(session))
+                } else {
+                    (Change::put(name.clone(), value.clone()), None)
+                };
+                kv.apply(&at, KvCommand::Set(put));
+                model.insert(name, (value, owner));
+            }
+            70..96 => {
+                kv.apply(&at, KvCommand::delete(name.clone()));
+                model.remove(&name);
+            }
+            96..98 => {
+                kv.session_ended(&at, session);
+                let before = model.len();
+                model.retain(|_, (_, owner)| *owner != Some(session));
+                ended += before - model.len();
+            }
+            _ => {
+                let state = image(&kv);
+                kv = Kv::default();
+                kv.restore(1, state.clone()).unwrap();
+                assert!(image(&kv) == state);
+                assert!(Kv::default().restore(1, state.slice(..state.len() - 1)).is_err());
+                restored += 1;
+            }
+        }
+        let (from, to) = (key(dice.below(300)), key(dice.below(300)));
+        let expected: Vec<_> = if from < to {
+            model
+                .range(from.clone()..to.clone())
+                .map(|(k, (v, o))| (k.clone(), v.clone(), *o))
+                .collect()
+        } else {
+            Vec::new()
+        };
+        let query = KvQuery::Range { from, to: Some(to), limit: 50 };
+        let KvAnswer::Items { items, more } = kv.query(query) else { panic!("a range") };
+        assert_eq!(more, expected.len() > 50);
+        let found = items.into_iter().map(|(key, item)| (key, item.value, item.owner));
+        assert!(found.eq(expected.into_iter().take(50)), "step {step}");
+    }
+    assert!(ended > 2_000 && restored > 300, "{ended} {restored}");
+}
+
+#[test]
+fn an_ephemeral_key_outlives_leaders_and_snapshots_and_not_its_session() {
+    let options = with(|o| {
+        (o.snapshot_entries, o.snapshot_keep_entries, o.retained_entries_max) = (4, 0, 4);
+    });
+    let mut world = World::new(3, options, Kv::default);
+    let behind = (world.leader() + 1) % 3;
+    world.hosts[behind].up = false;
+    let open = Write::Open { nonce: 1, ttl_ns: 10_000 * MS };
+    let Response::Opened { session, .. } = world.write(&open) else { panic!("it opens") };
+    let command = KvCommand::Set(Change::put_ephemeral("here", "n1"));
+    world.write(&Write::InSession { session, serial: 1, acknowledged: 0, command });
+    for _ in 0..9 {
+        world.write(&Write::Run(KvCommand::put("x", "1")));
+    }
+    world.hosts[behind].up = true;
+    world.assert_equal();
+    let leader = world.leader();
+    world.hosts[leader].up = false;
+    let here = |world: &mut World<Kv>| match world.read(|| KvQuery::get("here")) {
+        KvAnswer::Item(item) => item.and_then(|item| item.owner),
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(here(&mut world), Some(session));
+    world.wait(11_000 * MS);
+    assert_eq!(here(&mut world), None, "and nobody wrote anything meanwhile");
+    world.hosts[leader].up = true;
+    world.assert_equal();
+    assert!(world.loaded > 0);
+}
+
+#[test]
+fn a_queue_gives_each_item_once_and_in_order() {
+    let mut world = World::new(3, Options::default(), Queue::default);
+    let push = |item: u64| Write::Run(QueueCommand::Push(item.to_string().into()));
+    for item in 0..100 {
+        let len = item + 1;
+        assert_eq!(world.write(&push(item)), Response::Reply(QueueReply::Pushed { len }));
+    }
+    assert_eq!(world.read(|| QueueQuery::Peek), QueueAnswer::Item(Some("0".into())));
+    for item in 0..100_u64 {
+        let item = Some(item.to_string().into());
+        let popped = world.write(&Write::Run(QueueCommand::Pop));
+        assert_eq!(popped, Response::Reply(QueueReply::Popped(item)));
+    }
+    let popped = world.write(&Write::Run(QueueCommand::Pop));
+    assert_eq!(popped, Response::Reply(QueueReply::Popped(None)));
+    assert_eq!(world.read(|| QueueQuery::Len), QueueAnswer::Len(0));
+    world.write(&push(7));
+    let state = world.assert_equal();
+    world.restart(0).unwrap();
+    assert!(!state.is_empty() && world.read(|| QueueQuery::Len) == QueueAnswer::Len(1));
+}
+
+#[test]
+fn a_counter_stops_at_its_ends() {
+    let mut sut = Plain(Counter::default());
+    let at = Applying::default();
+    assert_eq!(sut.apply(&at, CounterCommand::Add(-5)), -5);
+    assert_eq!(sut.apply(&at, CounterCommand::Set(i64::MAX)), i64::MAX);
+    assert_eq!(sut.apply(&at, CounterCommand::Add(1)), i64::MAX);
+    assert_eq!(sut.query(()), i64::MAX);
+}
+
+#[test]
+fn a_lock_goes_to_whoever_waited_longest_with_a_higher_token() {
+    let mut sut = Locks::default();
+    let mut run = |index, session, command: fn(Bytes) -> LockCommand| {
+        let at = Applying::at(LogIndex(index), 0).by(SessionId(session));
+        sut.apply(&at, command("door".into()))
+    };
+    let acquire: fn(Bytes) -> LockCommand = |name| LockCommand::Acquire(name);
+    let attempt: fn(Bytes) -> LockCommand = |name| LockCommand::TryAcquire(name);
+    let release: fn(Bytes) -> LockCommand = |name| LockCommand::Release(name);
+    let held = |index| LockReply::Held { token: LogIndex(index) };
+    assert_eq!(run(10, 1, acquire), held(10));
+    assert_eq!(run(11, 2, attempt), LockReply::Taken);
+    assert_eq!(run(12, 3, acquire), LockReply::Waiting { before: 0 });
+    assert_eq!(run(13, 2, acquire), LockReply::Waiting { before: 1 });
+    assert_eq!(run(14, 1, acquire), held(10), "asking again changes nothing");
+    assert_eq!(run(15, 1, release), LockReply::Released { had: true });
+    assert_eq!(run(16, 1, release), LockReply::Released { had: false });
+    assert_eq!(run(17, 3, acquire), held(15));
+    let read = Locks::from_bytes(&sut.to_bytes().into()).unwrap();
+    for mut sut in [sut, read] {
+        sut.session_ended(&Applying::at(LogIndex(20), 0), SessionId(3));
+        let state = sut.query("door".into()).unwrap();
+        assert_eq!((state.holder, state.token), (SessionId(2), LogIndex(20)));
+        sut.session_ended(&Applying::at(LogIndex(21), 0), SessionId(2));
+        assert_eq!(sut.query("door".into()), None);
+    }
+    let nobody = Locks::default().apply(&Applying::default(), acquire("door".into()));
+    assert_eq!(nobody, LockReply::NeedsSession);
+}
+
+/// Against plain lists, with an image now and then.
+#[test]
+fn whoever_leaves_a_queue_for_a_lock_changes_no_place_but_those_behind() {
+    let (mut sut, mut model) = (Locks::default(), BTreeMap::<Bytes, Vec<SessionId>>::new());
+    let mut dice = Dice(0x10c5);
+    for step in 1..=20_000 {
+        let (session, name) = (SessionId(1 + dice.below(400)), key(dice.below(2)));
+        let at = Applying::at(LogIndex(step), 0).by(session);
+        let queue = model.entry(name.clone()).or_default();
+        let place = queue.iter().position(|other| *other == session);
+        match dice.below(20) {
+            0..12 => {
+                let reply = sut.apply(&at, LockCommand::Acquire(name.clone()));
+                let place = place.unwrap_or(queue.len());
+                if place == queue.len() {
+                    queue.push(session);
+                }
+                match reply {
+                    LockReply::Held { .. } => assert_eq!(place, 0),
+                    LockReply::Waiting { before } => assert_eq!(before as usize + 1, place),
+                    other => panic!("{other:?}"),
+                }
+            }
+            12..17 => {
+                let had = place.is_some();
+                let reply = sut.apply(&at, LockCommand::Release(name.clone()));
+                assert_eq!(reply, LockReply::Released { had });
+                queue.retain(|other| *other != session);
+            }
+            17..19 => {
+                sut.session_ended(&at, session);
+                model.values_mut().for_each(|queue| queue.retain(|other| *other != session));
+            }
+            _ => sut = Locks::from_bytes(&sut.to_bytes().into()).unwrap(),
+        }
+        let state = sut.query(name.clone());
+        let queue = state.map(|lock| [vec![lock.holder], lock.waiting].concat());
+        assert_eq!(queue.unwrap_or_default(), model[&name], "step {step}");
+    }
+}
+
+#[test]
+fn a_key_has_one_shard_for_ever() {
+    let shards = core::num::NonZeroU64::new(1_000).unwrap();
+    // FNV-1a of 64 bits: its published results for "" and "a", modulo 1000.
+    assert_eq!(shard(b"", shards), 0xcbf2_9ce4_8422_2325 % 1_000);
+    assert_eq!(shard(b"a", shards), 0xaf63_dc4c_8601_ec8c % 1_000);
+}

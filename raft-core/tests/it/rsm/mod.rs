@@ -1,0 +1,17 @@
+//! The state machine layer and its clients.
+
+pub(crate) mod applications;
+pub(crate) mod client_bounds;
+pub(crate) mod clients;
+pub(crate) mod layers;
+pub(crate) mod log;
+pub(crate) mod machines;
+pub(crate) mod panics;
+pub(crate) mod ran;
+pub(crate) mod replica;
+pub(crate) mod session_expiry;
+pub(crate) mod sessions;
+pub(crate) mod upgrade;
+pub(crate) mod walkthroughs;
+pub(crate) mod watches;
+pub(crate) mod world;

@@ -1,0 +1,102 @@
+//! Leaders tell their hosts of the commands that ran.
+
+use std::collections::BTreeSet;
+
+use raft_core::{
+    LogIndex, NodeId, Options, TransferRequest,
+    rsm::{Plain, Response, Write},
+};
+
+use crate::{rig::MS, rsm::replica::Sum, rsm::world::World};
+
+const SECOND: u64 = 1_000 * MS;
+
+fn world(again: usize) -> World<Plain<Sum>> {
+    let mut world = World::new(3, Options::default(), || Plain(Sum(0)));
+    world.tell_commands(again);
+    world
+}
+
+#[test]
+fn a_leader_tells_of_each_command_that_ran_and_nobody_else_does() {
+    let mut world = world(100);
+    assert_eq!(world.write(&Write::Run(5)), Response::Reply(5));
+    let open = Write::Open { nonce: 1, ttl_ns: 10 * SECOND };
+    let Response::Opened { session, .. } = world.write(&open) else { panic!("it opens") };
+    let add = Write::InSession { session, serial: 1, acknowledged: 0, command: 2 };
+    assert_eq!(world.write(&add), Response::Reply(7));
+    assert_eq!(world.write(&add), Response::Replayed(7), "it ran before");
+    world.wait(SECOND);
+    let leader = world.leader();
+    let term = world.hosts[leader].replica.node().term();
+    let told = world.ran.iter().map(|(at, _, ran)| {
+        assert_eq!((*at, ran.term), (leader, term));
+        (ran.command, ran.reply, ran.session)
+    });
+    assert!(told.eq([(5, 5, None), (2, 7, Some(session))]));
+}
+
+/// The host of the old leader may have heard nothing of what the others have run.
+#[test]
+fn a_new_leader_tells_the_newest_again_and_nothing_of_before_its_start() {
+    let mut world = world(3);
+    for _ in 0..5 {
+        world.write(&Write::Run(1));
+    }
+    world.assert_equal();
+    let first = world.leader();
+    world.hosts[first].up = false;
+    world.write(&Write::Run(1));
+    let second = world.leader();
+    let told_by = |world: &World<Plain<Sum>>, at: usize| {
+        let told = world.ran.iter().filter(|(by, ..)| *by == at);
+        told.map(|(.., ran)| (ran.index, ran.reply)).collect::<Vec<_>>()
+    };
+    let (old, new) = (told_by(&world, first), told_by(&world, second));
+    assert_eq!((old.len(), new.len()), (5, 4));
+    assert_eq!((&new[..3], new[3].1), (&old[2..], 6));
+
+    world.hosts[first].up = true;
+    world.assert_equal();
+    let before = world.ran.len();
+    (0..3).for_each(|at| world.restart(at).unwrap());
+    world.wait(2 * SECOND);
+    assert_eq!(world.read(|| ()), 6);
+    assert_eq!(world.ran.len(), before, "what a restart runs again is not told");
+    world.write(&Write::Run(1));
+    assert_eq!(world.ran.len(), before + 1);
+}
+
+/// Leaders that hang, hand over and fail behind a bad network.
+#[test]
+fn each_command_is_told_by_somebody_and_by_nobody_twice() {
+    let mut world = world(50);
+    world.loss = 10;
+    let mut highest = LogIndex(0);
+    for round in 1..=200_u64 {
+        assert_eq!(world.write(&Write::Run(1)).reply(), Some(round));
+        let leader = world.leader();
+        match round % 9 {
+            2 => {
+                let to = Some(NodeId((leader as u64 + 1) % 3 + 1));
+                let request = TransferRequest { to, ..TransferRequest::default() };
+                let _refused = world.hosts[leader].replica.transfer(world.now, request);
+            }
+            5 => {
+                world.hosts[leader].up = false;
+                world.write(&Write::KeepAlive { session: Default::default(), acknowledged: 0 });
+                world.hosts[leader].up = true;
+            }
+            _ => {}
+        }
+        highest = highest.max(world.hosts[leader].replica.applied());
+    }
+    world.loss = 0;
+    world.assert_equal();
+    let once: BTreeSet<_> =
+        world.ran.iter().map(|(at, boot, ran)| (*at, *boot, ran.term, ran.index)).collect();
+    assert_eq!(once.len(), world.ran.len(), "the same term told of an entry twice");
+    let replies: BTreeSet<u64> = world.ran.iter().map(|(.., ran)| ran.reply).collect();
+    assert!(replies.into_iter().eq(1..=200), "each command is told");
+    assert!(world.ran.len() > 220 && highest > LogIndex(200), "{}", world.ran.len());
+}

@@ -1,0 +1,152 @@
+//! How long a client believes in its session, when nobody tells it that it is over.
+
+use std::fmt::Write as _;
+
+use raft_core::{
+    Instant, NodeId, Options,
+    client::{Answer, Peers, Request, SessionAction, SessionClient, SessionEnd, Tag},
+    rsm::{
+        Machine, Plain, Response, SessionId, Write,
+        machines::{LockCommand, LockReply, Locks},
+    },
+};
+
+use crate::{rig::MS, rsm::clients::Town, rsm::replica::Sum};
+
+const TTL: u64 = 16_000 * MS;
+
+/// Runs a script against a client of one server, and writes it down with what came out. A line has the
+/// time in milliseconds, a call, and behind the arrow what the client wanted. Its requests are numbered;
+/// `answer 2` answers the second one.
+fn run(script: &str) -> String {
+    let peers = Peers::new([NodeId(1)], 100 * MS).unwrap();
+    let time = (Instant(0), Instant(TTL));
+    let mut sut: SessionClient<Plain<Sum>, &str> =
+        SessionClient::open(peers, 2_000 * MS, (7, TTL), time);
+    let mut asked: Vec<(Tag, Response<u64>)> = Vec::new();
+    let mut out = String::new();
+    for line in script.lines() {
+        let (call, _) = line.split_once(" ->").unwrap();
+        let (time, what) = call.trim().split_once(' ').unwrap();
+        let now = Instant(time.parse::<u64>().unwrap() * MS);
+        match what.trim().split_once(' ') {
+            Some(("answer", number)) => {
+                let (tag, response) = asked[number.parse::<usize>().unwrap() - 1].clone();
+                sut.answer(now, tag, Answer::Written(response));
+            }
+            Some(("write", caller)) => sut.write(caller, 5, None),
+            _ => {} // poll
+        }
+        write!(out, "{call} ->").unwrap();
+        while let Some(action) = sut.poll(now) {
+            match action {
+                SessionAction::Send { tag, request: Request::Write(write), .. } => {
+                    let (name, response) = match write {
+                        Write::Open { ttl_ns, .. } => {
+                            let session = SessionId(9);
+                            ("open", Response::Opened { session, ttl_ns, window: 8 })
+                        }
+                        Write::KeepAlive { .. } => ("keep alive", Response::KeptAlive),
+                        _ => ("write", Response::Reply(5)),
+                    };
+                    asked.push((tag, response));
+                    write!(out, " {}: {name};", asked.len()).unwrap();
+                }
+                SessionAction::Done { caller, result } => {
+                    let result = result.map(|_| "a reply");
+                    write!(out, " {caller} is told {result:?};").unwrap();
+                }
+                SessionAction::Opened(_) => out.push_str(" opened;"),
+                SessionAction::Ended(why) => write!(out, " ended: {why:?};").unwrap(),
+                _ => out.push_str(" something else;"),
+            }
+        }
+        out.push('\n');
+    }
+    out
+}
+
+fn check(script: &str) {
+    let found = run(script);
+    assert!(found == script, "it is now\n{found}");
+}
+
+/// The group heard of the session at 6,000 or later, and keeps it until 22,000 at least.
+#[test]
+fn a_session_that_nobody_answers_ends_at_its_client_before_the_group_ends_it() {
+    check(
+        "\
+    0 poll     -> 1: open;
+ 1000 answer 1 -> opened;
+ 6000 poll     -> 2: keep alive;
+ 7000 answer 2 ->
+ 8000 write Ann -> 3: write;
+20999 poll     ->
+21000 poll     -> Ann is told Err(Unknown); ended: Expired;
+21000 write Bob -> Bob is told Err(SessionOver);
+",
+    );
+}
+
+#[test]
+fn a_client_that_was_only_slow_is_told_so_at_its_next_call() {
+    check(
+        "\
+    0 poll     -> 1: open;
+ 1000 answer 1 -> opened;
+15000 write Ann -> Ann is told Err(SessionOver); ended: Expired;
+",
+    );
+    // Unless an answer has waited for it that proves more.
+    check(
+        "\
+    0 poll     -> 1: open;
+ 1000 answer 1 -> opened;
+ 6000 poll     -> 2: keep alive;
+20000 answer 2 -> 3: keep alive;
+21000 poll     -> ended: Expired;
+",
+    );
+}
+
+/// It is not known which of the repeated requests the group had heard.
+#[test]
+fn an_answer_to_an_older_attempt_counts_from_the_first() {
+    check(
+        "\
+    0 poll     -> 1: open;
+ 1000 answer 1 -> opened;
+ 6000 write Ann -> 2: write;
+ 8000 poll     ->
+ 9000 poll     -> 3: write;
+11000 poll     ->
+12000 poll     -> 4: write; 5: keep alive;
+13000 answer 3 -> Ann is told Ok(\"a reply\");
+20999 poll     ->
+21000 poll     -> ended: Expired;
+",
+    );
+}
+
+/// The world's servers go on; one client is cut off from all of them.
+#[test]
+fn a_lock_is_never_given_away_before_its_holder_was_told() {
+    let mut town = Town::new(Options::default(), 2, || Plain(Locks::default()));
+    town.open();
+    let acquire = || LockCommand::Acquire("door".into());
+    assert!(matches!(town.call(0, acquire()), LockReply::Held { .. }));
+    let second = town.clients[1].session();
+    assert!(!matches!(town.call(1, acquire()), LockReply::Held { .. }));
+    town.cut_off.insert(0);
+    let given_away = |town: &Town<Plain<Locks>>| {
+        town.world.hosts.iter().any(|host| {
+            let lock = host.replica.machine().0.query("door".into());
+            lock.map(|lock| lock.holder) == second
+        })
+    };
+    while !given_away(&town) {
+        assert!(town.clients[1].session().is_some(), "the other one lives");
+        town.turn();
+    }
+    assert_eq!(town.ended, [(0, SessionEnd::Expired)]);
+}

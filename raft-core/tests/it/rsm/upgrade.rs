@@ -1,0 +1,242 @@
+//! An application is upgraded while it works: old and new code in one group.
+
+use raft_core::{
+    Options, Role, Term,
+    rsm::{Applying, Format, Machine, Response, Serde, Write, WriteError},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    rig::with,
+    rsm::clients::Town,
+    rsm::world::{Ended, World},
+};
+
+/// What version 1 was.
+#[derive(Default, Serialize, Deserialize)]
+struct Old {
+    sum: u64,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum OldCommand {
+    Add(u64),
+}
+
+impl Machine for Old {
+    type Command = OldCommand;
+    type Reply = u64;
+    type Query = ();
+    type Answer = u64;
+    fn apply(&mut self, _: &Applying, OldCommand::Add(more): OldCommand) -> u64 {
+        self.sum += more;
+        self.sum
+    }
+    fn query(&self, (): ()) -> u64 {
+        self.sum
+    }
+}
+
+/// Version 2 can also begin anew, and knows how often it did.
+#[derive(Default, Serialize, Deserialize)]
+struct New {
+    sum: u64,
+    resets: u64,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum NewCommand {
+    Add(u64),
+    Reset,
+}
+
+impl Machine for New {
+    type Command = NewCommand;
+    type Reply = u64;
+    type Query = ();
+    type Answer = u64;
+    const VERSION: u32 = 2;
+    fn apply(&mut self, _: &Applying, command: NewCommand) -> u64 {
+        match command {
+            NewCommand::Add(more) => self.sum += more,
+            NewCommand::Reset => (self.sum, self.resets) = (0, self.resets + 1),
+        }
+        self.sum
+    }
+    fn query(&self, (): ()) -> u64 {
+        self.sum
+    }
+    fn needs(command: &NewCommand) -> u32 {
+        if matches!(command, NewCommand::Reset) { 2 } else { 1 }
+    }
+    fn from_older(_: u32, state: &[u8]) -> Option<Self> {
+        let Old { sum } = postcard::from_bytes(state).ok()?;
+        Some(Self { sum, resets: 0 })
+    }
+    fn to_older(&self, _: u32) -> Option<Vec<u8>> {
+        postcard::to_allocvec(&Old { sum: self.sum }).ok()
+    }
+}
+
+fn short_logs() -> Options {
+    with(|o| {
+        (o.snapshot_entries, o.snapshot_keep_entries, o.retained_entries_max) = (5, 0, 5);
+    })
+}
+
+/// Three nodes, each of which runs the one code or the other: it is up in one of two worlds.
+struct Mixed {
+    old: World<Serde<Old>>,
+    new: World<Serde<New>>,
+}
+
+/// Who leads in a world, and in which term.
+fn leader<M: Format>(world: &World<M>) -> Option<(Term, usize)> {
+    let leads = |(at, host): (usize, &crate::rsm::world::Host<M>)| {
+        let node = host.replica.node();
+        (host.up && node.role() == Role::Leader).then(|| (node.term(), at))
+    };
+    world.hosts.iter().enumerate().filter_map(leads).max()
+}
+
+/// Starts a node of one world in the other, on the disk that it has.
+fn switch<A: Format, B: Format>(from: &mut World<A>, to: &mut World<B>, at: usize) {
+    (from.hosts[at].up, to.hosts[at].up) = (false, true);
+    core::mem::swap(&mut from.hosts[at].disk, &mut to.hosts[at].disk);
+    to.restart(at).unwrap();
+}
+
+impl Mixed {
+    fn new() -> Self {
+        let old = World::new(3, short_logs(), || Serde(Old::default()));
+        let mut new = World::new(3, short_logs(), || Serde(New::default()));
+        new.hosts.iter_mut().for_each(|host| host.up = false);
+        Self { old, new }
+    }
+
+    fn turn(&mut self) {
+        let due = self.old.due().into_iter().chain(self.new.due()).min();
+        let time = due.expect("somebody is up");
+        self.old.pass_time(time);
+        self.new.pass_time(time);
+        self.old.forward(&mut self.new);
+        self.new.forward(&mut self.old);
+        self.old.deliver();
+        self.new.deliver();
+    }
+
+    /// Adds 1, whatever code leads. The sum.
+    fn add(&mut self) -> u64 {
+        for _ in 0..100_000 {
+            let (old, new) = (leader(&self.old), leader(&self.new));
+            let told = if old > new {
+                let write = Write::Run(OldCommand::Add(1));
+                let at = old.unwrap().1;
+                let ticket = self.old.propose(at, &write).ok();
+                self.told(|mixed| mixed.old.written.remove(&(at, ticket?)))
+            } else if let Some((_, at)) = new {
+                let ticket = self.new.propose(at, &Write::Run(NewCommand::Add(1))).ok();
+                self.told(|mixed| mixed.new.written.remove(&(at, ticket?)))
+            } else {
+                None
+            };
+            if let Some(sum) = told {
+                return sum;
+            }
+            self.turn();
+        }
+        panic!("nobody takes it")
+    }
+
+    /// Waits for the end of a write.
+    fn told<M: Format<Reply = u64>>(
+        &mut self,
+        mut ended: impl FnMut(&mut Self) -> Option<Ended<M>>,
+    ) -> Option<u64> {
+        for _ in 0..1_000 {
+            match ended(self) {
+                Some(Ended::Response(response)) => return response.reply(),
+                Some(Ended::Outcome(outcome)) => panic!("{outcome:?}"),
+                None => self.turn(),
+            }
+        }
+        None
+    }
+
+    /// A node is away while the others go on, so that it is sent a snapshot. The sum.
+    fn leave_behind(&mut self, at: usize) -> u64 {
+        let up = (self.old.hosts[at].up, self.new.hosts[at].up);
+        (self.old.hosts[at].up, self.new.hosts[at].up) = (false, false);
+        let sum = (0..12).map(|_| self.add()).last().unwrap();
+        (self.old.hosts[at].up, self.new.hosts[at].up) = up;
+        let there = |mixed: &Self| {
+            let (old, new) = (&mixed.old.hosts[at].replica, &mixed.new.hosts[at].replica);
+            if up.0 { old.machine().0.sum } else { new.machine().0.sum }
+        };
+        for _ in 0..10_000 {
+            if there(self) == sum {
+                return sum;
+            }
+            self.turn();
+        }
+        panic!("{at} stays behind: {} of {sum}", there(self))
+    }
+}
+
+#[test]
+fn nodes_are_switched_one_by_one_and_the_group_goes_on() {
+    let mut mixed = Mixed::new();
+    let mut sum = mixed.add();
+    for at in 0..3 {
+        switch(&mut mixed.old, &mut mixed.new, at);
+        // Each is once away, so each leads sometime, and is sent snapshots by whoever does.
+        for behind in 0..3 {
+            let next = mixed.leave_behind(behind);
+            assert_eq!(next, sum + 12);
+            sum = next;
+        }
+        if at == 1 {
+            // The new code is taken back, and started again.
+            switch(&mut mixed.new, &mut mixed.old, 0);
+            sum = mixed.leave_behind(2);
+            switch(&mut mixed.old, &mut mixed.new, 0);
+        }
+    }
+    assert!(mixed.old.loaded > 1 && mixed.new.loaded > 1, "both read what the other wrote");
+    assert!(mixed.old.stops.is_empty() && mixed.new.stops.is_empty());
+    let mut world = mixed.new;
+    let reset = Write::Run(NewCommand::Reset);
+    world.read(|| ());
+    let at = world.leader();
+    let early = WriteError::Version { needs: 2, version: 1 };
+    assert_eq!(world.propose(at, &reset), Err(early));
+    assert_eq!(world.write(&Write::RaiseVersion(2)), Response::Set);
+    assert_eq!(world.write(&reset), Response::Reply(0));
+    world.assert_equal();
+    assert_eq!(world.hosts[0].replica.machine().0.resets, 1);
+}
+
+/// A node that does not know yet what the group does must not speak for it.
+#[test]
+fn what_the_groups_version_allows_is_refused_by_nobody_for_good() {
+    let mut town = Town::new(Options::default(), 1, || Serde(New::default()));
+    town.open();
+    assert_eq!(town.world.write(&Write::RaiseVersion(2)), Response::Set);
+    assert_eq!(town.call(0, NewCommand::Reset), 0);
+    for _ in 0..20 {
+        (0..3).for_each(|at| town.restart(at));
+        assert_eq!(town.call(0, NewCommand::Reset), 0);
+    }
+    assert_eq!(town.world.hosts[0].replica.machine().0.resets.max(20), 21);
+
+    // One that does not lead names the leader.
+    let leader = town.world.leader();
+    let other = (leader + 1) % 3;
+    town.restart(other);
+    let now = town.world.now;
+    let host = &mut town.world.hosts[other];
+    for write in [Write::Run(NewCommand::Reset), Write::RaiseVersion(3)] {
+        let refused = host.replica.write(now, &write);
+        assert!(matches!(refused, Err(WriteError::Node(_))), "{refused:?}");
+    }
+}

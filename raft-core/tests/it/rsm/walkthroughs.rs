@@ -1,0 +1,107 @@
+//! The first steps that documents of other systems take, on servers held in memory: see "Coming from
+//! another system" in docs/APPLICATIONS.md.
+
+use raft_core::{
+    Boot, BootId, ClusterId, Input, Instant, Membership, Options, Output, Role,
+    rsm::{
+        Event, Fired, Replica, Response, Write,
+        machines::{
+            Change, Changed, Kv, KvAnswer, KvCommand, KvQuery, KvReply, Queue, QueueAnswer,
+            QueueCommand, QueueQuery, QueueReply,
+        },
+    },
+};
+
+use crate::{
+    recovery::lifecycle::founding, rig::hard_state, rsm::clients::Town, rsm::world::World,
+};
+
+/// A node is started, found to belong to nobody, made a group of its own, and keeps a key.
+#[test]
+fn one_node_is_founded_and_keeps_a_key() {
+    let mut hard = hard_state(1);
+    hard.cluster = ClusterId(0);
+    let boot = Boot::blank(BootId(1), 1, hard);
+    let mut sut = Replica::boot(Options::default(), boot, Kv::default(), None, Instant(0)).unwrap();
+    assert_eq!(sut.node().membership(), Membership::Blank);
+    sut.bootstrap(Instant(0), founding(&[1])).unwrap();
+
+    let turn = |sut: &mut Replica<Kv>| {
+        let now = sut.deadline().unwrap_or_default();
+        sut.step(now, Input::Tick).unwrap();
+        let (mut written, mut answered) = (None, None);
+        while let Some(event) = sut.poll() {
+            match event {
+                Event::Output(Output::Persist(write)) => {
+                    sut.step(now, Input::Persisted(write.ack)).unwrap();
+                }
+                Event::Written { response, .. } => written = response.reply(),
+                Event::Answered { answer, .. } => answered = Some(answer),
+                _ => {}
+            }
+        }
+        (now, written, answered)
+    };
+    let mut now = Instant(0);
+    while sut.node().role() != Role::Leader || sut.applied() < sut.node().last().index {
+        now = turn(&mut sut).0;
+    }
+    sut.propose(now, KvCommand::put("key", "1000")).unwrap();
+    let (now, written, _) = turn(&mut sut);
+    let Some(KvReply::Done(Changed::Put { version: 1, modified, .. })) = written else {
+        panic!("{written:?}")
+    };
+    sut.read(now, KvQuery::get("key")).unwrap();
+    let (_, _, answered) = turn(&mut sut);
+    let Some(KvAnswer::Item(Some(item))) = answered else { panic!("{answered:?}") };
+    assert_eq!((&item.value[..], item.modified), (&b"1000"[..], modified));
+}
+
+/// Three peers; a key that is not there is an answer, and no failure.
+#[test]
+fn three_nodes_elect_a_leader_and_answer_for_keys() {
+    let mut world = World::new(3, Options::default(), Kv::default);
+    world.leader();
+    world.write(&Write::Run(KvCommand::put("name", "Ann")));
+    let found = world.read(|| KvQuery::get("name"));
+    assert!(matches!(found, KvAnswer::Item(Some(item)) if item.value == "Ann"));
+    assert_eq!(world.read(|| KvQuery::get("age")), KvAnswer::Item(None));
+}
+
+/// A group of one that two others join; it goes on when one of them dies.
+#[test]
+fn a_queue_is_shared_by_two_that_join_and_outlives_one() {
+    let mut world = World::new(1, Options::default(), Queue::default);
+    world.join(2);
+    world.join(3);
+    let push = |item: &'static str| Write::Run(QueueCommand::Push(item.into()));
+    let pop = Write::Run(QueueCommand::Pop);
+    let popped = |item: &'static str| Response::Reply(QueueReply::Popped(Some(item.into())));
+    for (len, item) in (1..).zip(["a", "b", "c", "d", "e"]) {
+        assert_eq!(world.write(&push(item)), Response::Reply(QueueReply::Pushed { len }));
+    }
+    assert_eq!(world.write(&pop), popped("a"));
+    assert_eq!(world.write(&pop), popped("b"));
+    assert_eq!(world.write(&push("f")), Response::Reply(QueueReply::Pushed { len: 4 }));
+    assert_eq!(world.read(|| QueueQuery::Len), QueueAnswer::Len(4));
+    world.hosts[2].up = false;
+    assert_eq!(world.write(&pop), popped("c"));
+}
+
+/// Two sessions: one watches, the other writes; what is temporary goes with its session.
+#[test]
+fn a_session_is_told_of_a_change_and_takes_its_keys_along() {
+    let mut town = Town::new(Options::default(), 2, Kv::default);
+    town.open();
+    let (first, answer) = town.watch(0, KvQuery::get("1"));
+    assert_eq!(answer, KvAnswer::Item(None));
+    town.call(1, KvCommand::Set(Change::put_ephemeral("1", "2")));
+    assert!(matches!(town.fired[..], [(0, watch, Fired::Changed { .. })] if watch == first));
+    let (again, answer) = town.watch(0, KvQuery::get("1"));
+    assert!(matches!(answer, KvAnswer::Item(Some(_))));
+    town.clients[1].close();
+    town.wait(1_000_000_000);
+    let told = town.fired.iter().filter(|(client, ..)| *client == 0);
+    assert_eq!(told.map(|(_, watch, _)| *watch).collect::<Vec<_>>(), [first, again]);
+    assert_eq!(town.world.read(|| KvQuery::get("1")), KvAnswer::Item(None));
+}

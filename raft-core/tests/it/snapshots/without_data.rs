@@ -1,0 +1,125 @@
+//! A machine that a snapshot without data has emptied: it answers nothing until it is filled again.
+
+use raft_core::{
+    ConfigAction, Input, InstallMeta, LogIndex, Membership, Message, NodeId, Options, ReadError,
+    ReadFailure, ReadLevel, ReadRequest, ReadTicket, SnapshotMeta,
+};
+
+use crate::{
+    election::liveness::{steady, work},
+    membership::changes::*,
+    rig::*,
+};
+
+/// Asks node 3 for what it has from `min_index` on, and does not poll.
+fn read(rig: &mut Rig, min_index: LogIndex) -> Result<ReadTicket, ReadError> {
+    let (now, read) = (rig.now, ReadRequest { level: ReadLevel::Local, min_index, deadline: None });
+    rig.at(3).node.read_with(now, read)
+}
+
+/// A snapshot of the leader with an entry that node 3 lacks.
+fn snapshot(rig: &mut Rig) -> SnapshotMeta {
+    rig.propose(1, "x");
+    rig.deliver_among(&[1, 2]);
+    rig.lose_all();
+    rig.step(1, Input::TakeSnapshot).unwrap();
+    rig.node(1).snapshot().unwrap().clone()
+}
+
+/// Node 3 is sent a snapshot without data that still names it a voter.
+fn empty(rig: &mut Rig, meta: SnapshotMeta) {
+    let meta = Box::new(meta.without_data());
+    rig.receive(envelope(1, 3, 1, Message::InstallMeta(InstallMeta { meta, round: 1 }))).unwrap();
+}
+
+/// Node 3 is sent a new snapshot with data.
+fn fill(rig: &mut Rig) {
+    let meta = snapshot(rig);
+    let image = rig.at(1).disk.image(&meta).unwrap();
+    rig.stage(3, image, 1, 1).unwrap();
+}
+
+/// A group whose node 3 was emptied, and whose machine takes its time from now on.
+fn emptied() -> Rig {
+    let mut rig = steady(Options::default());
+    let meta = snapshot(&mut rig);
+    empty(&mut rig, meta);
+    rig.at(3).slow_apply = true;
+    rig
+}
+
+fn assert_reads_only_after_the_install(rig: &mut Rig) {
+    assert_eq!(read(rig, LogIndex::ZERO), Err(ReadError::NoData));
+    let installed = rig.execute_next(3).unwrap();
+    rig.step(3, installed).unwrap();
+    assert!(read(rig, LogIndex::ZERO).is_ok());
+}
+
+#[test]
+fn a_read_that_waits_ends_and_no_other_is_taken() {
+    let mut rig = steady(Options::default());
+    let meta = snapshot(&mut rig);
+    let index = meta.index();
+    let ticket = read(&mut rig, index).unwrap();
+    empty(&mut rig, meta);
+    assert_eq!((rig.node(3).membership(), rig.node(3).applied()), (Membership::Voter, index));
+    assert!(rig.at(3).ready.is_empty(), "its machine is empty");
+    assert_eq!(rig.at(3).failed_reads, [(ticket, ReadFailure::ApplyHalted)]);
+    assert_eq!(read(&mut rig, index), Err(ReadError::NoData));
+}
+
+#[test]
+fn no_read_is_taken_while_the_data_is_written_and_installed() {
+    let mut rig = emptied();
+    rig.at(3).slow_disk = true;
+    fill(&mut rig);
+    assert_eq!(read(&mut rig, LogIndex::ZERO), Err(ReadError::NoData));
+    rig.ack(3);
+    assert_reads_only_after_the_install(&mut rig);
+}
+
+#[test]
+fn no_read_is_taken_where_a_crash_kept_a_machine_on_disk_from_its_data() {
+    let mut rig = emptied();
+    fill(&mut rig);
+    let machine = rig.at(3).machine;
+    rig.crash(3, 0);
+    rig.restart_with(3, |boot| boot.applied = LogIndex(machine.applied)).unwrap();
+    rig.at(3).machine = machine;
+    rig.drain(3);
+    assert_reads_only_after_the_install(&mut rig);
+}
+
+#[test]
+fn no_read_is_ready_behind_the_install_that_empties() {
+    let mut rig = steady(Options::default());
+    rig.at(3).slow_disk = true;
+    let meta = snapshot(&mut rig);
+    empty(&mut rig, meta);
+    fill(&mut rig);
+    let ticket = read(&mut rig, LogIndex::ZERO).unwrap();
+    rig.ack_nth(3, 0).unwrap();
+    assert!(rig.at(3).installs.last().unwrap().lacks_data());
+    assert!(rig.at(3).ready.is_empty());
+    assert_eq!(rig.at(3).failed_reads, [(ticket, ReadFailure::ApplyHalted)]);
+}
+
+#[test]
+fn a_failed_install_of_what_a_witness_passed_over_is_handed_out_again() {
+    let mut rig = steady(Options::default());
+    rig.carry(1, ConfigAction::ToWitness { node: NodeId(3) });
+    work(&mut rig, 2);
+    rig.carry(1, ConfigAction::Demote { node: NodeId(3) });
+    rig.step(1, Input::TakeSnapshot).unwrap();
+    rig.at(3).slow_apply = true;
+    rig.begin_change(1, add_voter(3));
+    rig.run(2_000 * MS);
+    let index = rig.at(3).installs.last().unwrap().index();
+    assert_eq!(index, rig.node(3).applied());
+    rig.at(3).lane.clear();
+    rig.at(3).slow_apply = false;
+    rig.step(3, Input::ApplyFailed(index)).unwrap();
+    work(&mut rig, 20);
+    assert!(read(&mut rig, LogIndex::ZERO).is_ok());
+    assert_eq!(rig.servers[2].machine, rig.servers[0].machine);
+}

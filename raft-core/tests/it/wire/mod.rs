@@ -1,0 +1,4 @@
+//! The wire format.
+
+pub(crate) mod format;
+pub(crate) mod golden;
