@@ -92,7 +92,6 @@ pub mod files;
 pub mod fuzz;
 pub mod host;
 pub mod layer;
-pub mod lin;
 pub mod naive;
 mod net;
 pub mod oracle;
@@ -114,4 +113,6 @@ pub mod workload;
 pub mod world;
 
 pub use check::check;
+#[doc(inline)]
+pub use raft_lin as lin;
 pub use shipped::systems;

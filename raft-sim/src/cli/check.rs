@@ -22,7 +22,7 @@ use crate::{
         progress::Stopwatch, resolve,
     },
     lin::{
-        Budget, How, Level, Verdict,
+        Budget, Level, Verdict,
         formats::{
             FileAnswer, FileOptions, Format, Initial, ModelName, ReadOptions, Violation,
             check_file_as, convert,
@@ -62,7 +62,9 @@ pub(super) fn run(args: &CheckArgs) -> Result<Exit, CliError> {
         given: args.initial.join(" "),
         expected,
     })?;
-    let read = ReadOptions { keyed: (args.keyed || args.whole).then_some(args.keyed), initial };
+    let mut read = ReadOptions::default();
+    read.keyed = (args.keyed || args.whole).then_some(args.keyed);
+    read.initial = initial;
     let interrupt = Interrupt::listen();
     let mut exit = Exit::Clean;
     let files = all_files(args, &mut exit)?;
@@ -236,14 +238,6 @@ const fn exit_of(verdict: &Verdict) -> Exit {
     }
 }
 
-const fn how_name(how: How) -> &'static str {
-    match how {
-        How::Witness => "witness",
-        How::Search => "search",
-        How::Sorting => "sorting",
-    }
-}
-
 fn to_json(
     path: &Path,
     checked: &Result<FileAnswer, CliError>,
@@ -259,7 +253,7 @@ fn to_json(
     let checked = &answer.file;
     let report = &checked.report;
     let (verdict, detail) = match &report.verdict {
-        Verdict::Ok { how } => (level.name(), json!({ "how": how_name(*how) })),
+        Verdict::Ok { how } => (level.name(), json!({ "how": how.name() })),
         Verdict::Illegal(illegal) => (
             "illegal",
             json!({

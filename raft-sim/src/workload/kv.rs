@@ -5,68 +5,9 @@
 
 use bytes::Bytes;
 use raft_core::LogIndex;
-use serde::{Deserialize, Serialize};
+pub use raft_lin::models::kv::{Call, Reply};
 
 use crate::digest::Digest;
-
-/// What a client asks for. Values are unique tokens; a key that was never written or was deleted
-/// is absent.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(tag = "f", rename_all = "kebab-case")]
-pub enum Call {
-    /// Read.
-    Get {
-        /// Key.
-        key: u32,
-    },
-    /// Write.
-    Put {
-        /// Key.
-        key: u32,
-        /// New value.
-        value: u64,
-    },
-    /// Remove.
-    Delete {
-        /// Key.
-        key: u32,
-    },
-    /// Write `new` if the key holds `old` (`None`: is absent).
-    Cas {
-        /// Key.
-        key: u32,
-        /// Expected value.
-        old: Option<u64>,
-        /// New value.
-        new: u64,
-    },
-    /// Append a token to the key's list of values.
-    Append {
-        /// Key.
-        key: u32,
-        /// Token.
-        value: u64,
-    },
-}
-
-/// What a client is told. A key's value is a list of tokens: `Put` makes it one token, `Append`
-/// adds one.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(tag = "r", rename_all = "kebab-case")]
-pub enum Reply {
-    /// What a read saw; `None` for absent.
-    Value {
-        /// The list.
-        value: Option<Vec<u64>>,
-    },
-    /// Put, delete or append was done.
-    Done,
-    /// Compare-and-set: whether it took effect.
-    Swapped {
-        /// Whether.
-        ok: bool,
-    },
-}
 
 /// The version of the command's bytes. Readers refuse others.
 const VERSION: u8 = 1;
@@ -84,33 +25,14 @@ pub struct Command {
     pub call: Call,
 }
 
-impl Call {
-    /// The key it is about.
-    #[must_use]
-    pub const fn key(&self) -> u32 {
-        match self {
-            Self::Get { key }
-            | Self::Put { key, .. }
-            | Self::Delete { key }
-            | Self::Cas { key, .. }
-            | Self::Append { key, .. } => *key,
-        }
-    }
-
-    /// Whether it only reads.
-    #[must_use]
-    pub const fn is_read(&self) -> bool {
-        matches!(self, Self::Get { .. })
-    }
-
-    const fn code(&self) -> u8 {
-        match self {
-            Self::Get { .. } => 1,
-            Self::Put { .. } => 2,
-            Self::Delete { .. } => 3,
-            Self::Cas { .. } => 4,
-            Self::Append { .. } => 5,
-        }
+/// The byte that identifies the kind of `call` in an encoded [`Command`].
+const fn call_code(call: &Call) -> u8 {
+    match call {
+        Call::Get { .. } => 1,
+        Call::Put { .. } => 2,
+        Call::Delete { .. } => 3,
+        Call::Cas { .. } => 4,
+        Call::Append { .. } => 5,
     }
 }
 
@@ -123,7 +45,7 @@ impl Command {
     pub fn encode(&self, padding: u16) -> Bytes {
         let mut out = Vec::with_capacity(40 + usize::from(padding));
         out.push(VERSION);
-        out.push(self.call.code());
+        out.push(call_code(&self.call));
         out.extend_from_slice(&padding.to_le_bytes());
         out.extend_from_slice(&self.op.to_le_bytes());
         out.resize(out.len() + usize::from(padding), 0x5a);

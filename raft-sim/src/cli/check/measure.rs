@@ -126,7 +126,7 @@ fn measure(shape: Shape, budget: &Budget, time_ms: u64) -> Result<Row, CliError>
         .map_err(|error| internal(&error.to_string()))?;
     let without_ms = watch.millis();
     let by = match report.verdict {
-        Verdict::Ok { how } => super::how_name(how).to_owned(),
+        Verdict::Ok { how } => how.name().to_owned(),
         Verdict::Illegal(_) => return Err(internal("a good history was called illegal")),
         Verdict::Unknown { exhausted, .. } => format!("**unknown**: {exhausted}"),
     };

@@ -3,7 +3,7 @@
 use core::{fmt::Write, time::Duration};
 use std::path::Path;
 
-use super::{how_name, millis_us};
+use super::millis_us;
 use crate::lin::{
     Explanation, Level, Verdict, Witness,
     formats::{FileAnswer, Violation},
@@ -23,7 +23,7 @@ pub(super) fn answer(
             let (many, s) = (answer.asked, if answer.asked == 1 { "" } else { "s" });
             format!("{}: {many} operation{s}, none took effect", level.name())
         }
-        (Verdict::Ok { how }, _) => format!("{}, by {}", level.name(), how_name(*how)),
+        (Verdict::Ok { how }, _) => format!("{}, by {}", level.name(), how.name()),
         (Verdict::Illegal(illegal), violation) => {
             let why = violation.as_ref().map_or_else(|| illegal.to_string(), in_short);
             format!("NOT {}: {why}", level.name().to_uppercase())

@@ -8,7 +8,6 @@ const ORDER: &[&[&str]] = &[
     &["error"],
     &["files", "random"],
     &["workload"],
-    &["lin"],
     &["schedule"],
     &["fault"],
     &["layer"],

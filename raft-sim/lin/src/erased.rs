@@ -1,0 +1,418 @@
+//! Any model without its types.
+//!
+//! Checking, explaining and comparing are much code, and the compiler makes it anew for every model.
+//! Here calls and answers are places in one history, and the model behind them is asked through
+//! pointers, so that code is made once. What a search asks millions of times, the space of numbered
+//! states, is still the model's own.
+
+use core::{
+    any::Any,
+    cell::OnceCell,
+    cmp::Ordering,
+    fmt::{self, Debug},
+    hash::{Hash, Hasher},
+};
+use std::collections::BTreeMap;
+
+use super::{
+    history::Operation, model::Model, quick::Quick, register::Access, space::Space, split::Part,
+    window::loosened,
+};
+
+/// The call or the answer of an operation, by its place in the history.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct At {
+    place: u32,
+    /// The same for calls, or answers, that are known to be equal.
+    kind: u32,
+}
+
+impl PartialEq for At {
+    fn eq(&self, other: &Self) -> bool {
+        self.kind == other.kind
+    }
+}
+
+impl Eq for At {}
+
+impl Hash for At {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.kind.hash(hasher);
+    }
+}
+
+/// An operation of a history whose model is behind it.
+pub(super) type Op = Operation<At, At>;
+/// An operation of the model behind it.
+type Real<M> = Operation<<M as Model>::Call, <M as Model>::Reply>;
+
+/// A model, and the history that is asked about.
+pub(super) struct Known<M: Model> {
+    model: M,
+    history: Vec<Real<M>>,
+    /// In order, and for each operation which of them.
+    keys: Vec<M::Key>,
+    key_of: Vec<u32>,
+    /// The same operations as if nobody had seen their outcome, made when somebody asks.
+    loose: Vec<OnceCell<Box<Real<M>>>>,
+}
+
+impl<M: Model<State: 'static>> Known<M> {
+    pub(super) fn new(model: M, history: Vec<Real<M>>) -> Self {
+        let mut numbers: BTreeMap<M::Key, u32> = BTreeMap::new();
+        let mut key_of: Vec<u32> = history
+            .iter()
+            .map(|operation| {
+                let next = numbers.len() as u32;
+                *numbers.entry(model.key(&operation.call)).or_insert(next)
+            })
+            .collect();
+        let mut rank = vec![0; numbers.len()];
+        for (place, &number) in numbers.values().enumerate() {
+            rank[number as usize] = place as u32;
+        }
+        key_of.iter_mut().for_each(|number| *number = rank[*number as usize]);
+        let loose = history.iter().map(|_| OnceCell::new()).collect();
+        Self {
+            model,
+            history,
+            keys: numbers.into_iter().map(|(key, _)| key).collect(),
+            key_of,
+            loose,
+        }
+    }
+
+    /// The model for [`Known::operations`].
+    pub(super) fn model(&self) -> Erased<'_> {
+        Erased(self)
+    }
+
+    /// The history as its model knows it.
+    pub(super) fn history(&self) -> &[Real<M>] {
+        &self.history
+    }
+
+    /// The history. No two calls are taken for equal.
+    pub(super) fn operations(&self) -> Vec<Op> {
+        self.each(|place| (place, place))
+    }
+
+    /// The same with equal calls and equal answers known as such. For a handful of operations.
+    pub(super) fn operations_compared(&self) -> Vec<Op> {
+        let history = &self.history;
+        let first =
+            |is: &dyn Fn(&Real<M>) -> bool| history.iter().position(is).unwrap_or_default() as u32;
+        self.each(|place| {
+            let operation = &history[place as usize];
+            (
+                first(&|other| other.call == operation.call),
+                first(&|other| other.reply == operation.reply),
+            )
+        })
+    }
+
+    fn each(&self, kinds: impl Fn(u32) -> (u32, u32)) -> Vec<Op> {
+        let erase = |(operation, place): (&Real<M>, u32)| {
+            let (call, reply) = kinds(place);
+            Operation {
+                op: operation.op,
+                client: operation.client,
+                invoked: operation.invoked,
+                returned: operation.returned,
+                call: At { place, kind: call },
+                reply: operation.reply.is_some().then_some(At { place, kind: reply }),
+                index: operation.index,
+            }
+        };
+        self.history.iter().zip(0..).map(erase).collect()
+    }
+
+    fn call(&self, at: At) -> &M::Call {
+        &self.history[at.place as usize].call
+    }
+
+    fn reply(&self, at: Option<&At>) -> Option<&M::Reply> {
+        self.history[at?.place as usize].reply.as_ref()
+    }
+
+    fn one(&self, operation: &Op) -> &Real<M> {
+        let place = operation.call.place as usize;
+        let known = &self.history[place];
+        if operation.reply.is_some() || known.reply.is_none() {
+            return known;
+        }
+        self.loose[place].get_or_init(|| Box::new(loosened(known)))
+    }
+
+    fn all(&self, operations: &[&Op]) -> Part<'_, M> {
+        operations.iter().map(|operation| self.one(operation)).collect()
+    }
+}
+
+/// What a model is asked, in terms that are the same for all.
+trait Answers {
+    fn key(&self, call: At) -> u32;
+    fn print_key(&self, key: u32, f: &mut fmt::Formatter<'_>) -> fmt::Result;
+    fn initial(&self) -> State;
+    fn initial_of(&self, key: u32) -> State;
+    fn apply(&self, state: &mut State, call: At, reply: Option<&At>) -> bool;
+    fn is_read(&self, call: At, reply: Option<&At>) -> bool;
+    fn fits(&self, call: At, reply: At) -> bool;
+    fn access(&self, call: At, reply: Option<&At>) -> Option<Access>;
+    fn decide(&self, history: &[&Op]) -> Quick;
+    fn heap_bytes(&self, state: &State) -> usize;
+    fn may_see(&self, other: &Op, write: &Op) -> bool;
+    fn space(&self, history: &[&Op], first: Option<State>) -> Box<dyn Space + '_>;
+    fn space_behind(&self, window: &[&Op], before: &[&Op], first: State) -> Box<dyn Space + '_>;
+    fn seems_to_begin(&self, history: &[&Op]) -> Option<(u32, State)>;
+    fn shows(&self, call: At, reply: At) -> Option<State>;
+}
+
+impl<M: Model<State: 'static>> Answers for Known<M> {
+    fn key(&self, call: At) -> u32 {
+        self.key_of[call.place as usize]
+    }
+
+    fn print_key(&self, key: u32, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.keys[key as usize].fmt(f)
+    }
+
+    fn initial(&self) -> State {
+        State::of(self.model.initial())
+    }
+
+    fn initial_of(&self, key: u32) -> State {
+        State::of(self.model.initial_of(&self.keys[key as usize]))
+    }
+
+    fn apply(&self, state: &mut State, call: At, reply: Option<&At>) -> bool {
+        self.model.apply(state.get_mut(), self.call(call), self.reply(reply))
+    }
+
+    fn is_read(&self, call: At, reply: Option<&At>) -> bool {
+        self.model.is_read(self.call(call), self.reply(reply))
+    }
+
+    fn fits(&self, call: At, reply: At) -> bool {
+        let reply = self.reply(Some(&reply));
+        reply.is_none_or(|reply| self.model.fits(self.call(call), reply))
+    }
+
+    fn access(&self, call: At, reply: Option<&At>) -> Option<Access> {
+        self.model.access(self.call(call), self.reply(reply))
+    }
+
+    fn decide(&self, history: &[&Op]) -> Quick {
+        self.model.decide(&self.all(history))
+    }
+
+    fn heap_bytes(&self, state: &State) -> usize {
+        self.model.heap_bytes(state.get())
+    }
+
+    fn may_see(&self, other: &Op, write: &Op) -> bool {
+        self.model.may_see(self.one(other), self.one(write))
+    }
+
+    fn space(&self, history: &[&Op], first: Option<State>) -> Box<dyn Space + '_> {
+        let history = self.all(history);
+        match first {
+            Some(first) => self.model.space_from(&history, first.take()),
+            None => self.model.space(&history),
+        }
+    }
+
+    fn space_behind(&self, window: &[&Op], before: &[&Op], first: State) -> Box<dyn Space + '_> {
+        self.model.space_behind(&self.all(window), &self.all(before), first.take())
+    }
+
+    fn seems_to_begin(&self, history: &[&Op]) -> Option<(u32, State)> {
+        let (position, first) = self.model.seems_to_begin(&self.all(history))?;
+        Some((position, State::of(first)))
+    }
+
+    fn shows(&self, call: At, reply: At) -> Option<State> {
+        self.model.shows(self.call(call), self.reply(Some(&reply))?).map(State::of)
+    }
+}
+
+/// The model of a [`Known`] history.
+#[derive(Clone, Copy)]
+pub(super) struct Erased<'a>(&'a dyn Answers);
+
+impl<'t> Model for Erased<'t> {
+    type Call = At;
+    type Reply = At;
+    type State = State;
+    type Key = Key<'t>;
+
+    fn key(&self, call: &At) -> Key<'t> {
+        Key { rank: self.0.key(*call), of: self.0 }
+    }
+
+    fn initial(&self) -> State {
+        self.0.initial()
+    }
+
+    fn initial_of(&self, key: &Key<'t>) -> State {
+        self.0.initial_of(key.rank)
+    }
+
+    fn apply(&self, state: &mut State, call: &At, reply: Option<&At>) -> bool {
+        self.0.apply(state, *call, reply)
+    }
+
+    fn is_read(&self, call: &At, reply: Option<&At>) -> bool {
+        self.0.is_read(*call, reply)
+    }
+
+    fn fits(&self, call: &At, reply: &At) -> bool {
+        self.0.fits(*call, *reply)
+    }
+
+    fn access(&self, call: &At, reply: Option<&At>) -> Option<Access> {
+        self.0.access(*call, reply)
+    }
+
+    fn decide(&self, history: &[&Op]) -> Quick {
+        self.0.decide(history)
+    }
+
+    fn heap_bytes(&self, state: &State) -> usize {
+        self.0.heap_bytes(state)
+    }
+
+    fn may_see(&self, other: &Op, write: &Op) -> bool {
+        self.0.may_see(other, write)
+    }
+
+    fn space<'a>(&'a self, history: &[&'a Op]) -> Box<dyn Space + 'a> {
+        self.0.space(history, None)
+    }
+
+    fn space_from<'a>(&'a self, history: &[&'a Op], first: State) -> Box<dyn Space + 'a> {
+        self.0.space(history, Some(first))
+    }
+
+    fn space_behind<'a>(
+        &'a self,
+        window: &[&'a Op],
+        before: &[&'a Op],
+        first: State,
+    ) -> Box<dyn Space + 'a> {
+        self.0.space_behind(window, before, first)
+    }
+
+    fn seems_to_begin(&self, history: &[&Op]) -> Option<(u32, State)> {
+        self.0.seems_to_begin(history)
+    }
+
+    fn shows(&self, call: &At, reply: &At) -> Option<State> {
+        self.0.shows(*call, *reply)
+    }
+}
+
+/// A key: its place among all of its history, in order.
+#[derive(Clone, Copy)]
+pub(super) struct Key<'a> {
+    rank: u32,
+    of: &'a dyn Answers,
+}
+
+impl Debug for Key<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.of.print_key(self.rank, f)
+    }
+}
+
+impl Ord for Key<'_> {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.rank.cmp(&other.rank)
+    }
+}
+
+impl PartialOrd for Key<'_> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Key<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.rank == other.rank
+    }
+}
+
+impl Eq for Key<'_> {}
+
+/// A state of any model.
+pub(super) struct State(Box<dyn AnyState>);
+
+impl State {
+    pub(super) fn of<S: AnyState>(state: S) -> Self {
+        Self(Box::new(state))
+    }
+
+    /// The state itself. A history has one model, and so states of one type.
+    pub(super) fn get<S: 'static>(&self) -> &S {
+        let state: &dyn Any = &*self.0;
+        state.downcast_ref().expect("a state of the model that made it")
+    }
+
+    fn get_mut<S: 'static>(&mut self) -> &mut S {
+        let state: &mut dyn Any = &mut *self.0;
+        state.downcast_mut().expect("a state of the model that made it")
+    }
+
+    fn take<S: 'static>(self) -> S {
+        let state: Box<dyn Any> = self.0;
+        *state.downcast().expect("a state of the model that made it")
+    }
+}
+
+/// What a [`State`] can hold.
+pub(super) trait AnyState: Any + Debug {
+    fn copy(&self) -> Box<dyn AnyState>;
+    fn is(&self, other: &dyn Any) -> bool;
+    fn feed(&self, hasher: &mut dyn Hasher);
+}
+
+impl<S: Clone + Debug + Eq + Hash + 'static> AnyState for S {
+    fn copy(&self) -> Box<dyn AnyState> {
+        Box::new(self.clone())
+    }
+
+    fn is(&self, other: &dyn Any) -> bool {
+        other.downcast_ref() == Some(self)
+    }
+
+    fn feed(&self, mut hasher: &mut dyn Hasher) {
+        self.hash(&mut hasher);
+    }
+}
+
+impl Clone for State {
+    fn clone(&self) -> Self {
+        Self(self.0.copy())
+    }
+}
+
+impl Debug for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl PartialEq for State {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.is(&*other.0)
+    }
+}
+
+impl Eq for State {}
+
+impl Hash for State {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.0.feed(hasher);
+    }
+}

@@ -1,0 +1,130 @@
+//! How an explanation is drawn: the operations among their neighbours, why none can come next, and
+//! their times as text.
+
+use core::fmt::{Debug, Write};
+use std::collections::BTreeSet;
+
+use super::Drawn;
+use crate::{hash::FixedMap, history::Operation, model::Model};
+
+/// Neighbours drawn before and behind the core.
+const NEIGHBOURS: usize = 50;
+/// Operations drawn at most; of a core spread over a long time the gaps are left out.
+const DRAWN_MAX: usize = 400;
+
+/// The core among its neighbours in `part`, one key's operations in order of invocation. Of a large
+/// core the last ones.
+pub(crate) fn draw<C: Debug, R: Debug>(
+    part: &[&Operation<C, R>],
+    core: &[u64],
+    prefix: &[u64],
+) -> Vec<Drawn> {
+    let core = &core[core.len().saturating_sub(DRAWN_MAX)..];
+    let of_core: BTreeSet<u64> = core.iter().copied().collect();
+    let places: FixedMap<u64, usize> = prefix.iter().copied().zip(1..).collect();
+    let is_core = |at: usize| of_core.contains(&part[at].op);
+    let mut chosen: BTreeSet<usize> = (0..part.len()).filter(|&at| is_core(at)).collect();
+    let (Some(&first), Some(&last)) = (chosen.iter().next(), chosen.iter().last()) else {
+        return Vec::new();
+    };
+    let from = first.saturating_sub(NEIGHBOURS);
+    let to = last.saturating_add(NEIGHBOURS + 1).min(part.len());
+    let room = DRAWN_MAX.saturating_sub(chosen.len());
+    // Nearest to the end of the core first: that is where it broke.
+    let mut near: Vec<usize> = (from..to).filter(|&at| !is_core(at)).collect();
+    near.sort_by_key(|&at| at.abs_diff(last).min(at.abs_diff(first)));
+    chosen.extend(near.into_iter().take(room));
+    chosen
+        .into_iter()
+        .map(|at| {
+            let operation = part[at];
+            Drawn {
+                op: operation.op,
+                client: operation.client,
+                invoked: operation.invoked,
+                returned: operation.returned,
+                text: in_words(operation),
+                index: operation.index,
+                core: is_core(at),
+                place: places.get(&operation.op).copied(),
+            }
+        })
+        .collect()
+}
+
+fn in_words<C: Debug, R: Debug>(operation: &Operation<C, R>) -> String {
+    match &operation.reply {
+        Some(reply) => format!("{:?} -> {reply:?}", operation.call),
+        None => format!("{:?} -> unknown", operation.call),
+    }
+}
+
+/// Everything that could be placed behind `prefix`, which leads to `state`, with the reason why it
+/// leads nowhere.
+pub(super) fn candidates<M: Model>(
+    model: &M,
+    part: &[&Operation<M::Call, M::Reply>],
+    prefix: &[u32],
+    state: &M::State,
+) -> Vec<(u64, String)> {
+    let mut placed = vec![false; part.len()];
+    prefix.iter().for_each(|&position| placed[position as usize] = true);
+    let open: Vec<&Operation<_, _>> =
+        (0..part.len()).filter(|&at| !placed[at]).map(|at| part[at]).collect();
+    let first_return = open.iter().filter_map(|operation| operation.returned).min();
+    open.iter()
+        .map(|operation| {
+            let mut after = state.clone();
+            let reason = if first_return.is_some_and(|at| at < operation.invoked) {
+                "was invoked after another one that must come first had returned".to_owned()
+            } else if !model.apply(&mut after, &operation.call, operation.reply.as_ref()) {
+                match &operation.reply {
+                    Some(reply) => format!("cannot answer {reply:?} in state {state:?}"),
+                    None => format!("is impossible in state {state:?}"),
+                }
+            } else {
+                format!("would leave state {after:?}, from which the rest cannot be placed")
+            };
+            (operation.op, reason)
+        })
+        .collect()
+}
+
+/// Columns of the drawing of time.
+const COLUMNS: usize = 48;
+
+/// A bar for each span of time, from its begin to its end if it has one, all on one scale.
+pub(crate) fn bars(columns: usize, spans: &[(u64, Option<u64>)]) -> Vec<String> {
+    let mut ends: Vec<u64> =
+        spans.iter().flat_map(|(begin, end)| [Some(*begin), *end]).flatten().collect();
+    ends.sort();
+    let scale = ends.len().max(2) - 1;
+    let column = |at: u64| ends.partition_point(|&end| end < at) * (columns - 1) / scale;
+    let bar = |&(begin, end): &(u64, Option<u64>)| {
+        let start = column(begin);
+        let (end, close) = match end {
+            Some(at) => (column(at).max(start + 1), '|'),
+            None => (columns, '>'),
+        };
+        let mark = |at| match at {
+            _ if at == start => '|',
+            _ if at == end => close,
+            _ if start < at && at < end => '-',
+            _ => ' ',
+        };
+        (0..=columns).map(mark).collect()
+    };
+    spans.iter().map(bar).collect()
+}
+
+/// One line an operation: client, interval, call and reply. Time is by order, not by length.
+pub(super) fn timeline<C: Debug, R: Debug>(part: &[&Operation<C, R>]) -> String {
+    let spans: Vec<_> = part.iter().map(|of| (of.invoked, of.returned)).collect();
+    let mut text = String::new();
+    for (operation, bar) in part.iter().zip(bars(COLUMNS, &spans)) {
+        let Operation { op, client, .. } = operation;
+        writeln!(text, "client {client:>4} {bar} op {op}: {}", in_words(operation))
+            .expect("a string takes everything");
+    }
+    text
+}

@@ -1,0 +1,68 @@
+//! What can be taken out of a history without making it impossible.
+
+use std::collections::BTreeSet;
+
+use crate::{history::Operation, model::Model};
+
+/// `part` without the operations in `range`, or `None` if that removal is not sound. Removing
+/// reads is: an order of the whole is, without them, an order of the rest. Writes take with them
+/// every operation that could have seen them, which the model tells by `may_see`; if one of those
+/// is itself a write, so on.
+pub(crate) fn without<'a, M: Model>(
+    model: &M,
+    part: &[&'a Operation<M::Call, M::Reply>],
+    range: core::ops::Range<usize>,
+) -> Option<Vec<&'a Operation<M::Call, M::Reply>>> {
+    let mut gone: BTreeSet<usize> = range.collect();
+    let mut fresh: Vec<usize> = gone.iter().copied().collect();
+    while let Some(writer) = fresh.pop() {
+        if model.is_read(&part[writer].call, part[writer].reply.as_ref()) {
+            continue;
+        }
+        for (reader, operation) in part.iter().enumerate() {
+            if !gone.contains(&reader) && model.may_see(operation, part[writer]) {
+                gone.insert(reader);
+                fresh.push(reader);
+            }
+        }
+    }
+    let rest: Vec<_> = (0..part.len()).filter(|at| !gone.contains(at)).map(|at| part[at]).collect();
+    (!rest.is_empty()).then_some(rest)
+}
+
+/// Answers whether some operations have no order; `None`: no more questions.
+type Impossible<'a, 'b, C, R> = dyn FnMut(&[&'a Operation<C, R>]) -> Option<bool> + 'b;
+
+/// The operations of `part` that are left when as much as possible is taken out while the rest
+/// stays `impossible`.
+pub(super) fn reduce<'a, M: Model>(
+    model: &M,
+    part: &[&'a Operation<M::Call, M::Reply>],
+    impossible: &mut Impossible<'a, '_, M::Call, M::Reply>,
+) -> Vec<&'a Operation<M::Call, M::Reply>> {
+    let mut kept = part.to_vec();
+    let mut chunk = kept.len().div_ceil(2);
+    loop {
+        let mut removed = false;
+        let mut start = kept.len();
+        while start > 0 {
+            let end = start;
+            start = start.saturating_sub(chunk);
+            let Some(rest) = without(model, &kept, start..end) else { continue };
+            match impossible(&rest) {
+                None => return kept,
+                Some(true) => {
+                    kept = rest;
+                    removed = true;
+                    start = start.min(kept.len());
+                }
+                Some(false) => {}
+            }
+        }
+        if chunk > 1 {
+            chunk = chunk.div_ceil(2);
+        } else if !removed {
+            return kept;
+        }
+    }
+}

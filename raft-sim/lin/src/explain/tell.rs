@@ -1,0 +1,136 @@
+//! From a few operations to what is told of them: how far they have an order, and what the one without
+//! a place finds there.
+
+use std::collections::BTreeSet;
+
+use super::{
+    CONFIGURATIONS_MAX, Contradiction, Explanation, Right, SHRUNK_MAX, choose, draw, few::Few,
+    shown::Shown,
+};
+use crate::{
+    Budget,
+    cut::until,
+    history::Operation,
+    initial::first_state,
+    model::Model,
+    search::{Answer, Stuck, search, search_plainly},
+    window::{loosened, unheard},
+};
+
+/// A way to take the operations that are no facts.
+type Way<M> = fn(
+    &Operation<<M as Model>::Call, <M as Model>::Reply>,
+) -> Operation<<M as Model>::Call, <M as Model>::Reply>;
+
+/// Tells of a few operations how far they have an order, from the beginning or from what was `shown`.
+pub(super) fn tell<M: Model>(
+    model: &M,
+    part: &[&Operation<M::Call, M::Reply>],
+    few: &Few,
+    shown: Option<Shown<'_, M>>,
+) -> Option<Contradiction<M::State>> {
+    let core = choose(part, few);
+    let timeline = draw::timeline(&core);
+    let is_fact = |op: u64| few.facts.contains(&op);
+    let (by, first) = match shown {
+        Some(Shown { by, state }) => (Some(by.op), state),
+        None => (None, first_state(model, &core)),
+    };
+    let behind: Vec<&Operation<_, _>> =
+        core.iter().copied().filter(|operation| Some(operation.op) != by).collect();
+    // As they were, unless a source then has no place itself. Of those matters what they did, and at
+    // last not even when.
+    let ways: [Way<M>; 3] = [Clone::clone, unheard, loosened];
+    let (told, prefix, stuck) = ways.iter().enumerate().find_map(|(number, way)| {
+        let told: Vec<Operation<_, _>> = behind
+            .iter()
+            .map(
+                |&operation| if is_fact(operation.op) { operation.clone() } else { way(operation) },
+            )
+            .collect();
+        let all: Vec<&Operation<_, _>> = told.iter().collect();
+        let budget = Budget { configurations: CONFIGURATIONS_MAX, ..Budget::default() };
+        let mut space = model.space_from(&all, first.clone());
+        let (answer, _) = search_plainly(&all, &mut *space, &budget, &mut || false);
+        drop(space);
+        let Answer::Impossible(Stuck { prefix, stuck }) = answer else { return None };
+        let blamed = is_fact(told[stuck as usize].op) || number + 1 == ways.len();
+        blamed.then_some((told, prefix, stuck as usize))
+    })?;
+    let told: Vec<&Operation<_, _>> = told.iter().collect();
+    let stuck = told[stuck];
+    let is_right =
+        |state: &M::State| model.apply(&mut state.clone(), &stuck.call, stuck.reply.as_ref());
+    let mut right = if is_right(&first) { Right::AtFirst } else { Right::Never };
+    let (mut state, mut since) = (first, by);
+    for &position in &prefix {
+        let operation = told[position as usize];
+        let before = state.clone();
+        model.apply(&mut state, &operation.call, operation.reply.as_ref());
+        if state != before {
+            since = Some(operation.op);
+            if is_right(&state) {
+                right = Right::Behind(operation.op);
+            }
+        }
+    }
+    let mut met = true;
+    if core.len() == 1 {
+        match found_by(model, part, stuck) {
+            Some(found) => (state, since) = found,
+            None => met = false,
+        }
+    }
+    let order = prefix.iter().map(|&position| told[position as usize].op);
+    let explanation = Explanation {
+        core: core.iter().map(|operation| operation.op).collect(),
+        minimal: few.minimal,
+        prefix: by.into_iter().chain(order).collect(),
+        candidates: draw::candidates(model, &told, &prefix, &state),
+        timeline,
+        drawn: Vec::new(),
+    };
+    let named = |some: &BTreeSet<u64>| {
+        core.iter().map(|operation| operation.op).filter(|op| some.contains(op)).collect()
+    };
+    Some(Contradiction {
+        explanation,
+        facts: named(&few.facts),
+        sources: named(&few.sources),
+        stuck: stuck.op,
+        state,
+        met,
+        since,
+        right,
+    })
+}
+
+/// What `fact`, which is wrong whatever the others did, would have found behind an order of what was
+/// known by then, and the operation that left it so.
+fn found_by<M: Model>(
+    model: &M,
+    part: &[&Operation<M::Call, M::Reply>],
+    fact: &Operation<M::Call, M::Reply>,
+) -> Option<(M::State, Option<u64>)> {
+    let mut open = Vec::new();
+    let mut others = until(part, fact.returned?, &mut open);
+    others.retain(|operation| operation.op != fact.op);
+    if others.len() > SHRUNK_MAX {
+        return None;
+    }
+    let mut state = model.initial_of(&model.key(&fact.call));
+    let budget = Budget { configurations: CONFIGURATIONS_MAX, ..Budget::default() };
+    let mut space = model.space_from(&others, state.clone());
+    let (answer, _) = search(&others, &mut *space, &budget, &mut || false);
+    let Answer::Order(order) = answer else { return None };
+    let mut since = None;
+    for position in order {
+        let operation = others[position as usize];
+        let before = state.clone();
+        model.apply(&mut state, &operation.call, operation.reply.as_ref());
+        if state != before {
+            since = Some(operation.op);
+        }
+    }
+    Some((state, since))
+}

@@ -1,0 +1,198 @@
+//! What is blamed for a violation, and what is not.
+
+use super::Right;
+use crate::{
+    Budget, Contradiction, Verdict, check_model, contradiction,
+    generate::{Calls, Shape, linearizable},
+    history::Operation,
+    model::Model,
+    models::{
+        bank::{self, Bank},
+        counter::{self, Counter},
+        kv::{Call, Kv, Reply},
+        lock::{self, Lock},
+        queue::{self, Queue},
+        txn::{ListAppend, Step},
+    },
+};
+
+/// Operations numbered in order, each with when it was invoked and returned.
+fn history<C, R>(
+    operations: impl IntoIterator<Item = (u64, Option<u64>, C, Option<R>)>,
+) -> Vec<Operation<C, R>> {
+    let operation = |(op, (invoked, returned, call, reply))| {
+        let op = op as u64;
+        Operation { op, client: op, invoked, returned, call, reply, index: None }
+    };
+    operations.into_iter().enumerate().map(operation).collect()
+}
+
+fn why<M: Model>(model: &M, history: &[Operation<M::Call, M::Reply>]) -> Contradiction<M::State> {
+    let report = check_model(model, history, &Budget::default(), &mut || false).unwrap();
+    let Verdict::Illegal(illegal) = report.verdict else { panic!("{report:?}") };
+    contradiction(model, history, &illegal, &mut || false).unwrap()
+}
+
+#[test]
+fn a_value_taken_before_its_turn_is_explained_by_the_one_before_it() {
+    let put = |value| queue::Call::Enqueue { key: 0, value };
+    let done = Some(queue::Reply::Done);
+    let taken = Some(queue::Reply::Taken(Some(2)));
+    let history = history([
+        (0, Some(5), queue::Call::Dequeue { key: 0 }, taken),
+        (1, Some(2), put(1), done),
+        (3, Some(4), put(2), done),
+    ]);
+    let found = why(&Queue, &history);
+    assert_eq!(found.explanation.core, [0, 1, 2]);
+    assert_eq!((found.stuck, found.state), (0, vec![1, 2]));
+}
+
+#[test]
+fn a_lock_granted_twice_is_explained_by_who_holds_it() {
+    let (acquire, release) =
+        (lock::Call::Acquire { key: 0, owner: None }, lock::Call::Release { key: 0, owner: None });
+    let done = Some(lock::Reply::Done);
+    let history = history([
+        (0, Some(3), acquire, done),
+        (1, Some(6), acquire, done),
+        (2, Some(10), acquire, done),
+        (4, Some(5), release, done),
+        (7, Some(12), acquire, done),
+        (8, Some(9), release, done),
+        (11, None, acquire, None),
+    ]);
+    let found = why(&Lock, &history);
+    assert_eq!((found.stuck, found.state, found.since), (4, Some(None), Some(2)), "{found:#?}");
+}
+
+#[test]
+fn a_transaction_that_read_what_was_there_is_not_blamed() {
+    let append = |key, value| Step::Append { key, value };
+    let read = |key| Step::Read { key };
+    let history = history([
+        (0, Some(1), vec![append(1, 9)], Some(vec![])),
+        (2, Some(3), vec![read(1), append(0, 1)], Some(vec![vec![9]])),
+        (4, Some(5), vec![append(0, 2)], Some(vec![])),
+        (6, Some(7), vec![read(0)], Some(vec![vec![1, 2]])),
+        (8, Some(9), vec![read(0)], Some(vec![vec![2]])),
+    ]);
+    let report = check_model(&ListAppend, &history, &Budget::default(), &mut || false).unwrap();
+    let Verdict::Illegal(illegal) = &report.verdict else { panic!("{report:?}") };
+    assert_eq!(illegal.stuck, 4, "{illegal:?}");
+    let found = why(&ListAppend, &history);
+    assert_eq!(found.stuck, 4, "{found:#?}");
+    assert!(found.facts.contains(&4) && !found.facts.contains(&0), "{found:#?}");
+}
+
+#[test]
+fn the_longest_order_places_what_can_be_placed() {
+    let swap = Call::Cas { key: 0, old: Some(7), new: 2 };
+    let history = history([
+        (0, Some(2), swap, Some(Reply::Swapped { ok: true })),
+        (1, Some(3), Call::Put { key: 0, value: 1 }, Some(Reply::Done)),
+    ]);
+    let report = check_model(&Kv, &history, &Budget::default(), &mut || false).unwrap();
+    let Verdict::Illegal(illegal) = report.verdict else { panic!("{report:?}") };
+    assert_eq!((illegal.prefix, illegal.stuck), (vec![1], 0));
+}
+
+#[test]
+fn a_stale_read_tells_what_it_saw_and_since_when_that_is_over() {
+    let put = |value| Call::Put { key: 0, value };
+    let history = history([
+        (0, Some(1), put(1), Some(Reply::Done)),
+        (2, Some(3), put(2), Some(Reply::Done)),
+        (4, Some(5), Call::Get { key: 0 }, Some(Reply::Value { value: Some(vec![1]) })),
+    ]);
+    let found = why(&Kv, &history);
+    assert_eq!((found.stuck, found.since, found.right), (2, Some(1), Right::Behind(0)));
+    assert_eq!((found.facts, found.sources), (vec![0, 1, 2], vec![]));
+}
+
+/// What two appends left is told whole, although only the first of them is a fact.
+#[test]
+fn a_list_in_the_wrong_order_is_told_with_all_of_it() {
+    let append = |value| Call::Append { key: 0, value };
+    let history = history([
+        (0, Some(1), append(1), Some(Reply::Done)),
+        (2, Some(3), append(2), Some(Reply::Done)),
+        (4, Some(5), Call::Get { key: 0 }, Some(Reply::Value { value: Some(vec![2, 1]) })),
+    ]);
+    let found = why(&Kv, &history);
+    assert_eq!((found.stuck, found.state, found.since), (2, Some(vec![1, 2]), Some(1)));
+}
+
+/// One read is wrong whatever the transfers did; beside it stands what it should have found.
+#[test]
+fn a_read_that_contradicts_alone_is_told_with_what_was_there() {
+    let read = |one, two| {
+        let all = [(1, one), (2, two)].into_iter().collect();
+        (bank::Call::Read { key: 0 }, Some(bank::Reply::All(all)))
+    };
+    let (call, first) = read(50, 50);
+    let (_, wrong) = read(30, 50);
+    let transfer = bank::Call::Transfer { key: 0, from: 1, to: 2, amount: 20 };
+    let history = history([
+        (0, Some(1), call, first),
+        (2, Some(3), transfer, Some(bank::Reply::Done)),
+        (4, Some(5), call, wrong),
+    ]);
+    let found = why(&Bank::of(&history), &history);
+    assert_eq!(found.explanation.core, [2]);
+    let held = bank::Accounts::Hold([(1, 30), (2, 70)].into_iter().collect());
+    assert_eq!((found.stuck, found.met, found.state, found.since), (2, true, held, Some(1)));
+}
+
+/// Thousands of additions make a sum, and still two reads are enough.
+#[test]
+fn a_sum_of_thousands_is_explained_from_the_last_read_on() {
+    let add = |at: u64| {
+        let call = counter::Call::Add { key: 0, by: 1 + at as i64 % 3 };
+        (2 * at, Some(2 * at + 1), call, Some(counter::Reply::Done))
+    };
+    let read = |at: u64, sum| {
+        (2 * at, Some(2 * at + 1), counter::Call::Read { key: 0 }, Some(counter::Reply::Sum(sum)))
+    };
+    let many = 6_000;
+    let history = history((0..many).map(add).chain([
+        read(many, 12_000),
+        add(many + 1),
+        read(many + 2, 11_000),
+    ]));
+    let found = why(&Counter, &history);
+    assert_eq!(found.explanation.core, [many, many + 2], "{:?}", found.explanation.core);
+    assert!(found.explanation.minimal);
+    assert_eq!((found.stuck, found.since), (many + 2, Some(many)));
+}
+
+/// A long history of one register, in which a late read shows `value` instead.
+fn misread(value: u64) -> Vec<Operation> {
+    let shape = Shape {
+        operations: 20_000,
+        clients: 10,
+        keys: 1,
+        calls: Calls::Register,
+        values: Some(1_000),
+        unknown_one_in: None,
+    };
+    let mut history = linearizable(3, &shape);
+    let late = history[18_000..].iter_mut().find(|op| matches!(op.call, Call::Get { .. }));
+    late.unwrap().reply = Some(Reply::Value { value: Some(vec![value]) });
+    history
+}
+
+#[test]
+fn a_value_that_nobody_wrote_is_found_without_trying_every_order() {
+    let history = misread(5_000);
+    let report = check_model(&Kv, &history, &Budget::default(), &mut || false).unwrap();
+    assert!(matches!(report.verdict, Verdict::Illegal(_)));
+    assert!(report.configurations < 60_000, "{}", report.configurations);
+    assert_eq!(why(&Kv, &history).explanation.core.len(), 1);
+}
+
+#[test]
+fn a_stale_read_late_in_a_long_history_is_told_in_a_few_operations() {
+    let found = why(&Kv, &misread(7));
+    assert!(found.explanation.core.len() <= 6, "{:?}", found.explanation.core);
+}

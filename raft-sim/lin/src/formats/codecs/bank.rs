@@ -1,0 +1,146 @@
+//! Money moved between accounts, as Jepsen's bank test writes it.
+
+use std::collections::BTreeMap;
+
+use super::super::{
+    codec::{Codec, Tokens, told, unknown_name, wrong_kind},
+    datum::Datum,
+};
+use crate::models::bank::{Accounts, Balances, Bank, Call, Reply};
+
+/// `transfer` with `{:from 1, :to 2, :amount 5}`, and `read`, which answers the balance of each
+/// account.
+#[derive(Debug, Default)]
+pub struct BankCodec {
+    keys: Tokens,
+    accounts: Tokens,
+}
+
+impl BankCodec {
+    /// JSON names accounts in text, where transfers have numbers.
+    fn account(&mut self, name: &Datum) -> u64 {
+        match name.counted() {
+            Some(number) => self.accounts.number(&Datum::Int(number.into())),
+            None => self.accounts.number(name),
+        }
+    }
+
+    fn balances(&mut self, value: &Datum) -> Result<Balances, String> {
+        let balance = |value: &Datum| match value {
+            Datum::Int(balance) => Ok(*balance),
+            Datum::Text(digits) if digits.trim().parse::<i128>().is_ok() => {
+                Ok(digits.trim().parse().unwrap_or_default())
+            }
+            other => Err(wrong_kind("a balance", "a number", other)),
+        };
+        let balances: Result<Vec<_>, String> = match value {
+            Datum::Map(entries) => entries
+                .iter()
+                .map(|(account, held)| Ok((self.account(account), balance(held)?)))
+                .collect(),
+            // Accounts 0, 1, 2, ….
+            Datum::List(items) => items
+                .iter()
+                .enumerate()
+                .map(|(account, held)| {
+                    Ok((self.account(&Datum::Int(account as i128)), balance(held)?))
+                })
+                .collect(),
+            other => Err(wrong_kind("what the accounts hold", "a map of balances", other)),
+        };
+        balances.map(BTreeMap::from_iter)
+    }
+
+    fn all(&self, balances: &Balances) -> Datum {
+        let entry = |(&account, &held)| (self.accounts.name(account), Datum::Int(held));
+        Datum::Map(balances.iter().map(entry).collect())
+    }
+}
+
+impl Codec for BankCodec {
+    type Model = Bank;
+
+    fn call(&mut self, f: &str, key: &Datum, arg: &Datum) -> Result<Call, String> {
+        let key = self.keys.number(key);
+        match f {
+            "read" => Ok(Call::Read { key }),
+            "transfer" => match (arg.get("from"), arg.get("to"), arg.get("amount")) {
+                (Some(from), Some(to), Some(&Datum::Int(amount))) => {
+                    let amount = i64::try_from(amount)
+                        .map_err(|_| wrong_kind("the amount", "a 64-bit number", arg))?;
+                    Ok(Call::Transfer {
+                        key,
+                        from: self.account(from),
+                        to: self.account(to),
+                        amount,
+                    })
+                }
+                _ => Err(wrong_kind("the argument", "{from …, to …, amount …}", arg)),
+            },
+            _ => Err(unknown_name(f, "transfer, read")),
+        }
+    }
+
+    fn reply(&mut self, call: &Call, ret: &Datum) -> Result<Reply, String> {
+        match call {
+            Call::Read { .. } => self.balances(ret).map(Reply::All),
+            Call::Transfer { .. } => Ok(Reply::Done),
+        }
+    }
+
+    fn key_of(&self, call: &Call) -> Datum {
+        let (Call::Transfer { key, .. } | Call::Read { key }) = *call;
+        self.keys.name(key)
+    }
+
+    fn words(&self, call: &Call, reply: Option<&Reply>) -> String {
+        match (call, reply) {
+            (&Call::Transfer { from, to, amount, .. }, reply) => {
+                let name = |account| told(&self.accounts.name(account));
+                let unknown = if reply.is_some() { "" } else { ", outcome unknown" };
+                format!("transfer {amount} from {} to {}{unknown}", name(from), name(to))
+            }
+            (Call::Read { .. }, Some(Reply::All(all))) => format!("read {}", told(&self.all(all))),
+            (Call::Read { .. }, _) => "read, no answer".to_owned(),
+        }
+    }
+
+    fn finds(&self, state: &Accounts, _call: &Call) -> String {
+        match state {
+            Accounts::Hold(balances) => format!("they held {}", told(&self.all(balances))),
+            Accounts::Gained(gained) => {
+                format!("they had gained {}", told(&self.all(gained)))
+            }
+        }
+    }
+
+    fn contradiction(&self, state: &Accounts, call: &Call, reply: Option<&Reply>) -> String {
+        let words = self.words(call, reply);
+        let plain = format!("{words} when {}", self.finds(state, call));
+        let (Accounts::Hold(held), Some(Reply::All(all))) = (state, reply) else { return plain };
+        if let Some((&account, _)) = all.iter().find(|(_, balance)| **balance < 0)
+            && all == held
+        {
+            let account = told(&self.accounts.name(account));
+            return format!("{words} when account {account} was below zero");
+        }
+        // Money that appears or is lost is what people look for first.
+        let sum = |balances: &Balances| balances.values().sum::<i128>();
+        if sum(all) == sum(held) {
+            return plain;
+        }
+        let (read, was) = (sum(all), sum(held));
+        format!("{words} ({read} in all) when {} ({was} in all)", self.finds(state, call))
+    }
+
+    fn begin(&mut self, value: &Datum) -> Result<Accounts, String> {
+        self.balances(value).map(Accounts::Hold)
+    }
+
+    fn begun(&self, state: &Accounts) -> Option<Datum> {
+        match state {
+            Accounts::Hold(balances) => Some(self.all(balances)),
+            Accounts::Gained(_) => None,
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Counters.
+
+use super::{
+    super::{
+        codec::{Codec, Tokens, asked, unknown_name, wrong_kind},
+        datum::Datum,
+    },
+    nothing, repeated,
+};
+use crate::{
+    model::Model,
+    models::counter::{self, Counter},
+};
+
+/// `add` with a number, `read`. An `add` may answer the sum behind it, if that differs from its
+/// argument it is taken as such only in our own format, where answers never repeat arguments.
+#[derive(Debug, Default)]
+pub struct CounterCodec {
+    keys: Tokens,
+    adds_answer: bool,
+}
+
+impl CounterCodec {
+    /// `adds_answer`: whether what an `add` answers is the sum, rather than its argument again.
+    #[must_use]
+    pub fn new(adds_answer: bool) -> Self {
+        Self { keys: Tokens::default(), adds_answer }
+    }
+}
+
+impl Codec for CounterCodec {
+    type Model = Counter;
+
+    fn call(&mut self, f: &str, key: &Datum, arg: &Datum) -> Result<counter::Call, String> {
+        let key = self.keys.number(key);
+        match (f, arg) {
+            ("add", Datum::Int(by)) => {
+                let by = i64::try_from(*by)
+                    .map_err(|_| wrong_kind("the argument", "a 64-bit number", arg))?;
+                Ok(counter::Call::Add { key, by })
+            }
+            ("add", other) => Err(wrong_kind("the argument", "a number", other)),
+            ("read", other) => {
+                nothing("the argument of a read", other).map(|()| counter::Call::Read { key })
+            }
+            _ => Err(unknown_name(f, "add, read")),
+        }
+    }
+
+    fn reply(&mut self, call: &counter::Call, ret: &Datum) -> Result<counter::Reply, String> {
+        match (call, ret) {
+            (counter::Call::Read { .. }, Datum::Int(sum)) => Ok(counter::Reply::Sum(*sum)),
+            (counter::Call::Read { .. }, other) => Err(wrong_kind("the result", "a number", other)),
+            (counter::Call::Add { .. }, Datum::Int(sum)) if self.adds_answer => {
+                Ok(counter::Reply::Sum(*sum))
+            }
+            (counter::Call::Add { by, .. }, _) => {
+                repeated(*ret == Datum::Int(i128::from(*by)), ret).map(|()| counter::Reply::Done)
+            }
+        }
+    }
+
+    fn key_of(&self, call: &counter::Call) -> Datum {
+        self.keys.name(Counter.key(call))
+    }
+
+    fn words(&self, call: &counter::Call, reply: Option<&counter::Reply>) -> String {
+        match (call, reply) {
+            (counter::Call::Read { .. }, Some(counter::Reply::Sum(sum))) => format!("read {sum}"),
+            (counter::Call::Read { .. }, _) => "read, no answer".to_owned(),
+            (counter::Call::Add { by, .. }, Some(counter::Reply::Sum(sum))) => {
+                format!("add {by}, which gave {sum}")
+            }
+            (counter::Call::Add { by, .. }, reply) => {
+                asked("add", &Datum::Int((*by).into()), reply.is_some())
+            }
+        }
+    }
+
+    fn finds(&self, state: &i128, _call: &counter::Call) -> String {
+        format!("it was {state}")
+    }
+
+    fn begin(&mut self, value: &Datum) -> Result<i128, String> {
+        match value {
+            Datum::Int(sum) => Ok(*sum),
+            other => Err(wrong_kind("the first state", "a number", other)),
+        }
+    }
+
+    fn begun(&self, state: &i128) -> Option<Datum> {
+        Some(Datum::Int(*state))
+    }
+}

@@ -1,0 +1,113 @@
+//! The simulator's own key-value operations: numbers on numbered keys.
+
+use super::{
+    super::{
+        codec::{Codec, asked, told, unknown_name, wrong_kind},
+        datum::Datum,
+    },
+    swap_words,
+};
+use crate::{
+    model::Model,
+    models::kv::{Call, Kv, Reply},
+};
+
+/// The simulator's own key-value operations (docs/FORMATS.md, history).
+#[derive(Clone, Copy, Debug, Default)]
+pub struct KvCodec;
+
+impl Codec for KvCodec {
+    type Model = Kv;
+
+    fn call(&mut self, f: &str, key: &Datum, arg: &Datum) -> Result<Call, String> {
+        if !matches!(f, "get" | "put" | "delete" | "cas" | "append") {
+            return Err(unknown_name(f, "get, put, delete, cas, append"));
+        }
+        let key = (key.unsigned())
+            .and_then(|key| u32::try_from(key).ok())
+            .ok_or_else(|| wrong_kind("the key", "a number below 2^32", key))?;
+        let token = |value: &Datum| {
+            value.unsigned().ok_or_else(|| wrong_kind("the argument", "a number", value))
+        };
+        match f {
+            "get" | "delete" => match arg {
+                Datum::Nil if f == "get" => Ok(Call::Get { key }),
+                Datum::Nil => Ok(Call::Delete { key }),
+                other => Err(wrong_kind("the argument", "null", other)),
+            },
+            "put" => Ok(Call::Put { key, value: token(arg)? }),
+            "append" => Ok(Call::Append { key, value: token(arg)? }),
+            _ => match (arg.get("old"), arg.get("new"), arg) {
+                (Some(old), Some(new), Datum::Map(entries)) if entries.len() == 2 => {
+                    let old = if *old == Datum::Nil { None } else { Some(token(old)?) };
+                    Ok(Call::Cas { key, old, new: token(new)? })
+                }
+                _ => Err(wrong_kind("the argument", "{\"old\":…,\"new\":…}", arg)),
+            },
+        }
+    }
+
+    fn reply(&mut self, call: &Call, ret: &Datum) -> Result<Reply, String> {
+        match (call, ret) {
+            (Call::Get { .. }, Datum::Nil) => Ok(Reply::Value { value: None }),
+            (Call::Get { .. }, Datum::List(items)) if !items.is_empty() => {
+                let list: Option<Vec<u64>> = items.iter().map(Datum::unsigned).collect();
+                let value =
+                    Some(list.ok_or_else(|| wrong_kind("the result", "a list of numbers", ret))?);
+                Ok(Reply::Value { value })
+            }
+            (Call::Get { .. }, _) => {
+                Err(wrong_kind("the result", "null or a list of numbers that is not empty", ret))
+            }
+            (Call::Cas { .. }, &Datum::Bool(ok)) => Ok(Reply::Swapped { ok }),
+            (Call::Cas { .. }, _) => Err(wrong_kind("the result", "true or false", ret)),
+            (_, Datum::Nil) => Ok(Reply::Done),
+            (_, _) => Err(wrong_kind("the result", "null", ret)),
+        }
+    }
+
+    fn key_of(&self, call: &Call) -> Datum {
+        Datum::Int(Kv.key(call).into())
+    }
+
+    fn words(&self, call: &Call, reply: Option<&Reply>) -> String {
+        let number = |token: u64| Datum::Int(token.into());
+        let known = reply.is_some();
+        match (call, reply) {
+            (Call::Get { .. }, Some(Reply::Value { value })) => {
+                format!("get {}", told(&list(value.as_deref(), &number)))
+            }
+            (Call::Get { .. }, _) => "get, no answer".to_owned(),
+            (&Call::Put { value, .. }, _) => asked("put", &number(value), known),
+            (&Call::Append { value, .. }, _) => asked("append", &number(value), known),
+            (Call::Delete { .. }, _) => asked("delete", &Datum::Nil, known),
+            (&Call::Cas { old, new, .. }, reply) => {
+                let old = old.map_or(Datum::Nil, number);
+                swap_words("cas", &old, &number(new), reply)
+            }
+        }
+    }
+
+    fn finds(&self, state: &Option<Vec<u64>>, _call: &Call) -> String {
+        format!("it held {}", told(&list(state.as_deref(), &|token| Datum::Int(token.into()))))
+    }
+
+    fn begin(&mut self, value: &Datum) -> Result<Option<Vec<u64>>, String> {
+        let items = match value {
+            Datum::Nil => return Ok(None),
+            Datum::List(items) => &items[..],
+            one => core::slice::from_ref(one),
+        };
+        let tokens: Option<Vec<u64>> = items.iter().map(Datum::unsigned).collect();
+        tokens.map(Some).ok_or_else(|| wrong_kind("the first state", "a list of numbers", value))
+    }
+
+    fn begun(&self, state: &Option<Vec<u64>>) -> Option<Datum> {
+        Some(list(state.as_deref(), &|token| Datum::Int(token.into())))
+    }
+}
+
+/// A list as a value; nil if there is none.
+fn list(value: Option<&[u64]>, name: &dyn Fn(u64) -> Datum) -> Datum {
+    value.map_or(Datum::Nil, |tokens| Datum::List(tokens.iter().copied().map(name).collect()))
+}

@@ -1,0 +1,127 @@
+//! Transactions that append to lists and read them, as Elle writes them.
+
+use super::{
+    super::{
+        codec::{Codec, Tokens, told, unknown_name, wrong_kind},
+        datum::Datum,
+    },
+    nothing,
+};
+use crate::{
+    model::Model,
+    models::txn::{ListAppend, Step},
+};
+
+/// `txn` with a list of `[:append key value]` and `[:r key nil]`; it answers the same list with
+/// what the reads saw.
+#[derive(Debug, Default)]
+pub struct ListAppendCodec {
+    keys: Tokens,
+    values: Tokens,
+}
+
+const TXN: &str = "a list of [append key value] and [r key nil]";
+
+impl ListAppendCodec {
+    /// The steps, and what stands in the third place of each read.
+    fn steps<'a>(&mut self, txn: &'a Datum) -> Result<(Vec<Step>, Vec<&'a Datum>), String> {
+        let Datum::List(items) = txn else { return Err(wrong_kind("the transaction", TXN, txn)) };
+        let (mut steps, mut seen) = (Vec::new(), Vec::new());
+        for item in items {
+            let Datum::List(parts) = item else { return Err(wrong_kind("a step", TXN, item)) };
+            let (Some(Datum::Keyword(name) | Datum::Text(name)), Some(key), 2..=3) =
+                (parts.first(), parts.get(1), parts.len())
+            else {
+                return Err(wrong_kind("a step", TXN, item));
+            };
+            let value = parts.get(2).unwrap_or(&Datum::Nil);
+            let key = self.keys.number(key);
+            match name.as_str() {
+                "append" if *value != Datum::Nil => {
+                    steps.push(Step::Append { key, value: self.values.number(value) });
+                }
+                "r" => {
+                    steps.push(Step::Read { key });
+                    seen.push(value);
+                }
+                _ => return Err(wrong_kind("a step", TXN, item)),
+            }
+        }
+        Ok((steps, seen))
+    }
+
+    fn list(&self, values: &[u64]) -> String {
+        if values.is_empty() {
+            return "nothing".to_owned();
+        }
+        told(&Datum::List(values.iter().map(|&value| self.values.name(value)).collect()))
+    }
+}
+
+impl Codec for ListAppendCodec {
+    type Model = ListAppend;
+
+    fn call(&mut self, f: &str, key: &Datum, arg: &Datum) -> Result<Vec<Step>, String> {
+        if f != "txn" {
+            return Err(unknown_name(f, "txn"));
+        }
+        nothing("the key of a transaction", key)?;
+        // What an invoked read is said to have seen comes from its answer.
+        self.steps(arg).map(|(steps, _)| steps)
+    }
+
+    fn reply(&mut self, call: &Vec<Step>, ret: &Datum) -> Result<Vec<Vec<u64>>, String> {
+        let (steps, seen) = self.steps(ret)?;
+        if steps != *call {
+            return Err(format!("the answer says {ret}, which is not what was asked"));
+        }
+        seen.into_iter()
+            .map(|value| match value {
+                // An empty list is often written as nil.
+                Datum::Nil => Ok(Vec::new()),
+                Datum::List(items) => {
+                    Ok(items.iter().map(|item| self.values.number(item)).collect())
+                }
+                other => Err(wrong_kind("what a read saw", "a list or nil", other)),
+            })
+            .collect()
+    }
+
+    fn words(&self, call: &Vec<Step>, reply: Option<&Vec<Vec<u64>>>) -> String {
+        let mut seen = reply.into_iter().flatten();
+        let steps: Vec<String> = call
+            .iter()
+            .map(|step| match *step {
+                Step::Append { key, value } => {
+                    let (key, value) = (self.keys.name(key), self.values.name(value));
+                    format!("append {} to key {}", told(&value), told(&key))
+                }
+                Step::Read { key } => {
+                    let key = format!("key {}", told(&self.keys.name(key)));
+                    match seen.next() {
+                        Some(list) => format!("read {} of {key}", self.list(list)),
+                        None => format!("read {key}"),
+                    }
+                }
+            })
+            .collect();
+        steps.join(", ") + if reply.is_some() { "" } else { ", outcome unknown" }
+    }
+
+    fn finds(&self, state: &<ListAppend as Model>::State, call: &Vec<Step>) -> String {
+        let mut read: Vec<u64> = call
+            .iter()
+            .filter_map(|step| match *step {
+                Step::Read { key } => Some(key),
+                Step::Append { .. } => None,
+            })
+            .collect();
+        read.sort();
+        read.dedup();
+        let held = read.into_iter().map(|key| {
+            let list = state.get(&key).map_or(&[][..], Vec::as_slice);
+            format!("key {} held {}", told(&self.keys.name(key)), self.list(list))
+        });
+        held.collect::<Vec<_>>().join(" and ")
+    }
+}

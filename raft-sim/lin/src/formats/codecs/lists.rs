@@ -1,0 +1,131 @@
+//! Codec of keys that hold lists: `get`, `put`, `append`, `delete`, `cas`, with any keys and values.
+//!
+//! The simulator's own histories number both; other people's have names. `put` makes a list of one,
+//! `append` adds to it, `get` answers all of it.
+
+use super::{
+    super::{
+        codec::{Codec, Tokens, asked, told, unknown_name, wrong_kind},
+        datum::Datum,
+    },
+    named, swap_words,
+};
+use crate::{
+    hash::FixedMap,
+    models::kv::{Call, Kv, Reply},
+};
+
+/// Names instead of numbers.
+#[derive(Debug, Default)]
+pub(in crate::formats) struct ListsCodec {
+    keys: FixedMap<Datum, u32>,
+    tokens: Tokens,
+}
+
+impl ListsCodec {
+    fn pair(&mut self, arg: &Datum) -> Option<(Option<u64>, u64)> {
+        let (old, new) = match arg {
+            Datum::List(pair) => match &pair[..] {
+                [old, new] => (old, new),
+                _ => return None,
+            },
+            _ => (arg.get("old")?, arg.get("new")?),
+        };
+        let old = (*old != Datum::Nil).then(|| self.tokens.number(old));
+        (*new != Datum::Nil).then(|| (old, self.tokens.number(new)))
+    }
+
+    fn list(&self, value: Option<&[u64]>) -> Datum {
+        let name = |tokens: &[u64]| tokens.iter().map(|&token| self.tokens.name(token)).collect();
+        value.map_or(Datum::Nil, |tokens| Datum::List(name(tokens)))
+    }
+}
+
+impl Codec for ListsCodec {
+    type Model = Kv;
+
+    fn call(&mut self, f: &str, key: &Datum, arg: &Datum) -> Result<Call, String> {
+        let fresh = self.keys.len() as u32;
+        let key = match self.keys.get(key) {
+            Some(&number) => number,
+            None => *self.keys.entry(key.clone()).or_insert(fresh),
+        };
+        match (f, arg) {
+            ("get", Datum::Nil) => Ok(Call::Get { key }),
+            ("get", other) => Err(wrong_kind("the argument of a get", "nil", other)),
+            ("delete", _) => Ok(Call::Delete { key }),
+            ("put" | "append", Datum::Nil | Datum::List(_)) => {
+                Err(wrong_kind("the argument", "one value", arg))
+            }
+            ("put", value) => Ok(Call::Put { key, value: self.tokens.number(value) }),
+            ("append", value) => Ok(Call::Append { key, value: self.tokens.number(value) }),
+            ("cas", pair) => match self.pair(pair) {
+                Some((old, new)) => Ok(Call::Cas { key, old, new }),
+                None => Err(wrong_kind("the argument", "[from to]", pair)),
+            },
+            _ => Err(unknown_name(f, "get, put, append, delete, cas")),
+        }
+    }
+
+    fn reply(&mut self, call: &Call, ret: &Datum) -> Result<Reply, String> {
+        let again = match (call, ret) {
+            (Call::Get { .. }, Datum::Nil) => return Ok(Reply::Value { value: None }),
+            (Call::Get { .. }, Datum::List(items)) => {
+                // An empty list is often written for nothing.
+                let list: Vec<u64> = items.iter().map(|item| self.tokens.number(item)).collect();
+                return Ok(Reply::Value { value: (!list.is_empty()).then_some(list) });
+            }
+            (Call::Get { .. }, other) => return Err(wrong_kind("the result", "a list", other)),
+            (Call::Cas { .. }, &Datum::Bool(ok)) => return Ok(Reply::Swapped { ok }),
+            (&Call::Cas { old, new, .. }, pair) => {
+                *pair == Datum::Nil || self.pair(pair) == Some((old, new))
+            }
+            (&Call::Put { value, .. } | &Call::Append { value, .. }, ret) => {
+                *ret == Datum::Nil || self.tokens.number(ret) == value
+            }
+            (Call::Delete { .. }, _) => true,
+        };
+        match call {
+            _ if !again => Err(format!("the answer says {ret}, which is not what was asked")),
+            Call::Cas { .. } => Ok(Reply::Swapped { ok: true }),
+            _ => Ok(Reply::Done),
+        }
+    }
+
+    fn key_of(&self, call: &Call) -> Datum {
+        named(&self.keys, call)
+    }
+
+    fn words(&self, call: &Call, reply: Option<&Reply>) -> String {
+        let known = reply.is_some();
+        match (call, reply) {
+            (Call::Get { .. }, Some(Reply::Value { value })) => {
+                format!("get {}", told(&self.list(value.as_deref())))
+            }
+            (Call::Get { .. }, _) => "get, no answer".to_owned(),
+            (&Call::Put { value, .. }, _) => asked("put", &self.tokens.name(value), known),
+            (&Call::Append { value, .. }, _) => asked("append", &self.tokens.name(value), known),
+            (Call::Delete { .. }, _) => asked("delete", &Datum::Nil, known),
+            (&Call::Cas { old, new, .. }, reply) => {
+                let old = old.map_or(Datum::Nil, |old| self.tokens.name(old));
+                swap_words("cas", &old, &self.tokens.name(new), reply)
+            }
+        }
+    }
+
+    fn finds(&self, state: &Option<Vec<u64>>, _call: &Call) -> String {
+        format!("it held {}", told(&self.list(state.as_deref())))
+    }
+
+    fn begin(&mut self, value: &Datum) -> Result<Option<Vec<u64>>, String> {
+        Ok(match value {
+            Datum::Nil => None,
+            Datum::List(items) => Some(items.iter().map(|item| self.tokens.number(item)).collect()),
+            one => Some(vec![self.tokens.number(one)]),
+        })
+    }
+
+    fn begun(&self, state: &Option<Vec<u64>>) -> Option<Datum> {
+        Some(self.list(state.as_deref()))
+    }
+}

@@ -1,0 +1,76 @@
+//! Locks, with owners or without.
+
+use super::{
+    super::{
+        codec::{Codec, Tokens, asked, told, unknown_name},
+        datum::Datum,
+    },
+    repeated,
+};
+use crate::{
+    model::Model,
+    models::lock::{self, Lock},
+};
+
+/// `acquire` and `release`, with an owner or nil; they answer nil or true, or false if refused.
+#[derive(Debug, Default)]
+pub struct LockCodec {
+    keys: Tokens,
+    owners: Tokens,
+}
+
+impl Codec for LockCodec {
+    type Model = Lock;
+
+    fn call(&mut self, f: &str, key: &Datum, arg: &Datum) -> Result<lock::Call, String> {
+        let key = self.keys.number(key);
+        let owner = (*arg != Datum::Nil).then(|| self.owners.number(arg));
+        match f {
+            "acquire" => Ok(lock::Call::Acquire { key, owner }),
+            "release" => Ok(lock::Call::Release { key, owner }),
+            _ => Err(unknown_name(f, "acquire, release")),
+        }
+    }
+
+    fn reply(&mut self, call: &lock::Call, ret: &Datum) -> Result<lock::Reply, String> {
+        let (lock::Call::Acquire { owner, .. } | lock::Call::Release { owner, .. }) = *call;
+        match ret {
+            Datum::Bool(false) => Ok(lock::Reply::Refused),
+            Datum::Bool(true) => Ok(lock::Reply::Done),
+            _ => {
+                let again = owner.is_some_and(|owner| self.owners.number(ret) == owner);
+                repeated(again, ret).map(|()| lock::Reply::Done)
+            }
+        }
+    }
+
+    fn key_of(&self, call: &lock::Call) -> Datum {
+        self.keys.name(Lock.key(call))
+    }
+
+    fn words(&self, call: &lock::Call, reply: Option<&lock::Reply>) -> String {
+        let (f, owner) = match *call {
+            lock::Call::Acquire { owner, .. } => ("acquire", owner),
+            lock::Call::Release { owner, .. } => ("release", owner),
+        };
+        let owner = owner.map_or(Datum::Nil, |owner| self.owners.name(owner));
+        let words = asked(f, &owner, reply.is_some());
+        if reply == Some(&lock::Reply::Refused) { words + " refused" } else { words }
+    }
+
+    fn finds(&self, state: &Option<Option<u64>>, _call: &lock::Call) -> String {
+        match state {
+            None => "it was free".to_owned(),
+            Some(None) => "it was held".to_owned(),
+            Some(Some(owner)) => format!("{} held it", told(&self.owners.name(*owner))),
+        }
+    }
+
+    fn begin(&mut self, value: &Datum) -> Result<Option<Option<u64>>, String> {
+        Ok(match value {
+            Datum::Nil | Datum::Bool(false) => None,
+            Datum::Bool(true) => Some(None),
+            owner => Some(Some(self.owners.number(owner))),
+        })
+    }
+}

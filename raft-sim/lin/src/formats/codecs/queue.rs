@@ -1,0 +1,96 @@
+//! Queues of any values.
+
+use super::{
+    super::{
+        codec::{Codec, Tokens, asked, told, unknown_name, wrong_kind},
+        datum::Datum,
+    },
+    nothing, repeated,
+};
+use crate::{
+    model::Model,
+    models::queue::{self, Queue},
+};
+
+/// `enqueue` with a value, `dequeue`, which answers a value, or nil if it found none.
+#[derive(Debug, Default)]
+pub struct QueueCodec {
+    keys: Tokens,
+    values: Tokens,
+}
+
+impl Codec for QueueCodec {
+    type Model = Queue;
+
+    fn call(&mut self, f: &str, key: &Datum, arg: &Datum) -> Result<queue::Call, String> {
+        let key = self.keys.number(key);
+        match (f, arg) {
+            ("enqueue", Datum::Nil) => Err(wrong_kind("the argument", "a value", arg)),
+            ("enqueue", value) => {
+                Ok(queue::Call::Enqueue { key, value: self.values.number(value) })
+            }
+            ("dequeue", other) => {
+                nothing("the argument of a dequeue", other).map(|()| queue::Call::Dequeue { key })
+            }
+            _ => Err(unknown_name(f, "enqueue, dequeue")),
+        }
+    }
+
+    fn reply(&mut self, call: &queue::Call, ret: &Datum) -> Result<queue::Reply, String> {
+        match (call, ret) {
+            (queue::Call::Dequeue { .. }, Datum::Nil) => Ok(queue::Reply::Taken(None)),
+            (queue::Call::Dequeue { .. }, value) => {
+                Ok(queue::Reply::Taken(Some(self.values.number(value))))
+            }
+            (queue::Call::Enqueue { value, .. }, _) => {
+                let again = self.values.number(ret) == *value;
+                repeated(again, ret).map(|()| queue::Reply::Done)
+            }
+        }
+    }
+
+    fn key_of(&self, call: &queue::Call) -> Datum {
+        self.keys.name(Queue.key(call))
+    }
+
+    fn words(&self, call: &queue::Call, reply: Option<&queue::Reply>) -> String {
+        match (*call, reply) {
+            (queue::Call::Enqueue { value, .. }, reply) => {
+                asked("enqueue", &self.values.name(value), reply.is_some())
+            }
+            (queue::Call::Dequeue { .. }, Some(&queue::Reply::Taken(taken))) => {
+                let taken = taken.map_or(Datum::Nil, |value| self.values.name(value));
+                format!("dequeue {}", told(&taken))
+            }
+            (queue::Call::Dequeue { .. }, _) => "dequeue, no answer".to_owned(),
+        }
+    }
+
+    fn finds(&self, state: &<Queue as Model>::State, _call: &queue::Call) -> String {
+        match state.iter().next() {
+            None => "it was empty".to_owned(),
+            Some(&first) => format!("{} was first in it", told(&self.values.name(first))),
+        }
+    }
+
+    fn puts(&self, call: &queue::Call) -> Option<Datum> {
+        match *call {
+            queue::Call::Enqueue { value, .. } => Some(self.values.name(value)),
+            queue::Call::Dequeue { .. } => None,
+        }
+    }
+
+    fn takes(&self, _call: &queue::Call, reply: &queue::Reply) -> Option<Datum> {
+        match *reply {
+            queue::Reply::Taken(taken) => taken.map(|value| self.values.name(value)),
+            queue::Reply::Done => None,
+        }
+    }
+
+    fn begin(&mut self, value: &Datum) -> Result<Vec<u64>, String> {
+        match value {
+            Datum::List(items) => Ok(items.iter().map(|item| self.values.number(item)).collect()),
+            other => Err(wrong_kind("the first state", "a list", other)),
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Registers of any values.
+
+use super::{
+    super::{
+        codec::{Codec, Tokens, asked, told, unknown_name, wrong_kind},
+        datum::Datum,
+    },
+    named, swap_words,
+};
+use crate::{
+    hash::FixedMap,
+    models::kv::{Call, Kv, Reply},
+};
+
+/// Registers of any values: `read`, `write`, and `cas` with `[from to]`; or `get`, `put`, `delete`.
+/// Values and keys become numbers and are checked by the key-value model, where a register is a key
+/// that holds one token.
+#[derive(Debug)]
+pub struct RegisterCodec {
+    cas: bool,
+    cas_failure_is_answer: bool,
+    tokens: Tokens,
+    keys: FixedMap<Datum, u32>,
+    /// The file says get and put, not read and write.
+    gets: bool,
+}
+
+impl RegisterCodec {
+    /// `cas`: whether that operation is known. `cas_failure_is_answer`: whether its failure says
+    /// that the value differed (`jepsen.log`), or only that nothing happened.
+    #[must_use]
+    pub fn new(cas: bool, cas_failure_is_answer: bool) -> Self {
+        let (tokens, keys) = (Tokens::default(), FixedMap::default());
+        Self { cas, cas_failure_is_answer, tokens, keys, gets: false }
+    }
+
+    fn token(&mut self, value: &Datum) -> u64 {
+        self.tokens.number(value)
+    }
+
+    /// `nil` is "no value".
+    fn held(&mut self, value: &Datum) -> Option<u64> {
+        (*value != Datum::Nil).then(|| self.token(value))
+    }
+
+    fn name(&self, held: Option<u64>) -> Datum {
+        held.map_or(Datum::Nil, |token| self.tokens.name(token))
+    }
+}
+
+impl Codec for RegisterCodec {
+    type Model = Kv;
+
+    fn call(&mut self, f: &str, key: &Datum, arg: &Datum) -> Result<Call, String> {
+        let fresh = self.keys.len() as u32;
+        let number = match self.keys.get(key) {
+            Some(&number) => number,
+            None => {
+                self.keys.insert(key.clone(), fresh);
+                fresh
+            }
+        };
+        self.gets |= matches!(f, "get" | "put");
+        match (f, arg) {
+            ("read" | "get", Datum::Nil) => Ok(Call::Get { key: number }),
+            ("read" | "get", other) => Err(wrong_kind("the argument of a read", "nil", other)),
+            ("write" | "put", Datum::Nil) | ("delete", _) => Ok(Call::Delete { key: number }),
+            ("write" | "put", value) => Ok(Call::Put { key: number, value: self.token(value) }),
+            ("cas", Datum::Map(_)) if self.cas => match (arg.get("old"), arg.get("new")) {
+                (Some(old), Some(new)) => {
+                    let pair = Datum::List(vec![old.clone(), new.clone()]);
+                    self.call(f, key, &pair)
+                }
+                _ => Err(wrong_kind("the argument", "[from to]", arg)),
+            },
+            ("cas", Datum::List(pair)) if self.cas && pair.len() == 2 => {
+                let old = self.held(&pair[0]);
+                let new = self.held(&pair[1]).ok_or("a cas to nil is not known")?;
+                Ok(Call::Cas { key: number, old, new })
+            }
+            ("cas", other) if self.cas => Err(wrong_kind("the argument", "[from to]", other)),
+            _ if self.cas => Err(unknown_name(f, "read, write, cas")),
+            _ => Err(unknown_name(f, "read, write")),
+        }
+    }
+
+    fn reply(&mut self, call: &Call, ret: &Datum) -> Result<Reply, String> {
+        // Formats with one entry for argument and result repeat the argument here.
+        let repeated = match (call, ret) {
+            (Call::Get { .. }, _) => {
+                return Ok(Reply::Value { value: self.held(ret).map(|token| vec![token]) });
+            }
+            // Ours: whether it took effect.
+            (Call::Cas { .. }, &Datum::Bool(ok)) => return Ok(Reply::Swapped { ok }),
+            (_, Datum::Nil) | (Call::Delete { .. }, _) => true,
+            (&Call::Put { value, .. }, ret) => self.token(ret) == value,
+            (&Call::Cas { old, new, .. }, Datum::List(pair)) if pair.len() == 2 => {
+                self.held(&pair[0]) == old && self.held(&pair[1]) == Some(new)
+            }
+            (&Call::Cas { old, new, .. }, Datum::Map(_)) => {
+                let said = |name| ret.get(name).cloned().unwrap_or(Datum::Nil);
+                self.held(&said("old")) == old && self.held(&said("new")) == Some(new)
+            }
+            (Call::Cas { .. } | Call::Append { .. }, _) => false,
+        };
+        if !repeated {
+            return Err(format!("the answer says {ret}, which is not what was asked"));
+        }
+        Ok(match call {
+            Call::Cas { .. } => Reply::Swapped { ok: true },
+            _ => Reply::Done,
+        })
+    }
+
+    fn refusal(&self, call: &Call) -> Option<Reply> {
+        (self.cas_failure_is_answer && matches!(call, Call::Cas { .. }))
+            .then_some(Reply::Swapped { ok: false })
+    }
+
+    fn key_of(&self, call: &Call) -> Datum {
+        named(&self.keys, call)
+    }
+
+    fn words(&self, call: &Call, reply: Option<&Reply>) -> String {
+        let known = reply.is_some();
+        let (read, write) = if self.gets { ("get", "put") } else { ("read", "write") };
+        match (call, reply) {
+            (Call::Get { .. }, Some(Reply::Value { value })) => {
+                let value = value.as_ref().and_then(|list| list.first().copied());
+                format!("{read} {}", told(&self.name(value)))
+            }
+            (Call::Get { .. }, _) => format!("{read}, no answer"),
+            (&Call::Put { value, .. } | &Call::Append { value, .. }, _) => {
+                asked(write, &self.name(Some(value)), known)
+            }
+            (Call::Delete { .. }, _) if self.gets => asked("delete", &Datum::Nil, known),
+            (Call::Delete { .. }, _) => asked("write nothing", &Datum::Nil, known),
+            (&Call::Cas { old, new, .. }, reply) => {
+                swap_words("cas", &self.name(old), &self.name(Some(new)), reply)
+            }
+        }
+    }
+
+    fn finds(&self, state: &Option<Vec<u64>>, _call: &Call) -> String {
+        let value = state.as_ref().and_then(|list| list.first().copied());
+        format!("it held {}", told(&self.name(value)))
+    }
+
+    fn puts(&self, call: &Call) -> Option<Datum> {
+        match *call {
+            Call::Put { value, .. } | Call::Append { value, .. } | Call::Cas { new: value, .. } => {
+                Some(self.name(Some(value)))
+            }
+            Call::Delete { .. } => Some(Datum::Nil),
+            Call::Get { .. } => None,
+        }
+    }
+
+    fn saw(&self, call: &Call, reply: &Reply) -> Option<Datum> {
+        match (call, reply) {
+            (Call::Get { .. }, Reply::Value { value }) => {
+                Some(self.name(value.as_ref().and_then(|list| list.first().copied())))
+            }
+            (Call::Cas { old, .. }, Reply::Swapped { ok: true }) => Some(self.name(*old)),
+            _ => None,
+        }
+    }
+
+    fn begin(&mut self, value: &Datum) -> Result<Option<Vec<u64>>, String> {
+        Ok(self.held(value).map(|token| vec![token]))
+    }
+
+    fn begun(&self, state: &Option<Vec<u64>>) -> Option<Datum> {
+        Some(self.name(state.as_ref().and_then(|list| list.first().copied())))
+    }
+}

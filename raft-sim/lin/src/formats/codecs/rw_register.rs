@@ -1,0 +1,127 @@
+//! Transactions that read and write registers, as Elle writes them.
+
+use std::collections::BTreeMap;
+
+use super::{
+    super::{
+        codec::{Codec, Tokens, told, unknown_name, wrong_kind},
+        datum::Datum,
+    },
+    nothing,
+};
+use crate::{
+    model::Model,
+    models::rw_register::{RwRegister, Step},
+};
+
+/// `txn` with a list of `[:w key value]` and `[:r key nil]`; it answers the same list with what the
+/// reads saw.
+#[derive(Debug, Default)]
+pub struct RwRegisterCodec {
+    keys: Tokens,
+    values: Tokens,
+}
+
+const TXN: &str = "a list of [w key value] and [r key nil]";
+
+impl RwRegisterCodec {
+    /// The steps, and what stands in the third place of each read.
+    fn steps<'a>(&mut self, txn: &'a Datum) -> Result<(Vec<Step>, Vec<&'a Datum>), String> {
+        let Datum::List(items) = txn else { return Err(wrong_kind("the transaction", TXN, txn)) };
+        let (mut steps, mut seen) = (Vec::new(), Vec::new());
+        for item in items {
+            let parts = match item {
+                Datum::List(parts) if (2..=3).contains(&parts.len()) => parts,
+                _ => return Err(wrong_kind("a step", TXN, item)),
+            };
+            let value = parts.get(2).unwrap_or(&Datum::Nil);
+            let key = self.keys.number(&parts[1]);
+            match parts[0].word() {
+                Some("w") if *value != Datum::Nil => {
+                    steps.push(Step::Write { key, value: self.values.number(value) });
+                }
+                Some("r") => {
+                    steps.push(Step::Read { key });
+                    seen.push(value);
+                }
+                _ => return Err(wrong_kind("a step", TXN, item)),
+            }
+        }
+        Ok((steps, seen))
+    }
+
+    fn value(&self, held: Option<u64>) -> Datum {
+        held.map_or(Datum::Nil, |value| self.values.name(value))
+    }
+}
+
+impl Codec for RwRegisterCodec {
+    type Model = RwRegister;
+
+    fn call(&mut self, f: &str, key: &Datum, arg: &Datum) -> Result<Vec<Step>, String> {
+        if f != "txn" {
+            return Err(unknown_name(f, "txn"));
+        }
+        nothing("the key of a transaction", key)?;
+        self.steps(arg).map(|(steps, _)| steps)
+    }
+
+    fn reply(&mut self, call: &Vec<Step>, ret: &Datum) -> Result<Vec<Option<u64>>, String> {
+        let (steps, seen) = self.steps(ret)?;
+        if steps != *call {
+            return Err(format!("the answer says {ret}, which is not what was asked"));
+        }
+        let held = |value: &&Datum| (**value != Datum::Nil).then(|| self.values.number(value));
+        Ok(seen.iter().map(held).collect())
+    }
+
+    fn words(&self, call: &Vec<Step>, reply: Option<&Vec<Option<u64>>>) -> String {
+        let mut seen = reply.into_iter().flatten();
+        let steps: Vec<String> = call
+            .iter()
+            .map(|step| {
+                let key = format!("key {}", told(&self.keys.name(step.key())));
+                match *step {
+                    Step::Write { value, .. } => {
+                        format!("write {} to {key}", told(&self.values.name(value)))
+                    }
+                    Step::Read { .. } => match seen.next() {
+                        Some(&held) => format!("read {} of {key}", told(&self.value(held))),
+                        None => format!("read {key}"),
+                    },
+                }
+            })
+            .collect();
+        steps.join(", ") + if reply.is_some() { "" } else { ", outcome unknown" }
+    }
+
+    fn finds(&self, state: &BTreeMap<u64, u64>, call: &Vec<Step>) -> String {
+        let mut read: Vec<u64> = call
+            .iter()
+            .filter(|step| matches!(step, Step::Read { .. }))
+            .map(|step| step.key())
+            .collect();
+        read.sort();
+        read.dedup();
+        let held = read.into_iter().map(|key| {
+            let value = self.value(state.get(&key).copied());
+            format!("key {} held {}", told(&self.keys.name(key)), told(&value))
+        });
+        held.collect::<Vec<_>>().join(" and ")
+    }
+
+    fn begin(&mut self, value: &Datum) -> Result<<RwRegister as Model>::State, String> {
+        let Datum::Map(entries) = value else {
+            return Err(wrong_kind("the first state", "a map of keys and values", value));
+        };
+        Ok(entries
+            .iter()
+            .map(|(key, value)| (self.keys.number(key), self.values.number(value)))
+            .collect())
+    }
+
+    fn begun(&self, state: &BTreeMap<u64, u64>) -> Option<Datum> {
+        let entry = |(&key, &value)| (self.keys.name(key), self.values.name(value));
+        Some(Datum::Map(state.iter().map(entry).collect()))
+    }
+}

@@ -1,0 +1,137 @@
+//! Sets of any elements.
+
+use super::{
+    super::{
+        codec::{Codec, Tokens, asked, told, unknown_name, wrong_kind},
+        datum::Datum,
+    },
+    nothing, repeated,
+};
+use crate::models::set::{self, Set};
+
+/// `add`, `remove`, `contains` with an element, `read`.
+#[derive(Debug, Default)]
+pub struct SetCodec {
+    keys: Tokens,
+    elements: Tokens,
+    repeats: bool,
+}
+
+impl SetCodec {
+    /// `repeats`: whether what an `add` or `remove` answers may be its argument again, which is
+    /// then not taken for whether it changed something.
+    #[must_use]
+    pub fn new(repeats: bool) -> Self {
+        Self { repeats, ..Self::default() }
+    }
+
+    fn all(&self, elements: &std::collections::BTreeSet<u64>) -> String {
+        if elements.is_empty() {
+            return "nothing".to_owned();
+        }
+        let most = elements.iter().take(ELEMENTS_MAX).map(|&element| self.elements.name(element));
+        let rest = match elements.len().saturating_sub(ELEMENTS_MAX) {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        told(&Datum::List(most.collect())) + &rest
+    }
+}
+
+/// Elements of a set or queue that are told one by one.
+const ELEMENTS_MAX: usize = 20;
+
+impl Codec for SetCodec {
+    type Model = Set;
+
+    fn call(&mut self, f: &str, key: &Datum, arg: &Datum) -> Result<set::Call, String> {
+        let key = self.keys.number(key);
+        if f == "read" {
+            return nothing("the argument of a read", arg).map(|()| set::Call::Read { key });
+        }
+        if !matches!(f, "add" | "remove" | "contains") {
+            return Err(unknown_name(f, "add, remove, contains, read"));
+        }
+        if *arg == Datum::Nil {
+            return Err(wrong_kind("the argument", "an element", arg));
+        }
+        let value = self.elements.number(arg);
+        Ok(match f {
+            "add" => set::Call::Add { key, value },
+            "remove" => set::Call::Remove { key, value },
+            _ => set::Call::Contains { key, value },
+        })
+    }
+
+    fn reply(&mut self, call: &set::Call, ret: &Datum) -> Result<set::Reply, String> {
+        match (call, ret) {
+            (set::Call::Read { .. }, Datum::List(items)) => {
+                if items.contains(&Datum::Nil) {
+                    return Err(format!(
+                        "the result {} has nil in it, so it is no set; of reads that ask for one \
+                         element after the other, elle-cli's model sequential knows more",
+                        told(ret)
+                    ));
+                }
+                let all = items.iter().map(|item| self.elements.number(item));
+                let all: std::collections::BTreeSet<u64> = all.collect();
+                if all.len() != items.len() {
+                    return Err(format!("the result {ret} has an element twice"));
+                }
+                Ok(set::Reply::All(all))
+            }
+            (set::Call::Read { .. }, other) => Err(wrong_kind("the result", "a list", other)),
+            (set::Call::Add { value, .. } | set::Call::Remove { value, .. }, _)
+                if self.repeats && self.elements.number(ret) == *value =>
+            {
+                Ok(set::Reply::Done)
+            }
+            (_, &Datum::Bool(is)) => Ok(set::Reply::Is(is)),
+            (set::Call::Contains { .. }, other) => {
+                Err(wrong_kind("the result", "true or false", other))
+            }
+            (set::Call::Add { value, .. } | set::Call::Remove { value, .. }, _) => {
+                let again = self.elements.number(ret) == *value;
+                repeated(again, ret).map(|()| set::Reply::Done)
+            }
+        }
+    }
+
+    fn key_of(&self, call: &set::Call) -> Datum {
+        let (set::Call::Add { key, .. }
+        | set::Call::Remove { key, .. }
+        | set::Call::Contains { key, .. }
+        | set::Call::Read { key }) = *call;
+        self.keys.name(key)
+    }
+
+    fn words(&self, call: &set::Call, reply: Option<&set::Reply>) -> String {
+        let (f, value) = match *call {
+            set::Call::Add { value, .. } => ("add", value),
+            set::Call::Remove { value, .. } => ("remove", value),
+            set::Call::Contains { value, .. } => ("contains", value),
+            set::Call::Read { .. } => {
+                return match reply {
+                    Some(set::Reply::All(all)) => format!("read {}", self.all(all)),
+                    _ => "read, no answer".to_owned(),
+                };
+            }
+        };
+        let words = asked(f, &self.elements.name(value), reply.is_some());
+        match reply {
+            Some(set::Reply::Is(is)) => format!("{words}: {is}"),
+            _ => words,
+        }
+    }
+
+    fn finds(&self, state: &std::collections::BTreeSet<u64>, _call: &set::Call) -> String {
+        format!("it held {}", self.all(state))
+    }
+
+    fn begin(&mut self, value: &Datum) -> Result<std::collections::BTreeSet<u64>, String> {
+        match value {
+            Datum::List(items) => Ok(items.iter().map(|item| self.elements.number(item)).collect()),
+            other => Err(wrong_kind("the first state", "a list", other)),
+        }
+    }
+}

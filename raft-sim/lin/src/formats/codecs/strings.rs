@@ -1,0 +1,96 @@
+//! Keys that hold text, empty at first.
+
+use super::super::{
+    codec::{Codec, asked, told, told_beside, unknown_name, wrong_kind},
+    datum::Datum,
+};
+use crate::{model::Model, models::strings};
+
+/// String values that start empty: `get`, `put`, `append`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StringsCodec;
+
+impl Codec for StringsCodec {
+    type Model = strings::Strings;
+
+    fn call(&mut self, f: &str, key: &Datum, arg: &Datum) -> Result<strings::Call, String> {
+        let Datum::Text(key) = key else { return Err(wrong_kind("the key", "a string", key)) };
+        let key = key.clone();
+        match (f, arg) {
+            ("get", Datum::Nil) => Ok(strings::Call::Get { key }),
+            ("put", Datum::Text(value)) => Ok(strings::Call::Put { key, value: value.clone() }),
+            ("append", Datum::Text(value)) => {
+                Ok(strings::Call::Append { key, value: value.clone() })
+            }
+            ("get", other) => Err(wrong_kind("the argument of a get", "nil", other)),
+            ("put" | "append", other) => Err(wrong_kind("the argument", "a string", other)),
+            _ => Err(unknown_name(f, "get, put, append")),
+        }
+    }
+
+    fn reply(&mut self, call: &strings::Call, ret: &Datum) -> Result<strings::Reply, String> {
+        match (call, ret) {
+            (strings::Call::Get { .. }, Datum::Text(value)) => {
+                Ok(strings::Reply::Value(value.clone()))
+            }
+            (strings::Call::Get { .. }, other) => Err(wrong_kind("the result", "a string", other)),
+            (_, Datum::Nil) => Ok(strings::Reply::Done),
+            (
+                strings::Call::Put { value, .. } | strings::Call::Append { value, .. },
+                Datum::Text(repeated),
+            ) if value == repeated => Ok(strings::Reply::Done),
+            (_, other) => Err(format!("the answer says {other}, which is not what was asked")),
+        }
+    }
+
+    fn key_of(&self, call: &strings::Call) -> Datum {
+        Datum::Text(strings::Strings.key(call))
+    }
+
+    fn words(&self, call: &strings::Call, reply: Option<&strings::Reply>) -> String {
+        let text = |value: &str| Datum::Text(value.to_owned());
+        match (call, reply) {
+            (strings::Call::Get { .. }, Some(strings::Reply::Value(value))) => {
+                format!("get {}", told(&text(value)))
+            }
+            (strings::Call::Get { .. }, _) => "get, no answer".to_owned(),
+            (strings::Call::Put { value, .. }, reply) => {
+                asked("put", &text(value), reply.is_some())
+            }
+            (strings::Call::Append { value, .. }, reply) => {
+                asked("append", &text(value), reply.is_some())
+            }
+        }
+    }
+
+    fn finds(&self, state: &String, _call: &strings::Call) -> String {
+        format!("it held {}", told(&Datum::Text(state.clone())))
+    }
+
+    fn contradiction(
+        &self,
+        state: &String,
+        call: &strings::Call,
+        reply: Option<&strings::Reply>,
+    ) -> String {
+        match reply {
+            Some(strings::Reply::Value(seen)) => format!(
+                "get {} when it held {}",
+                told_beside(seen, state),
+                told_beside(state, seen)
+            ),
+            _ => format!("{} when {}", self.words(call, reply), self.finds(state, call)),
+        }
+    }
+
+    fn begin(&mut self, value: &Datum) -> Result<String, String> {
+        match value {
+            Datum::Text(text) => Ok(text.clone()),
+            other => Err(wrong_kind("the first state", "a string", other)),
+        }
+    }
+
+    fn begun(&self, state: &String) -> Option<Datum> {
+        Some(Datum::Text(state.clone()))
+    }
+}

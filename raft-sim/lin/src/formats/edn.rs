@@ -1,0 +1,314 @@
+//! EDN: what histories use of it, and histories as EDN maps.
+//!
+//! Jepsen writes one map an event: `{:process 0, :type :invoke, :f :write, :value 3}`, with further
+//! entries (`:time`, `:index`, `:error`) that may be there. A file is such maps one after another,
+//! or all in one vector or list. What Clojure prints beside data (records, dates, objects, floats)
+//! is kept as it is spelled: it can be compared, and means nothing else.
+
+use super::{
+    datum::Datum,
+    events::Event,
+    fields::{Fields, Jepsen, Spelled},
+    json::newlines,
+};
+use crate::history::HistoryError;
+
+/// Nesting allowed; more is refused rather than followed.
+const DEPTH_MAX: usize = 64;
+
+/// Reads exactly one value.
+///
+/// # Errors
+/// What was found instead, in words.
+pub fn read_one(text: &str) -> Result<Datum, String> {
+    let mut reader = Reader { text, at: 0 };
+    let value = reader.value(0)?;
+    match reader.peek()? {
+        None => Ok(value),
+        Some(_) => Err(format!("unexpected {:?} behind the value", reader.rest_start())),
+    }
+}
+
+/// Reads one value at the start of `text`, and gives what stands behind it.
+pub(super) fn read_first(text: &str) -> Result<(Datum, &str), String> {
+    let mut reader = Reader { text, at: 0 };
+    let value = reader.value(0)?;
+    Ok((value, &text[reader.at..]))
+}
+
+/// The events of `text`: maps, one after another or in one vector.
+pub fn events(text: &str) -> Vec<Result<Event, HistoryError>> {
+    read(text, &mut Jepsen::default())
+}
+
+pub(super) fn read(text: &str, jepsen: &mut Jepsen) -> Vec<Result<Event, HistoryError>> {
+    let mut reader = Reader { text, at: 0 };
+    let mut events = Vec::new();
+    let (mut counted_to, mut line) = (0, 1);
+    let mut end = None;
+    loop {
+        let next = reader.peek();
+        line += newlines(&text[counted_to..reader.at]);
+        counted_to = reader.at;
+        let event = match next {
+            Ok(None) if end.is_none() => return events,
+            Ok(None) => Err("the vector of events has no end".into()),
+            Ok(next) if next == end => {
+                (end, reader.at) = (None, reader.at + 1);
+                continue;
+            }
+            Ok(Some(open @ ('[' | '('))) if end.is_none() => {
+                end = Some(if open == '[' { ']' } else { ')' });
+                reader.at += 1;
+                continue;
+            }
+            Ok(Some(_)) => reader.event().and_then(|map| jepsen.event(line, map)),
+            Err(reason) => Err(reason),
+        };
+        let stop = event.is_err();
+        events.extend(event.map_err(|reason| HistoryError::Line { line, reason }).transpose());
+        if stop {
+            return events;
+        }
+    }
+}
+
+struct Reader<'a> {
+    text: &'a str,
+    at: usize,
+}
+
+impl<'a> Reader<'a> {
+    /// The next character that means something: not white space, comma, comment, a discarded value
+    /// or notes on the next one.
+    fn peek(&mut self) -> Result<Option<char>, String> {
+        self.peek_within(0)
+    }
+
+    fn peek_within(&mut self, depth: usize) -> Result<Option<char>, String> {
+        loop {
+            let rest = &self.text[self.at..];
+            let Some(next) = rest.chars().next() else { return Ok(None) };
+            if next.is_whitespace() || next == ',' || next == '\u{feff}' {
+                self.at += next.len_utf8();
+            } else if next == ';' || rest.starts_with("#!") {
+                self.at += rest.find('\n').unwrap_or(rest.len());
+            } else if rest.starts_with("#_") {
+                self.at += 2;
+                self.value(depth + 1)?;
+            } else if next == '^' {
+                self.at += 1;
+                self.value(depth + 1)?;
+            } else {
+                return Ok(Some(next));
+            }
+        }
+    }
+
+    fn rest_start(&self) -> String {
+        self.text[self.at..].chars().take(20).collect()
+    }
+
+    /// The map of one event, perhaps as a record.
+    fn event(&mut self) -> Result<Fields, String> {
+        if self.text[self.at..].starts_with('#') && !self.text[self.at..].starts_with("#{") {
+            self.at += 1;
+            self.word();
+        }
+        if self.peek()? != Some('{') {
+            let start = self.rest_start();
+            return Err(format!("expected a map, found {start:?}"));
+        }
+        self.at += 1;
+        let mut fields = Fields::default();
+        loop {
+            match self.peek()? {
+                None => return Err("'}' is missing at the end".into()),
+                Some('}') => {
+                    self.at += 1;
+                    return Ok(fields);
+                }
+                Some(':') => {
+                    self.at += 1;
+                    let name = Spelled::new(self.word());
+                    fields.set(name, self.value_of_entry()?);
+                }
+                Some(_) => {
+                    let name = self.value(1)?;
+                    let name = name.word().map_or_else(|| name.to_string(), str::to_owned);
+                    fields.set(Spelled::new(&name), self.value_of_entry()?);
+                }
+            }
+        }
+    }
+
+    fn value_of_entry(&mut self) -> Result<Datum, String> {
+        if self.peek()? == Some('}') {
+            return Err("a map with a key but no value".into());
+        }
+        self.value(1)
+    }
+
+    fn value(&mut self, depth: usize) -> Result<Datum, String> {
+        if depth > DEPTH_MAX {
+            return Err(format!("nested deeper than {DEPTH_MAX}"));
+        }
+        match self.peek_within(depth)?.ok_or("the value is missing")? {
+            '[' => Ok(Datum::List(self.items(']', depth)?)),
+            '(' => Ok(Datum::List(self.items(')', depth)?)),
+            '{' => self.map(depth),
+            '"' => self.string().map(Datum::Text),
+            '#' => self.tagged(depth),
+            '\\' => {
+                let start = self.at;
+                self.at += 1;
+                // The character itself may be one that ends a word.
+                self.at += self.text[self.at..].chars().next().map_or(0, char::len_utf8);
+                self.word();
+                Ok(Datum::atom(&self.text[start..self.at]))
+            }
+            _ => {
+                let start = self.rest_start();
+                match self.word() {
+                    "" => Err(format!("unexpected {start:?}")),
+                    "nil" => Ok(Datum::Nil),
+                    "true" => Ok(Datum::Bool(true)),
+                    "false" => Ok(Datum::Bool(false)),
+                    word => match word.strip_prefix(':') {
+                        Some("") => Err("a keyword without a name".into()),
+                        Some(name) => Ok(Datum::Keyword(name.to_owned())),
+                        None => number_or_symbol(word),
+                    },
+                }
+            }
+        }
+    }
+
+    fn map(&mut self, depth: usize) -> Result<Datum, String> {
+        let items = self.items('}', depth)?;
+        if items.len() % 2 == 1 {
+            return Err("a map with a key but no value".into());
+        }
+        let mut entries: Vec<(Datum, Datum)> = Vec::with_capacity(items.len() / 2);
+        let mut items = items.into_iter();
+        while let (Some(key), Some(value)) = (items.next(), items.next()) {
+            entries.push((key, value));
+        }
+        entries.sort();
+        match entries.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+            Some(pair) => Err(format!("a map with {} twice", pair[0].0)),
+            None => Ok(Datum::Map(entries)),
+        }
+    }
+
+    /// `#{…}` is a set; `#jepsen.history.Op{…}` is a map under a name; the rest is what Clojure
+    /// prints for things that are no data.
+    fn tagged(&mut self, depth: usize) -> Result<Datum, String> {
+        let start = self.at;
+        self.at += 1;
+        let rest = &self.text[self.at..];
+        if rest.starts_with('{') {
+            let mut items = self.items('}', depth)?;
+            items.sort();
+            return Ok(Datum::List(items));
+        }
+        if rest.starts_with('<') {
+            let end = rest.find('>').ok_or("'>' is missing at the end")?;
+            self.at += end + 1;
+            return Ok(Datum::atom(&self.text[start..self.at]));
+        }
+        if rest.starts_with('"') {
+            return self.string().map(|pattern| Datum::atom(format!("#{pattern:?}")));
+        }
+        // `##Inf`
+        self.at += usize::from(rest.starts_with('#'));
+        let tag = self.word();
+        if rest.starts_with('#') {
+            return Ok(Datum::atom(format!("##{tag}")));
+        }
+        let value = self.value(depth + 1)?;
+        let is_record = matches!(value, Datum::Map(_)) && value.as_atom().is_none();
+        Ok(if is_record { value } else { Datum::atom(format!("#{tag} {value}")) })
+    }
+
+    fn items(&mut self, end: char, depth: usize) -> Result<Vec<Datum>, String> {
+        self.at += 1;
+        let mut items = Vec::new();
+        loop {
+            match self.peek_within(depth)? {
+                None => return Err(format!("{end:?} is missing at the end")),
+                Some(next) if next == end => {
+                    self.at += 1;
+                    return Ok(items);
+                }
+                Some(_) => items.push(self.value(depth + 1)?),
+            }
+        }
+    }
+
+    fn string(&mut self) -> Result<String, String> {
+        self.at += 1;
+        let mut string = String::new();
+        let mut characters = self.text[self.at..].char_indices();
+        while let Some((offset, next)) = characters.next() {
+            match next {
+                '"' => {
+                    self.at += offset + 1;
+                    return Ok(string);
+                }
+                '\\' => {
+                    let escaped = characters.next().map(|(_, escaped)| escaped);
+                    string.push(match escaped {
+                        Some('n') => '\n',
+                        Some('t') => '\t',
+                        Some('r') => '\r',
+                        Some('b') => '\u{8}',
+                        Some('f') => '\u{c}',
+                        Some('u') => {
+                            let digits: String =
+                                characters.by_ref().take(4).map(|(_, digit)| digit).collect();
+                            u32::from_str_radix(&digits, 16)
+                                .ok()
+                                .and_then(char::from_u32)
+                                .ok_or_else(|| format!("unknown escape \\u{digits} in a string"))?
+                        }
+                        Some(escaped @ ('"' | '\\' | '/' | '\'')) => escaped,
+                        other => return Err(format!("unknown escape {other:?} in a string")),
+                    });
+                }
+                _ => string.push(next),
+            }
+        }
+        Err("a string without an end".into())
+    }
+
+    fn word(&mut self) -> &'a str {
+        let rest = &self.text[self.at..];
+        let end = rest
+            .find(|c: char| c.is_whitespace() || "()[]{}\",;".contains(c))
+            .unwrap_or(rest.len());
+        self.at += end;
+        &rest[..end]
+    }
+}
+
+fn number_or_symbol(word: &str) -> Result<Datum, String> {
+    let unsigned = word.trim_start_matches(['+', '-']);
+    if !unsigned.starts_with(|c: char| c.is_ascii_digit()) {
+        return Ok(Datum::atom(word));
+    }
+    // Clojure marks large numbers with N or M.
+    let digits = word.strip_suffix('N').unwrap_or(word);
+    if let Ok(number) = digits.parse::<i128>() {
+        return Ok(Datum::Int(number));
+    }
+    if let Some(Ok(number)) = word.strip_prefix("0x").map(|digits| i128::from_str_radix(digits, 16))
+    {
+        return Ok(Datum::Int(number));
+    }
+    match word.strip_suffix('M').unwrap_or(word).parse::<f64>() {
+        Ok(number) => Datum::float(number),
+        Err(_) if unsigned.contains('/') => Ok(Datum::atom(word)),
+        Err(_) => Err(format!("{word:?} is no number")),
+    }
+}

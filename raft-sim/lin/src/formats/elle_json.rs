@@ -1,0 +1,28 @@
+//! Jepsen's operations as JSON, in any layout.
+//!
+//! What Elle's command line takes: `{"process":0,"type":"ok","f":"txn",
+//! "value":[["append",1,2],["r",1,[2]]]}`. The maps say what EDN maps say.
+
+use super::{events::Event, fields::Jepsen, json::Values};
+use crate::history::HistoryError;
+
+/// The events of `text`.
+pub fn events(text: &str) -> Vec<Result<Event, HistoryError>> {
+    read(text, &mut Jepsen::default())
+}
+
+pub(super) fn read(text: &str, jepsen: &mut Jepsen) -> Vec<Result<Event, HistoryError>> {
+    let mut values = Values::new(text);
+    let mut events = Vec::new();
+    while let Some(value) = values.next() {
+        let event = value.and_then(|(line, map)| {
+            jepsen.event(line, map).map_err(|reason| HistoryError::Line { line, reason })
+        });
+        let stop = event.is_err();
+        events.extend(event.transpose());
+        if stop {
+            break;
+        }
+    }
+    events
+}

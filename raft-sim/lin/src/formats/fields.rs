@@ -1,0 +1,345 @@
+//! The entries of one operation's map, and what they mean where Jepsen's names are used.
+//!
+//! EDN and JSON spell the same maps. Names are compared without regard to case, as a program that
+//! writes its own structures capitalises them.
+
+use core::fmt;
+use std::collections::BTreeMap;
+
+use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
+
+use super::{
+    datum::Datum,
+    events::{Event, Kind},
+};
+
+/// The entries that are known: ours first, then Jepsen's. They share some.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Name {
+    I,
+    T,
+    Client,
+    Op,
+    Arg,
+    Ret,
+    Idx,
+    Type,
+    F,
+    Key,
+    Process,
+    Value,
+    Time,
+    Index,
+}
+
+const NAMES: [&str; 14] = [
+    "i", "t", "client", "op", "arg", "ret", "idx", "type", "f", "key", "process", "value", "time",
+    "index",
+];
+
+/// One map.
+#[derive(Debug, Default)]
+pub(super) struct Fields {
+    known: [Option<Datum>; NAMES.len()],
+    /// The type, where it is one of the four.
+    kind: Option<Kind>,
+    /// The first entry of another name.
+    pub(super) unknown: Option<String>,
+    /// An entry that is there twice.
+    twice: Option<&'static str>,
+}
+
+impl Fields {
+    pub(super) fn set(&mut self, name: Spelled, value: Datum) {
+        match name {
+            Spelled::Known(at) if self.known[at].is_none() => self.known[at] = Some(value),
+            Spelled::Known(at) => self.twice = Some(NAMES[at]),
+            Spelled::Other(name) => drop(self.unknown.get_or_insert(name)),
+        }
+    }
+
+    pub(super) fn has(&self, name: Name) -> bool {
+        self.known[name as usize].is_some()
+    }
+
+    /// The value under `name`, once; nil if there is none.
+    pub(super) fn take(&mut self, name: Name) -> Datum {
+        self.known[name as usize].take().unwrap_or(Datum::Nil)
+    }
+
+    /// Which of the four kinds of events it is.
+    pub(super) fn kind(&mut self) -> Result<Kind, String> {
+        if let Some(kind) = self.kind {
+            return Ok(kind);
+        }
+        let given = self.take(Name::Type);
+        let Some(word) = given.word() else {
+            return Err(match given {
+                Datum::Nil => "the map has no :type (invoke, ok, fail or info)".to_owned(),
+                other => format!("the type must be invoke, ok, fail or info, found {other}"),
+            });
+        };
+        kind_named(word)
+    }
+
+    /// The name of the operation, in small letters; nil if there is none.
+    pub(super) fn operation(&mut self) -> Result<Option<String>, String> {
+        match self.take(Name::F) {
+            Datum::Nil => Ok(None),
+            Datum::Keyword(word) | Datum::Text(word) => Ok(Some(operation_named(word))),
+            other => Err(format!("the name of the operation, :f, must be a word, found {other}")),
+        }
+    }
+
+    pub(super) fn check(&self) -> Result<(), String> {
+        self.twice.map_or(Ok(()), |name| Err(format!("a map with :{name} twice")))
+    }
+}
+
+/// The name of an operation as models know it: in small letters, and one for each thing.
+pub(super) fn operation_named(word: String) -> String {
+    let plain = |byte: u8| byte.is_ascii_lowercase();
+    let word = if word.bytes().all(plain) { word } else { word.trim().to_ascii_lowercase() };
+    let known = match &word[..] {
+        "lock" => "acquire",
+        "unlock" => "release",
+        "compare-and-set" | "compare_and_set" | "compareandset" | "compare-and-swap"
+        | "compare_and_swap" | "compareandswap" => "cas",
+        _ => return word,
+    };
+    known.to_owned()
+}
+
+/// The kind of event with this name.
+pub(super) fn kind_named(word: &str) -> Result<Kind, String> {
+    let kinds =
+        [("invoke", Kind::Invoke), ("ok", Kind::Ok), ("fail", Kind::Fail), ("info", Kind::Info)];
+    let found = kinds.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(word.trim()));
+    found
+        .map(|(_, kind)| kind)
+        .ok_or_else(|| format!("unknown type {word:?}; known: invoke, ok, fail, info"))
+}
+
+impl<'de> Deserialize<'de> for Fields {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Map;
+
+        impl<'de> Visitor<'de> for Map {
+            type Value = Fields;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a map of one event")
+            }
+
+            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields, A::Error> {
+                let mut fields = Fields::default();
+                while let Some(name) = map.next_key::<Spelled>()? {
+                    if matches!(name, Spelled::Known(TYPE)) && fields.kind.is_none() {
+                        // Every event has one, so it is worth not to copy it.
+                        match map.next_value()? {
+                            Type::Known(kind) => fields.kind = Some(kind),
+                            Type::Other(word) => fields.set(name, Datum::Text(word)),
+                        }
+                        continue;
+                    }
+                    match map.next_value() {
+                        Ok(value) => fields.set(name, value),
+                        Err(error) => {
+                            return Err(A::Error::custom(format!("{}: {error}", name.text())));
+                        }
+                    }
+                }
+                Ok(fields)
+            }
+        }
+
+        deserializer.deserialize_map(Map)
+    }
+}
+
+/// The place of the type among the names.
+const TYPE: usize = Name::Type as usize;
+
+/// The type of an event.
+enum Type {
+    Known(Kind),
+    Other(String),
+}
+
+impl<'de> Deserialize<'de> for Type {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Text;
+
+        impl Visitor<'_> for Text {
+            type Value = Type;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("the type: invoke, ok, fail or info")
+            }
+
+            fn visit_str<E: Error>(self, word: &str) -> Result<Type, E> {
+                Ok(kind_named(word).map_or_else(|_| Type::Other(word.to_owned()), Type::Known))
+            }
+        }
+
+        deserializer.deserialize_str(Text)
+    }
+}
+
+/// The name of an entry.
+#[derive(Debug)]
+pub(super) enum Spelled {
+    /// Its place among the known ones.
+    Known(usize),
+    Other(String),
+}
+
+impl Spelled {
+    pub(super) fn new(name: &str) -> Self {
+        let name = name.trim();
+        let known = NAMES.iter().position(|known| known.eq_ignore_ascii_case(name));
+        known.map_or_else(|| Self::Other(name.to_owned()), Self::Known)
+    }
+
+    fn text(&self) -> &str {
+        match self {
+            Self::Known(at) => NAMES[*at],
+            Self::Other(name) => name,
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Spelled {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Text;
+
+        impl Visitor<'_> for Text {
+            type Value = Spelled;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a name")
+            }
+
+            fn visit_str<E: Error>(self, name: &str) -> Result<Spelled, E> {
+                Ok(Spelled::new(name))
+            }
+        }
+
+        deserializer.deserialize_str(Text)
+    }
+}
+
+/// Clients by the names a file gives them: small numbers stand for themselves.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Clients {
+    named: BTreeMap<Datum, u64>,
+}
+
+impl Clients {
+    /// From here on for clients that are no numbers.
+    const NAMED: u64 = 1 << 62;
+
+    pub(super) fn number(&mut self, name: Datum) -> u64 {
+        if let Some(small) = name.counted().filter(|&number| number < Self::NAMED) {
+            return small;
+        }
+        let fresh = Self::NAMED + self.named.len() as u64;
+        *self.named.entry(name).or_insert(fresh)
+    }
+
+    /// What `client` is called.
+    pub(super) fn name(&self, client: u64) -> String {
+        let named = self.named.iter().find(|(_, number)| **number == client);
+        match named {
+            None => format!("client {client}"),
+            // No event says who asked, so all are one.
+            Some((Datum::Nil, _)) => "the client".to_owned(),
+            Some((name, _)) => format!("client {name}"),
+        }
+    }
+}
+
+/// Gives clients with names small numbers that nobody has, for formats without names.
+pub(super) fn number_from_zero(events: &mut [Event]) {
+    let is_small = |client: u64| client < Clients::NAMED;
+    let taken = events.iter().map(|event| event.client).filter(|&client| is_small(client)).max();
+    let free = taken.map_or(0, |last| last + 1);
+    for event in events.iter_mut().filter(|event| !is_small(event.client)) {
+        event.client = event.client - Clients::NAMED + free;
+    }
+}
+
+/// Reads maps with Jepsen's names.
+#[derive(Debug, Default)]
+pub(super) struct Jepsen {
+    pub(super) clients: Clients,
+    index: Option<u64>,
+}
+
+impl Jepsen {
+    /// The event of one map; `None` for the nemesis.
+    pub(super) fn event(&mut self, line: usize, mut map: Fields) -> Result<Option<Event>, String> {
+        map.check()?;
+        let process = map.take(Name::Process);
+        if process.word().is_some_and(|word| word.eq_ignore_ascii_case("nemesis")) {
+            return Ok(None);
+        }
+        let has_value = map.has(Name::Value);
+        let (kind, f) = (map.kind()?, map.operation()?);
+        // Times are notes here: threads take them before they write.
+        let time = map.take(Name::Time).counted();
+        if let Some(index) = map.take(Name::Index).counted() {
+            if let Some(seen) = self.index.filter(|&seen| index <= seen) {
+                return Err(format!("the index {index} stands behind {seen}: sort by :index"));
+            }
+            self.index = Some(index);
+        }
+        let (key, value) = (map.take(Name::Key), map.take(Name::Value));
+        let f = match f {
+            Some(f) => f,
+            // Elle leaves the name out: its values say that they are transactions.
+            None if kind != Kind::Invoke => String::new(),
+            None if is_steps(&value) => "txn".to_owned(),
+            None => return Err("the map has no :f, the name of the operation".into()),
+        };
+        if kind == Kind::Invoke && !has_value && map.has(Name::Arg) {
+            return Err("the map has a :process and an :arg; the argument belongs in :value".into());
+        }
+        let client = self.clients.number(process);
+        // In these formats one entry holds the argument and later the result.
+        let (arg, ret) = match kind {
+            Kind::Invoke => (value, Datum::Nil),
+            Kind::Ok => (Datum::Nil, value),
+            Kind::Fail | Kind::Info => (Datum::Nil, Datum::Nil),
+        };
+        Ok(Some(Event { line, time, client, kind, f, key, arg, ret, op: None, index: None }))
+    }
+}
+
+/// What steps of transactions are called.
+const STEPS: [&str; 3] = ["r", "w", "append"];
+
+/// Writes the names of the steps of `txn` in small letters.
+pub(super) fn name_steps(txn: &mut Datum) {
+    let Datum::List(steps) = txn else { return };
+    for step in steps {
+        if let Datum::List(parts) = step
+            && let Some(Datum::Keyword(name) | Datum::Text(name)) = parts.first_mut()
+            && STEPS.iter().any(|step| step.eq_ignore_ascii_case(name.trim()))
+        {
+            *name = operation_named(core::mem::take(name));
+        }
+    }
+}
+
+/// Whether `value` is a transaction: a list of `[name key …]`.
+pub(super) fn is_steps(value: &Datum) -> bool {
+    let is_name = |name: &str| STEPS.iter().any(|step| step.eq_ignore_ascii_case(name.trim()));
+    let is_step = |item: &Datum| match item {
+        Datum::List(parts) => {
+            (2..=3).contains(&parts.len()) && parts[0].word().is_some_and(is_name)
+        }
+        _ => false,
+    };
+    matches!(value, Datum::List(items) if !items.is_empty() && items.iter().all(is_step))
+}

@@ -1,0 +1,159 @@
+//! JSON maps one after another: a line each, in one array, pretty-printed, or between commas.
+//!
+//! `json.dump`, `jq`, an editor and a logger each lay out the same maps in their own way. The layout
+//! means nothing, so it is read away here.
+
+use serde::de::DeserializeOwned;
+use serde_json::Deserializer;
+
+use crate::history::HistoryError;
+
+/// The values of a text, each with the line it begins on.
+#[derive(Clone, Debug)]
+pub(super) struct Values<'a> {
+    text: &'a str,
+    at: usize,
+    /// The line of `counted`.
+    line: usize,
+    counted: usize,
+    in_array: bool,
+}
+
+impl<'a> Values<'a> {
+    pub(super) const fn new(text: &'a str) -> Self {
+        Self { text, at: 0, line: 1, counted: 0, in_array: false }
+    }
+
+    /// The next value, or why there is none although there is more text. Behind an error there is
+    /// nothing more to be had.
+    pub(super) fn next<T: DeserializeOwned>(&mut self) -> Option<Result<(usize, T), HistoryError>> {
+        loop {
+            self.skip_blanks();
+            match self.text.as_bytes().get(self.at) {
+                None if self.in_array => return Some(self.wrong("the array has no end, \"]\"")),
+                None => return None,
+                Some(b'[') if !self.in_array => self.in_array = true,
+                Some(b']') if self.in_array => self.in_array = false,
+                Some(_) => return Some(self.value()),
+            }
+            self.at += 1;
+        }
+    }
+
+    fn value<T: DeserializeOwned>(&mut self) -> Result<(usize, T), HistoryError> {
+        let line = self.line();
+        let rest = &self.text[self.at..];
+        let mut values = Deserializer::from_str(rest).into_iter::<T>();
+        match values.next() {
+            Some(Ok(value)) => {
+                self.at += values.byte_offset();
+                Ok((line, value))
+            }
+            Some(Err(error)) => {
+                let column = match error.line() {
+                    0 | 1 => self.column() + error.column(),
+                    _ => error.column(),
+                };
+                self.line += error.line().saturating_sub(1);
+                self.at = self.text.len();
+                self.counted = self.at;
+                let words = error.to_string();
+                let words = words.split(" at line ").next().unwrap_or_default();
+                let advice = if words.contains("EOF while") {
+                    "; the file ends within this map, as if it was cut short"
+                } else if rest.starts_with("{'") {
+                    "; this is how Python prints, write it with json.dumps"
+                } else if rest
+                    .lines()
+                    .nth(error.line().saturating_sub(1))
+                    .is_some_and(|line| line.contains('\u{a0}'))
+                {
+                    "; the line has no-break spaces, as web pages have them: make them plain ones"
+                } else {
+                    ""
+                };
+                self.wrong(&format!("{words} (column {column}){advice}"))
+            }
+            None => self.wrong("a value is missing"),
+        }
+    }
+
+    fn wrong<T>(&mut self, reason: &str) -> Result<T, HistoryError> {
+        Err(HistoryError::Line { line: self.line(), reason: reason.to_owned() })
+    }
+
+    fn skip_blanks(&mut self) {
+        self.at = self.text.len() - skip_notes(&self.text[self.at..]).len();
+    }
+
+    fn line(&mut self) -> usize {
+        self.line += newlines(&self.text[self.counted..self.at]);
+        self.counted = self.at;
+        self.line
+    }
+
+    /// Characters of the line before the place reached.
+    fn column(&self) -> usize {
+        self.at - self.text[..self.at].rfind('\n').map_or(0, |end| end + 1)
+    }
+}
+
+/// Lines that end in `text`.
+pub(super) fn newlines(text: &str) -> usize {
+    memchr::memchr_iter(b'\n', text.as_bytes()).count()
+}
+
+/// `text` without the white space, commas and notes it begins with. JSON knows no comments; people
+/// put a line about the file above it all the same, or copy the fence of a code block along.
+pub(super) fn skip_notes(text: &str) -> &str {
+    // A mark in the middle comes from files joined together.
+    let blank = |c: char| c.is_whitespace() || matches!(c, ',' | '\u{feff}' | '\u{1e}');
+    let mut rest = text.trim_start_matches(blank);
+    while ["//", "```", "# "].iter().any(|note| rest.starts_with(note)) {
+        rest = rest.split_once('\n').map_or("", |(_, rest)| rest).trim_start_matches(blank);
+    }
+    rest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::formats::datum::Datum;
+
+    fn all(text: &str) -> Vec<Result<(usize, Datum), String>> {
+        let mut values = Values::new(text);
+        let mut all = Vec::new();
+        while let Some(value) = values.next::<Datum>() {
+            let value = value.map_err(|error| error.to_string());
+            let stop = value.is_err();
+            all.push(value);
+            if stop {
+                break;
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn the_layout_means_nothing() {
+        let map = |line| Ok((line, Datum::Map(vec![(Datum::Text("a".into()), Datum::Int(1))])));
+        assert_eq!(all("{\"a\":1}\n\n{\"a\":1}\r\n"), [map(1), map(3)]);
+        assert_eq!(all("[{\"a\":1},{\"a\":1}]"), [map(1), map(1)]);
+        assert_eq!(all("\u{feff}[ {\n \"a\" : 1.0\n}, {\n \"a\" : 1\n} ]\n"), [map(1), map(3)]);
+        assert_eq!(all("[{\"a\":1},\n{\"a\":1},\n]\n"), [map(1), map(2)]);
+        assert_eq!(all("// of Monday\n```json\n{\"a\":1}\n```\n"), [map(3)]);
+        assert_eq!(all(" \n"), []);
+    }
+
+    #[test]
+    fn a_bad_value_is_named_by_line_and_column() {
+        let last = |text: &str| all(text).pop().unwrap().unwrap_err();
+        assert_eq!(last("{}\n{} x"), "line 2: expected value (column 4)");
+        assert_eq!(last("{}\n {\n\"a\": }"), "line 3: expected value (column 6)");
+        assert!(
+            last("{}\n{\"a\":").starts_with("line 2: EOF while parsing a value (column 5); the")
+        );
+        assert_eq!(last("[{}"), "line 1: the array has no end, \"]\"");
+        assert!(last("{'a': 1}").ends_with("write it with json.dumps"));
+    }
+}

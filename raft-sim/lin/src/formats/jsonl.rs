@@ -1,0 +1,191 @@
+//! Our own history format: one JSON object an event, usually one a line.
+//!
+//! `{"i":0,"t":12,"client":1,"op":7,"type":"invoke","f":"put","key":3,"arg":9}` and
+//! later `{"i":4,"t":30,"client":1,"op":7,"type":"ok","f":"put","key":3,"ret":null,"idx":2}`. The
+//! order of the lines is the order of events; `t` is the recorder's clock and only has to agree.
+
+use core::fmt::Write;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{
+    datum::Datum,
+    events::{Event, Kind},
+    fields::{Fields, Name, operation_named},
+    json::Values,
+};
+use crate::{
+    history::{HistoryError, Operation, validate},
+    models::kv::{Call, Reply},
+};
+
+/// A line as we write it ourselves. Most are, and this is the quickest way to read them.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Line {
+    i: u64,
+    t: u64,
+    client: u64,
+    op: u64,
+    #[serde(rename = "type")]
+    kind: Kind,
+    f: String,
+    #[serde(default = "nil")]
+    key: Datum,
+    #[serde(default = "nil")]
+    arg: Datum,
+    #[serde(default = "nil")]
+    ret: Datum,
+    idx: Option<u64>,
+}
+
+impl Line {
+    fn is_plain(&self) -> bool {
+        self.kind == Kind::Ok || self.ret == Datum::Nil
+    }
+}
+
+const fn nil() -> Datum {
+    Datum::Nil
+}
+
+/// The events of `text`.
+pub fn events(text: &str) -> impl Iterator<Item = Result<Event, HistoryError>> {
+    let mut values = Values::new(text);
+    let mut next = 0;
+    let mut broken = false;
+    core::iter::from_fn(move || {
+        if broken {
+            return None;
+        }
+        let before = values.clone();
+        let event = match values.next::<Line>()? {
+            Ok((line, map)) if map.i == next && map.is_plain() => {
+                let Line { t, client, op, kind, f, key, arg, ret, idx, .. } = map;
+                let (time, op, index) = (Some(t), Some(op), idx);
+                let f = operation_named(f);
+                Ok(Event { line, time, client, kind, f, key, arg, ret, op, index })
+            }
+            // Once more without haste: it may only be spelled differently, or needs to be told why
+            // not.
+            _ => {
+                values = before;
+                values.next()?.and_then(|(line, map)| {
+                    event(line, map, next).map_err(|reason| HistoryError::Line { line, reason })
+                })
+            }
+        };
+        next += 1;
+        broken = event.is_err();
+        Some(event)
+    })
+}
+
+/// The event of one map, which must be number `next`. Any other entry is an error: a misspelt one
+/// must not be silently without effect.
+fn event(line: usize, mut map: Fields, next: u64) -> Result<Event, String> {
+    map.check()?;
+    for (foreign, name) in [
+        (Name::Process, "process"),
+        (Name::Value, "value"),
+        (Name::Time, "time"),
+        (Name::Index, "index"),
+    ] {
+        if map.has(foreign) {
+            return Err(format!("unknown field `{name}`; that is Jepsen's, as in --format json"));
+        }
+    }
+    if let Some(unknown) = &map.unknown {
+        return Err(format!(
+            "unknown field `{}`; known: i, t, client, op, type, f, key, arg, ret, idx",
+            unknown.escape_debug()
+        ));
+    }
+    let mut number = |name, spelled| match map.take(name) {
+        Datum::Nil => Err(format!("missing field `{spelled}`")),
+        value => value
+            .counted()
+            .ok_or_else(|| format!("{spelled} must be a whole number from 0 on, found {value}")),
+    };
+    let i = number(Name::I, "i")?;
+    let (time, client) = (number(Name::T, "t")?, number(Name::Client, "client")?);
+    let op = number(Name::Op, "op")?;
+    let index = match map.take(Name::Idx) {
+        Datum::Nil => None,
+        value => Some(value.counted().ok_or_else(|| format!("idx must be a number: {value}"))?),
+    };
+    if i != next {
+        return Err(format!("i is {i}, expected {next}"));
+    }
+    let event = Event {
+        line,
+        time: Some(time),
+        client,
+        kind: map.kind()?,
+        f: map.operation()?.ok_or("missing field `f`")?,
+        key: map.take(Name::Key),
+        arg: map.take(Name::Arg),
+        ret: map.take(Name::Ret),
+        op: Some(op),
+        index,
+    };
+    if event.kind != Kind::Ok && event.ret != Datum::Nil {
+        return Err("only an event of type ok has a ret".into());
+    }
+    Ok(event)
+}
+
+/// Writes a history of the simulator's key-value machine. Reading it back gives the same
+/// operations with endpoints numbered from 0; `t` is the endpoint as it was.
+///
+/// # Errors
+/// When the operations are no history.
+pub fn write(history: &[Operation]) -> Result<String, HistoryError> {
+    validate(history)?;
+    let mut ends: Vec<(u64, usize, bool)> = Vec::with_capacity(history.len() * 2);
+    for (position, operation) in history.iter().enumerate() {
+        ends.push((operation.invoked, position, true));
+        if let Some(returned) = operation.returned {
+            ends.push((returned, position, false));
+        }
+    }
+    ends.sort();
+    let mut text = String::new();
+    for (i, (t, position, invoke)) in ends.into_iter().enumerate() {
+        let Operation { op, client, call, reply, index, .. } = &history[position];
+        let (f, key, arg) = match *call {
+            Call::Get { key } => ("get", key, Value::Null),
+            Call::Put { key, value } => ("put", key, json!(value)),
+            Call::Delete { key } => ("delete", key, Value::Null),
+            Call::Cas { key, old, new } => ("cas", key, json!({"old": old, "new": new})),
+            Call::Append { key, value } => ("append", key, json!(value)),
+        };
+        let kind = if invoke { "invoke" } else { "ok" };
+        let start = format!(
+            r#"{{"i":{i},"t":{t},"client":{client},"op":{op},"type":"{kind}","f":"{f}","key":{key}"#
+        );
+        text.push_str(&start);
+        if invoke {
+            if !arg.is_null() {
+                write!(text, r#","arg":{arg}"#).expect("a string takes everything");
+            }
+        } else {
+            let ret = match reply {
+                Some(Reply::Value { value }) => json!(value),
+                Some(Reply::Swapped { ok }) => json!(ok),
+                Some(Reply::Done) | None => Value::Null,
+            };
+            write!(text, r#","ret":{ret}"#).expect("a string takes everything");
+        }
+        // A hint is known when the operation returns; for one that never does, it goes with the
+        // invocation.
+        if let Some(index) = index
+            && (!invoke || reply.is_none())
+        {
+            write!(text, r#","idx":{index}"#).expect("a string takes everything");
+        }
+        text.push_str("}\n");
+    }
+    Ok(text)
+}

@@ -1,0 +1,166 @@
+//! The operations of a file in the terms of their model, for code that knows no model.
+//!
+//! Pairing, judging and telling are much code. It works with places in the history, so that it is
+//! made once; what the operation at a place means and how it is said is asked here, a few lines a
+//! model.
+
+use super::{
+    codec::Codec,
+    datum::Datum,
+    events::{Event, History, Kind},
+};
+use crate::{
+    erased::{Erased, Known, Op, State},
+    history::Operation,
+    model::Model,
+};
+
+/// Takes a history down while it is read.
+pub(super) trait Record {
+    /// The next operation: `event` asks for it at `time`.
+    fn ask(&mut self, event: &Event, op: u64, time: u64) -> Result<(), String>;
+
+    /// `event` ends the operation at `place`. Tells whether anybody knows what it did.
+    fn answer(&mut self, place: usize, event: &Event, time: u64) -> Result<bool, String>;
+
+    /// Forgets the operations that are not `kept`.
+    fn retain(&mut self, kept: &[bool]);
+}
+
+/// A history in the calls and answers of one model.
+pub(super) struct Recorded<'c, C: Codec> {
+    codec: &'c mut C,
+    pub(super) history: History<C::Model>,
+}
+
+impl<'c, C: Codec> Recorded<'c, C> {
+    /// `expected`: about how many operations there will be.
+    pub(super) fn new(codec: &'c mut C, expected: usize) -> Self {
+        Self { codec, history: Vec::with_capacity(expected) }
+    }
+}
+
+impl<C: Codec> Record for Recorded<'_, C> {
+    fn ask(&mut self, event: &Event, op: u64, time: u64) -> Result<(), String> {
+        let call = self.codec.call(&event.f, &event.key, &event.arg)?;
+        self.history.push(Operation {
+            op,
+            client: event.client,
+            invoked: time,
+            returned: None,
+            call,
+            reply: None,
+            index: event.index,
+        });
+        Ok(())
+    }
+
+    fn answer(&mut self, place: usize, event: &Event, time: u64) -> Result<bool, String> {
+        let operation = &mut self.history[place];
+        operation.index = event.index.or(operation.index);
+        operation.reply = match event.kind {
+            Kind::Ok => Some(self.codec.reply(&operation.call, &event.ret)?),
+            // With an error it says nothing of the state.
+            Kind::Fail if event.ret == Datum::Nil => self.codec.refusal(&operation.call),
+            Kind::Fail | Kind::Info | Kind::Invoke => None,
+        };
+        operation.returned = operation.reply.is_some().then_some(time);
+        Ok(operation.reply.is_some())
+    }
+
+    fn retain(&mut self, kept: &[bool]) {
+        let mut kept = kept.iter();
+        self.history.retain(|_| kept.next().is_none_or(|kept| *kept));
+    }
+}
+
+/// A history with its model and its words. Operations are named by their places.
+pub(super) trait Meaning {
+    fn model(&self) -> Erased<'_>;
+    fn operations(&self) -> Vec<Op>;
+
+    /// See [`Codec::key_of`], and so on.
+    fn key_of(&self, at: usize) -> Datum;
+    fn words(&self, at: usize) -> String;
+    fn finds(&self, state: &State, at: usize) -> String;
+    fn contradiction(&self, state: &State, at: usize) -> String;
+    fn begin(&mut self, value: &Datum) -> Result<State, String>;
+    fn begun(&self, state: &State) -> Option<Datum>;
+    fn puts(&self, at: usize) -> Option<Datum>;
+    fn saw(&self, at: usize) -> Option<Datum>;
+    fn takes(&self, at: usize) -> Option<Datum>;
+
+    /// Call and answer as the model has them, to compare two readings.
+    fn plain(&self, at: usize) -> String;
+}
+
+/// What a codec and a model know of one history.
+pub(super) struct Understood<C: Codec> {
+    codec: C,
+    known: Known<C::Model>,
+}
+
+impl<C: Codec<Model: Model<State: 'static>>> Understood<C> {
+    pub(super) fn new(codec: C, model: C::Model, history: History<C::Model>) -> Self {
+        Self { codec, known: Known::new(model, history) }
+    }
+
+    fn at(&self, at: usize) -> &Operation<<C::Model as Model>::Call, <C::Model as Model>::Reply> {
+        &self.known.history()[at]
+    }
+}
+
+impl<C: Codec<Model: Model<State: 'static>>> Meaning for Understood<C> {
+    fn model(&self) -> Erased<'_> {
+        self.known.model()
+    }
+
+    fn operations(&self) -> Vec<Op> {
+        self.known.operations()
+    }
+
+    fn key_of(&self, at: usize) -> Datum {
+        self.codec.key_of(&self.at(at).call)
+    }
+
+    fn words(&self, at: usize) -> String {
+        let operation = self.at(at);
+        self.codec.words(&operation.call, operation.reply.as_ref())
+    }
+
+    fn finds(&self, state: &State, at: usize) -> String {
+        self.codec.finds(state.get(), &self.at(at).call)
+    }
+
+    fn contradiction(&self, state: &State, at: usize) -> String {
+        let operation = self.at(at);
+        self.codec.contradiction(state.get(), &operation.call, operation.reply.as_ref())
+    }
+
+    fn begin(&mut self, value: &Datum) -> Result<State, String> {
+        self.codec.begin(value).map(State::of)
+    }
+
+    fn begun(&self, state: &State) -> Option<Datum> {
+        self.codec.begun(state.get())
+    }
+
+    fn puts(&self, at: usize) -> Option<Datum> {
+        self.codec.puts(&self.at(at).call)
+    }
+
+    fn saw(&self, at: usize) -> Option<Datum> {
+        let operation = self.at(at);
+        self.codec.saw(&operation.call, operation.reply.as_ref()?)
+    }
+
+    fn takes(&self, at: usize) -> Option<Datum> {
+        let operation = self.at(at);
+        self.codec.takes(&operation.call, operation.reply.as_ref()?)
+    }
+
+    fn plain(&self, at: usize) -> String {
+        let operation = self.at(at);
+        format!("{:?} -> {:?}", operation.call, operation.reply)
+    }
+}

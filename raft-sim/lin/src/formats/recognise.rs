@@ -1,0 +1,275 @@
+//! What a file is, from what is in it.
+//!
+//! The first thing in it tells the format, the names of the operations and the shape of their values
+//! tell the model. Where that leaves a choice, nothing is guessed: the error names what there is.
+
+use super::{
+    Format, ModelName,
+    datum::Datum,
+    events::{Event, Kind},
+    fields::{Fields, Name},
+    jepsen_log,
+    json::{Values, skip_notes},
+};
+use crate::history::HistoryError;
+
+/// The format of `text`, by what it begins with.
+pub(super) fn format(text: &str) -> Result<Format, HistoryError> {
+    let start = skip_blanks(text);
+    let inside = start.strip_prefix(['[', '(']).map_or(start, skip_blanks);
+    if let Some(map) = inside.strip_prefix('{').map(skip_blanks) {
+        if map.starts_with(['"', '\'', '}']) {
+            return Ok(kind_of_json(text));
+        }
+        if map.starts_with([':', '#']) {
+            return Ok(Format::Edn);
+        }
+    }
+    let is_tag = |rest: &str| {
+        rest.strip_prefix('#').is_some_and(|tag| {
+            tag.starts_with(|c: char| c.is_ascii_alphabetic() || matches!(c, '_' | ':' | '{'))
+        })
+    };
+    let is_empty = inside.len() < start.len() && inside.starts_with([']', ')']);
+    if is_empty || is_tag(inside) || inside.starts_with('^') {
+        return Ok(Format::Edn);
+    }
+    let first = start.lines().next().unwrap_or_default();
+    if jepsen_log::is_event(first) {
+        return Ok(Format::HistoryTxt);
+    }
+    if text.lines().any(|line| jepsen_log::said(line).is_some()) {
+        return Ok(Format::JepsenLog);
+    }
+    Err(HistoryError::Format {
+        reason: format!(
+            "the format is not recognised from {:?}; name one of {} with --format",
+            first.chars().take(40).collect::<String>(),
+            list(Format::ALL.iter().map(|format| format.name()))
+        ),
+    })
+}
+
+/// `text` without the notes it begins with, in either notation.
+fn skip_blanks(text: &str) -> &str {
+    let mut rest = skip_notes(text);
+    while rest.starts_with(';') {
+        rest = skip_notes(rest.split_once('\n').map_or("", |(_, rest)| rest));
+    }
+    rest
+}
+
+/// Jepsen's operations have a process and a value, ours a client.
+fn kind_of_json(text: &str) -> Format {
+    let ours = match Values::new(text).next::<Fields>() {
+        Some(Ok((_, map))) => {
+            map.has(Name::Client)
+                && ![Name::Process, Name::Value, Name::Index].into_iter().any(|name| map.has(name))
+        }
+        _ => {
+            let start: String = text.chars().take(400).collect();
+            start.contains("\"client\"") && !start.contains("\"process\"")
+        }
+    };
+    if ours { Format::Jsonl } else { Format::Json }
+}
+
+/// Maps of a special kind have a name of their own.
+pub(super) fn kind_of(format: Format, events: &[Event]) -> Format {
+    let all = |is: &dyn Fn(&Event) -> bool| !events.is_empty() && events.iter().all(is);
+    let txn = |event: &Event| event.f == "txn" || event.f.is_empty();
+    match format {
+        Format::Edn if all(&txn) => Format::Elle,
+        Format::Json if all(&txn) => Format::ElleJson,
+        Format::Edn if all(&|event| matches!(event.key, Datum::Text(_))) => Format::Porcupine,
+        other => other,
+    }
+}
+
+/// The names of operations in `events`.
+fn names(events: &[Event]) -> Vec<&str> {
+    let mut names: Vec<&str> = Vec::new();
+    for event in events {
+        if !event.f.is_empty() && !names.contains(&event.f.as_str()) {
+            names.push(&event.f);
+        }
+    }
+    names
+}
+
+/// The model that knows all names used, if exactly one is meant.
+pub(super) fn model(format: Format, events: &[Event]) -> Result<ModelName, HistoryError> {
+    let names = names(events);
+    let only = |known: &[&str]| names.iter().all(|name| known.contains(name));
+    let uses = |name: &str| names.contains(&name);
+    if events.is_empty() {
+        return Err(HistoryError::Empty);
+    }
+    // A bank that nobody moved money in.
+    let is_map = |ret: &Datum| matches!(ret, Datum::Map(_)) && ret.as_atom().is_none();
+    if only(&["read"]) && answers(events, "read").next().is_some_and(is_map) {
+        return Ok(ModelName::Bank);
+    }
+    if only(&["read", "write", "cas"]) {
+        return register(events);
+    }
+    if only(&["get", "put", "delete", "cas", "append"]) {
+        return key_value(format, events, &names);
+    }
+    if only(&["enqueue", "dequeue"]) {
+        return Ok(ModelName::Queue);
+    }
+    if only(&["acquire", "release"]) {
+        return Ok(ModelName::Lock);
+    }
+    if only(&["txn"]) {
+        return transactions(events);
+    }
+    if only(&["transfer", "read"]) {
+        return Ok(ModelName::Bank);
+    }
+    if only(&["add", "remove", "contains", "read"]) {
+        let counts = only(&["add", "read"]) && adds_numbers(events);
+        return match answers(events, "read").next() {
+            Some(Datum::List(_)) => Ok(ModelName::Set),
+            _ if uses("remove") || uses("contains") || !counts => Ok(ModelName::Set),
+            Some(Datum::Int(_)) => Ok(ModelName::Counter),
+            _ => Err(HistoryError::Format {
+                reason: format!(
+                    "{} fits two models: counter, where a read answers the sum, and set, where it \
+                     answers all elements. No read tells which: say --model counter or --model set",
+                    list(names.iter().map(|name| name.escape_debug()))
+                ),
+            }),
+        };
+    }
+    Err(unknown(&names))
+}
+
+/// A register, unless reads show all that was written.
+fn register(events: &[Event]) -> Result<ModelName, HistoryError> {
+    let mut shown = events.iter().filter(|event| event.kind == Kind::Ok && event.f == "read");
+    let Some((line, all)) = shown.find_map(|event| match &event.ret {
+        Datum::List(all) if all.len() > 1 => Some((event.line, all)),
+        _ => None,
+    }) else {
+        return Ok(ModelName::CasRegister);
+    };
+    let writes = || events.iter().filter(|event| event.kind == Kind::Invoke && event.f == "write");
+    let written = |value: &Datum| writes().any(|event| event.arg == *value);
+    if writes().any(|event| matches!(event.arg, Datum::List(_))) || !all.iter().any(written) {
+        return Ok(ModelName::CasRegister);
+    }
+    Err(HistoryError::Line {
+        line,
+        reason: "this read shows several values that were written one by one, which no register \
+                 does. If it is a set, name its operations add and read; if newer values may be \
+                 seen without older ones, elle-cli has the models comments and sequential"
+            .into(),
+    })
+}
+
+/// Transactions are told apart by what they do; reads alone by what they see.
+fn transactions(events: &[Event]) -> Result<ModelName, HistoryError> {
+    let steps = events.iter().flat_map(|event| match (&event.arg, &event.ret) {
+        (Datum::List(steps), _) | (_, Datum::List(steps)) => &steps[..],
+        _ => &[],
+    });
+    let mut lists = None;
+    for step in steps {
+        let Datum::List(parts) = step else { continue };
+        match (parts.first().and_then(Datum::word), parts.get(2)) {
+            (Some("append"), _) => return Ok(ModelName::ListAppend),
+            (Some("w"), _) => return Ok(ModelName::RwRegister),
+            (Some("r"), Some(seen)) if *seen != Datum::Nil => {
+                lists.get_or_insert(matches!(seen, Datum::List(_)));
+            }
+            _ => {}
+        }
+    }
+    Ok(if lists == Some(false) { ModelName::RwRegister } else { ModelName::ListAppend })
+}
+
+fn unknown(names: &[&str]) -> HistoryError {
+    HistoryError::Format {
+        reason: format!(
+            "no model knows all of the operations {}; name one of {} with --model",
+            list(names.iter().map(|name| name.escape_debug())),
+            list(ModelName::ALL.iter().map(|model| model.name()))
+        ),
+    }
+}
+
+/// Get and put: of lists, of strings that grow, or of any values.
+fn key_value(format: Format, events: &[Event], names: &[&str]) -> Result<ModelName, HistoryError> {
+    let (mut lists, mut others, mut missing) = (false, false, false);
+    for ret in answers(events, "get") {
+        match ret {
+            Datum::List(_) => lists = true,
+            Datum::Nil => missing = true,
+            _ => others = true,
+        }
+    }
+    let texts = events.iter().all(|event| {
+        let is_text = |value: &Datum| matches!(value, Datum::Text(_) | Datum::Nil);
+        is_text(&event.key) && is_text(&event.arg) && is_text(&event.ret)
+    });
+    let grows = names.contains(&"append");
+    let strings = !names.iter().any(|name| matches!(*name, "delete" | "cas"));
+    let holds_lists =
+        events.iter().any(|event| event.f == "put" && matches!(event.arg, Datum::List(_)));
+    if holds_lists && !grows {
+        return Ok(ModelName::CasRegister);
+    }
+    if lists && others {
+        return Err(HistoryError::Format {
+            reason: "get answers a list here and one value there: name one of kv (lists), \
+                     cas-register (values) with --model"
+                .into(),
+        });
+    }
+    if lists || (format == Format::Jsonl && !others && numbered(events)) {
+        Ok(ModelName::Kv)
+    } else if strings && (format == Format::Porcupine || texts && (grows || !missing)) {
+        Ok(ModelName::KvString)
+    } else if !grows {
+        Ok(ModelName::CasRegister)
+    } else if others {
+        Err(HistoryError::Format {
+            reason: "append adds to a list, which get answers as a list (model kv), or to a text \
+                     (kv-string); these answers are neither"
+                .into(),
+        })
+    } else {
+        Ok(ModelName::Kv)
+    }
+}
+
+/// Whether keys and arguments are numbers, as in the simulator's own histories.
+pub(super) fn numbered(events: &[Event]) -> bool {
+    let is_number = |value: &Datum| matches!(value, Datum::Int(_) | Datum::Nil);
+    events.iter().all(|event| {
+        is_number(&event.key)
+            && match &event.arg {
+                Datum::Map(entries) => entries.iter().all(|(_, value)| is_number(value)),
+                arg => is_number(arg),
+            }
+    })
+}
+
+/// What operations named `f` answered.
+fn answers<'a>(events: &'a [Event], f: &'a str) -> impl Iterator<Item = &'a Datum> {
+    events
+        .iter()
+        .filter(move |event| event.kind == Kind::Ok && event.f == f)
+        .map(|event| &event.ret)
+}
+
+fn adds_numbers(events: &[Event]) -> bool {
+    let mut adds = events.iter().filter(|event| event.kind == Kind::Invoke && event.f == "add");
+    adds.all(|event| matches!(event.arg, Datum::Int(_)))
+}
+
+fn list(names: impl Iterator<Item = impl ToString>) -> String {
+    names.map(|name| name.to_string()).collect::<Vec<_>>().join(", ")
+}

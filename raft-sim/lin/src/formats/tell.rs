@@ -1,0 +1,396 @@
+//! A violation in the words of the file: its names and values, and the lines that say so.
+//!
+//! The checker works with numbers for names. People want to read `key "beta": read "pear" after
+//! "plum" was written`, and to find the lines.
+
+use core::fmt::Write;
+
+use super::{codec::told, datum::Datum, events::Lines, fields::Clients, meaning::Meaning};
+use crate::{
+    Contradiction, Explanation, Illegal,
+    erased::{Erased, Op, State},
+    explain::bars,
+    hash::FixedMap,
+    initial::Starting,
+    model::Model,
+};
+
+/// Why a history is not what was asked of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Violation {
+    /// The key as the file has it, if it has keys.
+    pub key: Option<String>,
+    /// One sentence without the key: `read "pear" after "plum" was written`.
+    pub sentence: String,
+    /// The operation that has no place, if it is one.
+    pub stuck: Option<u64>,
+    /// The operations that contradict each other, in order of invocation; where nobody looked for
+    /// the few that are enough, the ones that the sentence speaks of.
+    pub operations: Vec<ToldOperation>,
+    /// The operations of [`Explanation::drawn`], if there is one.
+    pub drawn: Vec<ToldOperation>,
+}
+
+/// An operation in the words of its file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ToldOperation {
+    /// Its id.
+    pub op: u64,
+    /// Who asked.
+    pub client: String,
+    /// The line that asks.
+    pub asked: usize,
+    /// The line that answers or gives up; `None`: there is none.
+    pub answered: Option<usize>,
+    /// What was asked and answered.
+    pub text: String,
+}
+
+impl ToldOperation {
+    /// Where it stands: "line 3" or "lines 3 and 7".
+    #[must_use]
+    pub fn place(&self) -> String {
+        match self.answered {
+            Some(answered) if answered != self.asked => {
+                format!("lines {} and {answered}", self.asked)
+            }
+            _ => format!("line {}", self.asked),
+        }
+    }
+}
+
+/// Tells of one history.
+pub(super) struct Teller<'a, 'm> {
+    pub(super) meaning: &'a dyn Meaning,
+    pub(super) model: &'a Starting<Erased<'m>>,
+    pub(super) history: &'a [Op],
+    pub(super) lines: &'a [Lines],
+    pub(super) clients: &'a Clients,
+    /// Ids rise, as in most files.
+    pub(super) in_order: bool,
+}
+
+/// What is there behind the longest legal order.
+struct Behind {
+    state: State,
+    /// What left it so.
+    since: Option<usize>,
+    /// The operation without a place.
+    stuck: Option<usize>,
+    /// Whether that one can have found this state.
+    met: bool,
+}
+
+/// What is wrong.
+#[derive(Debug, Default)]
+struct Why {
+    sentence: String,
+    /// The operation that cannot be right.
+    stuck: Option<usize>,
+    /// The one that it contradicts.
+    before: Option<usize>,
+    hint: Option<String>,
+}
+
+/// Most operations told one by one.
+const TOLD_MAX: usize = 12;
+/// Most lines of a drawing as text: the last ones tell what broke.
+const LINES_MAX: usize = 60;
+
+impl Teller<'_, '_> {
+    /// Tells why `illegal` is, from what was `found` if anything was. Also gives what may be behind
+    /// it, if a value was read that is only spelled like one that was written.
+    pub(super) fn violation(
+        &self,
+        illegal: &Illegal,
+        found: Option<&Contradiction<State>>,
+    ) -> (Violation, Option<String>) {
+        let explanation = found.map(|found| &found.explanation);
+        let (core, prefix) = match explanation {
+            Some(explanation) => (&explanation.core, &explanation.prefix),
+            None => (&illegal.ops, &illegal.prefix),
+        };
+        let (core, prefix) = (self.find(core), self.find_in_order(prefix));
+        let place = |op: u64| self.find(&[op]).first().copied();
+        let behind = match found {
+            Some(found) => Behind {
+                state: found.state.clone(),
+                since: found.since.and_then(place),
+                stuck: place(found.stuck),
+                met: found.met,
+            },
+            None => {
+                let state = self.state_behind(&core, &prefix);
+                Behind { state, since: None, stuck: None, met: false }
+            }
+        };
+        let Why { sentence, stuck, before, hint } = self.why(&core, &prefix, &behind);
+        let mut few: Vec<usize> = before.into_iter().chain(stuck).collect();
+        if core.len() <= TOLD_MAX {
+            few.extend(&core);
+        }
+        few.sort();
+        few.dedup();
+        let drawn = explanation.map_or(&[][..], |explanation| &explanation.drawn);
+        let drawn: Vec<u64> = drawn.iter().map(|drawn| drawn.op).collect();
+        let tell = |places: Vec<usize>| places.into_iter().map(|at| self.operation(at)).collect();
+        let violation = Violation {
+            key: core.first().and_then(|&at| self.key(at)),
+            sentence,
+            stuck: stuck.map(|at| self.history[at].op),
+            operations: tell(few),
+            drawn: tell(self.find(&drawn)),
+        };
+        (violation, hint)
+    }
+
+    /// The key that the model prints as `key`, as the file has it.
+    pub(super) fn key_named(&self, key: &str) -> Option<String> {
+        let is = |operation: &Op| format!("{:?}", self.model.key(&operation.call)) == key;
+        self.key(self.history.iter().position(is)?)
+    }
+
+    /// The explanation of what was `found`, in the file's words.
+    pub(super) fn reword(&self, found: Contradiction<State>) -> Explanation {
+        let Contradiction { mut explanation, state, since, .. } = found;
+        let core = self.find(&explanation.core);
+        let placed = self.find(&explanation.prefix);
+        let open: Vec<usize> =
+            core.iter().copied().filter(|at| placed.binary_search(at).is_err()).collect();
+        let first_return = open.iter().filter_map(|&at| self.history[at].returned).min();
+        let since = since.filter(|op| !explanation.core.contains(op));
+        let since = since.and_then(|op| self.find(&[op]).first().copied());
+        let since = since.map_or_else(String::new, |at| self.since(at));
+        explanation.candidates = open
+            .iter()
+            .map(|&at| {
+                let operation = &self.history[at];
+                let reason = if first_return.is_some_and(|end| end < operation.invoked) {
+                    "began only after another one that has no place yet had ended".to_owned()
+                } else if self.is_right(&state, at) {
+                    "would leave no place for the rest".to_owned()
+                } else {
+                    format!("is impossible: {}{since}", self.meaning.finds(&state, at))
+                };
+                (operation.op, reason)
+            })
+            .collect();
+        for drawn in &mut explanation.drawn {
+            if let Some(&at) = self.find(&[drawn.op]).first() {
+                let told = self.operation(at);
+                drawn.text = format!("{} ({})", told.text, told.place());
+            }
+        }
+        explanation.timeline = self.timeline(&core);
+        explanation
+    }
+
+    fn since(&self, at: usize) -> String {
+        format!(" since line {}", self.lines[at].asked)
+    }
+
+    /// What is wrong with `core`, of which `prefix` has an order.
+    fn why(&self, core: &[usize], prefix: &[usize], behind: &Behind) -> Why {
+        let Behind { state, since, stuck, met } = behind;
+        let mut placed = prefix.to_vec();
+        placed.sort();
+        let open = || core.iter().copied().filter(|at| placed.binary_search(at).is_err());
+        let returned = |at: usize| self.history[at].returned;
+        let first_return = open().filter_map(returned).min();
+        // Of those that could come next, the first whose answer is wrong.
+        let wrong = stuck.filter(|&at| !self.is_right(state, at)).or_else(|| {
+            open()
+                .filter(|&at| first_return.is_none_or(|end| self.history[at].invoked <= end))
+                .filter(|&at| !self.is_right(state, at))
+                .min_by_key(|&at| (returned(at).is_none(), returned(at)))
+        });
+        let Some(wrong) = wrong else {
+            let sentence = format!("these {} operations have no order", core.len());
+            return Why { sentence, ..Why::default() };
+        };
+        let words = self.meaning.words(wrong);
+        let seen = self.meaning.saw(wrong);
+        let why = seen.and_then(|seen| self.about_value(core, wrong, &words, &seen));
+        let why = why.unwrap_or_else(|| {
+            // Alone it contradicts whatever the others may have done.
+            if core == [wrong] && !met {
+                let sentence = format!("{words}, which no order of the others can give");
+                return Why { sentence, ..Why::default() };
+            }
+            if let Some(taken) = self.meaning.takes(wrong) {
+                let takes = |&at: &usize| self.meaning.takes(at).as_ref() == Some(&taken);
+                if let Some(before) = prefix.iter().copied().find(takes) {
+                    let line = self.lines[before].asked;
+                    let sentence = format!("{words}, which had been taken on line {line} already");
+                    return Why { sentence, before: Some(before), ..Why::default() };
+                }
+                if (0..self.history.len()).all(|at| self.meaning.puts(at).as_ref() != Some(&taken))
+                {
+                    let sentence = format!("{words}, which no operation had put there");
+                    return Why { sentence, ..Why::default() };
+                }
+            }
+            let mut sentence = self.meaning.contradiction(state, wrong);
+            if let Some(since) = *since {
+                sentence += &self.since(since);
+            }
+            let before = since.or(prefix.last().copied());
+            Why { sentence, before, ..Why::default() }
+        });
+        Why { stuck: Some(wrong), ..why }
+    }
+
+    /// The same for an object that holds one value at a time, of which `wrong` saw `seen`.
+    fn about_value(&self, core: &[usize], wrong: usize, words: &str, seen: &Datum) -> Option<Why> {
+        let reader = &self.history[wrong];
+        let key = self.model.key(&reader.call);
+        if *seen != Datum::Nil {
+            let (mut first, mut alike) = (None, None);
+            for (at, operation) in self.history.iter().enumerate() {
+                if self.model.key(&operation.call) != key {
+                    continue;
+                }
+                match self.meaning.puts(at) {
+                    Some(put) if put == *seen => {
+                        first = Some(at);
+                        break;
+                    }
+                    Some(put) if alike.is_none() && is_alike(&put, seen) => alike = Some(put),
+                    _ => {}
+                }
+            }
+            let Some(first) = first else {
+                let hint = alike.map(|written| {
+                    format!("read {}; only {} was written", kind(seen), kind(&written))
+                });
+                let seen = told(seen);
+                let sentence = if words.ends_with(&seen) {
+                    format!("{words}, which no operation wrote")
+                } else {
+                    format!("{words}, though no operation wrote {seen}")
+                };
+                return Some(Why { sentence, hint, ..Why::default() });
+            };
+            if reader.returned.is_some_and(|end| end < self.history[first].invoked) {
+                let sentence = format!("{words} before it was written");
+                return Some(Why { sentence, before: Some(first), ..Why::default() });
+            }
+        }
+        // What the register showed last before this began.
+        let shown = |at: usize| {
+            let put = self.meaning.puts(at).map(|value| (value, "written"));
+            let saw = || self.meaning.saw(at).map(|value| (value, "read"));
+            put.or_else(saw).filter(|(value, _)| value != seen)
+        };
+        let before = core
+            .iter()
+            .copied()
+            .filter(|&at| self.history[at].returned.is_some_and(|end| end < reader.invoked))
+            .filter(|&at| shown(at).is_some())
+            .max_by_key(|&at| self.history[at].returned)?;
+        let (value, how) = shown(before)?;
+        let sentence = format!("{words} after {} was {how}", told(&value));
+        Some(Why { sentence, before: Some(before), ..Why::default() })
+    }
+
+    /// Whether the answer of the operation at `at` is the right one in `state`.
+    fn is_right(&self, state: &State, at: usize) -> bool {
+        let operation = &self.history[at];
+        self.model.apply(&mut state.clone(), &operation.call, operation.reply.as_ref())
+    }
+
+    /// The state of the key that `core` is about, behind `prefix`.
+    fn state_behind(&self, core: &[usize], prefix: &[usize]) -> State {
+        let key = core.first().map(|&at| self.model.key(&self.history[at].call));
+        let mut state = key.map_or_else(|| self.model.initial(), |key| self.model.initial_of(&key));
+        for &at in prefix {
+            let operation = &self.history[at];
+            self.model.apply(&mut state, &operation.call, operation.reply.as_ref());
+        }
+        state
+    }
+
+    /// Places in the history of operations with these ids, in order of invocation.
+    fn find(&self, ids: &[u64]) -> Vec<usize> {
+        let mut places = self.find_in_order(ids);
+        places.sort();
+        places
+    }
+
+    fn find_in_order(&self, ids: &[u64]) -> Vec<usize> {
+        let history = self.history;
+        if self.in_order {
+            let place = |id: &u64| history.binary_search_by_key(id, |operation| operation.op).ok();
+            return ids.iter().filter_map(place).collect();
+        }
+        let wanted: FixedMap<u64, usize> = ids.iter().copied().zip(0..).collect();
+        let mut places = vec![None; ids.len()];
+        for (at, operation) in history.iter().enumerate() {
+            if let Some(&number) = wanted.get(&operation.op) {
+                places[number] = Some(at);
+            }
+        }
+        places.into_iter().flatten().collect()
+    }
+
+    fn key(&self, at: usize) -> Option<String> {
+        let key = self.meaning.key_of(at);
+        (key != Datum::Nil).then(|| told(&key))
+    }
+
+    fn operation(&self, at: usize) -> ToldOperation {
+        let operation = &self.history[at];
+        let Lines { asked, answered } = self.lines[at];
+        ToldOperation {
+            op: operation.op,
+            client: self.clients.name(operation.client),
+            asked: asked as usize,
+            answered: (answered != 0).then_some(answered as usize),
+            text: self.meaning.words(at),
+        }
+    }
+
+    /// One line an operation: its line in the file, when it took place, and what it says. Time is by
+    /// order, not by length.
+    fn timeline(&self, core: &[usize]) -> String {
+        const COLUMNS: usize = 40;
+        let shown = &core[core.len().saturating_sub(LINES_MAX)..];
+        let span = |&at: &usize| (self.history[at].invoked, self.history[at].returned);
+        let spans: Vec<_> = shown.iter().map(span).collect();
+        let mut text = String::new();
+        if shown.len() < core.len() {
+            let _ = writeln!(text, "… {} more before these", core.len() - shown.len());
+        }
+        for (&at, bar) in shown.iter().zip(bars(COLUMNS, &spans)) {
+            let ToldOperation { client, asked, text: words, .. } = self.operation(at);
+            let _ = writeln!(text, "line {asked:>6} {bar} {client}: {words}");
+        }
+        text
+    }
+}
+
+/// What `value` is, in a sentence about kinds.
+fn kind(value: &Datum) -> String {
+    let kind = match value {
+        Datum::Text(_) => "the text ",
+        Datum::Int(_) => "the number ",
+        Datum::Keyword(_) => "the keyword ",
+        _ => "",
+    };
+    format!("{kind}{}", told(value))
+}
+
+/// Whether two different values are spelled the same: the number 1 and the text "1".
+pub(super) fn is_alike(one: &Datum, other: &Datum) -> bool {
+    one != other && spelled(one).is_some_and(|text| spelled(other).as_ref() == Some(&text))
+}
+
+pub(super) fn spelled(value: &Datum) -> Option<String> {
+    match value {
+        Datum::Text(text) | Datum::Keyword(text) => Some(text.trim().to_lowercase()),
+        Datum::Int(_) | Datum::Bool(_) => Some(value.to_string()),
+        Datum::Nil | Datum::List(_) | Datum::Map(_) => value.as_atom().map(str::to_owned),
+    }
+}

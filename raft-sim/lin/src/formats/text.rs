@@ -1,0 +1,216 @@
+//! Bytes as text: gzip, byte-order marks, UTF-16, line ends.
+//!
+//! Histories come as editors, shells and archives leave them. What a file marks is undone here, in
+//! one place; what it does not mark, such as a code page, is refused rather than guessed. Nothing
+//! here grows beyond a stated size, and what is no history is noticed early.
+
+use std::{
+    borrow::Cow,
+    io::{self, Read},
+};
+
+use flate2::read::MultiGzDecoder;
+
+use crate::history::HistoryError;
+
+/// The most text one file may hold, unpacked.
+pub const TEXT_MAX: u64 = 4 << 30;
+/// Text that begins with this much white space is no history.
+const BLANK_MAX: usize = 64 << 20;
+/// Real histories shrink to a tenth or a fiftieth; a file that unpacks to more than this many times
+/// its size, and to more than `BLANK_MAX`, was made to fill the memory.
+const RATIO_MAX: u64 = 200;
+
+const GZIP: &[u8] = &[0x1f, 0x8b];
+/// How other packed or binary files begin, and what to do with them.
+const OTHERS: [(&[u8], &str); 7] = [
+    (b"PK\x03\x04", "a zip archive: unpack it first"),
+    (b"BZh", "packed with bzip2: unpack it first"),
+    (b"\xfd7zXZ\0", "packed with xz: unpack it first"),
+    (b"\x28\xb5\x2f\xfd", "packed with zstd: unpack it first"),
+    (b"JEPSEN", "Jepsen's binary file of a whole test: take the history.edn beside it"),
+    (b"SQLite format 3\0", "a database: write the history out as text first"),
+    (b"%PDF-", "a PDF: take the history itself"),
+];
+
+/// Reads all of `source`, up to [`TEXT_MAX`] bytes; `expected`: about how many there are.
+///
+/// # Errors
+/// Of reading; and [`io::ErrorKind::InvalidData`] if it is too much or nothing but blanks.
+pub fn read_all(source: impl Read, expected: u64) -> io::Result<Vec<u8>> {
+    if expected > TEXT_MAX {
+        return Err(too_large());
+    }
+    read_limited(source, expected, &|_| true)
+}
+
+fn too_large() -> io::Error {
+    let why = format!("more than {} GiB: split the history by key", TEXT_MAX >> 30);
+    io::Error::new(io::ErrorKind::InvalidData, why)
+}
+
+/// Stops early at blanks, and at sizes that `plausible` denies.
+fn read_limited(
+    mut source: impl Read,
+    expected: u64,
+    plausible: &dyn Fn(u64) -> bool,
+) -> io::Result<Vec<u8>> {
+    let refused = |why: String| Err(io::Error::new(io::ErrorKind::InvalidData, why));
+    // One more, so that the end is noticed without growing.
+    let mut content = Vec::with_capacity(expected as usize + 1);
+    let mut blank = true;
+    loop {
+        let before = content.len();
+        if source.by_ref().take(BLANK_MAX as u64).read_to_end(&mut content)? == 0 {
+            return Ok(content);
+        }
+        blank =
+            blank && content[before..].iter().all(|&byte| byte == 0 || byte.is_ascii_whitespace());
+        if blank && content.len() >= BLANK_MAX {
+            return refused(format!("the first {} MiB are blank", BLANK_MAX >> 20));
+        }
+        let size = content.len() as u64;
+        if size > TEXT_MAX {
+            return Err(too_large());
+        }
+        if !plausible(size) {
+            return refused(format!(
+                "it unpacks to more than {RATIO_MAX} times its size: \
+                 unpack it yourself if it really is a history"
+            ));
+        }
+    }
+}
+
+/// The text of a file.
+#[derive(Debug)]
+pub(super) struct Text<'a> {
+    pub(super) text: Cow<'a, str>,
+    /// Where it is not UTF-8. [`char::REPLACEMENT_CHARACTER`] stands there and wherever else it is
+    /// not: that does no harm in a log's other lines, but a value with it is none.
+    pub(super) broken: Option<HistoryError>,
+}
+
+/// Decodes the content of a file.
+///
+/// # Errors
+/// When it is packed in a way that is not known here, or is no text.
+pub(super) fn decode(content: &[u8]) -> Result<Text<'_>, HistoryError> {
+    let refused = |reason: String| HistoryError::Format { reason };
+    if content.starts_with(GZIP) {
+        let packed = content.len() as u64;
+        let plausible = |size| size <= BLANK_MAX as u64 || size / RATIO_MAX <= packed;
+        let plain = read_limited(MultiGzDecoder::new(content), 0, &plausible)
+            .map_err(|error| refused(format!("cannot be unpacked as gzip: {error}")))?;
+        let Text { text, broken } = decode_plain(&plain)?;
+        return Ok(Text { text: Cow::Owned(text.into_owned()), broken });
+    }
+    decode_plain(content)
+}
+
+fn decode_plain(content: &[u8]) -> Result<Text<'_>, HistoryError> {
+    if let Some((_, what)) = OTHERS.iter().find(|(start, _)| content.starts_with(start)) {
+        return Err(HistoryError::Format { reason: format!("this is {what}") });
+    }
+    let mut broken = None;
+    let text = match content {
+        [0xff, 0xfe, rest @ ..] => Cow::Owned(utf16(rest, u16::from_le_bytes)?),
+        [0xfe, 0xff, rest @ ..] => Cow::Owned(utf16(rest, u16::from_be_bytes)?),
+        // Without a mark: a history begins with a character of ASCII.
+        [1..=0x7f, 0, 1..=0x7f, 0, ..] => Cow::Owned(utf16(content, u16::from_le_bytes)?),
+        [0, 1..=0x7f, 0, 1..=0x7f, ..] => Cow::Owned(utf16(content, u16::from_be_bytes)?),
+        _ => {
+            let content = content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(content);
+            match utf8(content) {
+                Ok(text) => Cow::Borrowed(text),
+                Err(error) => {
+                    broken = Some(error);
+                    String::from_utf8_lossy(content)
+                }
+            }
+        }
+    };
+    // Lines that end in carriage returns alone are one line to everybody else.
+    if text.contains('\r') && !text.contains('\n') {
+        return Ok(Text { text: Cow::Owned(text.replace('\r', "\n")), broken });
+    }
+    Ok(Text { text, broken })
+}
+
+fn utf8(content: &[u8]) -> Result<&str, HistoryError> {
+    core::str::from_utf8(content).map_err(|error| {
+        let before = &content[..error.valid_up_to()];
+        let line = before.iter().filter(|&&byte| byte == b'\n').count() + 1;
+        let byte = content.get(error.valid_up_to()).copied().unwrap_or_default();
+        let reason = format!("not UTF-8 (byte 0x{byte:02x}): save the file as UTF-8");
+        HistoryError::Line { line, reason }
+    })
+}
+
+fn utf16(content: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, HistoryError> {
+    let (units, rest) = content.as_chunks::<2>();
+    let mut text = String::with_capacity(units.len());
+    for decoded in char::decode_utf16(units.iter().map(|&pair| unit(pair))) {
+        let next = decoded.map_err(|_| half_a_character(&text))?;
+        text.push(next);
+    }
+    if rest.is_empty() { Ok(text) } else { Err(half_a_character(&text)) }
+}
+
+fn half_a_character(before: &str) -> HistoryError {
+    let line = before.matches('\n').count() + 1;
+    let reason = "half a character of UTF-16: save the file as UTF-8".into();
+    HistoryError::Line { line, reason }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use flate2::{Compression, write::GzEncoder};
+
+    use super::*;
+
+    fn packed(plain: &[u8]) -> Vec<u8> {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+        encoder.write_all(plain).unwrap();
+        encoder.finish().unwrap()
+    }
+
+    #[test]
+    fn marked_text_reads_like_plain_text() {
+        let plain = "{\"f\":\"é\"}\n{}\n";
+        let units = || plain.encode_utf16();
+        let little: Vec<u8> = units().flat_map(u16::to_le_bytes).collect();
+        let big: Vec<u8> = units().flat_map(u16::to_be_bytes).collect();
+        let marked = |mark: &[u8], rest: &[u8]| [mark, rest].concat();
+        let cases = [
+            plain.as_bytes().to_vec(),
+            marked(b"\xef\xbb\xbf", plain.as_bytes()),
+            marked(b"\xff\xfe", &little),
+            marked(b"\xfe\xff", &big),
+            little,
+            big,
+            plain.replace('\n', "\r").into_bytes(),
+        ];
+        for case in cases {
+            assert_eq!(decode(&case).unwrap().text, plain, "{case:x?}");
+            assert_eq!(decode(&packed(&case)).unwrap().text, plain, "{case:x?}");
+        }
+        assert_eq!(decode(b"a\r\nb\r\n").unwrap().text, "a\r\nb\r\n");
+    }
+
+    #[test]
+    fn what_is_no_text_is_refused_with_what_to_do() {
+        let said = |content: &[u8]| decode(content).err().map(|error| error.to_string()).unwrap();
+        let broken = decode(b"{\n\xe9").unwrap().broken.unwrap().to_string();
+        assert_eq!(broken, "line 2: not UTF-8 (byte 0xe9): save the file as UTF-8");
+        assert!(said(b"\xff\xfea\0\n\0b").starts_with("line 2: half a character"));
+        assert_eq!(said(b"PK\x03\x04rest"), "this is a zip archive: unpack it first");
+        assert!(said(&packed(b"whole")[..12]).starts_with("cannot be unpacked as gzip"));
+        // Small enough to send, large enough to fill a machine.
+        let bomb = packed(&vec![b'1'; BLANK_MAX * 2]);
+        assert!(said(&bomb).contains("more than 200 times its size"));
+        assert!(said(&packed(&vec![b' '; BLANK_MAX])).contains("the first 64 MiB are blank"));
+    }
+}

@@ -1,0 +1,291 @@
+//! Histories that do not begin in a model's own first state.
+//!
+//! A test writes 0 before it starts to record, a database still holds what the last run left. Such a
+//! history is checked against the same model, begun elsewhere ([`Starting`]). Nobody has to know
+//! that beforehand: an answer that no operation of the history can explain tells where it may have
+//! begun ([`suspect`]).
+
+use std::collections::BTreeMap;
+
+use super::{
+    Budget, Illegal,
+    cut::until,
+    history::Operation,
+    judge::{Judgement, judge},
+    model::Model,
+    quick::Quick,
+    register::{self, Access},
+    space::Space,
+};
+
+/// A model whose keys begin in states of the caller's choice.
+///
+/// It is a [`Model`] like any other: give it to [`check_model`](super::check_model), to a stream or to
+/// [`explain`](super::explain()).
+#[derive(Clone, Debug)]
+pub struct Starting<M: Model> {
+    model: M,
+    every: Option<M::State>,
+    keys: BTreeMap<M::Key, M::State>,
+}
+
+impl<M: Model> Starting<M> {
+    /// Every key begins in `state`.
+    #[must_use]
+    pub const fn every(model: M, state: M::State) -> Self {
+        Self { model, every: Some(state), keys: BTreeMap::new() }
+    }
+
+    /// The keys named begin in the states given with them, all others where `model` does.
+    #[must_use]
+    pub const fn keys(model: M, keys: BTreeMap<M::Key, M::State>) -> Self {
+        Self { model, every: None, keys }
+    }
+
+    /// The state in which `key` begins, if it is another than the model's own.
+    fn elsewhere(&self, key: &M::Key) -> Option<&M::State> {
+        let chosen = self.keys.get(key).or(self.every.as_ref())?;
+        (*chosen != self.model.initial_of(key)).then_some(chosen)
+    }
+}
+
+impl<M: Model> Model for Starting<M> {
+    type Call = M::Call;
+    type Reply = M::Reply;
+    type State = M::State;
+    type Key = M::Key;
+
+    fn key(&self, call: &M::Call) -> M::Key {
+        self.model.key(call)
+    }
+
+    fn initial(&self) -> M::State {
+        self.every.clone().unwrap_or_else(|| self.model.initial())
+    }
+
+    fn initial_of(&self, key: &M::Key) -> M::State {
+        let chosen = self.keys.get(key).or(self.every.as_ref());
+        chosen.cloned().unwrap_or_else(|| self.model.initial_of(key))
+    }
+
+    fn apply(&self, state: &mut M::State, call: &M::Call, reply: Option<&M::Reply>) -> bool {
+        self.model.apply(state, call, reply)
+    }
+
+    fn is_read(&self, call: &M::Call, reply: Option<&M::Reply>) -> bool {
+        self.model.is_read(call, reply)
+    }
+
+    fn fits(&self, call: &M::Call, reply: &M::Reply) -> bool {
+        self.model.fits(call, reply)
+    }
+
+    /// A read of what was there first saw no write. A write of that same value could be taken for
+    /// it, and a read of nothing at all would need a write of nothing: neither is a register's.
+    fn access(&self, call: &M::Call, reply: Option<&M::Reply>) -> Option<Access> {
+        let access = self.model.access(call, reply)?;
+        let Some(first) = self.elsewhere(&self.model.key(call)) else { return Some(access) };
+        let mut after = first.clone();
+        let right = self.model.apply(&mut after, call, reply);
+        match access {
+            Access::ReadUnseen => Some(access),
+            Access::Read(_) if right => Some(Access::Read(None)),
+            Access::Read(seen) => seen.map(|_| access),
+            Access::Write(_) => (after != *first).then_some(access),
+        }
+    }
+
+    fn decide(&self, history: &[&Operation<M::Call, M::Reply>]) -> Quick {
+        // The models' own algorithms begin where the models do.
+        let begun =
+            |first: &&Operation<_, _>| self.elsewhere(&self.model.key(&first.call)).is_some();
+        if history.first().is_some_and(begun) {
+            register::decide(self, history)
+        } else {
+            self.model.decide(history)
+        }
+    }
+
+    fn heap_bytes(&self, state: &M::State) -> usize {
+        self.model.heap_bytes(state)
+    }
+
+    fn may_see(
+        &self,
+        other: &Operation<M::Call, M::Reply>,
+        write: &Operation<M::Call, M::Reply>,
+    ) -> bool {
+        self.model.may_see(other, write)
+    }
+
+    fn space<'a>(&'a self, history: &[&'a Operation<M::Call, M::Reply>]) -> Box<dyn Space + 'a> {
+        self.model.space_from(history, first_state(self, history))
+    }
+
+    fn space_from<'a>(
+        &'a self,
+        history: &[&'a Operation<M::Call, M::Reply>],
+        first: M::State,
+    ) -> Box<dyn Space + 'a> {
+        self.model.space_from(history, first)
+    }
+
+    fn space_behind<'a>(
+        &'a self,
+        window: &[&'a Operation<M::Call, M::Reply>],
+        before: &[&'a Operation<M::Call, M::Reply>],
+        first: M::State,
+    ) -> Box<dyn Space + 'a> {
+        self.model.space_behind(window, before, first)
+    }
+
+    fn seems_to_begin(&self, history: &[&Operation<M::Call, M::Reply>]) -> Option<(u32, M::State)> {
+        self.model.seems_to_begin(history)
+    }
+
+    fn shows(&self, call: &M::Call, reply: &M::Reply) -> Option<M::State> {
+        self.model.shows(call, reply)
+    }
+}
+
+/// The state in which one key's `history` begins.
+pub(super) fn first_state<M: Model + ?Sized>(
+    model: &M,
+    history: &[&Operation<M::Call, M::Reply>],
+) -> M::State {
+    history
+        .first()
+        .map_or_else(|| model.initial(), |operation| model.initial_of(&model.key(&operation.call)))
+}
+
+/// Where a history called illegal may have begun.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Suspicion<S> {
+    /// The operation whose answer shows something that no operation of its key put there.
+    pub op: u64,
+    /// The state in which its key would have to begin for that answer to be right.
+    pub first: S,
+    /// Whether the whole key is linearizable from there on; `false`: not, or not within the
+    /// budget.
+    pub settles: bool,
+}
+
+/// Finds an answer on the `illegal` key that shows something nobody put there, but which is right
+/// if the key began with it. `None` if there is no such answer.
+pub fn suspect<M: Model + Clone>(
+    model: &M,
+    history: &[Operation<M::Call, M::Reply>],
+    illegal: &Illegal,
+    budget: &Budget,
+    stop: &mut dyn FnMut() -> bool,
+) -> Option<Suspicion<M::State>> {
+    let wrong = history.iter().find(|operation| operation.op == illegal.stuck)?;
+    let key = model.key(&wrong.call);
+    let mut part: Vec<&Operation<_, _>> =
+        history.iter().filter(|operation| model.key(&operation.call) == key).collect();
+    part.sort_by_key(|operation| operation.invoked);
+    let (position, first) = model.seems_to_begin(&part)?;
+    let clue = part[position as usize];
+    let from = Starting::every(model.clone(), first.clone());
+    let mut holds = |at: u64| {
+        let mut open = Vec::new();
+        let judged = judge(&from, &key, &until(&part, at, &mut open), budget, stop);
+        matches!(judged.judgement, Judgement::Legal)
+    };
+    // Something that appears out of nowhere in the middle was not there from the beginning.
+    holds(clue.returned?).then(|| Suspicion { op: clue.op, first, settles: holds(u64::MAX) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        Verdict, check_model,
+        generate::Dice,
+        models::{
+            counter::{self, Counter},
+            kv::{Call, Kv, Reply},
+            strings::{self, Strings},
+        },
+        reference,
+    };
+
+    /// Operations one after another.
+    fn in_turn<C, R>(said: impl IntoIterator<Item = (C, R)>) -> Vec<Operation<C, R>> {
+        let operation = |(op, (call, reply)): (usize, (C, R))| {
+            let (op, invoked) = (op as u64, op as u64 * 2);
+            let (returned, reply) = (Some(invoked + 1), Some(reply));
+            Operation { op, client: op, invoked, returned, call, reply, index: None }
+        };
+        said.into_iter().enumerate().map(operation).collect()
+    }
+
+    fn suspected<M: Model + Clone>(
+        model: &M,
+        history: &[Operation<M::Call, M::Reply>],
+    ) -> Option<(u64, M::State, bool)> {
+        let budget = Budget::default();
+        let report = check_model(model, history, &budget, &mut || false).unwrap();
+        let Verdict::Illegal(illegal) = report.verdict else { panic!("{report:?}") };
+        let found = suspect(model, history, &illegal, &budget, &mut || false)?;
+        Some((found.op, found.first, found.settles))
+    }
+
+    #[test]
+    fn a_value_that_nobody_wrote_may_have_been_there_first() {
+        let get = |value| (Call::Get { key: 0 }, Reply::Value { value: Some(vec![value]) });
+        let put = |value| (Call::Put { key: 0, value }, Reply::Done);
+        let swap =
+            |old, new| (Call::Cas { key: 0, old: Some(old), new }, Reply::Swapped { ok: true });
+        let first = Some(vec![0]);
+        let told = |op, settles| Some((op, first.clone(), settles));
+        assert_eq!(suspected(&Kv, &in_turn([get(0), put(1), get(1)])), told(0, true));
+        assert_eq!(suspected(&Kv, &in_turn([swap(0, 1), get(1)])), told(0, true));
+        assert_eq!(suspected(&Kv, &in_turn([get(0), put(1), get(0)])), told(0, false));
+        assert_eq!(suspected(&Kv, &in_turn([put(1), get(0)])), None, "out of nowhere");
+        assert_eq!(suspected(&Kv, &in_turn([put(1), put(2), get(1)])), None, "was written");
+    }
+
+    #[test]
+    fn counters_and_strings_may_begin_with_something() {
+        use counter::{Call::Add, Call::Read, Reply::Done, Reply::Sum};
+        let read = |sum| (Read { key: 0 }, Sum(sum));
+        let history = in_turn([(Add { key: 0, by: 2 }, Done), read(102)]);
+        assert_eq!(suspected(&Counter, &history), Some((1, 100, true)));
+
+        let key = || "x".to_owned();
+        let get = |value: &str| {
+            (strings::Call::Get { key: key() }, strings::Reply::Value(value.to_owned()))
+        };
+        let append =
+            (strings::Call::Append { key: key(), value: "b".into() }, strings::Reply::Done);
+        let history = in_turn([append, get("ab")]);
+        assert_eq!(suspected(&Strings, &history), Some((1, "a".to_owned(), true)));
+    }
+
+    /// Beginning with a value is the same as writing it before anything else.
+    #[test]
+    fn beginning_with_a_value_is_writing_it_first() {
+        let mut dice = Dice::new(31);
+        let (mut legal, mut illegal) = (0, 0);
+        for round in 0..6_000 {
+            let history = reference::random_kv(&mut dice, 6, round % 4);
+            let value = dice.below(3);
+            let from = match round % 3 {
+                0 => Starting::every(Kv, Some(vec![value])),
+                _ => Starting::keys(Kv, BTreeMap::from([(0, Some(vec![value]))])),
+            };
+            let mut written = in_turn([(Call::Put { key: 0, value }, Reply::Done)]);
+            written[0].op = 100;
+            written.extend(history.iter().cloned().map(|operation| Operation {
+                invoked: operation.invoked + 2,
+                returned: operation.returned.map(|at| at + 2),
+                ..operation
+            }));
+            let expected = reference::linearizable(&Kv, &written);
+            assert_eq!(reference::compare(&from, &history), Ok(expected), "from {value}");
+            if expected { legal += 1 } else { illegal += 1 }
+        }
+        assert!(legal > 1_000 && illegal > 1_000, "{legal} {illegal}");
+    }
+}

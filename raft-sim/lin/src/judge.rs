@@ -1,0 +1,328 @@
+//! One key, judged: by the model's own algorithm where it has one, else by searching.
+//!
+//! Before a history is called illegal, it is searched again without what the search foresees, within
+//! a bound that grows with its length.
+
+use core::fmt::Debug;
+use std::collections::BTreeSet;
+
+use super::{
+    Budget, Exhausted, Illegal,
+    cut::until,
+    history::Operation,
+    initial::first_state,
+    model::Model,
+    quick::Quick,
+    search::{Answer, Cost, Stuck, search, search_far, search_plainly},
+    split::Part,
+    window::unheard,
+};
+use crate::hash::{FixedMap, FixedSet};
+
+/// What was found about the operations of one key.
+#[derive(Debug)]
+pub(super) enum Judgement {
+    /// There is an order.
+    Legal,
+    /// There is none.
+    Illegal(Illegal),
+    /// Not decided.
+    OutOf(Exhausted),
+}
+
+/// A judgement, and what it took.
+#[derive(Debug)]
+pub(super) struct Judged {
+    pub(super) judgement: Judgement,
+    /// Whether the model's own algorithm decided.
+    pub(super) sorted: bool,
+    pub(super) cost: Cost,
+}
+
+/// Judges `part`, the operations of `key` in order of invocation.
+pub(super) fn judge<M: Model>(
+    model: &M,
+    key: &M::Key,
+    part: &Part<'_, M>,
+    budget: &Budget,
+    stop: &mut dyn FnMut() -> bool,
+) -> Judged {
+    let budget = &budget.suiting(part.len());
+    let mut cost = Cost::default();
+    match model.decide(part) {
+        Quick::Ok => {
+            return Judged { judgement: Judgement::Legal, sorted: true, cost };
+        }
+        Quick::Illegal(core) => {
+            let (illegal, spent) = few(model, key, part, &core, budget, stop);
+            cost.add(spent);
+            if let Some(illegal) = illegal {
+                let judgement = Judgement::Illegal(illegal);
+                return Judged { judgement, sorted: true, cost };
+            }
+            // Never seen; then what was decided is worth nothing.
+            debug_assert!(false, "{key:?}: {core:?} has an order");
+        }
+        Quick::NotApplicable => {}
+    }
+    if part.len() as u64 > LITTLE
+        && let Some((position, _)) = model.seems_to_begin(part)
+    {
+        let (stuck, spent) = unfounded(model, part, position, budget, stop);
+        cost.add(spent);
+        if let Some(stuck) = stuck {
+            let judgement = Judgement::Illegal(illegal(key, part, &stuck));
+            return Judged { judgement, sorted: false, cost };
+        }
+    }
+    let (answer, spent) = search(part, &mut *model.space(part), budget, stop);
+    cost.add(spent);
+    let judgement = match answer {
+        Answer::Order(_) => Judgement::Legal,
+        Answer::Impossible(stuck) => {
+            let left = budget.configurations.saturating_sub(cost.configurations);
+            let left = Budget { configurations: left, ..*budget };
+            let (answer, spent) = confirm(model, part, stuck, &left, stop);
+            cost.add(spent);
+            match answer {
+                Answer::Order(_) => Judgement::Legal,
+                Answer::Impossible(stuck) => Judgement::Illegal(illegal(key, part, &stuck)),
+                Answer::OutOf(exhausted) => Judgement::OutOf(exhausted),
+            }
+        }
+        Answer::OutOf(exhausted) => Judgement::OutOf(exhausted),
+    };
+    Judged { judgement, sorted: false, cost }
+}
+
+fn illegal<K: Debug, C, R>(key: &K, part: &[&Operation<C, R>], stuck: &Stuck) -> Illegal {
+    let id = |position: &u32| part[*position as usize].op;
+    Illegal {
+        key: format!("{key:?}"),
+        ops: part.iter().map(|operation| operation.op).collect(),
+        prefix: stuck.prefix.iter().map(id).collect(),
+        stuck: id(&stuck.stuck),
+    }
+}
+
+/// Situations of a search of a few operations.
+const FEW: u64 = 20_000;
+
+/// What a model's own algorithm says of a few operations, `core`, with how far an order of them
+/// goes; `None` if they have one. Whatever they saw belongs to them, first without its answer: what
+/// it saw itself is nobody's concern here.
+fn few<M: Model>(
+    model: &M,
+    key: &M::Key,
+    part: &Part<'_, M>,
+    core: &[u32],
+    budget: &Budget,
+    stop: &mut dyn FnMut() -> bool,
+) -> (Option<Illegal>, Cost) {
+    let named: BTreeSet<u32> = core.iter().copied().collect();
+    let seen = |other: &Operation<_, _>| {
+        !model.is_read(&other.call, other.reply.as_ref())
+            && named.iter().any(|&one| model.may_see(part[one as usize], other))
+    };
+    let is_few = |at: &usize| named.contains(&(*at as u32)) || seen(part[*at]);
+    let chosen: Vec<usize> = (0..part.len()).filter(is_few).collect();
+    let mut cost = Cost::default();
+    let budget = &Budget { configurations: FEW.min(budget.configurations), ..*budget };
+    let mut undecided = None;
+    for deaf in [true, false] {
+        let few: Vec<Operation<_, _>> = chosen
+            .iter()
+            .map(|&at| {
+                let is_named = named.contains(&(at as u32));
+                if is_named || !deaf { part[at].clone() } else { unheard(part[at]) }
+            })
+            .collect();
+        let few: Part<'_, M> = few.iter().collect();
+        let (answer, spent) = search_plainly(&few, &mut *model.space(&few), budget, stop);
+        cost.add(spent);
+        match answer {
+            // With their answers, those that were seen may have no order only because what they
+            // saw themselves is not here.
+            Answer::Impossible(_) if undecided.is_some() => {}
+            Answer::Impossible(stuck) => return (Some(illegal(key, &few, &stuck)), cost),
+            Answer::OutOf(_) => {
+                let named = (0..few.len()).filter(|&at| named.contains(&(chosen[at] as u32)));
+                let last = named.max_by_key(|&at| few[at].returned).unwrap_or_default();
+                let stuck = Stuck { prefix: Vec::new(), stuck: last as u32 };
+                undecided.get_or_insert_with(|| illegal(key, &few, &stuck));
+            }
+            Answer::Order(_) if deaf => {}
+            Answer::Order(_) => return (None, cost),
+        }
+    }
+    (undecided, cost)
+}
+
+/// Whether the answer at `position` cannot have come about, whatever happened: then `part` has no order
+/// that goes further than to it. A search would say so as well, after it tried every order of all that
+/// came before.
+fn unfounded<M: Model>(
+    model: &M,
+    part: &Part<'_, M>,
+    position: u32,
+    budget: &Budget,
+    stop: &mut dyn FnMut() -> bool,
+) -> (Option<Stuck>, Cost) {
+    let one = part[position as usize];
+    // What others saw of what it may have seen is nobody's concern here.
+    let seen = part.iter().filter(|other| other.op != one.op && model.may_see(one, other));
+    let seen: Vec<Operation<_, _>> = seen.map(|other| unheard(other)).collect();
+    let mut few: Part<'_, M> = seen.iter().chain([one]).collect();
+    few.sort_by_key(|operation| operation.invoked);
+    let little = Budget { configurations: FEW.min(budget.configurations), ..*budget };
+    let (answer, mut cost) = search_plainly(&few, &mut *model.space(&few), &little, stop);
+    if !matches!(answer, Answer::Impossible(_)) {
+        return (None, cost);
+    }
+    let Some(end) = one.returned else { return (None, cost) };
+    let mut open = Vec::new();
+    let mut known = until(part, end, &mut open);
+    known.retain(|operation| operation.op != one.op);
+    let (answer, spent) = search(&known, &mut *model.space(&known), budget, stop);
+    cost.add(spent);
+    let Answer::Order(order) = answer else { return (None, cost) };
+    let places: FixedMap<u64, u32> = part.iter().zip(0..).map(|(op, at)| (op.op, at)).collect();
+    let order = order.iter().map(|&at| places[&known[at as usize].op]);
+    (legal(model, part, order, end).map(|prefix| Stuck { prefix, stuck: position }), cost)
+}
+
+/// `order` with the answers that came after `end` as well: a read that saw something later is left out.
+fn legal<M: Model>(
+    model: &M,
+    part: &Part<'_, M>,
+    order: impl Iterator<Item = u32>,
+    end: u64,
+) -> Option<Vec<u32>> {
+    let mut state = first_state(model, part);
+    let mut prefix = Vec::new();
+    for place in order {
+        let operation = part[place as usize];
+        if operation.returned.is_none_or(|at| at >= end) {
+            let mut after = state.clone();
+            if model.apply(&mut after, &operation.call, operation.reply.as_ref()) {
+                state = after;
+            } else if model.is_read(&operation.call, None) {
+                continue;
+            } else {
+                return None;
+            }
+        } else {
+            model.apply(&mut state, &operation.call, operation.reply.as_ref());
+        }
+        prefix.push(place);
+    }
+    Some(prefix)
+}
+
+/// Situations up to which a plain search costs nothing worth saving.
+const LITTLE: u64 = 5_000;
+/// As many again for each operation before a history is called illegal.
+const EACH: u64 = 2;
+/// Situations that are worth it to find where an order ends.
+const FURTHER: Budget = Budget { configurations: 1_000_000, memory_bytes: 512 << 20 };
+
+/// Tries `part`, which got `stuck`, once more without what the search foresees: it has no order that
+/// way either, or one after all. If that takes too much, only the order told is made longer.
+fn confirm<M: Model>(
+    model: &M,
+    part: &Part<'_, M>,
+    stuck: Stuck,
+    budget: &Budget,
+    stop: &mut dyn FnMut() -> bool,
+) -> (Answer, Cost) {
+    let most = LITTLE + EACH * part.len() as u64;
+    let bound = Budget { configurations: most.min(budget.configurations), ..*budget };
+    match search_plainly(part, &mut *model.space(part), &bound, stop) {
+        (Answer::OutOf(_), cost) => {
+            let (stuck, _) = go_on(model, part, stuck, &FURTHER, &mut || false);
+            (Answer::Impossible(stuck), cost)
+        }
+        decided => decided,
+    }
+}
+
+/// The place of an operation whose return no order passes, of a `part` found `illegal`.
+pub(super) fn last_needed<M: Model>(
+    model: &M,
+    part: &[&Operation<M::Call, M::Reply>],
+    illegal: &Illegal,
+    again: &mut dyn FnMut() -> bool,
+) -> Option<u32> {
+    if illegal.ops.len() < part.len() {
+        // Few are named: with the last of their answers everything is known.
+        let named: FixedSet<u64> = illegal.ops.iter().copied().collect();
+        let of_them = (0..part.len()).filter(|&at| named.contains(&part[at].op));
+        return of_them.max_by_key(|&at| part[at].returned).map(|at| at as u32);
+    }
+    let mut stop = || !again();
+    let places: FixedMap<u64, u32> = part.iter().zip(0..).map(|(op, at)| (op.op, at)).collect();
+    let stuck = *places.get(&illegal.stuck)?;
+    if part.len() as u64 <= LITTLE {
+        let (_, _, last) = search_far(part, &mut *model.space(part), &FURTHER, &mut stop);
+        return Some(last.unwrap_or(stuck));
+    }
+    let prefix = illegal.prefix.iter().filter_map(|op| places.get(op).copied()).collect();
+    Some(go_on(model, part, Stuck { prefix, stuck }, &FURTHER, &mut stop).1)
+}
+
+/// When it may become known that no order passes the return of `last`: the answers of what was open
+/// then may be needed for that. In order of time.
+pub(super) fn moments<C, R>(part: &[&Operation<C, R>], last: u32) -> Vec<u64> {
+    let Some(end) = part[last as usize].returned else { return Vec::new() };
+    let begun = part.partition_point(|operation| operation.invoked < end);
+    let open = part[..begun].iter().filter_map(|operation| operation.returned);
+    let mut moments: Vec<u64> = open.filter(|&returned| returned >= end).collect();
+    moments.sort();
+    moments
+}
+
+/// Operations of an order that are reconsidered when it is taken further.
+const RECONSIDERED: usize = 64;
+
+/// Takes the order on which the search got furthest as far as it goes: the search looks ahead and
+/// turns back early. Also gives the last operation whose return is not passed that way.
+fn go_on<M: Model>(
+    model: &M,
+    part: &[&Operation<M::Call, M::Reply>],
+    stuck: Stuck,
+    little: &Budget,
+    stop: &mut dyn FnMut() -> bool,
+) -> (Stuck, u32) {
+    let kept = &stuck.prefix[..stuck.prefix.len().saturating_sub(RECONSIDERED)];
+    let mut state = first_state(model, part);
+    let mut left: Vec<u32> = (0..part.len() as u32).collect();
+    for &position in kept {
+        let operation = part[position as usize];
+        model.apply(&mut state, &operation.call, operation.reply.as_ref());
+        left[position as usize] = u32::MAX;
+    }
+    left.retain(|&position| position != u32::MAX);
+    // As much of what comes as it takes to get stuck again.
+    let mut ahead = 4 * RECONSIDERED;
+    loop {
+        let from = left.partition_point(|&position| position <= stuck.stuck);
+        let seen = &left[..(from + ahead).min(left.len())];
+        let Some(&last) = seen.last() else { break };
+        let mut open = Vec::new();
+        let rest: Part<'_, M> = seen.iter().map(|&position| part[position as usize]).collect();
+        let rest = until(&rest, part[last as usize].invoked, &mut open);
+        let mut space = model.space_from(&rest, state.clone());
+        match search_far(&rest, &mut *space, little, stop) {
+            (Answer::Order(_), ..) if from + ahead < left.len() => ahead *= 8,
+            (Answer::Impossible(further), _, last) => {
+                let place = |&at: &u32| left[at as usize];
+                let prefix = kept.iter().copied().chain(further.prefix.iter().map(place)).collect();
+                let stuck = place(&further.stuck);
+                return (Stuck { prefix, stuck }, last.as_ref().map_or(stuck, place));
+            }
+            (Answer::Order(_) | Answer::OutOf(_), ..) => break,
+        }
+    }
+    let last = stuck.stuck;
+    (stuck, last)
+}

@@ -1,0 +1,159 @@
+//! Lists and registers that transactions use together.
+//!
+//! Of each matters only what reads can tell of it, as for a single one (`tree.rs`). So orders of
+//! transactions that nobody can tell apart lead to one state, and a search among them ends soon.
+
+use super::tree::{EMPTY, Tree};
+use crate::{
+    hash::FixedMap,
+    space::{ClassId, Space, StateId, Traits},
+};
+
+/// A step of a transaction on one list, as its model has it. A register is a list of up to one value.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Asked<'a> {
+    /// A read, with what it saw.
+    Read(&'a [u64]),
+    /// A read whose answer nobody saw.
+    ReadUnseen,
+    Append(u64),
+    /// Replaces what is there.
+    Write(u64),
+}
+
+/// The same in numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Act {
+    Get(StateId),
+    GetAny,
+    Append(u64),
+    Set(StateId),
+}
+
+/// All lists at once, each by its place in the tree of what was read.
+type Nodes = Box<[StateId]>;
+
+/// The states that the answers of transactions can tell apart.
+#[derive(Debug)]
+pub(super) struct Cells {
+    class_of: Vec<ClassId>,
+    /// Per class what it does to which list.
+    acts: Vec<Vec<(u32, Act)>>,
+    tree: Tree,
+    states: Vec<Nodes>,
+    ids: FixedMap<Nodes, StateId>,
+    steps: FixedMap<u64, Option<StateId>>,
+}
+
+impl Cells {
+    /// Makes the space of `transactions`, where lists begin as in `first`.
+    pub(super) fn new<'a>(
+        transactions: &[Vec<(u64, Asked<'a>)>],
+        first: impl Iterator<Item = (u64, &'a [u64])>,
+    ) -> Self {
+        let mut tree = Tree::new();
+        // Each list has a branch of its own.
+        let mut cells: FixedMap<u64, (u32, StateId)> = FixedMap::default();
+        let mut nodes: Vec<StateId> = Vec::new();
+        for &(key, asked) in transactions.iter().flatten() {
+            let (_, root) = *cells.entry(key).or_insert_with(|| {
+                nodes.push(tree.grow(EMPTY, nodes.len() as u64));
+                (nodes.len() as u32 - 1, nodes[nodes.len() - 1])
+            });
+            if let Asked::Read(seen) = asked {
+                seen.iter().fold(root, |node, &value| tree.grow(node, value));
+            }
+        }
+        let path =
+            |root, values: &[u64]| values.iter().fold(root, |node, &value| tree.walk(node, value));
+        let act = |&(key, asked): &(u64, Asked<'_>)| {
+            let (cell, root) = cells[&key];
+            let act = match asked {
+                Asked::Read(seen) => Act::Get(path(root, seen)),
+                Asked::ReadUnseen => Act::GetAny,
+                Asked::Append(value) => Act::Append(value),
+                Asked::Write(value) => Act::Set(path(root, &[value])),
+            };
+            (cell, act)
+        };
+        let mut classes: FixedMap<Vec<(u32, Act)>, ClassId> = FixedMap::default();
+        let mut acts = Vec::new();
+        let mut class_of = Vec::with_capacity(transactions.len());
+        for steps in transactions {
+            let steps: Vec<(u32, Act)> = steps.iter().map(act).collect();
+            let fresh = acts.len() as ClassId;
+            let class = *classes.entry(steps.clone()).or_insert(fresh);
+            if class == fresh {
+                acts.push(steps);
+            }
+            class_of.push(class);
+        }
+        for (key, values) in first {
+            if let Some(&(cell, root)) = cells.get(&key) {
+                nodes[cell as usize] = path(root, values);
+            }
+        }
+        let nodes = nodes.into_boxed_slice();
+        let mut ids = FixedMap::default();
+        ids.insert(nodes.clone(), 0);
+        Self { class_of, acts, tree, states: vec![nodes], ids, steps: FixedMap::default() }
+    }
+
+    /// What `class` makes of `state`.
+    fn apply(&self, state: StateId, class: ClassId) -> Option<Nodes> {
+        let mut nodes = self.states[state as usize].clone();
+        for &(cell, act) in &self.acts[class as usize] {
+            let node = &mut nodes[cell as usize];
+            match act {
+                Act::Get(wanted) if *node != wanted => return None,
+                Act::Get(_) | Act::GetAny => {}
+                Act::Append(value) => *node = self.tree.walk(*node, value),
+                Act::Set(next) => *node = next,
+            }
+        }
+        Some(nodes)
+    }
+}
+
+impl Space for Cells {
+    fn initial(&self) -> StateId {
+        0
+    }
+
+    fn class(&self, position: usize) -> ClassId {
+        self.class_of[position]
+    }
+
+    fn classes(&self) -> usize {
+        self.acts.len()
+    }
+
+    fn traits(&self, class: ClassId) -> Traits {
+        let reads = |(_, act): &(u32, Act)| matches!(act, Act::Get(_) | Act::GetAny);
+        Traits { read: self.acts[class as usize].iter().all(reads), ..Traits::default() }
+    }
+
+    fn step(&mut self, state: StateId, class: ClassId) -> Option<StateId> {
+        let key = u64::from(state) << 32 | u64::from(class);
+        if let Some(known) = self.steps.get(&key) {
+            return *known;
+        }
+        let next = self.apply(state, class).map(|nodes| {
+            let fresh = self.states.len() as StateId;
+            let id = *self.ids.entry(nodes.clone()).or_insert(fresh);
+            if id == fresh {
+                self.states.push(nodes);
+            }
+            id
+        });
+        self.steps.insert(key, next);
+        next
+    }
+
+    fn bytes(&self) -> u64 {
+        // States are kept twice.
+        let state = self.states[0].len() * 4 + 24;
+        let states = self.states.len() * 2 * state + self.steps.len() * 24;
+        self.tree.bytes() + (states + self.class_of.len() * 4) as u64
+    }
+}

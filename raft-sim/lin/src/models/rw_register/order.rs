@@ -1,0 +1,497 @@
+//! An order of transactions on registers whose writes are all different.
+//!
+//! Then a read names its writer, and a value that somebody will still read must not be overwritten. So
+//! what the registers hold follows, as far as it matters, from which transactions are placed, and
+//! nearly every wrong turn is seen at once. Walk the returns in order of time as the general search
+//! does, but without states. A transaction of unknown outcome took effect exactly if somebody read
+//! what it wrote: in any other order it can be left out.
+
+use std::collections::BTreeSet;
+
+use super::{Call, Reply, Step, reads};
+use crate::{
+    hash::{FixedMap, FixedSet},
+    history::Operation,
+    planted::{Mistake, planted},
+    quick::Quick,
+    search::mask::{Mask, Wide},
+    window::loosened,
+};
+
+const NONE: u32 = u32::MAX;
+
+/// What a register holds from a write on; the first of each register is what it began with.
+#[derive(Clone, Copy, Debug)]
+struct Version {
+    key: u32,
+    /// Transactions that read it and are not placed yet.
+    readers: u32,
+    writer: u32,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Transaction {
+    /// Versions read from others, each once.
+    reads: Vec<u32>,
+    /// Versions left behind, one a register.
+    writes: Vec<u32>,
+    takes_part: bool,
+}
+
+fn illegal(core: impl IntoIterator<Item = u32>) -> Quick {
+    let core: BTreeSet<u32> = core.into_iter().collect();
+    Quick::Illegal(core.into_iter().collect())
+}
+
+/// Decides one group of registers, in order of invocation.
+pub(super) fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
+    let (transactions, versions) = match understand(history) {
+        Ok(understood) => understood,
+        Err(quick) => return quick,
+    };
+    let events = Events::new(history, &transactions, &versions);
+    if events.slots <= 64 {
+        walk::<u64>(history, &transactions, &versions, &events)
+    } else {
+        walk::<Wide>(history, &transactions, &versions, &events)
+    }
+}
+
+/// Dead ends of which the circle is looked at.
+const CIRCLES_MAX: usize = 64;
+
+fn walk<M: Mask>(
+    history: &[&Operation<Call, Reply>],
+    transactions: &[Transaction],
+    versions: &[Version],
+    events: &Events,
+) -> Quick {
+    let mut furthest = 0;
+    let decided = Walk::<M>::new(transactions, versions, events).run(&mut |walk| {
+        furthest = furthest.max(walk.next_return);
+        None
+    });
+    if !matches!(decided, Quick::Illegal(_)) {
+        return decided;
+    }
+    // The same way again, to see what stood in the way where it led furthest. A circle may be due to
+    // an earlier choice; what contradicts itself has no order alone either.
+    let mut left = CIRCLES_MAX;
+    let few = Walk::<M>::new(transactions, versions, events).run(&mut |walk| {
+        if walk.next_return < furthest || left == 0 {
+            return None;
+        }
+        left -= 1;
+        let core = walk.blocked();
+        is_contradiction(history, transactions, versions, &core).then(|| illegal(core))
+    });
+    match few {
+        Quick::Illegal(core) if !core.is_empty() => Quick::Illegal(core),
+        _ => illegal(0..history.len() as u32),
+    }
+}
+
+/// Whether the transactions of `core` have no order whenever what they read was written.
+fn is_contradiction(
+    history: &[&Operation<Call, Reply>],
+    transactions: &[Transaction],
+    versions: &[Version],
+    core: &BTreeSet<u32>,
+) -> bool {
+    let read = core.iter().flat_map(|&at| &transactions[at as usize].reads);
+    let writers = read.map(|&version| versions[version as usize].writer);
+    let few: BTreeSet<u32> = writers.filter(|&at| at != NONE).chain(core.iter().copied()).collect();
+    let few: Vec<Operation<Call, Reply>> = few
+        .into_iter()
+        .map(|at| {
+            let operation = history[at as usize];
+            if core.contains(&at) { operation.clone() } else { loosened(operation) }
+        })
+        .collect();
+    let few: Vec<&Operation<Call, Reply>> = few.iter().collect();
+    let Ok((transactions, versions)) = understand(&few) else { return true };
+    let events = Events::new(&few, &transactions, &versions);
+    let decided = Walk::<Wide>::new(&transactions, &versions, &events).run(&mut |_| None);
+    matches!(decided, Quick::Illegal(_))
+}
+
+/// Finds out who read what from whom.
+fn understand(
+    history: &[&Operation<Call, Reply>],
+) -> Result<(Vec<Transaction>, Vec<Version>), Quick> {
+    let mut keys: FixedMap<u64, u32> = FixedMap::default();
+    let mut versions: Vec<Version> = Vec::new();
+    // Every write, and the version it is if its transaction does not overwrite it itself.
+    let mut written: FixedMap<(u64, u64), (u32, u32)> = FixedMap::default();
+    let mut transactions = vec![Transaction::default(); history.len()];
+    for key in history.iter().flat_map(|operation| &operation.call).map(|step| step.key()) {
+        let next = versions.len() as u32;
+        if *keys.entry(key).or_insert(next) == next {
+            versions.push(Version { key: next, readers: 0, writer: NONE });
+        }
+    }
+    for (position, operation) in history.iter().enumerate() {
+        let writer = position as u32;
+        let mut last: FixedMap<u64, u64> = FixedMap::default();
+        for step in &operation.call {
+            if let Step::Write { key, value } = *step {
+                if written.insert((key, value), (writer, NONE)).is_some() {
+                    return Err(Quick::NotApplicable);
+                }
+                last.insert(key, value);
+            }
+        }
+        for step in &operation.call {
+            if let Step::Write { key, value } = *step
+                && last.get(&key) == Some(&value)
+            {
+                let version = versions.len() as u32;
+                written.insert((key, value), (writer, version));
+                versions.push(Version { key: keys[&key], readers: 0, writer });
+                transactions[position].writes.push(version);
+            }
+        }
+    }
+    for (position, operation) in history.iter().enumerate() {
+        transactions[position].takes_part |= operation.returned.is_some();
+        if operation.reply.is_none() {
+            continue;
+        }
+        let reader = position as u32;
+        let mut own: FixedMap<u64, u64> = FixedMap::default();
+        let mut seen: FixedMap<u64, Option<u64>> = FixedMap::default();
+        let mut answers = reads(operation).map(|(_, seen)| seen);
+        for step in &operation.call {
+            let key = match *step {
+                Step::Write { key, value } => {
+                    own.insert(key, value);
+                    continue;
+                }
+                Step::Read { key } => key,
+            };
+            let Some(answer) = answers.next() else { return Err(Quick::NotApplicable) };
+            if let Some(own) = own.get(&key) {
+                if answer != Some(*own) {
+                    return Err(Quick::Illegal(vec![reader]));
+                }
+                continue;
+            }
+            if let Some(earlier) = seen.insert(key, answer) {
+                if earlier != answer {
+                    return Err(Quick::Illegal(vec![reader]));
+                }
+                continue;
+            }
+            let version = match answer {
+                None => keys[&key],
+                Some(value) => match written.get(&(key, value)) {
+                    Some(&(writer, version))
+                        if version != NONE
+                            && writer != reader
+                            && Some(history[writer as usize].invoked) < operation.returned =>
+                    {
+                        version
+                    }
+                    // Overwritten before anybody else could see it, or not written yet.
+                    Some(&(writer, _)) => return Err(illegal([writer, reader])),
+                    None => return Err(Quick::Illegal(vec![reader])),
+                },
+            };
+            versions[version as usize].readers += 1;
+            transactions[position].reads.push(version);
+            if let Some(writer) = transactions.get_mut(versions[version as usize].writer as usize) {
+                writer.takes_part = true;
+            }
+        }
+    }
+    Ok((transactions, versions))
+}
+
+/// Who begins when, and by when each must be placed.
+#[derive(Debug)]
+struct Events {
+    /// By position: a place among those open at once, and by which return it is placed.
+    slot: Vec<u32>,
+    end: Vec<u32>,
+    /// Positions in order of return.
+    returns: Vec<u32>,
+    /// In order of invocation; `entered` tells how many before each return.
+    begins: Vec<u32>,
+    entered: Vec<u32>,
+    /// Positions that are surely placed once each return is passed.
+    leaves: Vec<Vec<u32>>,
+    slots: usize,
+}
+
+impl Events {
+    fn new(
+        history: &[&Operation<Call, Reply>],
+        transactions: &[Transaction],
+        versions: &[Version],
+    ) -> Self {
+        let part = |&at: &u32| transactions[at as usize].takes_part;
+        let begins: Vec<u32> = (0..history.len() as u32).filter(part).collect();
+        let end = |at: &u32| history[*at as usize].returned;
+        let mut returns: Vec<u32> = begins.iter().copied().filter(|at| end(at).is_some()).collect();
+        returns.sort_by_key(end);
+        let mut rank = vec![NONE; history.len()];
+        // A write of unknown outcome is there before the first that read it returns.
+        for (number, &reader) in returns.iter().enumerate() {
+            for &version in &transactions[reader as usize].reads {
+                if let Some(writer) = rank.get_mut(versions[version as usize].writer as usize) {
+                    *writer = (*writer).min(number as u32);
+                }
+            }
+        }
+        for (number, &at) in returns.iter().enumerate() {
+            rank[at as usize] = number as u32;
+        }
+        let mut leaves = vec![Vec::new(); returns.len()];
+        for &at in &begins {
+            if let Some(leaves) = leaves.get_mut(rank[at as usize] as usize) {
+                leaves.push(at);
+            }
+        }
+        let (mut slot, mut free, mut slots) = (vec![NONE; history.len()], Vec::new(), 0);
+        let (mut entered, mut next) = (Vec::with_capacity(returns.len() + 1), 0);
+        for (number, at) in returns.iter().enumerate() {
+            while let Some(&begun) = begins.get(next)
+                && Some(history[begun as usize].invoked) < end(at)
+            {
+                slot[begun as usize] = free.pop().unwrap_or_else(|| {
+                    slots += 1;
+                    slots - 1
+                });
+                next += 1;
+            }
+            entered.push(next as u32);
+            free.extend(leaves[number].iter().map(|&gone| slot[gone as usize]));
+        }
+        Self { slot, end: rank, returns, begins, entered, leaves, slots: slots as usize }
+    }
+}
+
+/// Situations visited for each transaction; with more, the general search has to decide.
+const VISITED_EACH: usize = 64;
+
+/// A situation on the way, and what can still be tried there.
+struct Frame<M> {
+    next_return: u32,
+    placed: M,
+    order: usize,
+    candidates: Vec<u32>,
+}
+
+struct Walk<'a, M> {
+    transactions: &'a [Transaction],
+    versions: Vec<Version>,
+    events: &'a Events,
+    next_return: u32,
+    placed: M,
+    /// By slot, placed or not.
+    open: Vec<u32>,
+    /// By register: its version now.
+    current: Vec<u32>,
+    order: Vec<u32>,
+    /// Versions overwritten, to take a placement back.
+    overwritten: Vec<u32>,
+    seen: FixedSet<(u32, M)>,
+}
+
+impl<'a, M: Mask> Walk<'a, M> {
+    fn new(transactions: &'a [Transaction], versions: &[Version], events: &'a Events) -> Self {
+        let mut walk = Self {
+            transactions,
+            versions: versions.to_vec(),
+            events,
+            next_return: 0,
+            placed: M::empty(events.slots),
+            open: vec![NONE; events.slots],
+            // Registers are numbered by their first versions.
+            current: (0..versions.len() as u32).collect(),
+            order: Vec::new(),
+            overwritten: Vec::new(),
+            seen: FixedSet::default(),
+        };
+        walk.enter(0, events.entered.first().copied().unwrap_or_default());
+        walk
+    }
+
+    /// `at_dead_end` may end it with a core.
+    fn run(mut self, at_dead_end: &mut dyn FnMut(&Self) -> Option<Quick>) -> Quick {
+        let visited_max = VISITED_EACH * self.transactions.len() + 1_000;
+        let mut frames: Vec<Frame<M>> = Vec::new();
+        self.settle();
+        while (self.next_return as usize) < self.events.returns.len() {
+            let mut candidates = Vec::new();
+            if self.seen.insert((self.next_return, self.placed.clone())) {
+                candidates.extend(self.unplaced().filter(|&at| self.can_follow(at)));
+                // The first to return is tried first.
+                candidates.sort_by_key(|&at| core::cmp::Reverse(self.events.end[at as usize]));
+            }
+            if self.seen.len() > visited_max {
+                return Quick::NotApplicable;
+            }
+            if candidates.is_empty()
+                && let Some(core) = at_dead_end(&self)
+            {
+                return core;
+            }
+            frames.push(Frame {
+                next_return: self.next_return,
+                placed: self.placed.clone(),
+                order: self.order.len(),
+                candidates,
+            });
+            loop {
+                let Some(frame) = frames.last_mut() else { return Quick::Illegal(Vec::new()) };
+                let next = frame.candidates.pop();
+                self.placed = frame.placed.clone();
+                let (next_return, order) = (frame.next_return, frame.order);
+                self.back_to(next_return, order);
+                if let Some(next) = next {
+                    self.place(next);
+                    break;
+                }
+                frames.pop();
+            }
+            self.settle();
+        }
+        Quick::Ok
+    }
+
+    fn unplaced(&self) -> impl Iterator<Item = u32> {
+        let open = self.open.iter().enumerate();
+        open.filter(|&(slot, &at)| at != NONE && !self.placed.has(slot as u32)).map(|(_, &at)| at)
+    }
+
+    /// Whether everything it read is there, and nothing it overwrites will be read.
+    fn can_follow(&self, at: u32) -> bool {
+        let Transaction { reads, writes, .. } = &self.transactions[at as usize];
+        let now = |version: u32| self.current[self.versions[version as usize].key as usize];
+        (planted(Mistake::ReadsAnyTime) || reads.iter().all(|&version| now(version) == version))
+            && writes.iter().all(|&version| {
+                let now = now(version);
+                self.versions[now as usize].readers == u32::from(reads.contains(&now))
+            })
+    }
+
+    fn place(&mut self, at: u32) {
+        let Transaction { reads, writes, .. } = &self.transactions[at as usize];
+        for &version in reads {
+            self.versions[version as usize].readers -= 1;
+        }
+        for &version in writes {
+            let now = &mut self.current[self.versions[version as usize].key as usize];
+            self.overwritten.push(*now);
+            *now = version;
+        }
+        self.placed.set(self.events.slot[at as usize]);
+        self.order.push(at);
+    }
+
+    fn take_back(&mut self, at: u32) {
+        let Transaction { reads, writes, .. } = &self.transactions[at as usize];
+        for &version in writes.iter().rev() {
+            let before = self.overwritten.pop().unwrap_or(version);
+            self.current[self.versions[version as usize].key as usize] = before;
+        }
+        for &version in reads {
+            self.versions[version as usize].readers += 1;
+        }
+    }
+
+    fn enter(&mut self, from: u32, to: u32) {
+        for &at in &self.events.begins[from as usize..to as usize] {
+            self.open[self.events.slot[at as usize] as usize] = at;
+        }
+    }
+
+    /// Places what hinders nobody, and passes every return that is satisfied. A transaction hinders
+    /// nobody if nobody reads what it writes: take an order in which it comes later and move it here.
+    fn settle(&mut self) {
+        loop {
+            let harmless = |at: &u32| {
+                let unread = |&version: &u32| self.versions[version as usize].readers == 0;
+                self.transactions[*at as usize].writes.iter().all(unread) && self.can_follow(*at)
+            };
+            let next = self.unplaced().find(harmless);
+            if let Some(at) = next {
+                self.place(at);
+                continue;
+            }
+            let Some(&awaited) = self.events.returns.get(self.next_return as usize) else { break };
+            if !self.placed.has(self.events.slot[awaited as usize]) {
+                break;
+            }
+            for &gone in &self.events.leaves[self.next_return as usize] {
+                let slot = self.events.slot[gone as usize];
+                self.placed.clear(slot);
+                self.open[slot as usize] = NONE;
+            }
+            let from = self.events.entered[self.next_return as usize];
+            self.next_return += 1;
+            let to = self.events.entered.get(self.next_return as usize).copied().unwrap_or(from);
+            self.enter(from, to);
+        }
+    }
+
+    fn back_to(&mut self, next_return: u32, order: usize) {
+        while self.next_return > next_return {
+            let to = self.events.entered.get(self.next_return as usize).copied();
+            self.next_return -= 1;
+            let from = self.events.entered[self.next_return as usize];
+            for &at in &self.events.begins[from as usize..to.unwrap_or(from) as usize] {
+                self.open[self.events.slot[at as usize] as usize] = NONE;
+            }
+            for &gone in &self.events.leaves[self.next_return as usize] {
+                self.open[self.events.slot[gone as usize] as usize] = gone;
+            }
+        }
+        while self.order.len() > order {
+            if let Some(at) = self.order.pop() {
+                self.take_back(at);
+            }
+        }
+    }
+
+    /// At a dead end everything waits for something else: whoever follows that goes in a circle,
+    /// which cannot be.
+    fn blocked(&self) -> BTreeSet<u32> {
+        let placed: FixedSet<u32> = self.order.iter().copied().collect();
+        let awaited = self.events.returns[self.next_return as usize];
+        let (mut way, mut seen_by) = (Vec::new(), Vec::new());
+        let mut at = awaited;
+        while !way.contains(&at) {
+            way.push(at);
+            // What has not begun yet waits until the awaited one has returned.
+            let begun = self.unplaced().any(|open| open == at);
+            at = if begun { self.waits_for(at, &placed, &mut seen_by) } else { awaited };
+        }
+        let start = way.iter().position(|&before| before == at).unwrap_or_default();
+        way.drain(start..).chain(seen_by).filter(|&at| at != NONE).collect()
+    }
+
+    /// What must come before `at`. `writers` gets who wrote what that one will read.
+    fn waits_for(&self, at: u32, placed: &FixedSet<u32>, writers: &mut Vec<u32>) -> u32 {
+        let Transaction { reads, writes, .. } = &self.transactions[at as usize];
+        let now = |version: u32| self.current[self.versions[version as usize].key as usize];
+        if let Some(&version) = reads.iter().find(|&&version| now(version) != version) {
+            return self.versions[version as usize].writer;
+        }
+        let versions = writes.iter().map(|&version| now(version));
+        for version in versions {
+            let reader = (0..self.transactions.len() as u32).find(|reader| {
+                *reader != at
+                    && !placed.contains(reader)
+                    && self.transactions[*reader as usize].reads.contains(&version)
+            });
+            if let Some(reader) = reader {
+                let writer = self.versions[version as usize].writer;
+                writers.extend(Some(writer).filter(|&writer| writer != NONE));
+                return reader;
+            }
+        }
+        at
+    }
+}

@@ -1,0 +1,92 @@
+//! Histories of keys that hold values: the simulator's lists of tokens, and strings.
+
+use super::draw::draw;
+use crate::{
+    generate::{Dice, answer},
+    history::Operation,
+    model::Model,
+    models::{
+        kv::{Call, Kv, Reply},
+        strings::{Call as TextCall, Reply as TextReply, Strings},
+    },
+};
+
+/// A history of one key of the key-value machine. `mix` chooses the kinds of calls: 0 register,
+/// 1 with compare-and-set, 2 with append, else all.
+pub fn random_kv(dice: &mut Dice, ops_max: u64, mix: u64) -> Vec<Operation> {
+    random_keys(dice, ops_max, mix, 1)
+}
+
+/// The same on up to `keys` keys.
+pub(super) fn random_keys(dice: &mut Dice, ops_max: u64, mix: u64, keys: u32) -> Vec<Operation> {
+    // Values of their own, or few.
+    let distinct = dice.one_in(2);
+    let values = if distinct { ops_max } else { 1 + dice.below(3) };
+    let ask = |dice: &mut Dice, number| {
+        let key = if keys > 1 { dice.below(u64::from(keys)) as u32 } else { 0 };
+        let mut call = ask(dice, values, mix, key);
+        if let Call::Put { value, .. } = &mut call
+            && distinct
+        {
+            *value = number;
+        }
+        call
+    };
+    draw(&Kv, dice, ops_max, ask, answer, |dice, call| lie(dice, call, values))
+}
+
+fn ask(dice: &mut Dice, values: u64, mix: u64, key: u32) -> Call {
+    let value = dice.below(values);
+    match (mix, dice.below(10)) {
+        (_, 0..=3) => Call::Get { key },
+        (0, _) | (1 | 2, 4..=6) | (3.., 4..=5) => Call::Put { key, value },
+        (1, _) => {
+            let old = Some(dice.below(values)).filter(|_| !dice.one_in(4));
+            Call::Cas { key, old, new: value }
+        }
+        (2, _) | (3.., 6..=7) => Call::Append { key, value },
+        (_, 8) => Call::Delete { key },
+        _ => {
+            let old = Some(dice.below(values)).filter(|_| !dice.one_in(3));
+            Call::Cas { key, old, new: value }
+        }
+    }
+}
+
+fn lie(dice: &mut Dice, call: &Call, values: u64) -> Reply {
+    match call {
+        Call::Get { .. } => {
+            let length = if dice.one_in(4) { dice.below(3) } else { 1 };
+            let list: Vec<u64> = (0..length).map(|_| dice.below(values)).collect();
+            Reply::Value { value: Some(list).filter(|list| !list.is_empty()) }
+        }
+        Call::Put { .. } | Call::Delete { .. } | Call::Append { .. } => Reply::Done,
+        Call::Cas { .. } => Reply::Swapped { ok: dice.one_in(2) },
+    }
+}
+
+/// Strings on one key.
+pub(super) fn random_strings(dice: &mut Dice) -> Vec<Operation<TextCall, TextReply>> {
+    let texts = ["", "a", "b", "ab", "c"];
+    let values = 2 + dice.below(4);
+    let text = |dice: &mut Dice| texts[dice.below(values) as usize].to_owned();
+    let key = String::new();
+    let ask = |dice: &mut Dice, _| match dice.below(8) {
+        0..=3 => TextCall::Get { key: key.clone() },
+        4..=5 => TextCall::Put { key: key.clone(), value: text(dice) },
+        _ => TextCall::Append { key: key.clone(), value: text(dice) },
+    };
+    let truth = |state: &mut String, call: &TextCall| {
+        let reply = match call {
+            TextCall::Get { .. } => TextReply::Value(state.clone()),
+            TextCall::Put { .. } | TextCall::Append { .. } => TextReply::Done,
+        };
+        Strings.apply(state, call, None);
+        reply
+    };
+    let lie = |dice: &mut Dice, call: &TextCall| match call {
+        TextCall::Get { .. } => TextReply::Value(text(dice) + &text(dice)),
+        TextCall::Put { .. } | TextCall::Append { .. } => TextReply::Done,
+    };
+    draw(&Strings, dice, 7, ask, truth, lie)
+}
