@@ -12,7 +12,7 @@ use std::{
 };
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use raft_proptest::script::{self, Verdict};
+use raft_cluster::script::{self, Verdict};
 
 /// A script's name, which is its path without the extension, and where it is.
 type Script = (String, PathBuf);
@@ -116,7 +116,7 @@ fn variants<'a>(source: &'a str, name: &str) -> Vec<&'a str> {
 /// The language has words for all that the core can say and take.
 fn every_variant_has_words() -> Result<(), Failed> {
     let mut sources = Vec::new();
-    collect(&root().join("raft-proptest/src/script"), "", ".rs", &mut sources)?;
+    collect(&root().join("raft-proptest/cluster/src/script"), "", ".rs", &mut sources)?;
     let mut words = String::new();
     for (_, path) in sources {
         words += &fs::read_to_string(path)?;

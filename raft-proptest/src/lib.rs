@@ -106,6 +106,8 @@ pub mod conform;
 pub mod model;
 #[cfg(feature = "properties")]
 pub mod rig;
-pub mod script;
 #[cfg(feature = "conform")]
 pub mod strategy;
+
+#[doc(inline)]
+pub use raft_cluster::script;
