@@ -6,7 +6,7 @@
 
 use raft_core::{Incarnation, LogIndex, NodeId, Role, Term};
 
-use super::{chain::Chain, epoch::Kept};
+use super::{chain::Chain, safety::epoch::Kept};
 use crate::{
     collections::FixedMap,
     process::{EntryId, HardRecord, NodeView},

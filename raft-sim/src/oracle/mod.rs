@@ -5,40 +5,22 @@
 //! check costs what changed, not what exists. Thesis Fig. 3.2 for the safety properties.
 
 mod about;
-mod append_only;
-mod apply;
-mod bounded;
 mod chain;
-mod committed;
-mod completeness;
-mod configuration;
 mod contacts;
-mod convergence;
-mod durable;
-mod election;
-mod epoch;
-mod lane_order;
-mod lease_bound;
+mod contract;
+pub mod coverage;
 #[cfg(test)]
 mod liberties_tests;
 mod liveness;
-mod log_matching;
 mod mirrors;
-mod monotone;
-mod nothing_lost;
-mod only_voters;
 mod ops;
 mod panel;
-mod persist_before_send;
-mod pure;
-mod quorum_at_election;
-mod read_freshness;
-mod snapshot;
-pub mod sometimes;
+mod safety;
 #[cfg(test)]
 mod testkit;
-mod vote;
 
+/// The former name of [`coverage`].
+pub use coverage as sometimes;
 pub use panel::{OracleSetup, Oracles};
 
 use core::fmt;
@@ -166,7 +148,7 @@ pub struct Violation {
 
 /// What an oracle found, before the panel adds when.
 #[derive(Debug)]
-struct Broken {
+pub(crate) struct Broken {
     oracle: OracleId,
     node: Option<NodeId>,
     reason: String,
@@ -575,7 +557,7 @@ pub enum Observation<'a> {
     /// A state worth reaching was reached that only the world can tell.
     Met {
         /// Which.
-        mark: sometimes::Mark,
+        mark: coverage::Mark,
     },
     /// A phase ended: its goal was reached, or its time ran out.
     PhaseEnded {

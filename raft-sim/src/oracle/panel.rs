@@ -10,32 +10,32 @@ use raft_core::{LogIndex, NodeId, Role};
 
 use super::{
     Observation, OracleId, Violation,
-    append_only::AppendOnly,
-    apply::Apply,
-    bounded::Bounded,
-    committed::Committed,
-    completeness::Completeness,
     contacts::Contacts,
-    convergence::Convergence,
-    durable::Durable,
-    election::Election,
-    lane_order::LaneOrder,
-    lease_bound::LeaseBound,
-    liveness::Liveness,
-    log_matching::LogMatching,
+    contract::bounded::Bounded,
+    contract::io_order::LaneOrder,
+    contract::pure::Pure,
+    coverage::{MARKS, Sometimes},
+    liveness::converges::Convergence,
+    liveness::live::Liveness,
     mirrors::Mirrors,
-    monotone::Monotone,
-    nothing_lost::NothingLost,
-    only_voters::OnlyVoters,
     ops::Ops,
-    persist_before_send::PersistBeforeSend,
-    pure::Pure,
-    quorum_at_election::QuorumAtElection,
-    read_freshness::ReadFreshness,
-    sometimes::{MARKS, Sometimes},
-    vote::Vote,
+    safety::append_only::AppendOnly,
+    safety::apply::Apply,
+    safety::committed::Committed,
+    safety::completeness::Completeness,
+    safety::durable::Durable,
+    safety::election::Election,
+    safety::lease_bound::LeaseBound,
+    safety::log_matching::LogMatching,
+    safety::monotone::Monotone,
+    safety::nothing_lost::NothingLost,
+    safety::only_voters::OnlyVoters,
+    safety::persist_before_send::PersistBeforeSend,
+    safety::quorum_at_election::QuorumAtElection,
+    safety::read_freshness::ReadFreshness,
+    safety::vote::Vote,
 };
-use super::{configuration::ConfigurationSafety, snapshot::SnapshotAgrees};
+use super::{safety::configuration::ConfigurationSafety, safety::snapshot::SnapshotAgrees};
 use crate::{
     oracle::OracleLevel,
     process::{Liberties, NodeView, Promises},
@@ -237,7 +237,7 @@ impl Oracles {
         checks
     }
 
-    /// Times each mark was hit, by [`super::sometimes::Mark::ALL`]. Complete only when everything is checked.
+    /// Times each mark was hit, by [`super::coverage::Mark::ALL`]. Complete only when everything is checked.
     #[must_use]
     pub fn marks(&self) -> &[u64; MARKS] {
         &self.sometimes.counts

@@ -7,7 +7,9 @@
 
 use raft_core::{LogIndex, Role};
 
-use super::{Event, World, host::Host, phases::Stage, queue::Class, strict::longest_timeouts};
+use super::{
+    Event, World, node::host::Host, phases::Stage, queue::Class, strict::longest_timeouts,
+};
 use crate::{
     oracle::{Observation, OracleId},
     schedule::{Schedule, driver::ROOMY},

@@ -7,10 +7,9 @@ use raft_core::{LogIndex, Membership, NodeId, Role, Ticket};
 
 use super::{
     World,
-    host::{Asked, Host, Lane},
+    node::host::{Asked, Host, Lane},
 };
 use crate::{
-    collections::Order,
     oracle::{Observation, OracleId},
     schedule::{plan::Axis, strike::Demand},
     units::Ns,
@@ -72,7 +71,7 @@ impl World<'_> {
         let of = |half: &[NodeId]| {
             let mut hangs: Vec<Ns> = half.iter().map(hang).collect();
             // As many as may be missed are: the longest of the others counts.
-            hangs.order();
+            hangs.sort_unstable();
             hangs.get(hangs.len() / 2).copied().unwrap_or(0)
         };
         of(&host.view.voters).max(of(&host.view.outgoing))

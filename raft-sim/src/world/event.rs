@@ -5,12 +5,12 @@
 
 use raft_core::{Term, chunk::ChunkMessage};
 
-use super::{chunks::Piece, snapshots::Shipment};
+use super::{node::chunks::Piece, node::snapshots::Shipment};
 use crate::{
     process::{Snapshot, erased::AnyMessage},
     units::Ns,
-    world::client::Request,
-    world::history::Response,
+    world::clients::client::Request,
+    world::clients::history::Response,
 };
 
 /// A message under way.

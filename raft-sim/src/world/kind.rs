@@ -6,7 +6,7 @@
 
 use raft_core::Role;
 
-use super::{World, host::Host, phases::Stage};
+use super::{World, node::host::Host, phases::Stage};
 use crate::{process::MessageKind, units::Ns};
 
 /// Votes that were asked for within so many election timeouts are still being asked for.

@@ -5,7 +5,7 @@ use raft_core::{LogIndex, SnapshotMeta};
 use super::World;
 use crate::{
     layer::{Rule, Sight},
-    oracle::{Observation, OracleId, sometimes::Mark},
+    oracle::{Observation, OracleId, coverage::Mark},
     process::Entry,
     workload::kv::{Call, Command, Machine},
 };

@@ -2,9 +2,9 @@
 
 use raft_core::{LogIndex, Role};
 
-use super::{World, host::Host};
+use super::{World, node::host::Host};
 use crate::{
-    oracle::{Observation, sometimes::Mark},
+    oracle::{Observation, coverage::Mark},
     process::Snapshot,
     schedule::{driver::ROOMY, plan::Plan},
 };

@@ -5,58 +5,37 @@
 //! run is a function of its schedule.
 
 mod at_work;
-mod boots;
-mod chunks;
-mod client;
+mod clients;
 mod clock;
 mod demands;
-mod drain;
-mod driver;
 mod event;
 mod faults;
 mod feeding;
-mod fork;
-mod found;
-mod history;
-mod host;
 mod kind;
-mod lanes;
 mod layer;
 mod linearizable;
 mod log_bytes;
 mod look;
-mod moments;
-#[cfg(feature = "layer")]
-mod news;
+mod node;
 pub(crate) mod observe;
-mod oddities;
+mod operator;
 mod phases;
-mod poison;
-mod post;
 mod queue;
 mod reasons;
-mod recover;
-mod replace;
 mod seats;
-mod serve;
-mod service;
-mod shadow;
-mod snapshots;
 mod strict;
 mod supply;
 mod truth;
-mod versions;
 
 use clock::Clock;
 use event::Event;
-use host::Host;
+use node::host::Host;
 use observe::Watch;
 use phases::Stage;
 use queue::{Class, Queue};
 use raft_core::{LogIndex, NodeId, Options};
 
 use crate::{
-    collections::Order,
     fault::fates::Fates,
     net::Net,
     oracle::{OracleId, OracleLevel, OracleSetup, Oracles},
@@ -71,8 +50,8 @@ use crate::{
         strike::{Demand, Hanging, Strike},
     },
     units::Ns,
-    world::client::Client,
-    world::history::History,
+    world::clients::client::Client,
+    world::clients::history::History,
 };
 
 /// Domain of keyed choices: does a node have a shadow?
@@ -133,11 +112,11 @@ struct World<'s> {
     /// The last operator's request was accepted.
     operated: bool,
     operations_done: u64,
-    versions: versions::Versions,
-    poison: poison::Poison,
-    replacing: replace::Replacing,
-    recovering: recover::Recovering,
-    moments: moments::Moments<AnyMessage>,
+    versions: faults::versions::Versions,
+    poison: faults::poison::Poison,
+    replacing: operator::replace_disk::Replacing,
+    recovering: operator::recover::Recovering,
+    moments: faults::triggered::Moments<AnyMessage>,
     strict: strict::Strict,
     /// Bytes of a chunk and how many travel at once, where snapshots do so.
     chunks: Option<(u32, u32)>,
@@ -151,7 +130,7 @@ struct World<'s> {
     config_changed_at: LogIndex,
     watch: Watch,
     stage: Stage,
-    draining: drain::Draining,
+    draining: clients::drain::Draining,
     campaigns: kind::Campaigns,
     excused: Option<String>,
     /// Something happened that may have brought the goal of the phase nearer.
@@ -159,7 +138,7 @@ struct World<'s> {
     axes: Vec<AxisCount>,
     reordered: u64,
     effects: Vec<Effect<Erased>>,
-    compared: shadow::Compared,
+    compared: node::shadow::Compared,
     scratch: Vec<EntryId>,
     /// Snapshots taken, where nodes send them in messages of their own.
     shelf: Vec<Snapshot>,
@@ -201,7 +180,7 @@ impl<'s> World<'s> {
                 let id = NodeId(n as u64 + 1);
                 let level = Options::LEVEL_MAX - u8::from(plan.versions.old.contains(&id.0));
                 let mut host = Host::new(id, clock, shadow(n), level);
-                host.special = oddities::Special::of(schedule, id.0, operable);
+                host.special = node::overrides::Special::of(schedule, id.0, operable);
                 // The layer's machine lives in memory.
                 host.special.durable_machine &= !(family.answers_itself)(kind.variant);
                 host
@@ -231,12 +210,12 @@ impl<'s> World<'s> {
             snapshots_taken: 0,
             operated: false,
             operations_done: 0,
-            versions: versions::Versions::new(mixed, nodes),
-            poison: poison::Poison::default(),
-            replacing: replace::Replacing::default(),
-            recovering: recover::Recovering::default(),
-            moments: moments::Moments::new(nodes, old_messages),
-            chunks: chunks::sizes(schedule),
+            versions: faults::versions::Versions::new(mixed, nodes),
+            poison: faults::poison::Poison::default(),
+            replacing: operator::replace_disk::Replacing::default(),
+            recovering: operator::recover::Recovering::default(),
+            moments: faults::triggered::Moments::new(nodes, old_messages),
+            chunks: node::chunks::sizes(schedule),
             at_work: at_work::AtWork::new(schedule, nodes, strict.demands(Demand::Progress)),
             strict,
             layer: crate::layer::Judge::of((family.answers_itself)(kind.variant)),
@@ -246,14 +225,14 @@ impl<'s> World<'s> {
             config_changed_at: LogIndex::ZERO,
             watch: Watch::new(oracles, options.trace),
             stage: Stage::Chaos,
-            draining: drain::Draining::default(),
+            draining: clients::drain::Draining::default(),
             campaigns: kind::Campaigns::default(),
             excused: None,
             progress: false,
             axes: vec![AxisCount::default(); Axis::ALL.len()],
             reordered: 0,
             effects: Vec::with_capacity(64),
-            compared: shadow::Compared::default(),
+            compared: node::shadow::Compared::default(),
             scratch: Vec::with_capacity(64),
             shelf: Vec::new(),
         }
@@ -553,7 +532,7 @@ fn clients_of(schedule: &Schedule) -> Vec<Client> {
         ops[op.client as usize].push(place as u32);
     }
     for places in &mut ops {
-        places.order_by_key(|place| schedule.ops[*place as usize].number);
+        places.sort_by_key(|place| schedule.ops[*place as usize].number);
     }
     ops.into_iter().enumerate().map(|(at, ops)| Client::new(ops, at as u64)).collect()
 }

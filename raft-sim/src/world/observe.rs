@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     digest::{Digest, hex},
-    oracle::{Observation, Oracles, Violation, sometimes::Mark},
+    oracle::{Observation, Oracles, Violation, coverage::Mark},
     outcome::Line,
     process::{Changed, NodeView, view::same},
     units::Ns,

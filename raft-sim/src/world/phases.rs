@@ -5,7 +5,7 @@
 
 use raft_core::{NodeId, Role};
 
-use super::{Event, World, host::Host, queue::Class};
+use super::{Event, World, node::host::Host, queue::Class};
 use crate::{
     oracle::{Observation, Phase},
     process::Input,

@@ -3,7 +3,7 @@
 
 use raft_core::{LogIndex, NodeId, PeerStatus, Role};
 
-use super::{World, host::Host};
+use super::{World, node::host::Host};
 use crate::{
     process::NodeView,
     schedule::{Operation, strike::Demand},

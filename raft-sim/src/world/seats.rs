@@ -3,7 +3,7 @@
 
 use raft_core::{Configuration, LogIndex, Membership, NodeId, Role, Term};
 
-use super::{World, host::Host};
+use super::{World, node::host::Host};
 use crate::{
     process::{MessageKind, MessageLabel},
     schedule::strike::Demand,

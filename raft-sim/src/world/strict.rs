@@ -9,9 +9,8 @@ use std::collections::VecDeque;
 
 use raft_core::{Membership, Term};
 
-use super::{Event, World, host::Host, phases::Stage, queue::Class};
+use super::{Event, World, node::host::Host, phases::Stage, queue::Class};
 use crate::{
-    collections::Order,
     oracle::{Observation, OracleId},
     process::Standing,
     schedule::{
@@ -361,7 +360,7 @@ impl World<'_> {
         let Some(leader) = self.asked(0) else { return };
         // Members first: what those who left know matters less.
         let mut order: Vec<usize> = (0..self.hosts.len()).collect();
-        order.order_by_key(|n| !self.hosts[leader].view.members.contains(&self.hosts[*n].id));
+        order.sort_by_key(|n| !self.hosts[leader].view.members.contains(&self.hosts[*n].id));
         for n in order {
             let host = &self.hosts[n];
             let still = !host.outside && !host.special.useless && host.disk.open.is_empty();

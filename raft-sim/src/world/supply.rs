@@ -3,7 +3,7 @@
 
 use raft_core::{LogIndex, NodeId, PeerStatus, ProgressState, Role, Term};
 
-use super::{World, host::Host, oddities::Special};
+use super::{World, node::host::Host, node::overrides::Special};
 use crate::{
     process::Input,
     schedule::{driver::ROOMY, strike::Demand},

@@ -6,7 +6,7 @@ use super::observe::{Watch, differ};
 use crate::{
     fault::fates::Fates,
     naive::Bug,
-    oracle::{OracleLevel, OracleSetup, Oracles, sometimes::Mark},
+    oracle::{OracleLevel, OracleSetup, Oracles, coverage::Mark},
     outcome::{RunOptions, RunOutcome, Verdict},
     process::{Changed, NodeView, PeerView, Promises},
     schedule::{Exception, MessageId, Schedule, axes::AxisChoice, plan::Axis, swarm},

@@ -6,11 +6,15 @@
 use raft_core::Role;
 
 use super::{
-    super::{Check, sometimes::Mark},
+    super::{Check, coverage::Mark},
     Oracles,
 };
 use crate::{
-    oracle::{Observation, OracleId, contacts::Touch, nothing_lost, read_freshness::Ready},
+    oracle::{
+        Observation, OracleId,
+        contacts::Touch,
+        safety::{nothing_lost, read_freshness::Ready},
+    },
     units::Ns,
     workload::reads::Level,
 };

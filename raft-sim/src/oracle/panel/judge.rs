@@ -7,7 +7,7 @@
 use raft_core::{DisableReason, LogIndex, LogPosition, NodeId, Role, Term};
 
 use super::{
-    super::{Check, mirrors::CommitStep, sometimes::Mark},
+    super::{Check, coverage::Mark, mirrors::CommitStep},
     Oracles, elected,
 };
 use crate::{

@@ -1,0 +1,243 @@
+//! A new epoch: what is still owed when an operator went on without a majority.
+//!
+//! A recovery by plan may lose what was acknowledged, and nothing else may ever. So an epoch is a
+//! world of its own, with a panel of its own: the one that there was stays with the nodes left
+//! behind and demands of them what it always did; the survivors' begins with what the kept log
+//! holds of the committed one, as committed, and demands everything from there. Between the two
+//! there is one rule: the new group begins with the kept log, whole and unchanged, and that log
+//! lacks nothing that any survivor could know to be committed. Thesis §3.6.1 (which log is more
+//! up-to-date).
+
+use raft_core::{LogIndex, NodeId, RecoveryPlan, Role, Term};
+
+use crate::oracle::{
+    Check, OracleId, Oracles, broken,
+    coverage::Mark,
+    mirrors::{Mirrors, Quorum},
+};
+
+impl Oracles {
+    /// The survivors go on by `plan`; all of them are down.
+    pub(crate) fn on_recovered(&mut self, plan: &RecoveryPlan) -> Check {
+        let keeper = self.mirrors.slot(plan.keep);
+        let survivors: Vec<usize> = plan.survivors.iter().map(|n| self.mirrors.slot(*n)).collect();
+        let held = |mirrors: &Mirrors, slot: usize| {
+            mirrors.committed.shares_with(&mirrors.nodes[slot].disk)
+        };
+        let kept = held(&self.mirrors, keeper);
+        if self.is_on(OracleId::LeaderCompleteness) {
+            for slot in &survivors {
+                let known = self.mirrors.committed_for_certain(held(&self.mirrors, *slot));
+                self.completeness.on_kept(plan.keep, self.mirrors.nodes[*slot].id, kept, known)?;
+            }
+        }
+        self.mirrors.begin_epoch(keeper, kept);
+        self.commit_max = kept;
+        let lost = self.ops.begin_epoch(kept);
+        self.sometimes.hit(Mark::MajorityGivenUp);
+        self.sometimes.hit_if(lost, Mark::AcknowledgedWriteGivenUp);
+        self.nothing_lost.begin_epoch(&self.ops, kept);
+        self.read_freshness.begin_epoch(kept);
+        self.apply.begin_epoch(kept);
+        self.snapshot.begin_epoch(kept);
+        self.only_voters.begin_epoch(kept);
+        self.lease_bound.begin_epoch();
+        self.contacts.begin_epoch();
+        self.log_matching.begin_epoch();
+        if self.is_on(OracleId::LogMatching) {
+            for slot in survivors {
+                let node = &self.mirrors.nodes[slot];
+                self.log_matching.on_log(node.id, &node.disk, LogIndex(1), "on disk")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The log that a new epoch begins with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Kept {
+    /// Where it ended.
+    pub(crate) last: LogIndex,
+    /// Its prefix hash there.
+    pub(crate) chain: u64,
+}
+
+impl Mirrors {
+    /// The highest index up to `upto` that was committed in the term of its own entry: whoever
+    /// holds it can know, and every later leader holds it too. An entry that was committed by a
+    /// later one is as good as uncommitted to those who lack that one.
+    fn committed_for_certain(&self, upto: LogIndex) -> LogIndex {
+        let mut index = upto;
+        while let Some(link) = self.committed.link(index) {
+            if self.committed_in(index) == Some(link.term) {
+                return index;
+            }
+            index = index.prev();
+        }
+        LogIndex::ZERO
+    }
+
+    /// Begins anew with the disk of `keeper`, which holds what was committed up to `kept`.
+    fn begin_epoch(&mut self, keeper: usize, kept: LogIndex) {
+        for node in &mut self.nodes {
+            (node.up, node.role) = (false, Role::Follower);
+        }
+        let disk = &self.nodes[keeper].disk;
+        let last = disk.last();
+        self.kept = disk.at(last).map(|chain| Kept { last, chain });
+        self.forget_terms(kept);
+        // Until the new group has committed, this one disk is all that vouches for it.
+        self.decided = Quorum { incoming: 1 << keeper, outgoing: 0 };
+    }
+}
+
+impl crate::oracle::safety::completeness::Completeness {
+    /// The log of `keep` goes on and holds what was committed up to `kept`; `survivor` could know
+    /// of everything up to `known`.
+    fn on_kept(
+        &mut self,
+        keep: NodeId,
+        survivor: NodeId,
+        kept: LogIndex,
+        known: LogIndex,
+    ) -> Check {
+        self.checks += 1;
+        if known <= kept {
+            return Ok(());
+        }
+        broken(
+            OracleId::LeaderCompleteness,
+            keep,
+            format!(
+                "the recovery goes on with the log of {keep}, which holds what was committed up \
+                 to {kept} only, though {survivor} held it up to {known}"
+            ),
+        )
+    }
+
+    /// The node at `slot` leads `term` of an epoch that began with a log kept whole.
+    pub(crate) fn on_elected_in_epoch(
+        &mut self,
+        mirrors: &Mirrors,
+        slot: usize,
+        term: Term,
+    ) -> Check {
+        let Some(Kept { last, chain }) = mirrors.kept else { return Ok(()) };
+        self.checks += 1;
+        let node = &mirrors.nodes[slot];
+        if node.memory.at(last) == Some(chain) {
+            return Ok(());
+        }
+        broken(
+            OracleId::LeaderCompleteness,
+            node.id,
+            format!(
+                "{} leads term {term} without the log that the recovery kept, which ended at {last}",
+                node.id
+            ),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::{LogPosition, RecoveryEpoch};
+
+    use super::*;
+    use crate::oracle::{
+        Observation,
+        testkit::{Kit, Seen},
+    };
+
+    /// n1 of three leads term 1; its entries 1 to 3 are committed on n1 and n2, and n3 has `held`
+    /// of them.
+    fn settled(held: u64) -> Kit {
+        let mut kit = Kit::new(3);
+        kit.elect(1, 1, &[2, 3]).unwrap();
+        for (node, entries) in [(1, 3), (2, 3), (3, held)] {
+            kit.replicate(node, 1, entries).unwrap();
+        }
+        kit.commit(1, 3).unwrap();
+        for index in 1..=3 {
+            kit.see(Observation::OpApplied { op: index, index: LogIndex(index) }).unwrap();
+            let told = Observation::OpReturned { op: index, read: false, index: LogIndex(index) };
+            kit.see(told).unwrap();
+        }
+        kit
+    }
+
+    /// Everybody stops, and `survivors` go on with the log of `keep`.
+    fn recover(kit: &mut Kit, keep: u64, survivors: &[u64]) -> Seen {
+        for node in 1..=3 {
+            kit.crash(node).unwrap();
+        }
+        let plan = RecoveryPlan {
+            data_may_be_lost: true,
+            survivors: survivors.iter().copied().map(NodeId).collect(),
+            keep: NodeId(keep),
+            last: LogPosition::ZERO,
+            term: Term(1),
+            epoch: RecoveryEpoch { number: 1, plan_id: 1 },
+        };
+        kit.see(Observation::Recovered { plan: &plan })
+    }
+
+    #[test]
+    fn what_no_survivor_holds_may_be_lost_and_its_place_taken() {
+        let mut kit = settled(2);
+        recover(&mut kit, 3, &[3]).unwrap();
+        assert_eq!(kit.oracles.committed(), LogIndex(2));
+        assert!(kit.oracles.marks()[Mark::AcknowledgedWriteGivenUp as usize] > 0);
+        // Another operation at index 3, where one was acknowledged in the epoch before.
+        kit.see(Observation::OpApplied { op: 9, index: LogIndex(3) }).unwrap();
+        // What was kept stays where it is.
+        let seen = kit.see(Observation::OpApplied { op: 9, index: LogIndex(2) });
+        kit.broke(seen, OracleId::NothingLost, None, "index 2 applied operation 9 here and 2");
+    }
+
+    #[test]
+    fn a_plan_that_keeps_less_than_a_survivor_knew_is_seen() {
+        let mut kit = settled(2);
+        let seen = recover(&mut kit, 3, &[2, 3]);
+        let reason = "holds what was committed up to 2 only, though n2 held it up to 3";
+        kit.broke(seen, OracleId::LeaderCompleteness, 3, reason);
+    }
+
+    #[test]
+    fn a_leader_without_the_kept_log_is_seen() {
+        for (node, lacks) in [(2, false), (3, true)] {
+            let mut kit = settled(2);
+            // An entry that nobody committed is kept all the same.
+            kit.replicate(1, 1, 1).unwrap();
+            kit.replicate(2, 1, 1).unwrap();
+            recover(&mut kit, 2, &[2, 3]).unwrap();
+            kit.boot(2).unwrap();
+            kit.boot(3).unwrap();
+            if lacks {
+                // It has what was committed, and not the last of the kept log.
+                kit.replicate(3, 1, 1).unwrap();
+            }
+            let seen = kit.elect(node, 2, &[5 - node]);
+            if lacks {
+                let reason = "without the log that the recovery kept, which ended at 4";
+                kit.broke(seen, OracleId::LeaderCompleteness, 3, reason);
+            } else {
+                seen.unwrap();
+            }
+        }
+    }
+
+    #[test]
+    fn terms_of_the_epoch_before_are_free_again() {
+        let mut kit = settled(3);
+        // n1 and n2 went on to term 2 without n3.
+        kit.elect(1, 2, &[2]).unwrap();
+        recover(&mut kit, 3, &[3]).unwrap();
+        kit.boot(3).unwrap();
+        kit.view(3, |view| view.voters = vec![NodeId(3)]).unwrap();
+        kit.elect(3, 2, &[]).unwrap();
+        let seen = kit.vote(3, 2, 1);
+        assert_eq!(seen.unwrap_err().oracle, OracleId::OneVotePerTerm, "and bind within it");
+    }
+}

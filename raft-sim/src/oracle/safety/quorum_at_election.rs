@@ -1,0 +1,84 @@
+//! At the moment of its election a quorum holds the leader's vote durably.
+//!
+//! A leader may be elected by any quorum, but each of its votes must be one that no crash can take
+//! back, or the same voters can elect somebody else in the same term. Thesis §3.4, §3.8.
+
+use raft_core::Term;
+
+use crate::oracle::{Check, OracleId, broken, mirrors::Mirrors};
+
+/// The oracle.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct QuorumAtElection {
+    pub(crate) checks: u64,
+    /// A vote may arrive that its sender was in a later term before it had written.
+    pub(crate) late_votes: bool,
+}
+
+impl QuorumAtElection {
+    /// `node` became leader of `term`.
+    pub(crate) fn judge(&mut self, mirrors: &Mirrors, slot: usize, term: Term) -> Check {
+        self.checks += 1;
+        let (node, quorum) = (mirrors.nodes[slot].id, mirrors.nodes[slot].quorum);
+        let mut holders = mirrors.durable_votes(term, node);
+        if self.late_votes {
+            // Nor can those give it to anybody else. Whether they gave it is for `only-voters-count`.
+            holders |= mirrors.which(|other| other.hard.term > term);
+        }
+        if quorum.is_in(holders) {
+            return Ok(());
+        }
+        broken(
+            OracleId::LeaderHoldsDurableQuorum,
+            node,
+            format!(
+                "{node} leads term {term}, but {} ever held that vote durably",
+                mirrors.of_voters(quorum, holders)
+            ),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::oracle::OracleId::LeaderHoldsDurableQuorum;
+    use crate::oracle::testkit::Kit;
+    use raft_core::NodeId;
+
+    #[test]
+    fn too_few_votes_are_seen() {
+        let mut kit = Kit::new(3);
+        let seen = kit.elect(1, 2, &[]);
+        kit.broke(seen, LeaderHoldsDurableQuorum, 1, "of 3 voters only n1 ever held that vote");
+    }
+
+    #[test]
+    fn four_voters_need_three() {
+        let mut kit = Kit::new(4);
+        let seen = kit.elect(1, 2, &[2]);
+        kit.broke(seen, LeaderHoldsDurableQuorum, 1, "only n1, n2");
+        Kit::new(4).elect(1, 2, &[2, 3]).unwrap();
+    }
+
+    #[test]
+    fn a_vote_only_in_memory_does_not_count() {
+        let mut kit = Kit::new(3);
+        kit.vote(1, 2, 1).unwrap();
+        kit.view(2, |v| (v.term, v.vote) = (Term(2), Some(NodeId(1)))).unwrap();
+        let seen = kit.lead(1);
+        kit.broke(seen, LeaderHoldsDurableQuorum, 1, "only n1");
+    }
+
+    #[test]
+    fn voters_that_moved_on_or_crashed_still_count() {
+        let mut kit = Kit::new(5);
+        for voter in [1, 2, 3] {
+            kit.vote(voter, 2, 1).unwrap();
+        }
+        kit.vote(2, 3, 0).unwrap();
+        kit.crash(3).unwrap();
+        kit.lead(1).unwrap();
+        assert_eq!(kit.checks(LeaderHoldsDurableQuorum), 1);
+    }
+}

@@ -1,0 +1,9 @@
+//! The simulated clients, their requests and the history of their operations.
+
+pub(super) mod client;
+pub(super) mod drain;
+pub(super) mod history;
+#[cfg(feature = "layer")]
+pub(super) mod news;
+pub(super) mod reads;
+pub(super) mod requests;

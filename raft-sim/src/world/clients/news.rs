@@ -1,0 +1,53 @@
+//! What the layer of a node tells: its answers to clients, and what its rules are judged by.
+
+use crate::{
+    layer::{Answered, Deed, News, Outcome},
+    oracle::Observation,
+    world::{
+        World,
+        clients::history::Told,
+        layer::{mark_of, oracle_of},
+    },
+};
+
+impl World<'_> {
+    /// The layer of node `n` tells something.
+    pub(crate) fn on_news(&mut self, n: usize, news: News) {
+        match &news {
+            News::Answered(answered) => return self.answer_above(n, answered),
+            News::Met(sight) => {
+                return self.watch.see(Observation::Met { mark: mark_of(*sight) });
+            }
+            News::Did(Deed::Ran { op, index }) => {
+                let (op, index) = (*op, *index);
+                self.history.hint(op, index);
+                return self.watch.see(Observation::OpApplied { op, index });
+            }
+            _ => {}
+        }
+        self.watch.note(|| format!("{news:?}"));
+        let node = self.hosts[n].id;
+        let Some(judge) = &mut self.layer else { return };
+        for (rule, how) in judge.hear(node, news) {
+            let (oracle, broken) = (oracle_of(rule), how.as_deref());
+            self.watch.see(Observation::Judged { oracle, node: Some(node), broken });
+        }
+    }
+
+    fn answer_above(&mut self, n: usize, answered: &Answered) {
+        let Answered { caller, read, how } = answered;
+        let Some(asked) = self.end_ticket(n, *caller, *read) else { return };
+        let told = match how {
+            Outcome::Done(reply, index) => Told::Done(reply.clone(), *index),
+            Outcome::Superseded => Told::Superseded,
+            Outcome::Unknown => Told::Unknown,
+            Outcome::Refused => {
+                if !read {
+                    self.note_refusal(n, asked.op, "no-effect");
+                }
+                Told::Refused(None)
+            }
+        };
+        self.respond(n, asked, told);
+    }
+}

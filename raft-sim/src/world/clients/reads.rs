@@ -1,0 +1,65 @@
+//! Serving reads: what a host does once its process says that one may be answered.
+//!
+//! The process says from which state on an answer is fresh enough, or how old what
+//! it has may be; the host looks at the machine, refuses what is older than its client bears, and
+//! tells the oracles what was claimed before anything leaves.
+
+use raft_core::LogIndex;
+
+use crate::world::{World, node::host::Asked};
+use crate::{
+    oracle::Observation, units::Ns, workload::reads::Level, world::clients::history::Told,
+};
+
+impl World<'_> {
+    /// The process of node `n` says that a read may be answered from `index` on.
+    pub(crate) fn on_read_ready(
+        &mut self,
+        n: usize,
+        ticket: u64,
+        index: LogIndex,
+        staleness: Option<Ns>,
+    ) {
+        let Some(asked) = self.end_ticket(n, ticket, true) else { return };
+        let node = self.hosts[n].id;
+        let too_old = asked.how.is_too_old(staleness);
+        self.watch.see(Observation::ReadReady {
+            op: asked.op,
+            node,
+            level: asked.how.level,
+            index,
+            least: asked.least,
+            staleness,
+            refused: too_old,
+        });
+        if asked.how.level == Level::Local && self.strict.on {
+            self.check_claimed_age(n, staleness);
+        }
+        if self.strict.on && self.hosts[n].special.hollow_machine {
+            self.broken(n, "a read is ready at a machine that a snapshot without data has emptied");
+        }
+        if too_old {
+            self.watch.note(|| format!("operation {} refused: too old", asked.op));
+            self.respond(n, asked, Told::Refused(None));
+        } else if self.hosts[n].machine.applied() >= index {
+            self.answer_read(n, asked);
+        } else {
+            if self.strict.on {
+                let how = "a read is ready before the machine has applied its index";
+                self.watch.see(Observation::ContractBroken { node, how });
+            }
+            self.hosts[n].ready.push((index, asked));
+        }
+    }
+
+    /// Answers a read from the machine as it is.
+    pub(crate) fn answer_read(&mut self, n: usize, asked: Asked) {
+        let machine = &self.hosts[n].machine;
+        let (reply, index) = (machine.get(asked.key), machine.applied());
+        let told = match asked.how.level {
+            Level::Local => Told::Local(reply, index),
+            _ => Told::Done(reply, index),
+        };
+        self.respond(n, asked, told);
+    }
+}

@@ -1,0 +1,7 @@
+//! Fault injection: timed faults, triggered faults, the network, poison commands and version changes.
+
+pub(super) mod network;
+pub(super) mod poison;
+pub(super) mod timed;
+pub(super) mod triggered;
+pub(super) mod versions;

@@ -1,0 +1,160 @@
+//! Messages under way: each has a fate of its own, and links may lose it, keep it or hold it back.
+
+use raft_core::{NodeId, Term};
+use serde_json::json;
+
+use crate::{
+    net::link::Passage,
+    oracle::Observation,
+    process::{Input, MessageKind, erased::AnyMessage},
+    schedule::MessageId,
+    world::{Event, World, event::Flight, queue::Class},
+};
+
+/// What tells a message from others on the same way, whatever it is made of.
+pub(crate) struct Name {
+    pub(crate) kind: MessageKind,
+    pub(crate) term: Term,
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+}
+
+impl World<'_> {
+    /// Sends a message of node `n`.
+    pub(crate) fn send(&mut self, n: usize, to: NodeId, message: AnyMessage) {
+        let Some(t) = self.place(to) else { return };
+        let label = message.label();
+        if let Some(wording) = message.wording()
+            && !self.is_said(n, usize::from(t), wording, &label)
+        {
+            return;
+        }
+        // Clients of a node speak whatever it does.
+        if label.kind < MessageKind::TALK {
+            self.check_in_service(n);
+        }
+        let from = self.hosts[n].id;
+        self.watch.note(|| {
+            let (kind, first, last) = (label.kind.name(), label.first, label.last);
+            format!("send {kind} {first} to {last} to {to}")
+        });
+        self.watch.see(Observation::Sent { node: from, to, label: &label });
+        self.campaigns.note(label.kind, self.watch.now);
+        if self.strict.on && label.kind == MessageKind::APPEND {
+            self.count_sent(n, usize::from(t), label.last.0 + 1 - label.first.0.max(1));
+        }
+        if self.strict.on {
+            if label.kind == MessageKind::TIMEOUT_NOW {
+                self.hosts[n].special.called = Some((label.term, label.last));
+            }
+            self.check_sent(n, usize::from(t), &label);
+            self.check_feeding(n, usize::from(t), &label);
+        }
+        let (first, last) = (label.first.0, label.last.0);
+        let name = Name { kind: label.kind, term: label.term, first, last };
+        self.post(n, t, name, message, Event::Deliver);
+    }
+
+    /// A message is due at its receiver.
+    pub(crate) fn on_deliver(&mut self, flight: Flight<AnyMessage>) -> bool {
+        let Some(flight) = self.arrives(flight, Event::Deliver) else { return false };
+        let (f, n) = (usize::from(flight.from), usize::from(flight.to));
+        self.begin(1, "deliver", n);
+        let label = flight.message.label();
+        if label.kind != MessageKind::CALL {
+            self.moments.hear(&flight);
+        }
+        self.watch.digest.word(flight.link() << 8 | u64::from(flight.copy));
+        flight.message.digest(&mut self.watch.digest);
+        let (from, term, copy) = (self.hosts[f].id, flight.term, flight.copy);
+        let foreign = self.crosses_epochs(f, n, flight.number);
+        if self.watch.tracing() {
+            self.watch.field("from", || json!(from.0));
+            self.watch.field("kind", || json!(label.kind.name()));
+            self.watch.field("term", || json!(term.0));
+            self.watch.field("first", || json!(label.first.0));
+            self.watch.field("last", || json!(label.last.0));
+            self.watch.field("copy", || json!(copy));
+        }
+        let sender_gone = !self.is_boot(f, flight.boot);
+        if !foreign && (copy || sender_gone) {
+            let node = self.hosts[n].id;
+            self.watch.see(Observation::LateDelivery { node, from, term, copy, sender_gone });
+        }
+        let node = self.hosts[n].id;
+        // Who queues what arrives says itself when it takes it in.
+        if !foreign && !self.kind.liberties.waits_for_disk {
+            self.watch.see(Observation::Delivered { node, from, label: &label });
+        }
+        if self.strict.on && label.kind == MessageKind::APPEND_REPLY {
+            self.note_answer(n, f, &label);
+        }
+        self.step(n, Input::Receive { from, message: flight.message }, None);
+        if label.kind == MessageKind::HEARTBEAT && !copy && term == self.hosts[f].view.term {
+            self.check_unannounced(n, f);
+        }
+        true
+    }
+
+    /// Puts `message` of node `n` on its way to the one at place `t`, where it arrives as `event`.
+    pub(crate) fn post<M: Clone>(
+        &mut self,
+        n: usize,
+        t: u8,
+        name: Name,
+        message: M,
+        event: impl Fn(Flight<M>) -> Event,
+    ) {
+        let Name { kind, term, first, last } = name;
+        let (from, boot) = (self.hosts[n].id.0, self.hosts[n].boot);
+        let to = self.hosts[usize::from(t)].id.0;
+        let identity = [to << 8 | u64::from(kind.0), term.0 << 32 ^ first, last];
+        let nth = self.net.nth[n].next(identity);
+        let number = self.net.sent;
+        self.net.sent += 1;
+        if self.net.links.is_cut(n, usize::from(t)) {
+            return;
+        }
+        let id = MessageId { from, to, kind: kind.0, term: term.0, first, last, nth };
+        let fate = self.fates.message(&id, self.watch.now);
+        self.count_axes(fate.axes);
+        if fate.lost {
+            return;
+        }
+        let (from, copy, kept) = (n as u8, false, false);
+        let flight = Flight { from, to: t, copy, kept, boot, term, number, message };
+        let link = flight.link();
+        let copies = if kind == MessageKind::CALL { 0 } else { fate.copies };
+        for late in fate.copies_ns.iter().take(usize::from(copies)) {
+            let at = self.watch.now.saturating_add(*late);
+            let mut copy = flight.clone();
+            copy.copy = true;
+            self.push(at, Class::Network, link, number, event(copy));
+        }
+        let at = self.watch.now.saturating_add(fate.delay_ns);
+        self.push(at, Class::Network, link, number, event(flight));
+    }
+
+    /// The message, if it gets through now and somebody is there. What is held back comes again as
+    /// `event`.
+    pub(crate) fn arrives<M>(
+        &mut self,
+        mut flight: Flight<M>,
+        event: impl Fn(Flight<M>) -> Event,
+    ) -> Option<Flight<M>> {
+        let (f, n) = (usize::from(flight.from), usize::from(flight.to));
+        let (link, number) = (flight.link(), flight.number);
+        let passage = self.net.links.pass(f, n, number, flight.kept, self.watch.now);
+        flight.kept = matches!(passage, Passage::Kept(_));
+        let waits = match passage {
+            Passage::Dropped => return None,
+            Passage::Kept(until) => Some(until),
+            Passage::Open => self.deferred(n),
+        };
+        if let Some(at) = waits {
+            self.push(at, Class::Network, link, number, event(flight));
+            return None;
+        }
+        self.hosts[n].process.is_some().then_some(flight)
+    }
+}

@@ -1,0 +1,136 @@
+//! How a node's process starts from its disk, and how it ends.
+
+use raft_core::Incarnation;
+
+use crate::{
+    layer::WRAPPER_BYTES_MAX,
+    oracle::Observation,
+    process::{Changed, Start, Stepped},
+    workload::kv::Command,
+    world::World,
+};
+
+impl World<'_> {
+    /// Starts the process of node `n` from its disk.
+    pub(crate) fn boot(&mut self, n: usize) {
+        let host = &mut self.hosts[n];
+        host.boot += 1;
+        host.machine_failed = false;
+        host.special.machine_replaced();
+        host.special.back_in_service = false;
+        (host.special.passive, host.special.barred) = (false, false);
+        host.special.owes_snapshot = None;
+        host.special.commits.clear();
+        host.special.reading.clear();
+        host.special.supplies.clear();
+        host.special.restarts += 1;
+        host.disk.begin_boot();
+        host.label = host.disk.image.snapshot.as_ref().map_or(0, |snapshot| snapshot.meta.label);
+        if !host.special.durable_machine {
+            host.machine = host.disk.image.machine();
+            let snapshot = host.disk.image.snapshot.as_ref();
+            host.special.hollow_machine = snapshot.is_some_and(|held| held.meta.lacks_data());
+        }
+        self.net.nth[n].clear();
+        let booted = self.process_from_disk(n);
+        let shadow = if self.hosts[n].shadowed { self.process_from_disk(n).ok() } else { None };
+        let host = &mut self.hosts[n];
+        let process = match booted {
+            Ok(process) => process,
+            Err(refused) => {
+                host.refused = true;
+                let node = host.id;
+                self.watch.see(Observation::Stopped { node, why: &refused.0 });
+                return;
+            }
+        };
+        if host.shadowed {
+            host.shadow = shadow;
+        }
+        process.view(&mut host.view);
+        host.process = Some(process);
+        host.timer_forgotten();
+        let (id, boot, hard) = (host.id, host.boot, host.disk.image.hard);
+        let (log, view) = (host.disk.ids.as_slice(), &host.view);
+        self.watch.digest_view(id, Changed::ALL, view);
+        self.watch.see(Observation::Booted { node: id, boot, hard, log, view });
+        self.begin_transfers(n);
+        self.drain(n, Stepped::default(), None);
+        self.check_sole_voter(n);
+        self.hand_plan(n);
+        self.put_back(n);
+        self.remind(n);
+        self.await_founder(n);
+    }
+
+    /// What the process of node `n` is started with.
+    pub(crate) fn start_of(&self, n: usize) -> Start<'_> {
+        let host = &self.hosts[n];
+        let wrapper = if self.layer.is_some() { WRAPPER_BYTES_MAX } else { 0 };
+        let padding = u64::from(self.schedule.plan.work.padding);
+        Start {
+            node: host.id,
+            voters: &self.voters,
+            incarnation: Incarnation(host.life),
+            boot: host.boot,
+            seed: self.fates.boot_seed(host.id.0, host.boot),
+            now: host.clock.local(self.watch.now),
+            plan: host.special.plan(&self.schedule.plan),
+            command_bytes_max: padding + Command::HEAD_BYTES_MAX + wrapper,
+            level: self.level(n),
+            variant: self.kind.variant,
+            image: &host.disk.image,
+        }
+    }
+
+    /// Ends the process of node `n`; power loss may take writes along.
+    pub(crate) fn crash(&mut self, n: usize, power_loss: bool) {
+        let host = &mut self.hosts[n];
+        if host.process.is_none() {
+            return;
+        }
+        let unfinished = host.disk.open.len() as u64;
+        let mut keep = if power_loss {
+            self.fates.power_loss(host.id.0, host.boot, unfinished).min(unfinished)
+        } else {
+            unfinished
+        };
+        while let Some(write) = host.disk.next_survivor(&mut keep) {
+            host.publish(&mut self.watch, write);
+        }
+        let lost = host.disk.lose_rest();
+        let node = host.id;
+        self.watch.digest.word(lost.writes);
+        self.watch.see(Observation::Crashed {
+            node,
+            hard: host.disk.image.hard,
+            log: &host.disk.ids,
+            writes_lost: lost.writes,
+            power_loss,
+        });
+        if lost.acknowledged > 0 {
+            self.watch.see(Observation::AckedWritesLost { node, count: lost.acknowledged });
+        }
+        if host.shadow_steps > 0 {
+            let steps = core::mem::take(&mut host.shadow_steps);
+            self.watch.see(Observation::ShadowAgreed { node, steps });
+        }
+        self.watch.note(|| format!("{node} is down; {} writes lost", lost.writes));
+        host.mute = host.is_mute();
+        host.process = None;
+        host.shadow = None;
+        self.layer.iter_mut().for_each(|judge| judge.crashed(node));
+        host.lane.clear();
+        host.applying = false;
+        host.tickets.clear();
+        host.reads.clear();
+        host.operations.clear();
+        host.transfer = None;
+        host.ready.clear();
+        host.paused_until = 0;
+        host.disabled = false;
+        host.write_fails = false;
+        host.timer_forgotten();
+        self.end_transfers(n, power_loss);
+    }
+}

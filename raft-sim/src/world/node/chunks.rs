@@ -1,0 +1,473 @@
+//! Snapshots in chunks: what drivers do that have no better transport, with the core's own two
+//! sides.
+//!
+//! Each message has a fate of its own, each piece takes its time on disk, and what is there of a
+//! snapshot that did not come whole outlives the process: the next offer of it goes on there.
+//! Thesis §5.1.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use raft_core::{
+    Incarnation, Instant, LogIndex, NodeId, Origin, ReceivedSnapshot, SendFailure, SendSnapshot,
+    SnapshotMeta, StageId, Term,
+    chunk::{
+        ChunkMessage, ChunkOptions, ChunkReceiver, ChunkSender, Partial, ReceiverInput,
+        ReceiverOutput, SenderInput, SenderOutput, SnapshotDigest,
+    },
+};
+
+use crate::{
+    disk::{Part, latency},
+    oracle::{Observation, coverage::Mark},
+    process::{Input, MessageKind, MessageLabel, Snapshot},
+    schedule::{
+        Fault, Schedule,
+        strike::{Demand, Hanging},
+    },
+    units::Ns,
+    world::{Event, World, event::Flight, faults::network::Name, queue::Class},
+};
+
+/// Domain of keyed choices: how much of an unfinished snapshot does power loss leave?
+const CHOOSE_LEFT: u64 = 0x32;
+/// Stages of one boot: more than anybody opens.
+const STAGES: u64 = 1 << 32;
+/// Election timeouts in which a transfer that gets nowhere ends: a little more than its options allow.
+const STUCK_WITHIN: u64 = 48;
+
+/// One snapshot on its way out.
+#[derive(Debug)]
+struct Sending {
+    id: u64,
+    sender: ChunkSender,
+    /// How many bytes were confirmed in which boot of the receiver, and since when.
+    confirmed: ((u64, u64), Ns),
+    bytes: Bytes,
+}
+
+/// What the driver of one node does about snapshots in chunks, in one boot.
+#[derive(Debug, Default)]
+pub(crate) struct Transfers {
+    receiver: Option<ChunkReceiver>,
+    sending: Vec<Sending>,
+    /// What both were told last.
+    known: Option<(Origin, Term, LogIndex)>,
+    /// When they are woken next.
+    wakes_at: Option<Ns>,
+    /// The last piece handed to the disk is written then.
+    written_at: Ns,
+    /// Pieces that wait for a disk that hangs.
+    held: VecDeque<Piece>,
+    /// There was a beginning on disk when this boot began.
+    left_behind: bool,
+    /// The last snapshot that was begun and thrown away before it was whole.
+    given_up: Option<SnapshotMeta>,
+}
+
+impl Transfers {
+    /// Whether the transfer `id` is under way: if it is asked for again, it just goes on.
+    pub(crate) fn is_sending(&self, id: u64) -> bool {
+        self.sending.iter().any(|sending| sending.id == id)
+    }
+}
+
+/// Something about a transfer that a node's own driver waits for.
+#[derive(Debug)]
+pub(crate) enum Piece {
+    /// A piece is on disk.
+    Written { stage: StageId, offset: u64, bytes: Bytes },
+    /// All of it is.
+    Finished(StageId),
+    /// Time has passed.
+    Due,
+}
+
+/// Work of either side.
+enum Work {
+    Receive(ReceiverOutput),
+    Send(usize, SenderOutput),
+}
+
+/// Bytes of a chunk, and how many travel at once, if `schedule` has snapshots travel in them.
+pub(crate) fn sizes(schedule: &Schedule) -> Option<(u32, u32)> {
+    schedule.faults.iter().find_map(|timed| match timed.fault {
+        Fault::Chunks { bytes, window } => Some((bytes, window)),
+        _ => None,
+    })
+}
+
+impl World<'_> {
+    /// Whether snapshots travel in chunks.
+    pub(crate) fn in_chunks(&self, n: usize) -> bool {
+        let origin = self.hosts[n].process.as_ref().and_then(|it| it.origin());
+        self.chunks.is_some() && origin.is_some()
+    }
+
+    fn chunk_options(&self) -> ChunkOptions {
+        let ((bytes, window), election) = (self.chunks.unwrap_or_default(), self.election());
+        ChunkOptions {
+            chunk_bytes: bytes.max(1),
+            window: window.max(1),
+            resend_ns: election.max(2) / 2,
+            idle_ns: election.saturating_mul(4),
+            ..ChunkOptions::default()
+        }
+    }
+
+    /// Node `n` has started: its receiver goes on with what is on disk.
+    pub(crate) fn begin_transfers(&mut self, n: usize) {
+        if !self.in_chunks(n) {
+            return;
+        }
+        let options = self.chunk_options();
+        let host = &mut self.hosts[n];
+        let part = host.disk.part.as_ref().map(|part| {
+            let mut digest = SnapshotDigest::new();
+            digest.update(&part.bytes);
+            Partial { stage: part.stage, meta: part.meta.clone(), digest }
+        });
+        let left_behind = part.is_some();
+        let boot = raft_core::BootId(host.boot);
+        let receiver = ChunkReceiver::new(options, boot, host.boot * STAGES, part);
+        host.transfers =
+            Transfers { receiver: Some(receiver), left_behind, ..Transfers::default() };
+        self.tell_transfers(n);
+    }
+
+    /// Node `n` goes down. Power loss takes part of what it had not finished.
+    pub(crate) fn end_transfers(&mut self, n: usize, power_loss: bool) {
+        let host = &mut self.hosts[n];
+        host.transfers = Transfers::default();
+        if let Some(part) = host.disk.part.as_mut().filter(|_| power_loss) {
+            let key = host.id.0 << 32 ^ host.boot;
+            let left = self.fates.choose(CHOOSE_LEFT, key, part.bytes.len() as u64 + 1);
+            part.bytes.truncate(left as usize);
+        }
+    }
+
+    /// Both sides hear how far node `n` is.
+    pub(crate) fn tell_transfers(&mut self, n: usize) {
+        let host = &mut self.hosts[n];
+        let Some(receiver) = &mut host.transfers.receiver else { return };
+        let Some(process) = &host.process else { return };
+        let Some(origin) = process.origin() else { return };
+        let (term, commit) = (host.view.term, process.snapshot_above().unwrap_or(host.view.commit));
+        let known = Some((origin, term, commit));
+        if core::mem::replace(&mut host.transfers.known, known) == known {
+            return;
+        }
+        let now = Instant(host.clock.local(self.watch.now));
+        receiver.step(now, ReceiverInput::Known { origin, term, commit });
+        for sending in &mut host.transfers.sending {
+            sending.sender.step(now, SenderInput::Term(term));
+        }
+        self.drive_transfers(n);
+    }
+
+    /// Begins to send `snapshot` in chunks. Whether it travels so.
+    pub(crate) fn send_in_chunks(
+        &mut self,
+        n: usize,
+        id: u64,
+        to: NodeId,
+        (term, origin): (Term, Origin),
+        snapshot: &Snapshot,
+    ) -> bool {
+        let own = self.hosts[n].process.as_ref().and_then(|process| process.snapshot_id(id));
+        let Some(id) = own.filter(|_| self.in_chunks(n) && !snapshot.meta.lacks_data()) else {
+            return false;
+        };
+        let (meta, to_incarnation) = (snapshot.meta.clone(), Incarnation::default());
+        let send = SendSnapshot { id, to, to_incarnation, term, origin, meta };
+        let options = self.chunk_options();
+        let same = |held: &Snapshot| held.meta == snapshot.meta;
+        if !self.shelf.iter().any(same) {
+            self.shelf.push(snapshot.clone());
+        }
+        let host = &mut self.hosts[n];
+        let now = Instant(host.clock.local(self.watch.now));
+        let sender = ChunkSender::new(options, host.id, send, now);
+        let bytes = snapshot.machine.encode();
+        host.transfers.sending.push(Sending {
+            id: id.number(),
+            sender,
+            confirmed: ((0, 0), self.watch.now),
+            bytes,
+        });
+        self.drive_transfers(n);
+        true
+    }
+
+    /// Carries out what both sides of node `n` ask for.
+    fn drive_transfers(&mut self, n: usize) {
+        loop {
+            let transfers = &mut self.hosts[n].transfers;
+            let received = transfers.receiver.as_mut().and_then(ChunkReceiver::poll);
+            let mut sending = transfers.sending.iter_mut().enumerate();
+            let work = received.map(Work::Receive).or_else(|| {
+                sending.find_map(|(at, sending)| Some(Work::Send(at, sending.sender.poll()?)))
+            });
+            match work {
+                Some(Work::Receive(output)) => self.receive_on(n, output),
+                Some(Work::Send(at, output)) => self.send_on(n, at, output),
+                None => break,
+            }
+        }
+        self.hosts[n].transfers.sending.retain(|sending| !sending.sender.has_ended());
+        self.wake_transfers(n);
+    }
+
+    fn send_on(&mut self, n: usize, at: usize, output: SenderOutput) {
+        let host = &mut self.hosts[n];
+        let sending = &mut host.transfers.sending[at];
+        match output {
+            SenderOutput::Read { offset, len } => {
+                let end = offset + u64::from(len);
+                let bytes = sending.bytes.slice(offset as usize..end as usize);
+                let now = Instant(host.clock.local(self.watch.now));
+                sending.sender.step(now, SenderInput::Read { offset, bytes });
+            }
+            SenderOutput::Send(message) => {
+                let (to, now) = (sending.sender.to(), self.watch.now);
+                let confirmed = sending.sender.confirmed();
+                let boot = self.place(to).map_or(0, |t| self.hosts[usize::from(t)].boot);
+                let sending = &mut self.hosts[n].transfers.sending[at];
+                if (confirmed, boot) != sending.confirmed.0 {
+                    sending.confirmed = ((confirmed, boot), now);
+                }
+                let stuck =
+                    now - sending.confirmed.1 > self.election().saturating_mul(STUCK_WITHIN);
+                if stuck && self.strict.demands(Demand::Supply) {
+                    self.broken(n, "a snapshot gets nowhere, and is sent on and on");
+                }
+                self.post_chunk(n, to, message);
+            }
+            SenderOutput::Sent(id) => {
+                self.report_sent(n, id.number());
+            }
+            SenderOutput::Failed(id, failure) => {
+                self.report_unsent(n, id.number(), failure == SendFailure::Overloaded);
+            }
+            _ => {}
+        }
+    }
+
+    fn receive_on(&mut self, n: usize, output: ReceiverOutput) {
+        match output {
+            ReceiverOutput::Send { to, message } => self.post_chunk(n, to, message),
+            ReceiverOutput::Open { stage, meta } => {
+                let again = self.hosts[n].transfers.given_up.take().is_some_and(|it| it == *meta);
+                if again && self.strict.demands(Demand::Supply) {
+                    self.broken(
+                        n,
+                        "it throws the beginning of a snapshot away, and begins it anew",
+                    );
+                }
+                self.hosts[n].disk.part = Some(Part { stage, meta: *meta, bytes: Vec::new() });
+            }
+            ReceiverOutput::Write { stage, offset, bytes } => {
+                self.write_piece(n, Piece::Written { stage, offset, bytes });
+            }
+            ReceiverOutput::Finish { stage } => self.write_piece(n, Piece::Finished(stage)),
+            ReceiverOutput::Discard(stage) => {
+                let host = &mut self.hosts[n];
+                let part = host.disk.part.take_if(|part| part.stage == stage);
+                host.transfers.given_up = part.filter(|it| !it.bytes.is_empty()).map(|it| it.meta);
+            }
+            ReceiverOutput::Received(received) => self.take_whole(n, *received),
+            _ => {}
+        }
+    }
+
+    /// Hands a piece to the disk, which keeps their order.
+    fn write_piece(&mut self, n: usize, piece: Piece) {
+        let host = &mut self.hosts[n];
+        let op = host.disk.identify(host.id.0, host.boot, latency::SNAPSHOT, 0, 0);
+        let at = self.watch.now.saturating_add(self.disk_time(&op));
+        let host = &mut self.hosts[n];
+        let at = at.max(host.transfers.written_at.saturating_add(1));
+        host.transfers.written_at = at;
+        let event = Event::Piece { node: n as u8, boot: host.boot, piece: Box::new(piece) };
+        self.push(at, Class::Storage, n as u64, 9, event);
+    }
+
+    /// What node `n` waited for has come.
+    pub(crate) fn on_piece(&mut self, n: usize, boot: u64, piece: Box<Piece>) -> bool {
+        if !self.is_boot(n, boot) {
+            return false;
+        }
+        if let Some(at) = self.deferred(n) {
+            self.push(at, Class::Storage, n as u64, 9, Event::Piece { node: n as u8, boot, piece });
+            return false;
+        }
+        if self.strict.demands(Demand::Reasons) {
+            return self.on_piece_in_turn(n, *piece);
+        }
+        // Schedules that do not ask for more have the driver's clock hang with its disk.
+        let event = Event::Piece { node: n as u8, boot, piece };
+        let Some(Event::Piece { piece, .. }) = self.put_off(n, Hanging::Disk, event) else {
+            return false;
+        };
+        self.begin(25, "piece", n);
+        self.take_piece(n, *piece);
+        true
+    }
+
+    /// Pieces wait in their order while the disk hangs, and time goes on.
+    fn on_piece_in_turn(&mut self, n: usize, piece: Piece) -> bool {
+        self.begin(25, "piece", n);
+        match piece {
+            Piece::Due => self.take_piece(n, piece),
+            _ => self.hosts[n].transfers.held.push_back(piece),
+        }
+        while !self.hosts[n].special.disk_hangs(self.watch.now)
+            && let Some(piece) = self.hosts[n].transfers.held.pop_front()
+        {
+            self.take_piece(n, piece);
+        }
+        self.wake_transfers(n);
+        true
+    }
+
+    fn take_piece(&mut self, n: usize, piece: Piece) {
+        let host = &mut self.hosts[n];
+        let now = Instant(host.clock.local(self.watch.now));
+        let input = match piece {
+            Piece::Written { stage, offset, bytes } => {
+                let part = host.disk.part.as_mut().filter(|part| part.stage == stage);
+                let Some(part) = part else { return };
+                part.bytes.truncate(offset as usize);
+                part.bytes.extend_from_slice(&bytes);
+                ReceiverInput::Written { stage, upto: part.bytes.len() as u64 }
+            }
+            Piece::Finished(stage) => ReceiverInput::Finished { stage },
+            Piece::Due => {
+                host.transfers.wakes_at = None;
+                for sending in &mut host.transfers.sending {
+                    sending.sender.step(now, SenderInput::Tick);
+                }
+                ReceiverInput::Tick
+            }
+        };
+        if let Some(receiver) = &mut host.transfers.receiver {
+            receiver.step(now, input);
+        }
+        self.drive_transfers(n);
+    }
+
+    fn wake_transfers(&mut self, n: usize) {
+        let again = self.watch.now.saturating_add(self.election());
+        let host = &mut self.hosts[n];
+        let Transfers { receiver, sending, wakes_at, held, .. } = &mut host.transfers;
+        let sending = sending.iter().filter_map(|sending| sending.sender.deadline());
+        let receiver = receiver.iter().filter_map(ChunkReceiver::deadline);
+        let due = sending.chain(receiver).min().map(|due| host.clock.world(due.0));
+        let Some(at) = due.into_iter().chain(held.front().map(|_| again)).min() else { return };
+        let at = at.max(self.watch.now + 1);
+        if wakes_at.is_none_or(|before| at < before) {
+            *wakes_at = Some(at);
+            let (node, boot, piece) = (n as u8, host.boot, Box::new(Piece::Due));
+            self.push(at, Class::Timer, n as u64, 9, Event::Piece { node, boot, piece });
+        }
+    }
+
+    /// Sends what one side says to the other.
+    fn post_chunk(&mut self, n: usize, to: NodeId, message: ChunkMessage) {
+        let Some(t) = self.place(to) else { return };
+        let stream = message.stream();
+        let first = match &message {
+            ChunkMessage::Data { offset, .. } => *offset,
+            ChunkMessage::Want { offset, .. } => {
+                self.note_resumed(n, *offset);
+                *offset
+            }
+            _ => 0,
+        };
+        let (kind, term, last) = (MessageKind::CHUNK, stream.term, stream.position.index.0);
+        self.post(n, t, Name { kind, term, first, last }, message, Event::chunk);
+    }
+
+    /// The receiver of node `n` asks for a snapshot from `offset` on.
+    fn note_resumed(&mut self, n: usize, offset: u64) {
+        let left_behind = &mut self.hosts[n].transfers.left_behind;
+        if core::mem::take(left_behind) && offset > 0 {
+            self.watch.see(Observation::Met { mark: Mark::SnapshotResumed });
+        }
+    }
+
+    /// What one side said arrives at the other.
+    pub(crate) fn on_chunk(&mut self, flight: Flight<ChunkMessage>) -> bool {
+        let Some(flight) = self.arrives(flight, Event::chunk) else { return false };
+        let (f, n, number) = (usize::from(flight.from), usize::from(flight.to), flight.number);
+        self.begin(24, "chunk", n);
+        self.watch.digest.word(flight.link() << 8 | u64::from(flight.copy));
+        let busy = matches!(flight.message, ChunkMessage::Offer { .. }) && self.is_busy(n, number);
+        let host = &mut self.hosts[n];
+        let now = Instant(host.clock.local(self.watch.now));
+        let (from, message) = (NodeId(f as u64 + 1), flight.message);
+        match message {
+            ChunkMessage::Offer { .. }
+            | ChunkMessage::Data { .. }
+            | ChunkMessage::Cancel { .. } => {
+                if let Some(receiver) = &mut host.transfers.receiver {
+                    receiver.step(now, ReceiverInput::Busy(busy));
+                    receiver.step(now, ReceiverInput::Message { from, message });
+                }
+            }
+            answer => {
+                let sending = host.transfers.sending.iter_mut();
+                for sending in sending.filter(|sending| sending.sender.to() == from) {
+                    sending.sender.step(now, SenderInput::Message(answer.clone()));
+                }
+            }
+        }
+        self.drive_transfers(n);
+        true
+    }
+
+    /// A snapshot is here, whole and durable: the process of node `n` hears of it.
+    fn take_whole(&mut self, n: usize, received: ReceivedSnapshot) {
+        let ReceivedSnapshot { stage, meta, from, term, origin } = received;
+        let host = &mut self.hosts[n];
+        let node = host.id;
+        let part = host.disk.part.take().filter(|part| part.stage == stage);
+        let sent = |held: &&Snapshot| {
+            let same = |part: &Part| held.machine.encode() == part.bytes;
+            held.meta == meta && part.as_ref().is_some_and(same)
+        };
+        let Some(snapshot) = self.shelf.iter().find(sent).cloned() else {
+            let how = "a snapshot is called whole that is not what was sent";
+            self.watch.see(Observation::ContractBroken { node, how });
+            return;
+        };
+        self.watch.see(Observation::Met { mark: Mark::SnapshotInChunks });
+        let sender = self.place(from).map_or(n, usize::from);
+        if !self.crosses_epochs(sender, n, u64::MAX) {
+            let label = MessageLabel::plain(MessageKind::SNAPSHOT, term);
+            self.watch.see(Observation::Delivered { node, from, label: &label });
+        }
+        self.hosts[n].disk.staged.push((stage.0, snapshot));
+        let (stage, meta) = (stage.0, Box::new(meta));
+        if self.step(n, Input::SnapshotReceived { stage, meta, from, term, origin }, None) {
+            self.throw_away(n, stage);
+            self.tell_transfers(n);
+        }
+    }
+
+    /// Node `n` does not want what was received: its receiver hears once more how far it is.
+    pub(crate) fn throw_away(&mut self, n: usize, stage: u64) {
+        let host = &mut self.hosts[n];
+        host.disk.unstage(stage);
+        host.transfers.known = None;
+    }
+
+    /// Describes the data of a snapshot that will travel in chunks.
+    pub(crate) fn describe_data(&self, n: usize, snapshot: &mut Snapshot) {
+        if self.in_chunks(n) {
+            let bytes = snapshot.machine.encode();
+            snapshot.meta.digest = SnapshotDigest::of(&bytes);
+            snapshot.meta.size_bytes = bytes.len() as u64;
+        }
+    }
+}

@@ -1,0 +1,594 @@
+//! One node's host: starts the process, carries out its work, keeps its disk and machine.
+//!
+//! The host is what a user's driver would be, done right: writes in order on one
+//! lane, applying in order on the other, everything else at once. It also keeps the accounts that
+//! a contract can be held against: which tickets are open, which reads, which writes.
+
+use std::collections::VecDeque;
+
+use raft_core::{LogIndex, NodeId, PeerStatus, Role, SnapshotMeta, Term};
+
+use crate::world::{
+    Event, World,
+    clock::Clock,
+    node::chunks::Transfers,
+    node::driver::Halts,
+    node::overrides::Special,
+    observe::{Watch, differ},
+    queue::Class,
+};
+use crate::{
+    collections::FixedMap,
+    disk::{Disk, Write, latency},
+    oracle::{Observation, Published, coverage::Mark},
+    process::{
+        Answer, Changed, Effect, Ending, Entry, Input, NodeView, Stepped,
+        erased::{Erased, Running},
+    },
+    schedule::driver::ROOMY,
+    units::Ns,
+    workload::{
+        kv::Machine,
+        reads::{Level, ReadHow},
+    },
+    world::clients::history::Told,
+};
+
+/// Whom a ticket belongs to.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Asked {
+    pub(crate) client: u32,
+    pub(crate) attempt: u64,
+    pub(crate) op: u64,
+    /// The key of a read.
+    pub(crate) key: u32,
+    /// How a read was asked for.
+    pub(crate) how: ReadHow,
+    /// A read: the least index that may answer it.
+    pub(crate) least: LogIndex,
+    /// When the request came.
+    pub(crate) at: Ns,
+}
+
+/// Work on the apply lane.
+#[derive(Debug)]
+pub(crate) enum Lane {
+    Apply { entries: Vec<Entry>, first_ticket: Option<u64>, skipped: bool },
+    Role(Role, Term),
+    Take { id: u64, meta: Box<SnapshotMeta> },
+    Install(Box<SnapshotMeta>),
+}
+
+/// One node.
+#[derive(Debug)]
+pub(crate) struct Host {
+    pub(crate) id: NodeId,
+    pub(crate) process: Option<Running>,
+    pub(crate) shadow: Option<Running>,
+    pub(crate) shadowed: bool,
+    pub(crate) shadow_steps: u64,
+    /// Starts so far.
+    pub(crate) boot: u64,
+    /// It refused to start from its disk.
+    pub(crate) refused: bool,
+    /// It is not part of the healed core and starts no more.
+    pub(crate) outside: bool,
+    pub(crate) paused_until: Ns,
+    pub(crate) clock: Clock,
+    pub(crate) disk: Disk<u64>,
+    pub(crate) machine: Machine,
+    /// The label of the last entry applied.
+    pub(crate) label: u64,
+    /// The machine stands still at an entry it cannot apply.
+    pub(crate) machine_failed: bool,
+    /// Which life of its disk this is, from 1.
+    pub(crate) life: u64,
+    /// Its disk was lost, and its old life is still a member: it stays down.
+    pub(crate) gone: bool,
+    /// It could not vote when it went down.
+    pub(crate) mute: bool,
+    /// The protocol level it is started with.
+    pub(crate) level: u8,
+    /// What its store can take: 2 everything, 1 configurations only, 0 nothing.
+    pub(crate) capacity: u8,
+    /// An operator took it out of service in this boot.
+    pub(crate) disabled: bool,
+    /// Its next write fails.
+    pub(crate) write_fails: bool,
+    /// It has been given a reason to halt.
+    pub(crate) halts: Option<Halts>,
+    pub(crate) lane: VecDeque<Lane>,
+    pub(crate) applying: bool,
+    /// Batches begun in this boot.
+    pub(crate) batch: u64,
+    pub(crate) view: Box<NodeView>,
+    pub(crate) before: Box<NodeView>,
+    /// World time of the timer event that counts, and the local deadline it was made for.
+    pub(crate) timer_at: Ns,
+    pub(crate) timer_local: Ns,
+    pub(crate) timer_generation: u32,
+    pub(crate) tickets: FixedMap<u64, Asked>,
+    pub(crate) reads: FixedMap<u64, Asked>,
+    /// Operators' requests accepted and not ended.
+    pub(crate) operations: Vec<u64>,
+    /// The last of them that was a transfer.
+    pub(crate) transfer: Option<u64>,
+    /// Confirmed reads that wait for the machine.
+    pub(crate) ready: Vec<(LogIndex, Asked)>,
+    /// In what it is unlike the others.
+    pub(crate) special: Special,
+    /// Snapshots in chunks, on their way out and in.
+    pub(crate) transfers: Transfers,
+}
+
+impl Host {
+    pub(crate) fn new(id: NodeId, clock: Clock, shadowed: bool, level: u8) -> Self {
+        Self {
+            id,
+            process: None,
+            shadow: None,
+            shadowed,
+            shadow_steps: 0,
+            boot: 0,
+            refused: false,
+            outside: false,
+            paused_until: 0,
+            clock,
+            disk: Disk::new(),
+            machine: Machine::new(),
+            label: 0,
+            machine_failed: false,
+            life: 1,
+            gone: false,
+            mute: false,
+            level,
+            capacity: ROOMY,
+            disabled: false,
+            write_fails: false,
+            halts: None,
+            lane: VecDeque::new(),
+            applying: false,
+            batch: 0,
+            view: Box::default(),
+            before: Box::default(),
+            timer_at: Ns::MAX,
+            timer_local: Ns::MAX,
+            timer_generation: 0,
+            tickets: FixedMap::default(),
+            reads: FixedMap::default(),
+            operations: Vec::new(),
+            transfer: None,
+            ready: Vec::new(),
+            special: Special::default(),
+            transfers: Transfers::default(),
+        }
+    }
+
+    /// Whether it followed something as a witness, whatever that was: its machine has not seen it.
+    pub(crate) fn has_passed_over(&self) -> bool {
+        self.process.is_some() && self.view.applied > self.machine.applied()
+    }
+
+    /// Whether the disk by which the group knows it is lost.
+    pub(crate) const fn is_lost(&self) -> bool {
+        self.gone || self.special.seat.unannounced.is_some()
+    }
+
+    /// Whether it could not give a vote, or could not when it went down.
+    pub(crate) fn is_mute(&self) -> bool {
+        self.process.as_ref().map_or(self.mute, |process| !process.can_vote())
+    }
+
+    /// What it knows of its peers, if it leads.
+    pub(crate) fn peers(&self) -> Vec<PeerStatus> {
+        self.process.as_ref().map_or_else(Vec::new, |it| it.peers())
+    }
+
+    /// A write joined what every crash leaves: tell it and make it part of the disk.
+    pub(crate) fn publish(&mut self, watch: &mut Watch, write: Write<u64>) {
+        watch.see(Observation::PersistDurable {
+            node: self.id,
+            sequence: write.sequence,
+            hard: write.hard,
+            truncate_from: write.truncate_from,
+            entries: &write.ids,
+            snapshot: write.snapshot.as_ref().map(|(snapshot, keep_log)| Published {
+                index: snapshot.index(),
+                ids: &snapshot.ids,
+                keep_log: *keep_log,
+            }),
+        });
+        self.disk.publish(write);
+        let longest = &mut self.special.seat.longest;
+        *longest = self.disk.image.last().max(*longest);
+    }
+
+    /// Timer events in the queue no longer count.
+    pub(crate) fn timer_forgotten(&mut self) {
+        self.timer_at = Ns::MAX;
+        self.timer_local = Ns::MAX;
+        self.timer_generation = self.timer_generation.wrapping_add(1);
+    }
+
+    /// Whether `batch` is the one being applied.
+    pub(crate) fn is_applying(&self, batch: u64) -> bool {
+        self.applying && self.batch == batch
+    }
+
+    /// Nothing waits to be applied.
+    pub(crate) fn lane_empty(&self) -> bool {
+        self.lane.is_empty()
+    }
+}
+
+/// More outputs of one step than any system can mean.
+const OUTPUTS_MAX: usize = 100_000;
+
+impl World<'_> {
+    /// Gives `input` to node `n` and carries out what follows.
+    ///
+    /// Returns whether it was refused.
+    pub(crate) fn step(&mut self, n: usize, input: Input<Erased>, asked: Option<Asked>) -> bool {
+        let host = &mut self.hosts[n];
+        let Some(process) = &mut host.process else { return false };
+        let now = host.clock.local(self.watch.now);
+        let stepped = if let Some(shadow) = &mut host.shadow {
+            let twin = shadow.step(now, input.clone());
+            let stepped = process.step(now, input);
+            if twin.answer != stepped.answer || twin.log_from != stepped.log_from {
+                let node = host.id;
+                self.watch.see(Observation::ShadowDiffered { node, what: "answer to the input" });
+            }
+            stepped
+        } else {
+            process.step(now, input)
+        };
+        let refused = matches!(stepped.answer, Some(Answer::Refused { .. }));
+        self.drain(n, stepped, asked);
+        refused
+    }
+
+    /// Collects what node `n` asks for, reports what changed, then carries the work out.
+    pub(crate) fn drain(&mut self, n: usize, mut stepped: Stepped, asked: Option<Asked>) {
+        let host = &mut self.hosts[n];
+        let Some(process) = &mut host.process else { return };
+        let mut effects = core::mem::take(&mut self.effects);
+        process.poll_into(&mut effects, OUTPUTS_MAX);
+        if effects.len() == OUTPUTS_MAX {
+            let how = "it hands out work without end: `poll` never runs dry";
+            self.watch.see(Observation::ContractBroken { node: host.id, how });
+            return;
+        }
+        let settled = process.settled();
+        stepped.changed = stepped.changed.and(settled.changed);
+        stepped.log_from = match (stepped.log_from, settled.log_from) {
+            (Some(a), Some(b)) => Some(a.min(b)),
+            (a, b) => a.or(b),
+        };
+        if host.shadow.is_some() {
+            self.compare_shadow(n, &effects);
+        }
+        if let Some(shadow) = &mut self.hosts[n].shadow {
+            shadow.settled();
+        }
+        if self.kind.liberties.waits_for_disk {
+            self.tell_heard(n);
+        }
+        self.tell_configurations(n, &effects);
+        let unchanged = stepped.changed == Changed::default() && effects.is_empty();
+        if !unchanged || stepped.log_from.is_some() {
+            self.report_view(n, &stepped);
+        }
+        let struck = if self.moments.is_idle() {
+            None
+        } else {
+            self.strikes(n, &effects, asked.as_ref(), stepped.answer)
+        };
+        match (asked, stepped.answer) {
+            (Some(asked), Some(answer)) => self.take_answer(n, asked, answer),
+            (None, Some(Answer::Accepted(ticket))) => {
+                self.operated = true;
+                if ticket != 0 {
+                    self.watch.note(|| format!("operation {ticket} accepted"));
+                    self.hosts[n].operations.push(ticket);
+                }
+            }
+            _ => {}
+        }
+        if let Some(armed) = struck {
+            effects.truncate(armed.outputs_left());
+        }
+        if !effects.is_empty() {
+            for effect in effects.drain(..) {
+                self.execute(n, effect);
+            }
+        }
+        self.effects = effects;
+        if self.strict.on {
+            self.check_ages(n);
+        }
+        if let Some(armed) = struck {
+            self.strike(n, armed);
+        }
+        self.measure_store(n);
+        self.tell_transfers(n);
+        self.arm_timer(n);
+    }
+
+    /// Tells which messages node `n` took out of its queue.
+    fn tell_heard(&mut self, n: usize) {
+        let host = &mut self.hosts[n];
+        let node = host.id;
+        while let Some((from, label)) = host.process.as_mut().and_then(|it| it.heard()) {
+            self.watch.see(Observation::Delivered { node, from, label: &label });
+        }
+    }
+
+    fn report_view(&mut self, n: usize, stepped: &Stepped) {
+        let host = &mut self.hosts[n];
+        let Some(process) = &host.process else { return };
+        core::mem::swap(&mut host.view, &mut host.before);
+        process.view(&mut host.view);
+        let (before, after) = (&host.before, &host.view);
+        let mut changed = differ(before, after);
+        let node = host.id;
+        if before.base != after.base {
+            let base = after.base;
+            // What a snapshot without data stands for is what is committed there.
+            let ids = self
+                .ids_below(n, base.index)
+                .unwrap_or_else(|| self.watch.oracles_of(node).committed_ids(base.index).into());
+            self.watch.see(Observation::Based { node, base, ids: &ids });
+        }
+        let host = &mut self.hosts[n];
+        let Some(process) = &host.process else { return };
+        let (before, after) = (&host.before, &host.view);
+        if let Some(from) = stepped.log_from {
+            // What lies below the base is a snapshot's, and was told with it.
+            let from = from.max(after.base.index.next());
+            changed = changed.and(Changed::LOG);
+            self.scratch.clear();
+            process.log_from(from, &mut self.scratch);
+            for entry in &self.scratch {
+                self.watch.digest.word(entry.hash);
+            }
+            let leading = before.role == Role::Leader
+                && after.role == Role::Leader
+                && before.term == after.term;
+            let entries = self.scratch.as_slice();
+            self.watch.see(Observation::Log { node, from, entries, leading });
+        }
+        if changed == Changed::default() {
+            return;
+        }
+        if before.role != after.role {
+            self.net.nth[n].clear();
+            host.special.role_since = self.watch.now;
+        }
+        self.progress |= changed.any(Changed::COMMIT.and(Changed::APPLIED).and(Changed::LOG));
+        self.watch.digest_view(node, changed, after);
+        self.watch.see(Observation::View { node, boot: host.boot, changed, before, after });
+        if !self.strict.on {
+            return;
+        }
+        if changed.any(Changed::COMMIT) {
+            host.special.commits.push((self.watch.now, after.commit));
+            self.at_work.committed(after.commit, self.watch.now);
+            self.check_data_copies(n);
+            self.check_leaving(n);
+            self.check_readiness(n);
+        }
+        if changed.any(Changed::CONFIGURATION.and(Changed::LOG)) {
+            self.check_voice(n);
+            self.check_witness_appends(n);
+        }
+        if changed.any(Changed::PEERS) {
+            self.check_portions(n);
+        }
+    }
+
+    /// Remembers or passes on the immediate answer to a request.
+    fn take_answer(&mut self, n: usize, asked: Asked, answer: Answer) {
+        match answer {
+            Answer::Accepted(ticket) => {
+                let read = self.history.is_read(asked.op);
+                if !read {
+                    self.check_room(n);
+                    if matches!(self.hosts[n].view.role, Role::Candidate | Role::PreCandidate) {
+                        self.watch.see(Observation::Met { mark: Mark::ProposalKept });
+                    }
+                }
+                let host = &mut self.hosts[n];
+                let open = if read { &mut host.reads } else { &mut host.tickets };
+                let taken = open.insert(ticket, asked).is_some();
+                let node = host.id;
+                if taken {
+                    let how = format!("ticket {ticket} was given out twice");
+                    self.watch.see(Observation::ContractBroken { node, how: &how });
+                }
+                self.watch.note(|| format!("operation {} accepted", asked.op));
+                if read && asked.how.level == Level::Lease {
+                    self.watch.see(Observation::LeaseRead { op: asked.op, node });
+                }
+                self.watch.see(Observation::OpAccepted { op: asked.op, node });
+            }
+            Answer::Refused { why, hint } => {
+                self.watch.note(|| format!("operation {} refused: {why}", asked.op));
+                self.note_refusal(n, asked.op, why);
+                let hint = hint.and_then(|node| self.place(node));
+                self.respond(n, asked, Told::Refused(hint));
+            }
+        }
+    }
+
+    fn execute(&mut self, n: usize, effect: Effect<Erased>) {
+        match effect {
+            Effect::Persist { ack, hard, truncate_from, entries, snapshot } => {
+                if let Some(publish) = &snapshot {
+                    // A witness describes its snapshot by itself; one that was sent must be new enough.
+                    let (own, index) = (publish.stage.is_none(), publish.meta.index());
+                    self.hosts[n].special.owes_snapshot.take_if(|owed| own || index >= *owed);
+                }
+                let snapshot = snapshot.and_then(|publish| self.published(n, *publish));
+                self.hand_to_disk(n, ack, hard, truncate_from, entries, snapshot);
+            }
+            Effect::TakeSnapshot { id, meta } => {
+                self.note_wanted(n, meta.index());
+                self.hosts[n].special.owes_snapshot = None;
+                self.hosts[n].lane.push_back(Lane::Take { id, meta });
+                self.run_lane(n);
+            }
+            Effect::InstallSnapshot { meta } => {
+                let (node, index) = (self.hosts[n].id, meta.index());
+                self.watch.see(Observation::InstallHanded { node, index });
+                self.hosts[n].lane.push_back(Lane::Install(meta));
+                self.run_lane(n);
+            }
+            Effect::SendSnapshot { id, to, term, origin, meta } => {
+                self.ship(n, id, to, (term, origin), &meta);
+            }
+            Effect::DiscardSnapshot { stage } => self.throw_away(n, stage),
+            Effect::CompactTo(index) => self.compact(n, index),
+            Effect::Admitted { deferred, ticket } => {
+                let Some(asked) = self.end_ticket(n, deferred, false) else { return };
+                self.check_room(n);
+                self.watch.see(Observation::Met { mark: Mark::ProposalWaited });
+                self.hosts[n].tickets.insert(ticket, asked);
+            }
+            Effect::OperationEnded { ticket, done } => self.operation_ended(n, ticket, done),
+            Effect::Send { to, message } => self.send(n, to, message),
+            Effect::Apply { entries, first_ticket, skipped } => {
+                let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
+                let (first, last) = (first.position.index, last.position.index);
+                let host = &mut self.hosts[n];
+                self.watch.note(|| format!("apply {first} to {last}"));
+                self.watch.see(Observation::ApplyHanded { node: host.id, first, last });
+                if self.strict.on && host.lane.iter().any(|work| matches!(work, Lane::Install(_))) {
+                    let how = "it hands out entries before the snapshot below them is installed";
+                    self.watch.see(Observation::ContractBroken { node: host.id, how });
+                }
+                host.lane.push_back(Lane::Apply { entries, first_ticket, skipped });
+                self.run_lane(n);
+            }
+            Effect::RoleChanged { role, term } => {
+                self.hosts[n].lane.push_back(Lane::Role(role, term));
+                self.run_lane(n);
+            }
+            Effect::ReadReady { ticket, index, staleness } => {
+                self.on_read_ready(n, ticket, index, staleness);
+            }
+            Effect::ReadFailed { ticket } => {
+                let Some(asked) = self.end_ticket(n, ticket, true) else { return };
+                let node = self.hosts[n].id;
+                self.watch.see(Observation::ReadFailed { op: asked.op, node });
+                self.respond(n, asked, Told::Refused(None));
+            }
+            Effect::Ended { first_ticket, count, how } => {
+                for ticket in first_ticket..first_ticket.saturating_add(count) {
+                    let Some(asked) = self.end_ticket(n, ticket, false) else { return };
+                    let told = match how {
+                        Ending::Superseded => Told::Superseded,
+                        Ending::Unknown(_) => Told::Unknown,
+                        Ending::Refused(why) => {
+                            self.note_refusal(n, asked.op, why);
+                            Told::Refused(None)
+                        }
+                    };
+                    self.respond(n, asked, told);
+                }
+            }
+            Effect::ReadEntries { id, first, last, bytes_max } => {
+                self.count_read(n, id);
+                self.check_piece(n, first, last);
+                let host = &mut self.hosts[n];
+                self.watch.see(Observation::ReadEntries { node: host.id, first, last });
+                let op = host.disk.identify(host.id.0, host.boot, latency::READ, first.0, last.0);
+                let boot = host.boot;
+                let at = self.watch.now.saturating_add(self.disk_time(&op));
+                let (node, first, last) = (n as u8, first.0, last.0);
+                let event = Event::ReadDone { node, boot, id, first, last, bytes_max };
+                self.push(at, Class::Storage, u64::from(node), id, event);
+            }
+            Effect::Told(news) => self.on_news(n, *news),
+            Effect::Rebuild => {
+                self.crash(n, false);
+                self.boot_soon(n);
+            }
+            Effect::Halted(why) => {
+                let reason = self.hosts[n].halts.take();
+                if reason.is_some() {
+                    self.check_all_ended(n);
+                } else {
+                    let node = self.hosts[n].id;
+                    self.watch.see(Observation::Stopped { node, why: &why });
+                }
+                // After a failed write nobody knows how much of the rest is on disk.
+                self.crash(n, reason == Some(Halts::WriteFailed));
+                let down = self.schedule.plan.knobs.election_ns;
+                let at = self.watch.now.saturating_add(down);
+                let event = Event::Boot { node: n as u8, again_after: 0, down: 0 };
+                self.push(at, Class::World, n as u64, 0, event);
+            }
+        }
+    }
+
+    /// Takes the ticket out of the open ones; reports one that is not open.
+    pub(crate) fn end_ticket(&mut self, n: usize, ticket: u64, read: bool) -> Option<Asked> {
+        let host = &mut self.hosts[n];
+        let open = if read { &mut host.reads } else { &mut host.tickets };
+        let asked = open.remove(&ticket);
+        if asked.is_none() {
+            let what = if read { "read" } else { "proposal" };
+            let how = format!("{what} ticket {ticket} ended although it is not open");
+            let node = host.id;
+            self.watch.see(Observation::ContractBroken { node, how: &how });
+        }
+        asked
+    }
+
+    /// Sees to it that a timer event comes no later than the process's deadline.
+    pub(crate) fn arm_timer(&mut self, n: usize) {
+        let host = &mut self.hosts[n];
+        let Some(deadline) = host.process.as_ref().and_then(|it| it.deadline()) else { return };
+        // A later deadline leaves the earlier event in place; it re-arms when it comes.
+        if deadline < host.timer_local {
+            let at = host.clock.world(deadline).max(self.watch.now);
+            host.timer_at = at;
+            host.timer_local = deadline;
+            host.timer_generation = host.timer_generation.wrapping_add(1);
+            let generation = host.timer_generation;
+            let event = Event::Timer { node: n as u8, generation };
+            self.push(at, Class::Timer, n as u64, 0, event);
+        }
+    }
+
+    /// A timer event came. Whether the process was due.
+    pub(crate) fn on_timer(&mut self, n: usize, generation: u32) -> bool {
+        let host = &mut self.hosts[n];
+        if host.timer_generation != generation {
+            return false;
+        }
+        host.timer_forgotten();
+        let local = host.clock.local(self.watch.now);
+        let Some(deadline) = host.process.as_ref().and_then(|it| it.deadline()) else {
+            return false;
+        };
+        if deadline > local {
+            self.arm_timer(n);
+            return false;
+        }
+        self.begin(2, "timer", n);
+        self.step(n, Input::Tick, None);
+        // A process that does not move its deadline is asked again a little later, not for ever
+        // at the same instant.
+        let host = &mut self.hosts[n];
+        if host.timer_at == self.watch.now {
+            host.timer_generation = host.timer_generation.wrapping_add(1);
+            let generation = host.timer_generation;
+            let at = self.watch.now.saturating_add(1000);
+            host.timer_at = at;
+            self.push(at, Class::Timer, n as u64, 0, Event::Timer { node: n as u8, generation });
+        }
+        true
+    }
+}

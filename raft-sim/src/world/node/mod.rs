@@ -1,0 +1,10 @@
+//! The simulated host of each node: its process, disk, state machine and work queues.
+
+pub(super) mod boots;
+pub(super) mod chunks;
+pub(super) mod driver;
+pub(super) mod host;
+pub(super) mod overrides;
+pub(super) mod queues;
+pub(super) mod shadow;
+pub(super) mod snapshots;

@@ -1,0 +1,92 @@
+//! Shadows: a second instance of a process, fed the same inputs.
+//!
+//! A process that draws on anything but its inputs soon says something else than its
+//! twin does. Some nodes of a run have one, and everything both say and show is compared.
+
+use crate::{
+    oracle::Observation,
+    process::{Effect, NodeView, erased::Erased},
+    world::{World, observe::first_difference},
+};
+
+/// Room for what is compared.
+#[derive(Debug, Default)]
+pub(crate) struct Compared {
+    twins: Vec<Effect<Erased>>,
+    own: NodeView,
+    view: NodeView,
+}
+
+/// Whether two outputs are equal in every field. The frequent ones are compared as they are.
+fn is_same(a: &Effect<Erased>, b: &Effect<Erased>) -> bool {
+    match (a, b) {
+        (Effect::Send { to, message }, Effect::Send { to: other_to, message: other }) => {
+            to == other_to && message.is_same(other)
+        }
+        (
+            Effect::Apply { entries: a, first_ticket: a_ticket, skipped: a_skipped },
+            Effect::Apply { entries: b, first_ticket: b_ticket, skipped: b_skipped },
+        ) => a == b && a_ticket == b_ticket && a_skipped == b_skipped,
+        (
+            Effect::Persist {
+                ack: a_ack,
+                hard: a_hard,
+                truncate_from: a_from,
+                entries: a,
+                snapshot: None,
+            },
+            Effect::Persist {
+                ack: b_ack,
+                hard: b_hard,
+                truncate_from: b_from,
+                entries: b,
+                snapshot: None,
+            },
+        ) => a_ack == b_ack && a_hard == b_hard && a_from == b_from && a == b,
+        _ => format!("{a:?}") == format!("{b:?}"),
+    }
+}
+
+impl World<'_> {
+    /// Compares what node `n` and its shadow made of the same input.
+    pub(crate) fn compare_shadow(&mut self, n: usize, effects: &[Effect<Erased>]) {
+        let host = &mut self.hosts[n];
+        let (Some(process), Some(shadow)) = (&host.process, &mut host.shadow) else { return };
+        let Compared { twins, own, view } = &mut self.compared;
+        shadow.poll_into(twins, effects.len() + 1);
+        let differs = |at: &usize| !twins.get(*at).is_some_and(|twin| is_same(&effects[*at], twin));
+        let mut what = (0..effects.len())
+            .find(differs)
+            .map(|at| format!("output {:?} against {:?}", effects[at], twins.get(at)));
+        if let Some(extra) = twins.get(effects.len()) {
+            what.get_or_insert(format!("one output more: {extra:?}"));
+        }
+        twins.clear();
+        if !process.names_writes_as(&**shadow) {
+            what.get_or_insert("the name of a write".to_owned());
+        }
+        process.view(own);
+        shadow.view(view);
+        if let Some(field) = first_difference(own, view) {
+            what.get_or_insert(format!("view: {field}"));
+        }
+        if process.deadline() != shadow.deadline() {
+            what.get_or_insert("deadline".to_owned());
+        }
+        host.shadow_steps += 1;
+        if let Some(what) = what {
+            let node = host.id;
+            self.watch.see(Observation::ShadowDiffered { node, what: &what });
+        }
+    }
+
+    /// Tells how many comparisons the shadow of node `n` has passed.
+    pub(crate) fn report_shadow(&mut self, n: usize) {
+        let host = &mut self.hosts[n];
+        let steps = core::mem::take(&mut host.shadow_steps);
+        if steps > 0 {
+            let node = host.id;
+            self.watch.see(Observation::ShadowAgreed { node, steps });
+        }
+    }
+}

@@ -1,0 +1,329 @@
+//! Snapshots on their way: from the machine to disk, from a disk to a peer, into a machine.
+//!
+//! A snapshot is captured in one moment of the apply lane and takes its time to become durable; it
+//! travels like a large message, which may be lost, late or doubled; the receiver stages it before
+//! its process hears of it. The bytes are the machine itself, so what oracles compare is the real
+//! state. Thesis §5.
+
+use std::sync::Arc;
+
+use raft_core::{LogIndex, NodeId, Origin, SnapshotMeta, Term};
+
+use crate::{
+    disk::latency,
+    oracle::Observation,
+    process::{EntryId, Input, MessageKind, MessageLabel, Publish, Snapshot},
+    schedule::{MessageId, plan::Axis},
+    units::Ns,
+    workload::kv::Machine,
+    world::{Event, World, phases::Stage, queue::Class},
+};
+
+/// Domain of keyed choices: does taking a snapshot fail?
+const CHOOSE_TAKE: u64 = 0x21;
+/// Domain of keyed choices: is a receiver overloaded?
+const CHOOSE_REFUSE: u64 = 0x22;
+
+/// A snapshot under way to a peer.
+#[derive(Clone, Debug)]
+pub(crate) struct Shipment {
+    /// Sender, by position, and its boot.
+    pub(crate) from: u8,
+    pub(crate) boot: u64,
+    /// Receiver, by position.
+    pub(crate) to: u8,
+    /// The request.
+    pub(crate) id: u64,
+    /// The sender's term, cluster and epoch.
+    pub(crate) term: Term,
+    pub(crate) origin: Origin,
+    /// It is an extra copy.
+    pub(crate) copy: bool,
+    pub(crate) snapshot: Snapshot,
+}
+
+impl World<'_> {
+    /// The machine of node `n` stands where a snapshot is wanted: capture it and write it in the
+    /// background.
+    pub(crate) fn capture(&mut self, n: usize, id: u64, meta: &SnapshotMeta) {
+        let host = &mut self.hosts[n];
+        let (node, index) = (host.id, meta.index());
+        if host.machine.applied() != index {
+            let at = host.machine.applied();
+            let how = format!("it wants a snapshot of {index} while its machine stands at {at}");
+            self.watch.see(Observation::ContractBroken { node, how: &how });
+            return;
+        }
+        let ids: Vec<EntryId> = host.disk.ids.iter().take(index.0 as usize).copied().collect();
+        let machine = Arc::new(self.machine_with_data(n, id));
+        let digest = machine.digest();
+        self.watch.see(Observation::SnapshotCaptured { node, meta, machine: digest });
+        let mut meta = meta.clone();
+        meta.digest = digest;
+        meta.size_bytes = machine.size_bytes();
+        let mut snapshot = Snapshot { meta, machine, ids: Arc::new(ids) };
+        self.describe_data(n, &mut snapshot);
+        let host = &mut self.hosts[n];
+        let op = host.disk.identify(node.0, host.boot, latency::SNAPSHOT, index.0, index.0);
+        let boot = host.boot;
+        let at = self.watch.now.saturating_add(self.disk_time(&op).saturating_mul(4));
+        let event = Event::SnapshotDone { node: n as u8, boot, id, snapshot: Box::new(snapshot) };
+        self.push(at, Class::Storage, n as u64, id, event);
+    }
+
+    /// The snapshot that node `n` wrote in the background is durable, or failed.
+    pub(crate) fn on_snapshot_done(&mut self, n: usize, id: u64, snapshot: Snapshot) {
+        let key = self.hosts[n].id.0 << 32 ^ self.hosts[n].boot << 16 ^ id;
+        if self.goes_wrong(CHOOSE_TAKE, key, self.schedule.plan.snapshots.fail_one_in) {
+            self.axes[Axis::Snapshots as usize].injected += 1;
+            self.step(n, Input::SnapshotFailed { id }, None);
+            return;
+        }
+        let host = &mut self.hosts[n];
+        let newest = host.disk.image.snapshot.as_ref().map_or(LogIndex::ZERO, Snapshot::index);
+        let (digest, size_bytes) = (snapshot.meta.digest, snapshot.meta.size_bytes);
+        if self.kind.liberties.carries_snapshots {
+            let mut named = snapshot.clone();
+            (named.meta.digest, named.meta.size_bytes) = (digest, size_bytes);
+            self.shelf.push(named);
+        }
+        let host = &mut self.hosts[n];
+        if snapshot.index() > newest {
+            host.disk.image.snapshot = Some(snapshot);
+            host.special.restarts = 0;
+        }
+        self.snapshots_taken += 1;
+        self.step(n, Input::SnapshotTaken { id, digest, size_bytes }, None);
+    }
+
+    /// Whether node `n` has too much to do for the transfer that is offered under `key`.
+    pub(crate) fn is_busy(&self, n: usize, key: u64) -> bool {
+        let refuse = self.schedule.plan.snapshots.refuse_one_in;
+        self.goes_wrong(CHOOSE_REFUSE, self.hosts[n].id.0 << 48 ^ key, refuse)
+    }
+
+    /// Whether one of the `one_in` snapshots that fail is this one. None is after healing: a sender
+    /// waits longer after each failure, and that would outlast the time to recover.
+    fn goes_wrong(&self, choice: u64, key: u64, one_in: u32) -> bool {
+        let chance = u64::from(one_in);
+        self.stage == Stage::Chaos && chance > 0 && self.fates.choose(choice, key, chance) == 0
+    }
+
+    /// Node `n` wants its newest snapshot brought to `to`.
+    pub(crate) fn ship(
+        &mut self,
+        n: usize,
+        id: u64,
+        to: NodeId,
+        (term, origin): (Term, Origin),
+        meta: &SnapshotMeta,
+    ) {
+        self.note_supply(n, id, to, meta.index());
+        let host = &self.hosts[n];
+        let (from, boot) = (host.id, host.boot);
+        let Some(t) = self.place(to) else { return };
+        if host.transfers.is_sending(id) {
+            return;
+        }
+        let held = host.disk.image.snapshot.clone();
+        let Some(snapshot) = held.filter(|held| held.meta.position == meta.position) else {
+            // Another one was published since: that is a failure like any other.
+            let at = self.watch.now.saturating_add(1);
+            self.push(
+                at,
+                Class::Storage,
+                n as u64,
+                id,
+                Event::ShipFailed { node: n as u8, boot, id },
+            );
+            return;
+        };
+        if self.send_in_chunks(n, id, to, (term, origin), &snapshot) {
+            return;
+        }
+        let kind = MessageKind::SNAPSHOT.0;
+        let nth = self.net.nth[n].next([to.0 << 8 | u64::from(kind), term.0, meta.index().0]);
+        let name = MessageId {
+            from: from.0,
+            to: to.0,
+            kind,
+            term: term.0,
+            first: 0,
+            last: meta.index().0,
+            nth,
+        };
+        let fate = self.fates.message(&name, self.watch.now);
+        self.count_axes(fate.axes);
+        // A transfer is many messages long.
+        let long = |delay: Ns| delay.saturating_mul(4).saturating_add(1);
+        if fate.lost || self.net.links.is_cut(n, usize::from(t)) {
+            let at = self.watch.now.saturating_add(self.schedule.plan.knobs.election_ns);
+            self.push(
+                at,
+                Class::Storage,
+                n as u64,
+                id,
+                Event::ShipFailed { node: n as u8, boot, id },
+            );
+            return;
+        }
+        let shipment =
+            Shipment { from: n as u8, boot, to: t, id, term, origin, copy: false, snapshot };
+        let link = (n as u64) << 8 | u64::from(t);
+        for copy in fate.copies_ns.iter().take(usize::from(fate.copies)) {
+            let at = self.watch.now.saturating_add(long(*copy));
+            let copy = Box::new(Shipment { copy: true, ..shipment.clone() });
+            self.push(at, Class::Network, link, id, Event::SnapshotArrives(copy));
+        }
+        let at = self.watch.now.saturating_add(long(fate.delay_ns));
+        self.push(at, Class::Network, link, id, Event::SnapshotArrives(Box::new(shipment)));
+    }
+
+    /// A snapshot arrives at a peer, which stages it.
+    pub(crate) fn on_snapshot_arrives(&mut self, shipment: Box<Shipment>) -> bool {
+        let n = usize::from(shipment.to);
+        if let Some(at) = self.deferred(n) {
+            let link = u64::from(shipment.from) << 8 | u64::from(shipment.to);
+            let id = shipment.id;
+            self.push(at, Class::Network, link, id, Event::SnapshotArrives(shipment));
+            return false;
+        }
+        let Shipment { from, boot, id, term, origin, copy, snapshot, .. } = *shipment;
+        let (f, sender) = (usize::from(from), self.hosts[usize::from(from)].id);
+        if self.hosts[n].process.is_none() || self.net.links.is_cut(f, n) {
+            if !copy && self.is_boot(f, boot) {
+                self.begin(17, "ship-failed", f);
+                self.report_unsent(f, id, false);
+                return true;
+            }
+            return false;
+        }
+        let key = self.hosts[n].id.0 << 32 ^ snapshot.index().0 << 8 ^ id;
+        let refuse = self.schedule.plan.snapshots.refuse_one_in;
+        if !copy && self.goes_wrong(CHOOSE_REFUSE, key, refuse) {
+            self.axes[Axis::Snapshots as usize].injected += 1;
+            if self.is_boot(f, boot) {
+                self.begin(17, "ship-failed", f);
+                self.report_unsent(f, id, true);
+                return true;
+            }
+            return false;
+        }
+        self.begin(16, "snapshot-arrives", n);
+        self.watch.digest.word(snapshot.index().0);
+        let label = MessageLabel::plain(MessageKind::SNAPSHOT, term);
+        let node = self.hosts[n].id;
+        if !self.crosses_epochs(f, n, u64::MAX) {
+            self.watch.see(Observation::Delivered { node, from: sender, label: &label });
+        }
+        let meta = Box::new(snapshot.meta.clone());
+        let stage = self.hosts[n].disk.stage(snapshot);
+        let received = Input::SnapshotReceived { stage, meta, from: sender, term, origin };
+        if self.step(n, received, None) {
+            self.throw_away(n, stage);
+        }
+        if !copy && self.is_boot(f, boot) {
+            self.report_sent(f, id);
+        }
+        true
+    }
+
+    /// The snapshot that a write publishes, with its data; without any, one that stands for what
+    /// is committed at its index and holds an empty machine.
+    pub(crate) fn published(&mut self, n: usize, publish: Publish) -> Option<(Snapshot, bool)> {
+        let Publish { stage, meta, keep_log } = publish;
+        if meta.lacks_data() {
+            self.check_letting_go(n);
+        }
+        let snapshot = match stage {
+            Some(stage) => {
+                let host = &mut self.hosts[n];
+                let node = host.id;
+                let Some(staged) = host.disk.unstage(stage) else {
+                    let how = format!("it publishes stage {stage}, which is not there");
+                    self.watch.see(Observation::ContractBroken { node, how: &how });
+                    return None;
+                };
+                staged
+            }
+            None if self.kind.liberties.carries_snapshots => self.carried(n, &meta)?,
+            None => {
+                let judge = self.watch.oracles_of(self.hosts[n].id);
+                let ids = judge.committed_ids(meta.index());
+                let mut machine = Machine::new();
+                machine.skip_to(meta.index());
+                Snapshot { meta, machine: Arc::new(machine), ids: Arc::new(ids) }
+            }
+        };
+        Some((snapshot, keep_log))
+    }
+
+    /// The snapshot that came to node `n` in a message and is `meta`, as it says.
+    fn carried(&mut self, n: usize, meta: &SnapshotMeta) -> Option<Snapshot> {
+        let same = |held: &&Snapshot| {
+            held.meta.position == meta.position && held.meta.digest == meta.digest
+        };
+        let held = self.shelf.iter().find(same).cloned();
+        if held.is_none() {
+            let (node, at) = (self.hosts[n].id, meta.position);
+            let how = format!("it installs a snapshot of {at} with data that nobody took there");
+            self.watch.see(Observation::ContractBroken { node, how: &how });
+        }
+        held.map(|held| Snapshot { meta: meta.clone(), ..held })
+    }
+
+    /// Node `n` needs its log no longer up to `index`.
+    pub(crate) fn compact(&mut self, n: usize, index: LogIndex) {
+        let host = &mut self.hosts[n];
+        let node = host.id;
+        self.watch.note(|| format!("compact to {index}"));
+        self.note_let_go(n, index);
+        self.check_retention(n, index);
+        let host = &mut self.hosts[n];
+        if host.special.keeps_all {
+            return;
+        }
+        if let Err(how) = host.disk.compact_to(index) {
+            self.watch.see(Observation::ContractBroken { node, how: &how });
+        }
+    }
+
+    /// The machine of node `n` becomes the snapshot on its disk. Whether it did.
+    pub(crate) fn install(&mut self, n: usize, meta: &SnapshotMeta) -> bool {
+        let host = &mut self.hosts[n];
+        let (node, index) = (host.id, meta.index());
+        let newest = host.disk.image.snapshot.as_ref();
+        let held = newest.into_iter().chain(&host.disk.older);
+        let Some(snapshot) = held.into_iter().find(|held| held.index() == index).cloned() else {
+            if newest.is_some_and(|newest| newest.index() > index) {
+                // A newer one has taken its place while this waited, and is next.
+                return false;
+            }
+            let how = format!("it installs a snapshot of {index} that its disk does not hold");
+            self.watch.see(Observation::ContractBroken { node, how: &how });
+            return false;
+        };
+        let from = host.machine.applied();
+        host.machine = (*snapshot.machine).clone();
+        host.label = meta.label;
+        host.machine_failed = false;
+        host.special.machine_replaced();
+        host.special.hollow_machine = meta.lacks_data();
+        // Without data there is no state to compare.
+        let machine = (!meta.lacks_data()).then(|| host.machine.digest());
+        self.snapshots_installed += 1;
+        self.watch.see(Observation::Installed { node, index, machine });
+        self.install_above(n, from, meta);
+        true
+    }
+
+    /// The ids of what stands below the base of node `n`'s log in memory, when a snapshot under
+    /// way or on disk has that position.
+    pub(crate) fn ids_below(&self, n: usize, index: LogIndex) -> Option<Arc<Vec<EntryId>>> {
+        let disk = &self.hosts[n].disk;
+        let staged = disk.staged.iter().map(|(_, snapshot)| snapshot);
+        let open = disk.open.iter().filter_map(|write| write.snapshot.as_ref().map(|(s, _)| s));
+        let held = disk.image.snapshot.iter();
+        staged.chain(open).chain(held).find(|s| s.index() == index).map(|s| Arc::clone(&s.ids))
+    }
+}

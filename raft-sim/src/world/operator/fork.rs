@@ -1,0 +1,195 @@
+//! Forks: at the end of a run a copy of a disk begins a group of its own, and must know as much.
+//!
+//! The copy is driven alone, by a loop as small as a driver can be: a quick disk, a
+//! quick machine, nobody to hear it. It elects itself, commits what it was given, and its machine
+//! must come through the very state that the node it was taken from is in.
+
+use raft_core::{Incarnation, LogIndex, SnapshotMeta};
+
+use crate::{
+    disk::Disk,
+    oracle::{Observation, coverage::Mark},
+    process::{
+        Effect, Entry, Input, Snapshot, Start,
+        erased::{Erased, Family, Running},
+    },
+    units::Ns,
+    workload::kv::Machine,
+    world::World,
+};
+
+/// Inputs after which a fork that has not come to its end never will.
+const STEPS_MAX: u64 = 1 << 20;
+
+/// A copy that runs alone.
+struct Alone {
+    process: Running,
+    disk: Disk<u64>,
+    machine: Machine,
+    now: Ns,
+}
+
+impl World<'_> {
+    /// Forks the disk of node `n`, which has applied everything that is committed.
+    pub(crate) fn fork(&mut self, n: usize) {
+        let host = &self.hosts[n];
+        let (node, upto, state) = (host.id, host.machine.applied(), host.machine.digest());
+        let alone = Alone::of(self.family, &self.start_of(n));
+        match alone.and_then(|alone| alone.reaches(upto, state)) {
+            Ok(()) => self.watch.see(Observation::Met { mark: Mark::DiskForked }),
+            Err(why) => {
+                let how = format!("a fork of its disk {why}");
+                self.watch.see(Observation::ContractBroken { node, how: &how });
+            }
+        }
+    }
+}
+
+impl Alone {
+    /// A fork of the disk that `start` names.
+    fn of(family: Family, start: &Start<'_>) -> Result<Self, String> {
+        let (hard, decree) = (family.fork)(start, 1)?;
+        let mut disk = Disk::new();
+        disk.image = start.image.clone();
+        disk.image.hard = hard;
+        disk.image.entries.push(decree);
+        let incarnation = Incarnation(start.incarnation.0 + 1);
+        let start = Start { incarnation, boot: start.boot + 1, image: &disk.image, ..*start };
+        let process =
+            (family.boot)(&start).map_err(|refused| format!("does not start: {}", refused.0))?;
+        let now = start.now;
+        disk.begin_boot();
+        let machine = disk.image.machine();
+        Ok(Self { process, disk, machine, now })
+    }
+
+    /// Runs until the machine stands at `upto`, and compares its state.
+    fn reaches(mut self, upto: LogIndex, state: u64) -> Result<(), String> {
+        let mut steps = 0;
+        while self.machine.applied() < upto {
+            steps += 1;
+            if steps > STEPS_MAX {
+                return Err(format!("stands still at {} of {upto}", self.machine.applied()));
+            }
+            match self.process.poll() {
+                Some(effect) => self.execute(effect, upto)?,
+                None => {
+                    let deadline = self.process.deadline();
+                    self.now = deadline.ok_or("waits for nothing")?.max(self.now);
+                    self.process.step(self.now, Input::Tick);
+                }
+            }
+        }
+        let same = self.machine.applied() == upto && self.machine.digest() == state;
+        if same { Ok(()) } else { Err(format!("is in another state at {upto}")) }
+    }
+
+    fn execute(&mut self, effect: Effect<Erased>, upto: LogIndex) -> Result<(), String> {
+        let input = match effect {
+            Effect::Persist { ack, hard, truncate_from, entries, snapshot } => {
+                if snapshot.is_some() {
+                    return Err("publishes a snapshot that nobody sent".to_owned());
+                }
+                self.disk.hand_out(ack, hard, truncate_from, entries, None)?;
+                self.disk.complete(self.disk.sequence);
+                while let Some(write) = self.disk.next_durable() {
+                    self.disk.publish(write);
+                }
+                Input::Persisted(ack)
+            }
+            Effect::Apply { entries, skipped, .. } => {
+                // Beyond is what only the fork has.
+                for entry in entries.iter().filter(|entry| entry.position.index <= upto) {
+                    self.apply(entry, skipped);
+                }
+                let Some(last) = entries.last() else { return Ok(()) };
+                Input::Applied(last.position.index)
+            }
+            Effect::InstallSnapshot { meta } => self.install(&meta)?,
+            Effect::ReadEntries { id, first, last, bytes_max } => {
+                let entries = self.disk.read(first.0, last.0, bytes_max);
+                Input::EntriesRead { id, entries }
+            }
+            Effect::TakeSnapshot { id, .. } => Input::SnapshotFailed { id },
+            Effect::Halted(why) => return Err(format!("halts: {why}")),
+            Effect::Rebuild => return Err("wants its machine made anew".to_owned()),
+            Effect::CompactTo(index) => return self.disk.compact_to(index),
+            _ => return Ok(()),
+        };
+        self.process.step(self.now, input);
+        Ok(())
+    }
+
+    fn apply(&mut self, entry: &Entry, skipped: bool) {
+        let index = entry.position.index;
+        if entry.kind == Entry::COMMAND && !skipped {
+            self.machine.apply(index, &entry.payload);
+        } else {
+            self.machine.skip(index);
+        }
+    }
+
+    fn install(&mut self, meta: &SnapshotMeta) -> Result<Input<Erased>, String> {
+        let held = self.disk.image.snapshot.as_ref();
+        let held = held.filter(|held| Snapshot::index(held) == meta.index());
+        let held = held.ok_or("installs a snapshot that its disk does not hold")?;
+        self.machine = (*held.machine).clone();
+        Ok(Input::Applied(meta.index()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use raft_core::{LogPosition, NodeId, Term};
+
+    use super::*;
+    use crate::{
+        process::{DiskImage, HardRecord, core::Core},
+        schedule::swarm,
+    };
+
+    #[test]
+    fn a_fork_that_knows_less_or_other_things_is_seen() {
+        let entry = |index: u64| Entry {
+            position: LogPosition::new(Term(1), LogIndex(index)),
+            kind: if index == 1 { Entry::NOOP } else { Entry::COMMAND },
+            stamp: 0,
+            label: 0,
+            payload: if index == 1 { Bytes::new() } else { Bytes::from(vec![index as u8; 20]) },
+        };
+        let image = DiskImage {
+            hard: HardRecord { term: Term(1), ..HardRecord::default() },
+            entries: (1..=4).map(entry).collect(),
+            ..DiskImage::default()
+        };
+        let mut machine = Machine::new();
+        machine.skip(LogIndex(1));
+        for at in 2..=4 {
+            machine.apply(LogIndex(at), &entry(at).payload);
+        }
+        let plan = swarm::plan("calm", 1).unwrap();
+        let start = Start {
+            node: NodeId(2),
+            voters: &[NodeId(1), NodeId(2), NodeId(3)],
+            incarnation: Incarnation(1),
+            boot: 1,
+            seed: 1,
+            now: 0,
+            plan: &plan,
+            command_bytes_max: 64,
+            level: None,
+            variant: 0,
+            image: &image,
+        };
+        let reaches = |start: &Start<'_>, state| {
+            Alone::of(Family::of::<Core>(), start).unwrap().reaches(LogIndex(4), state)
+        };
+        assert_eq!(reaches(&start, machine.digest()), Ok(()));
+        let other = reaches(&start, machine.digest() ^ 1).unwrap_err();
+        assert_eq!(other, "is in another state at 4");
+        let less = DiskImage { entries: (1..=3).map(entry).collect(), ..image.clone() };
+        let less = reaches(&Start { image: &less, ..start }, machine.digest());
+        assert!(less.is_err(), "its own decree stands at 4");
+    }
+}

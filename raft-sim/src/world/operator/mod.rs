@@ -1,0 +1,6 @@
+//! The simulated operator, who bootstraps the group, replaces disks and recovers from a lost majority.
+
+pub(super) mod bootstrap;
+pub(super) mod fork;
+pub(super) mod recover;
+pub(super) mod replace_disk;
