@@ -1,19 +1,20 @@
-//! `zoo`: known bugs put into a copy of our own source, and hunted until found.
+//! The `zoo` command: plants known bugs in a copy of the core and fuzzes until each is found.
 //!
-//! The naive system shows that oracles can speak; the zoo shows that the bugs other
-//! people shipped would not have survived here, in the code that we ship.
+//! The naive system shows that each oracle can fire. The zoo shows that the simulator finds
+//! realistic bugs in the code that we ship.
 
+mod build;
 mod patch;
-mod tree;
 
 use std::{
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Stdio,
 };
 
-use patch::Patch;
+use build::{Builder, Program};
+use patch::PatchFile;
+use raft_patch::Workspace;
 use serde_json::{Value, json};
-use tree::Tree;
 
 use crate::{
     cli::{
@@ -29,19 +30,19 @@ use crate::{
     report::json::decimal,
 };
 
-/// Seeds of the first attempt; each further one doubles what has been run.
+/// The number of seeds in the first batch. Each further batch doubles the total.
 const FIRST_SEEDS: u64 = 64;
 
-/// What became of one patch.
-struct Hunted {
-    patch: Patch,
-    killed: Option<Killed>,
+/// The result of fuzzing with one patch.
+struct Outcome {
+    patch: PatchFile,
+    killed: Option<Finding>,
     seeds: u64,
     wall_ms: u64,
 }
 
-/// Who killed it.
-struct Killed {
+/// The first violation that a patch caused.
+struct Finding {
     oracle: String,
     seed: u64,
     reason: String,
@@ -51,7 +52,7 @@ struct Killed {
 /// Runs the command.
 ///
 /// # Errors
-/// Bad arguments, patches that do not apply or build, files that cannot be written.
+/// Fails if an argument is invalid, a patch does not apply or compile, or a file cannot be written.
 pub(super) fn run(args: &ZooArgs) -> Result<Exit, CliError> {
     let jobs = resolve::jobs(args.jobs)?;
     if !args.tree.join("raft-sim/Cargo.toml").is_file() {
@@ -66,21 +67,21 @@ pub(super) fn run(args: &ZooArgs) -> Result<Exit, CliError> {
     let patches = patch::load(&zoo, &args.patches)?;
     let interrupt = Interrupt::listen();
     files::prepare(&work)?;
-    let tree = Tree::new(&args.tree, &absolute(&work)?);
+    let work = absolute(&work)?;
 
-    // All anchors first: a patch that has rotted should not cost an hour to notice.
-    for patch in &patches {
-        tree.refresh()?;
-        patch.apply(tree.root())?;
+    // All anchors are checked first, so that an outdated patch is reported before the long build.
+    for file in &patches {
+        let malformed = |why| CliError::Malformed { path: file.file_name(), why };
+        file.patch().apply(&args.tree).map_err(|error| malformed(error.to_string()))?;
     }
     let quiet = args.output.quiet;
     if args.dry_run {
-        tree.refresh()?;
         if !quiet {
             print::result(&format!("{} patches apply", patches.len()))?;
         }
         return Ok(if patches.is_empty() { Exit::Vacuous } else { Exit::Clean });
     }
+    let mut builder = Builder::new(Workspace::new(&args.tree, &work), &patches);
     let mut all = Vec::new();
     for patch in patches {
         if let Some(exit) = interrupt.exit() {
@@ -89,19 +90,17 @@ pub(super) fn run(args: &ZooArgs) -> Result<Exit, CliError> {
         if !quiet {
             print::note(&format!("{}: {}", patch.id, patch.about));
         }
-        let out = absolute(&work)?.join("out").join(&patch.id);
-        let hunted = hunt(&tree, patch, &out, jobs, &interrupt)?;
+        let out = work.join("out").join(&patch.id);
+        let outcome = hunt(&builder.program(&patch)?, patch, &out, jobs, &interrupt)?;
         if !quiet && !args.output.json {
-            print::result(&told(&hunted))?;
+            print::result(&describe(&outcome))?;
         }
-        all.push(hunted);
+        all.push(outcome);
     }
-    // The copy is left as the source is, so nobody builds a bug by accident.
-    tree.refresh()?;
     if let Some(exit) = interrupt.exit() {
         return Ok(exit);
     }
-    let survived = all.iter().filter(|hunted| hunted.killed.is_none()).count();
+    let survived = all.iter().filter(|outcome| outcome.killed.is_none()).count();
     let exit = if all.is_empty() {
         Exit::Vacuous
     } else if survived > 0 {
@@ -128,42 +127,37 @@ fn absolute(path: &Path) -> Result<PathBuf, CliError> {
 }
 
 fn hunt(
-    tree: &Tree,
-    patch: Patch,
+    program: &Program,
+    patch: PatchFile,
     out: &Path,
     jobs: usize,
     interrupt: &Interrupt,
-) -> Result<Hunted, CliError> {
-    tree.refresh()?;
-    patch.apply(tree.root())?;
-    tree.build(&patch.system)?;
+) -> Result<Outcome, CliError> {
     let watch = Stopwatch::start();
     let mut seeds = 0;
     let mut killed = None;
     while killed.is_none() && seeds < patch.seeds_max && !interrupt.raised() {
         let end = (seeds * 2).max(FIRST_SEEDS).min(patch.seeds_max);
-        killed = fuzz(tree, out, (&patch, seeds, end), jobs)?;
+        killed = fuzz(program, out, (&patch, seeds, end), jobs)?;
         seeds = end;
     }
-    Ok(Hunted { patch, killed, seeds, wall_ms: watch.millis() })
+    Ok(Outcome { patch, killed, seeds, wall_ms: watch.millis() })
 }
 
-/// One campaign of the patched program on seeds `first` to `end`.
+/// Fuzzes the seeds `first..end` with the patched program, and returns the first finding.
 fn fuzz(
-    tree: &Tree,
+    program: &Program,
     out: &Path,
-    (patch, first, end): (&Patch, u64, u64),
+    (patch, first, end): (&PatchFile, u64, u64),
     jobs: usize,
-) -> Result<Option<Killed>, CliError> {
+) -> Result<Option<Finding>, CliError> {
     let failed = |why: String| CliError::Internal(format!("the patched program: {why}"));
-    let output = Command::new(tree.program())
-        .arg("fuzz")
+    let output = program
+        .fuzz_command()
         .args(["--seeds", &format!("{first}..{end}"), "--jobs", &jobs.to_string()])
         .args(["--system", &patch.system])
         .args(patch.profile.iter().flat_map(|profile| ["--profile", profile]))
         .args(["--fail-fast", "--json", "--quiet", "--no-vacuity-gate", "--shrink-events", "0"])
-        // What the code breaks as it is says nothing of the patch.
-        .args(tree.known())
         .arg("--out")
         .arg(out)
         .stdin(Stdio::null())
@@ -171,11 +165,11 @@ fn fuzz(
         .map_err(|error| failed(error.to_string()))?;
     match output.status.code() {
         Some(0 | 3) => return Ok(None),
-        // Broken code may also be undeterministic, or break its own replay: it is found all the same.
+        // A bug also counts as found if it makes the run nondeterministic or breaks its replay.
         Some(1 | 5 | 6) => {}
         code => {
-            let said = String::from_utf8_lossy(&output.stderr);
-            return Err(failed(format!("ended with {code:?}: {said}")));
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            return Err(failed(format!("it exited with {code:?}: {stderr}")));
         }
     }
     let report: Value = serde_json::from_slice(&output.stdout)
@@ -187,18 +181,18 @@ fn fuzz(
     };
     if finding.is_none() {
         let why = report.get("first_internal").and_then(Value::as_str).unwrap_or("no finding");
-        return Err(failed(format!("ended with {:?}: {why}", output.status.code())));
+        return Err(failed(format!("it exited with {:?}: {why}", output.status.code())));
     }
-    Ok(Some(Killed {
+    Ok(Some(Finding {
         oracle: text("oracle"),
         seed: finding.and_then(|f| f.pointer("/seeds/0")).and_then(Value::as_u64).unwrap_or(first),
         reason: text("reason"),
-        command: text("command"),
+        command: program.with_switch(&text("command")),
     }))
 }
 
-fn told(hunted: &Hunted) -> String {
-    let Hunted { patch, killed, seeds, wall_ms } = hunted;
+fn describe(outcome: &Outcome) -> String {
+    let Outcome { patch, killed, seeds, wall_ms } = outcome;
     match killed {
         None => format!(
             "SURVIVED {} ({}): not found in {seeds} seeds, {} s",
@@ -226,8 +220,8 @@ fn told(hunted: &Hunted) -> String {
     }
 }
 
-fn to_json(hunted: &Hunted) -> Value {
-    let killed = hunted.killed.as_ref().map(|killed| {
+fn to_json(outcome: &Outcome) -> Value {
+    let killed = outcome.killed.as_ref().map(|killed| {
         json!({
             "oracle": killed.oracle,
             "seed": killed.seed,
@@ -236,13 +230,13 @@ fn to_json(hunted: &Hunted) -> Value {
         })
     });
     json!({
-        "id": hunted.patch.id,
-        "bug": hunted.patch.bug,
-        "about": hunted.patch.about,
-        "expected": hunted.patch.oracle,
-        "seeds": hunted.seeds,
-        "seeds_max": hunted.patch.seeds_max,
-        "wall_s": decimal(&seconds(hunted.wall_ms)),
+        "id": outcome.patch.id,
+        "bug": outcome.patch.bug,
+        "about": outcome.patch.about,
+        "expected": outcome.patch.oracle,
+        "seeds": outcome.seeds,
+        "seeds_max": outcome.patch.seeds_max,
+        "wall_s": decimal(&seconds(outcome.wall_ms)),
         "killed": killed,
     })
 }

@@ -1,65 +1,45 @@
-//! A zoo patch: a known bug as anchored replacements of our own source.
-//!
-//! A diff rots with every line that moves. An anchor is a piece of text that must
-//! occur exactly once in its file: it survives what does not concern it, and when it no longer
-//! matches, that is an error with a name instead of a mutant that quietly is none.
+//! The files of the zoo: each describes one bug and how the simulator is expected to find it.
 
 use std::path::{Component, Path, PathBuf};
 
+use raft_patch::{Hunk, Patch};
 use serde::Deserialize;
 
-use crate::{
-    cli::error::CliError, collections::Order, files, oracle::OracleId, trace::document::typed,
-};
+use crate::{cli::error::CliError, files, oracle::OracleId, trace::document::typed};
 
-/// File name ending of patches.
+/// The suffix of the name of a patch file.
 const ENDING: &str = ".patch.toml";
 
-/// One patch.
+/// The contents of a patch file.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Patch {
-    /// Name, the file's name without its ending.
+pub(super) struct PatchFile {
+    /// The name of the patch, which equals the file name without its suffix.
     pub(super) id: String,
-    /// Row of docs/ZOO.md, or of docs/LIMITS.md where nobody's bug is known.
+    /// The origin of the bug, for example an issue of another project.
     pub(super) bug: String,
-    /// One sentence.
+    /// One sentence that describes the bug.
     pub(super) about: String,
-    /// The oracle that should speak first.
+    /// The rule that is expected to report the bug.
     pub(super) oracle: String,
-    /// Which system shows it; the node alone if it does not say.
+    /// The system under test that shows the bug. The default is `core`.
     #[serde(default = "default_system")]
     pub(super) system: String,
-    /// Profile of the seeds; the system's own if it does not say.
+    /// The fault profile. The default is the system's default profile.
     pub(super) profile: Option<String>,
-    /// It must be found within this many seeds.
+    /// The number of seeds within which the bug must be found.
     pub(super) seeds_max: u64,
-    /// What changes.
     #[serde(rename = "hunk")]
-    pub(super) hunks: Vec<Hunk>,
+    hunks: Vec<Hunk>,
 }
 
 fn default_system() -> String {
     "core".to_owned()
 }
 
-/// One replacement.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Hunk {
-    /// File, from the workspace's root.
-    pub(super) file: String,
-    /// Text that occurs exactly once in it.
-    pub(super) anchor: String,
-    /// What stands there instead.
-    pub(super) replacement: String,
-}
-
-/// All patches of a folder whose id contains one of `wanted` (all if there is none), by id.
-///
-/// # Errors
-/// A folder or file that cannot be read, a patch that is not well formed.
-pub(super) fn load(folder: &Path, wanted: &[String]) -> Result<Vec<Patch>, CliError> {
+/// Reads the patch files of `folder` whose id contains one of `wanted`, sorted by id. If `wanted`
+/// is empty, all files are returned.
+pub(super) fn load(folder: &Path, wanted: &[String]) -> Result<Vec<PatchFile>, CliError> {
     let entries = std::fs::read_dir(folder).map_err(|error| CliError::Unreadable {
         path: folder.to_path_buf(),
         why: error.to_string(),
@@ -68,7 +48,7 @@ pub(super) fn load(folder: &Path, wanted: &[String]) -> Result<Vec<Patch>, CliEr
         .filter_map(|entry| entry.ok().map(|entry| entry.path()))
         .filter(|path| path.to_string_lossy().ends_with(ENDING))
         .collect();
-    paths.order();
+    paths.sort();
     let mut patches = Vec::new();
     for path in paths {
         let patch = parse(&path, &files::read(&path)?)?;
@@ -79,26 +59,30 @@ pub(super) fn load(folder: &Path, wanted: &[String]) -> Result<Vec<Patch>, CliEr
     Ok(patches)
 }
 
-fn parse(path: &Path, text: &str) -> Result<Patch, CliError> {
+fn parse(path: &Path, text: &str) -> Result<PatchFile, CliError> {
     let malformed = |why: String| CliError::Malformed { path: path.to_path_buf(), why };
     let table = text.parse::<toml::Table>().map_err(|error| malformed(error.to_string()))?;
     let value = serde_json::to_value(table).map_err(|error| malformed(error.to_string()))?;
-    let patch: Patch = typed(&value).map_err(malformed)?;
-    let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
-    if name != Some(format!("{}{ENDING}", patch.id)) {
-        return Err(malformed(format!("id `{}` is not the file's name", patch.id)));
+    let patch: PatchFile = typed(&value).map_err(malformed)?;
+    if !path.ends_with(patch.file_name()) {
+        return Err(malformed(format!(
+            "the id `{}` is not the file's name; rename the patch or the file",
+            patch.id
+        )));
     }
     if !OracleId::ALL.iter().any(|id| id.name() == patch.oracle) {
         return Err(malformed(format!("no oracle is named `{}`", patch.oracle)));
     }
     if patch.hunks.is_empty() || patch.seeds_max == 0 {
-        return Err(malformed("needs at least one hunk and one seed".to_owned()));
+        return Err(malformed(
+            "a patch needs at least one hunk, and `seeds_max` must be above 0".to_owned(),
+        ));
     }
     for hunk in &patch.hunks {
         let inside = Path::new(&hunk.file).components().all(|c| matches!(c, Component::Normal(_)));
         if !inside || hunk.anchor.trim().is_empty() || hunk.anchor == hunk.replacement {
             return Err(malformed(format!(
-                "hunk on `{}`: needs a path inside the workspace, an anchor that is not blank, \
+                "the hunk for `{}` needs a path inside the workspace, an anchor that is not blank, \
                  and a replacement that differs from it",
                 hunk.file
             )));
@@ -107,40 +91,13 @@ fn parse(path: &Path, text: &str) -> Result<Patch, CliError> {
     Ok(patch)
 }
 
-impl Patch {
-    /// Applies all hunks to the tree at `root`, or none.
-    ///
-    /// # Errors
-    /// Names patch, file and how often the anchor occurred.
-    pub(super) fn apply(&self, root: &Path) -> Result<(), CliError> {
-        let mut changed: Vec<(PathBuf, String)> = Vec::new();
-        for hunk in &self.hunks {
-            let path = root.join(&hunk.file);
-            let known = changed.iter().position(|(other, _)| *other == path);
-            let before = match known {
-                Some(at) => changed.swap_remove(at).1,
-                None => files::read(&path)?,
-            };
-            let after = hunk.replace(&before).map_err(|count| CliError::Malformed {
-                path: PathBuf::from(format!("{}{ENDING}", self.id)),
-                why: format!(
-                    "its anchor occurs {count} times in `{}`, and must occur exactly once; the \
-                     source has moved on: choose an anchor that fits it. The anchor is:\n{}",
-                    hunk.file, hunk.anchor
-                ),
-            })?;
-            changed.push((path, after));
-        }
-        changed.iter().try_for_each(|(path, text)| files::write(path, text.as_bytes()))
+impl PatchFile {
+    pub(super) fn patch(&self) -> Patch {
+        Patch { id: self.id.clone(), hunks: self.hunks.clone() }
     }
-}
 
-impl Hunk {
-    fn replace(&self, text: &str) -> Result<String, usize> {
-        match text.matches(self.anchor.as_str()).count() {
-            1 => Ok(text.replacen(self.anchor.as_str(), &self.replacement, 1)),
-            count => Err(count),
-        }
+    pub(super) fn file_name(&self) -> PathBuf {
+        format!("{}{ENDING}", self.id).into()
     }
 }
 
@@ -148,7 +105,7 @@ impl Hunk {
 mod tests {
     use std::path::Path;
 
-    use super::{Patch, parse};
+    use super::parse;
 
     const GOOD: &str = r#"
 id = "two-hunks"
@@ -172,34 +129,8 @@ anchor = "two();\n    three"
 replacement = "four"
 "#;
 
-    fn good() -> Patch {
-        parse(Path::new("two-hunks.patch.toml"), GOOD).unwrap()
-    }
-
     #[test]
-    fn hunks_apply_one_after_the_other() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("a.rs");
-        std::fs::write(&file, "{\n    one();\n    three();\n}\n").unwrap();
-        good().apply(folder.path()).unwrap();
-        assert_eq!(std::fs::read_to_string(&file).unwrap(), "{\n    four();\n}\n");
-    }
-
-    #[test]
-    fn an_anchor_that_does_not_match_once_changes_nothing_and_says_so() {
-        for (text, count) in [("", 0), ("    one();\n    one();\n", 2)] {
-            let folder = tempfile::tempdir().unwrap();
-            let file = folder.path().join("a.rs");
-            std::fs::write(&file, text).unwrap();
-            let error = good().apply(folder.path()).unwrap_err().to_string();
-            assert!(error.contains("two-hunks.patch.toml"), "{error}");
-            assert!(error.contains(&format!("{count} times in `a.rs`")), "{error}");
-            assert_eq!(std::fs::read_to_string(&file).unwrap(), text);
-        }
-    }
-
-    #[test]
-    fn malformed_patches_are_refused_with_the_reason() {
+    fn malformed_patches_are_rejected_with_the_reason() {
         let cases = [
             ("oracle = \"log-matching\"", "oracle = \"nobody\"", "no oracle is named `nobody`"),
             ("seeds_max = 10", "seeds_max = 0", "at least one"),

@@ -1,7 +1,7 @@
-//! What is known of each mutant, a line of JSON for each.
+//! The recorded results, stored as one line of JSON per mutant.
 //!
-//! A record counts while the source file and the mutant are what they were. What
-//! survived counts only while the tests are the same too: another script may notice it.
+//! A record is valid while the mutant and its source file are unchanged. Changes to the tests do
+//! not invalidate it, so use `--retry` to test the survivors against a new script.
 
 use std::{
     fmt,
@@ -14,54 +14,55 @@ use serde::{Deserialize, Serialize};
 
 use crate::list::{self, Mutant};
 
-/// What became of a mutant.
+/// The result of running the tests against a mutant.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, PartialEq, Eq)]
-pub(crate) enum Fate {
-    /// Scripts fail.
+pub(crate) enum Outcome {
+    /// At least one scenario script fails.
     KilledByScripts,
-    /// No script fails, a unit test does.
+    /// No script fails, but a unit test does.
     KilledByUnitTests,
-    /// A test does not end, or brings the process down.
+    /// A test hangs or crashes the test program.
     Hangs,
-    /// Nothing notices.
+    /// All tests pass.
     Survived,
-    /// It is no program: it shows nothing.
+    /// The mutant does not compile, so it proves nothing about the tests.
     DoesNotCompile,
 }
 
-impl Fate {
+impl Outcome {
     pub(crate) fn is_killed(self) -> bool {
         matches!(self, Self::KilledByScripts | Self::KilledByUnitTests | Self::Hangs)
     }
 }
 
-impl fmt::Display for Fate {
+impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::KilledByScripts => "killed by scripts",
             Self::KilledByUnitTests => "killed by unit tests",
-            Self::Hangs => "killed by a test that did not end",
+            Self::Hangs => "killed by a test that hangs",
             Self::Survived => "SURVIVED",
             Self::DoesNotCompile => "DOES NOT COMPILE",
         })
     }
 }
 
-/// One line.
+/// The result for one mutant.
 #[derive(Clone, Debug, Serialize, Deserialize, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) id: String,
     pub(crate) area: String,
-    /// Of the source file.
+    /// The hash of the source file.
     source: u64,
-    /// Of anchor and replacement.
+    /// The hash of the anchor and the replacement.
     change: u64,
-    pub(crate) fate: Fate,
-    /// The tests that fail.
+    #[serde(alias = "fate")]
+    pub(crate) outcome: Outcome,
+    /// The names of the tests that fail.
     pub(crate) by: Vec<String>,
 }
 
-/// FNV-1a: the same on every machine.
+/// Computes an FNV-1a hash, which is the same on every platform and Rust version.
 fn hash(parts: &[&str]) -> u64 {
     let bytes = parts.iter().flat_map(|part| part.bytes().chain([0xff]));
     bytes.fold(0xcbf2_9ce4_8422_2325, |sum, byte| {
@@ -70,14 +71,14 @@ fn hash(parts: &[&str]) -> u64 {
 }
 
 impl Record {
-    /// `text` is the source file without the mutant.
-    pub(crate) fn new(mutant: &Mutant, text: &str, fate: Fate, by: Vec<String>) -> Self {
+    /// Creates a record. `text` is the source file before the mutant is applied.
+    pub(crate) fn new(mutant: &Mutant, text: &str, outcome: Outcome, by: Vec<String>) -> Self {
         Self {
             id: mutant.id.clone(),
             area: mutant.area.clone(),
             source: hash(&[text]),
             change: hash(&[&mutant.anchor, &mutant.replacement]),
-            fate,
+            outcome,
             by,
         }
     }
@@ -109,10 +110,10 @@ impl State {
         Ok(Self { path: path.to_owned(), records })
     }
 
-    /// What is known of `mutant` in the sources below `root`.
-    pub(crate) fn of(&self, mutant: &Mutant, root: &Path) -> Option<&Record> {
+    /// Returns the newest record of `mutant` that is valid for the sources below `root`.
+    pub(crate) fn record_of(&self, mutant: &Mutant, root: &Path) -> Option<&Record> {
         let text = list::read(&root.join(&mutant.file)).ok()?;
-        let now = Record::new(mutant, &text, Fate::Survived, Vec::new());
+        let now = Record::new(mutant, &text, Outcome::Survived, Vec::new());
         let same = |r: &&Record| r.id == now.id && r.source == now.source && r.change == now.change;
         self.records.iter().rev().find(same)
     }
@@ -138,8 +139,8 @@ mod tests {
 
     #[test]
     fn a_record_counts_for_the_same_source_only_and_half_a_line_is_forgotten() {
-        let top = std::env::temp_dir().join(format!("raft-mutants-state-{}", std::process::id()));
-        fs::create_dir_all(&top).expect("made");
+        let directory = tempfile::tempdir().unwrap();
+        let top = directory.path();
         fs::write(top.join("a.rs"), "a < b").expect("written");
         let mutant = Mutant {
             id: "m".into(),
@@ -152,19 +153,18 @@ mod tests {
         };
         let path = top.join("state/known.jsonl");
         let mut sut = State::read(&path).expect("nothing yet");
-        assert!(sut.of(&mutant, &top).is_none());
+        assert!(sut.record_of(&mutant, top).is_none());
         let by = vec!["election/x".to_owned()];
-        sut.add(Record::new(&mutant, "a < b", Fate::KilledByScripts, by)).expect("added");
+        sut.add(Record::new(&mutant, "a < b", Outcome::KilledByScripts, by)).expect("added");
         let text = list::read(&path).expect("there");
         fs::write(&path, format!("{text}{{\"id\":\"half")).expect("written");
 
         let sut = State::read(&path).expect("read");
-        assert_eq!(sut.of(&mutant, &top).map(|r| r.fate), Some(Fate::KilledByScripts));
+        assert_eq!(sut.record_of(&mutant, top).map(|r| r.outcome), Some(Outcome::KilledByScripts));
         assert_eq!(list::read(&path).expect("there"), text, "the half line is gone");
         let other = Mutant { replacement: "==".into(), ..mutant.clone() };
-        assert!(sut.of(&other, &top).is_none(), "another change");
+        assert!(sut.record_of(&other, top).is_none(), "another change");
         fs::write(top.join("a.rs"), "a < b ").expect("written");
-        assert!(sut.of(&mutant, &top).is_none(), "another source");
-        fs::remove_dir_all(top).expect("removed");
+        assert!(sut.record_of(&mutant, top).is_none(), "another source");
     }
 }
