@@ -48,7 +48,6 @@ pub mod shrink;
 mod smaller;
 pub mod summary;
 pub mod trial;
-pub(crate) mod watched;
 
 use std::{ops::ControlFlow, path::PathBuf, sync::Arc};
 
@@ -59,6 +58,7 @@ use divergence::Divergence;
 use finding::{Finding, Findings};
 use gate::Vacuous;
 use known::Known;
+pub(crate) use pool::watched;
 use recipe::Recipe;
 use trial::{Ended, Failure, Trial};
 

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-/// Seconds for one line; below what a whole step may take, see `fuzz/watched.rs`.
+/// Seconds for one line; below what a whole step may take, see `fuzz/pool/watched.rs`.
 const LIMIT_S: u32 = 5;
 const LOOK: Duration = Duration::from_millis(100);
 

@@ -183,7 +183,7 @@ mod tests {
         let mut text = String::new();
         for seed in 0..1_500 {
             let plan = swarm::plan("harsh", seed).unwrap();
-            for fault in crate::schedule::timed::draw_faults(&plan, seed) {
+            for fault in crate::schedule::generate::timed::draw_faults(&plan, seed) {
                 let value = serde_json::to_value(&fault.fault).unwrap();
                 assert_eq!(Fault::read(&value).unwrap(), fault.fault);
                 text.push_str(&value.to_string());

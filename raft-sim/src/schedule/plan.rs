@@ -6,6 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::is_default;
 pub use crate::units::Chance;
 use crate::units::Ns;
 
@@ -475,11 +476,6 @@ pub struct Plan {
     /// The founding of the group.
     #[serde(default, skip_serializing_if = "is_default")]
     pub founding: FoundingPlan,
-}
-
-/// What a plan does not say stays unsaid when it is written again.
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }
 
 impl Plan {

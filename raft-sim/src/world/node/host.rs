@@ -25,7 +25,7 @@ use crate::{
         Answer, Changed, Effect, Ending, Entry, Input, NodeView, Stepped,
         erased::{Erased, Running},
     },
-    schedule::driver::ROOMY,
+    schedule::generate::driver::ROOMY,
     units::Ns,
     workload::{
         kv::Machine,

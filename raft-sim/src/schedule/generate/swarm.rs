@@ -14,19 +14,19 @@ use crate::{
         token::SeedToken,
     },
     schedule::{
-        Schedule, admission,
+        Schedule,
         axes::AxisChoice,
-        driver,
-        focus::Focus,
-        harsh,
-        harsh::HARSH,
-        leanings::{self, Leanings},
-        operate, ops,
+        generate::{
+            admission, driver,
+            focus::Focus,
+            harsh::{self, HARSH},
+            leanings::{self, Leanings},
+            operate, ops, timed,
+        },
         plan::{
             Axis, DiskPlan, Knobs, NetPlan, OperatePlan, Plan, PoisonPlan, RecoveryPlan,
             ReplacePlan, SnapshotPlan, TimedPlan, VersionPlan, WorkPlan,
         },
-        timed,
     },
     units::{Chance, Ns},
 };
@@ -494,7 +494,7 @@ mod tests {
     #[test]
     fn golden_plan() {
         let plan = plan("default", 0x00c0_ffee).unwrap();
-        expect_test::expect_file!["../../testdata/plans/rs1-default-00c0ffee.json"]
+        expect_test::expect_file!["../../../testdata/plans/rs1-default-00c0ffee.json"]
             .assert_eq(&(serde_json::to_string_pretty(&plan).unwrap() + "\n"));
     }
 }

@@ -9,8 +9,8 @@ use crate::{
     schedule::{
         Fault, Operation,
         check::TIME_MAX_NS,
+        generate::timed::times,
         plan::{DisablePlan, Plan, PolicyPlan, PressurePlan, UnreachablePlan},
-        timed::times,
     },
     units::Ns,
 };

@@ -7,11 +7,11 @@
 use core::time::Duration;
 use std::{sync::Arc, thread};
 
-use super::{
-    guard::{self, Crash},
-    inbox::{Deserted, Inbox},
-};
 use crate::{
+    fuzz::{
+        guard::{self, Crash},
+        inbox::{Deserted, Inbox},
+    },
     outcome::{RunOptions, RunOutcome},
     schedule::Schedule,
     system::{HANGS, System, cut_short},
@@ -19,22 +19,22 @@ use crate::{
 };
 
 /// How often whoever waits looks up.
-pub(super) const LOOK: Duration = Duration::from_millis(100);
+pub(crate) const LOOK: Duration = Duration::from_millis(100);
 /// Looks without any progress after which a run is given up.
-pub(super) const PATIENCE: u32 = 100;
+pub(crate) const PATIENCE: u32 = 100;
 /// The same where the run is known to hang.
 const PATIENCE_AGAIN: u32 = 10;
 
 /// Counts how long a run stands still.
 #[derive(Debug, Default)]
-pub(super) struct Stillness {
+pub(crate) struct Stillness {
     seen: Option<(u64, u64, u64)>,
     looks: u32,
 }
 
 impl Stillness {
     /// Looks at `place`; for how many looks nothing has moved there.
-    pub(super) fn look(&mut self, place: &Place) -> u32 {
+    pub(crate) fn look(&mut self, place: &Place) -> u32 {
         let now = place.busy();
         let still = now.is_some() && now == self.seen;
         let looks = if still { self.looks + 1 } else { 0 };
@@ -43,7 +43,7 @@ impl Stillness {
     }
 
     /// What the run hangs in, which stood still for so long.
-    pub(super) fn hangs(&self, waited: Duration) -> Crash {
+    pub(crate) fn hangs(&self, waited: Duration) -> Crash {
         let (event, at_ns, node) = self.seen.unwrap_or_default();
         let message = format!("{HANGS}: no event ended for {} s", waited.as_secs());
         Crash { message, node, event, at_ns, ..Crash::default() }
@@ -102,7 +102,7 @@ pub(crate) fn run(
 }
 
 /// The same run with its trace, up to a panic if there is one; nothing if it hangs.
-pub(super) fn traced(
+pub(crate) fn traced(
     system: &System,
     schedule: &Schedule,
     options: &RunOptions,
@@ -113,7 +113,7 @@ pub(super) fn traced(
 }
 
 /// The run that hung in `crash`, once more with its trace up to there.
-pub(super) fn traced_again(
+pub(crate) fn traced_again(
     system: &System,
     schedule: &Schedule,
     options: &RunOptions,
@@ -179,7 +179,7 @@ enum Word<T> {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the run itself is on one thread")]
-pub(super) fn spawn(work: impl FnOnce() + Send + 'static) {
+pub(crate) fn spawn(work: impl FnOnce() + Send + 'static) {
     // A thread that hangs cannot be waited for, so none is.
     drop(thread::spawn(Box::new(work) as Box<dyn FnOnce() + Send>));
 }

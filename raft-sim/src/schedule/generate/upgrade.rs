@@ -11,8 +11,8 @@ use crate::{
     random::stream::Stream,
     schedule::{
         Fault,
+        generate::timed::{last_fault_ns, times},
         plan::Plan,
-        timed::{last_fault_ns, times},
     },
     units::Ns,
 };

@@ -4,6 +4,8 @@
 //! adds the results up sees them as if one thread had done all. A worker may be at most a window
 //! ahead of the oldest unfinished piece, so nothing piles up behind a slow run.
 
+pub(crate) mod watched;
+
 use std::{
     ops::ControlFlow,
     sync::{Condvar, Mutex, MutexGuard, PoisonError},

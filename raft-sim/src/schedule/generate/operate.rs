@@ -9,8 +9,8 @@ use crate::{
     random::stream::Stream,
     schedule::{
         Expectation, Fault, Operation,
+        generate::timed::times,
         plan::{ConditionPlan, FoundingPlan, Plan},
-        timed::times,
     },
     units::Ns,
 };

@@ -5,10 +5,9 @@ use crate::{
     random::stream::{Purpose, Stream},
     schedule::{
         Fault, Operation,
-        focus::Focus,
+        generate::{focus::Focus, timed::times},
         plan::{Axis, Plan},
         strike::{Moment, Oddity, Strike, Tuning},
-        timed::times,
     },
     units::Ns,
 };

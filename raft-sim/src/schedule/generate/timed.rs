@@ -10,10 +10,12 @@ use crate::{
     schedule::{
         Fault, TimedFault,
         check::TIME_MAX_NS,
-        driver, harsh, operate,
-        partition::{Shape, draw_shape, isolate},
+        generate::{
+            driver, harsh, operate,
+            partition::{Shape, draw_shape, isolate},
+            upgrade,
+        },
         plan::Plan,
-        upgrade,
     },
     units::Ns,
 };

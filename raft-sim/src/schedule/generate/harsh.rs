@@ -9,11 +9,13 @@ use crate::{
     random::stream::{Purpose, Stream},
     schedule::{
         Fault, Operation,
-        focus::Focus,
-        leanings::{self, Leanings},
+        generate::{
+            focus::Focus,
+            leanings::{self, Leanings},
+            timed::times,
+        },
         plan::{Axis, Plan},
         strike::{Demand, Hanging, LogBytes, Moment, Oddity, Strike},
-        timed::times,
     },
     units::Ns,
     workload::kv::Command,

@@ -7,10 +7,9 @@ use crate::{
     random::stream::{Purpose, Stream},
     schedule::{
         ClientOp, Fault, Operation,
-        partition::isolate,
+        generate::{partition::isolate, timed::times},
         plan::{Axis, Plan},
         strike::{Hanging, Moment, Strike},
-        timed::times,
     },
     units::Ns,
 };
