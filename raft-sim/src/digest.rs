@@ -68,6 +68,9 @@ pub fn unhex(text: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use rand::{RngExt as _, SeedableRng as _};
+    use rand_chacha::ChaCha8Rng;
+
     use super::*;
 
     fn of(words: &[u64]) -> u64 {
@@ -78,11 +81,7 @@ mod tests {
 
     /// Words that real events are made of, small ones above all.
     fn samples() -> Vec<u64> {
-        let mut x = 1_u64;
-        let random = core::iter::repeat_with(|| {
-            x = x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            x ^ (x >> 31)
-        });
+        let random = ChaCha8Rng::seed_from_u64(1).random_iter::<u64>();
         (0..200).chain(random.take(200)).chain([K1, K2, START, u64::MAX]).collect()
     }
 

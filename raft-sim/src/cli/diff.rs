@@ -1,6 +1,6 @@
 //! `diff`: where two runs part, in the words of `explain`.
 
-use std::path::Path;
+use std::{collections::BTreeMap, path::Path};
 
 use crate::{
     cli::{
@@ -10,7 +10,6 @@ use crate::{
         print, resolve,
         subject::{self, Stored},
     },
-    collections::OrderedMap,
     outcome::Line,
     story::{self, words},
     system::System,
@@ -93,7 +92,7 @@ fn family(trace: &Trace) -> &str {
 /// The events of a run without digests. `across` implementations only time, node, event and what the
 /// node is then can be compared: each writes and sends in its own way.
 fn seen(trace: &Trace, across: bool) -> Vec<Line> {
-    let mut views = OrderedMap::new();
+    let mut views = BTreeMap::new();
     let mut lines = trace.lines.clone();
     for line in &mut lines {
         line.d.clear();

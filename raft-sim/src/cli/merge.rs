@@ -16,7 +16,6 @@ use super::{
     print, program,
 };
 use crate::{
-    collections::Order,
     files,
     fuzz::finding::Finding,
     report::{
@@ -44,7 +43,7 @@ pub(super) fn run(args: &MergeArgs) -> Result<Exit, CliError> {
             return Err(CliError::Malformed { path: path.clone(), why });
         }
     }
-    paths.order();
+    paths.sort();
     paths.dedup();
     let parts = paths.iter().map(|path| part(path)).collect::<Result<_, _>>()?;
     let apart =

@@ -21,7 +21,6 @@ use crate::{
         print, resolve,
         subject::{self, Stored},
     },
-    collections::Order,
     fuzz::{
         divergence, fingerprint,
         guard::Crash,
@@ -153,7 +152,7 @@ fn collect(path: &Path, named: bool, files: &mut Vec<PathBuf>) -> Result<(), Cli
         entries.push(entry.map_err(unreadable)?.path());
     }
     // Of a finding, what was drawn comes last: it is the longest.
-    entries.order_by_key(|entry| (entry.ends_with(DRAWN), entry.clone()));
+    entries.sort_by_key(|entry| (entry.ends_with(DRAWN), entry.clone()));
     entries.iter().try_for_each(|entry| collect(entry, false, files))
 }
 

@@ -5,6 +5,7 @@
 //! else would have noticed.
 
 use core::ops::ControlFlow;
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
@@ -18,7 +19,6 @@ use crate::{
         progress::{Progress, Stopwatch, seconds},
         resolve,
     },
-    collections::OrderedMap,
     fuzz::{guard, pool, recipe::Recipe},
     naive::{Bug, systems},
     oracle::OracleId,
@@ -37,7 +37,7 @@ struct Caught {
     /// The first seed in which the oracle fired first.
     seed: Option<u64>,
     /// Oracles that fired first in earlier seeds, with counts.
-    before: OrderedMap<&'static str, u64>,
+    before: BTreeMap<&'static str, u64>,
     /// Who catches it with the oracle off, and in which seed.
     other: Option<(&'static str, u64)>,
     /// What the same seeds show without the bug; nothing is right.
@@ -140,21 +140,15 @@ struct Bench {
 
 impl Bench {
     fn catch(&mut self, bug: Bug, system: &System, oracle: OracleId, seeds: u64) -> Caught {
-        let mut caught = Caught {
-            bug,
-            oracle,
-            seed: None,
-            before: OrderedMap::new(),
-            other: None,
-            unclean: None,
-        };
+        let mut caught =
+            Caught { bug, oracle, seed: None, before: BTreeMap::new(), other: None, unclean: None };
         self.each(system, &[], 0..seeds, |seed, fired| match fired {
             Some(name) if name == oracle.name() => {
                 caught.seed = Some(seed);
                 ControlFlow::Break(())
             }
             Some(name) => {
-                *caught.before.or_default(name) += 1;
+                *caught.before.entry(name).or_default() += 1;
                 ControlFlow::Continue(())
             }
             None => ControlFlow::Continue(()),

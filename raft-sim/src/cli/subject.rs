@@ -13,7 +13,6 @@ use crate::{
         error::CliError,
         resolve,
     },
-    collections::Order,
     oracle::OracleId,
     outcome::RunOptions,
     replay::ReplayError,
@@ -135,7 +134,7 @@ pub(super) fn stored(
 fn only_run_in(folder: &Path) -> Result<PathBuf, CliError> {
     let mut found = Vec::new();
     find_runs(folder, DEPTH_MAX, &mut found);
-    found.order();
+    found.sort();
     let why = match &found[..] {
         [] => "there is no schedule.json in it: name a schedule, a trace or a finding".to_owned(),
         [one] => return Ok(one.join(SCHEDULE)),

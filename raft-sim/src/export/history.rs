@@ -4,9 +4,10 @@
 //! compare-and-sets; a key here holds a list. So of each list its last value is told, and what appends
 //! to it writes. Whatever has an order has one in this form too.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Refused;
 use crate::{
-    collections::{Order, OrderedMap, OrderedSet},
     lin::history::Operation,
     outcome::{Line, RunOutcome, Verdict},
     story::cluster::notes,
@@ -35,7 +36,7 @@ pub(super) fn edn(outcome: &RunOutcome) -> Result<String, Refused> {
         };
         ends.push((at, operation, kind));
     }
-    ends.order_by_key(|(at, operation, _)| (*at, operation.op));
+    ends.sort_by_key(|(at, operation, _)| (*at, operation.op));
     let (times, last) = times(&outcome.trace);
     let mut processes = Processes::of(history);
     let mut text = String::new();
@@ -80,8 +81,8 @@ fn number(value: Option<u64>) -> String {
 }
 
 /// When each operation began (`true`) and ended (`false`), and when the run did.
-fn times(lines: &[Line]) -> (OrderedMap<(u64, bool), Ns>, Ns) {
-    let mut times = OrderedMap::new();
+fn times(lines: &[Line]) -> (BTreeMap<(u64, bool), Ns>, Ns) {
+    let mut times = BTreeMap::new();
     for line in lines {
         for note in notes(line) {
             let (op, begins) = match note.split(' ').collect::<Vec<_>>()[..] {
@@ -101,14 +102,14 @@ fn times(lines: &[Line]) -> (OrderedMap<(u64, bool), Ns>, Ns) {
 /// that goes on does so as another process.
 struct Processes {
     clients: u64,
-    busy: OrderedSet<u64>,
-    of: OrderedMap<u64, u64>,
+    busy: BTreeSet<u64>,
+    of: BTreeMap<u64, u64>,
 }
 
 impl Processes {
     fn of(history: &[Operation]) -> Self {
         let clients = history.iter().map(|operation| operation.client + 1).max().unwrap_or(1);
-        Self { clients, busy: OrderedSet::new(), of: OrderedMap::new() }
+        Self { clients, busy: BTreeSet::new(), of: BTreeMap::new() }
     }
 
     fn begin(&mut self, operation: &Operation) -> u64 {

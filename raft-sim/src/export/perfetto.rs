@@ -6,10 +6,11 @@
 //! until the next one of its node, but no longer than is needed to see it. Trace Event Format
 //! (Google, 2016).
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
 use crate::{
-    collections::OrderedMap,
     outcome::Line,
     report::view::reach,
     schedule::{Fault, Schedule},
@@ -32,7 +33,7 @@ const fn track(process: u64, which: u64) -> u64 {
 pub(super) fn events(schedule: &Schedule, lines: &[Line]) -> String {
     let begins = begins(lines);
     let mut all = Vec::new();
-    let mut roles: OrderedMap<u64, (Ns, String)> = OrderedMap::new();
+    let mut roles: BTreeMap<u64, (Ns, String)> = BTreeMap::new();
     let end = lines.last().map_or(0, |line| line.t);
     story::steps(schedule, lines, &mut |place, step| {
         let line = &lines[place];
@@ -100,7 +101,7 @@ pub(super) fn events(schedule: &Schedule, lines: &[Line]) -> String {
 /// nanosecond.
 fn begins(lines: &[Line]) -> Vec<(Ns, Ns)> {
     let mut begins: Vec<(Ns, Ns)> = lines.iter().map(|line| (line.t, SEEN)).collect();
-    let mut last: OrderedMap<u64, usize> = OrderedMap::new();
+    let mut last: BTreeMap<u64, usize> = BTreeMap::new();
     for (place, line) in lines.iter().enumerate() {
         if let Some(before) = last.insert(line.n, place) {
             begins[place].0 = line.t.max(begins[before].0 + 1);
@@ -123,7 +124,7 @@ fn name(line: &Line) -> String {
 
 /// Operations from call to answer, a track for each client.
 fn operations(lines: &[Line], end: Ns) -> Vec<Value> {
-    let mut open: OrderedMap<u64, (u64, Ns)> = OrderedMap::new();
+    let mut open: BTreeMap<u64, (u64, Ns)> = BTreeMap::new();
     let mut all = Vec::new();
     let mut close = |(client, since): (u64, Ns), op: u64, at: Ns, how: &str| {
         let name = format!("operation {op}");

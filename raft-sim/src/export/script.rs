@@ -6,13 +6,12 @@
 
 mod say;
 
-use std::fmt::Write;
+use std::{collections::BTreeMap, fmt::Write};
 
 use serde_json::Value;
 
 use super::{Refused, Run};
 use crate::{
-    collections::OrderedMap,
     outcome::{Line, Verdict},
     process::{Process, core::Core},
     schedule::{ClientOp, Fault},
@@ -91,9 +90,9 @@ struct Script<'a> {
     now: Ns,
     /// Links that are cut, and until when; from itself to itself for all links of a node.
     cuts: Vec<(u64, u64, Ns)>,
-    up: OrderedMap<u64, bool>,
+    up: BTreeMap<u64, bool>,
     cluster: Cluster,
-    asked: OrderedMap<usize, &'a ClientOp>,
+    asked: BTreeMap<usize, &'a ClientOp>,
 }
 
 impl Script<'_> {

@@ -5,10 +5,9 @@
 //! at 1 and rises by 1 with each of its entries; a message makes its receiver know all that its
 //! sender knew. Faults and what clients do have a column of their own.
 
-use std::fmt::Write;
+use std::{collections::BTreeMap, fmt::Write};
 
 use crate::{
-    collections::OrderedMap,
     outcome::Line,
     schedule::Schedule,
     story::{self, words},
@@ -18,12 +17,12 @@ use crate::{
 const ENTRY: &str = r"(?<time>\S+) (?<event>.*)\n(?<host>\S+) (?<clock>\{.*\})";
 
 /// By host: how many of its entries are known.
-type Clock = OrderedMap<String, u64>;
+type Clock = BTreeMap<String, u64>;
 
 /// The log of a run.
 pub(super) fn log(schedule: &Schedule, lines: &[Line]) -> String {
     let mut text = format!("{ENTRY}\n\n");
-    let mut now: OrderedMap<String, Clock> = OrderedMap::new();
+    let mut now: BTreeMap<String, Clock> = BTreeMap::new();
     // What a sender knew is asked for when its message arrives.
     let mut then: Vec<Clock> = Vec::with_capacity(lines.len());
     story::steps(schedule, lines, &mut |place, step| {
@@ -33,10 +32,10 @@ pub(super) fn log(schedule: &Schedule, lines: &[Line]) -> String {
         for (other, known) in
             step.sent.and_then(|sent| then.get(sent)).into_iter().flat_map(Clock::iter)
         {
-            let own = clock.or_default(other.clone());
+            let own = clock.entry(other.clone()).or_default();
             *own = (*own).max(*known);
         }
-        *clock.or_default(host.clone()) += 1;
+        *clock.entry(host.clone()).or_default() += 1;
         let what = if step.text.is_empty() { &line.ev } else { &step.text };
         let what = words::printable(what).replace('\n', "\\n");
         let known: Vec<String> =

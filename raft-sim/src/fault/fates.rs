@@ -9,8 +9,10 @@
 //! term falls into a block of `loss_burst` messages, whole blocks are bad, and a bad block loses
 //! three of four. No state is carried, so the keyed property holds.
 
+use std::collections::BTreeMap;
+
 use crate::{
-    collections::{FixedMap, Order, OrderedMap},
+    collections::FixedMap,
     random::{
         prf::{Domain, Prf, RunKey},
         sample,
@@ -89,9 +91,9 @@ struct Redraw {
 /// Exceptional fates met, by identity.
 #[derive(Clone, Debug, Default)]
 struct Record {
-    messages: OrderedMap<MessageId, Exception>,
-    disks: OrderedMap<DiskOpId, Ns>,
-    power: OrderedMap<(u64, u64), u64>,
+    messages: BTreeMap<MessageId, Exception>,
+    disks: BTreeMap<DiskOpId, Ns>,
+    power: BTreeMap<(u64, u64), u64>,
 }
 
 /// The source of fates of one run.
@@ -106,7 +108,7 @@ pub struct Fates {
     healed: Option<Healed>,
     listed_messages: FixedMap<MessageId, ListedMessage>,
     listed_disks: FixedMap<DiskOpId, ListedNumber>,
-    listed_power: OrderedMap<(u64, u64), ListedNumber>,
+    listed_power: BTreeMap<(u64, u64), ListedNumber>,
     /// Changes to come, the next one last.
     redraws: Vec<Redraw>,
     redrawn: Vec<Redraw>,
@@ -135,7 +137,7 @@ impl Fates {
             healed: None,
             listed_messages: FixedMap::default(),
             listed_disks: FixedMap::default(),
-            listed_power: OrderedMap::new(),
+            listed_power: BTreeMap::new(),
             redraws: Vec::new(),
             redrawn: Vec::new(),
             listed: schedule.exceptions.len() as u64,
@@ -145,7 +147,7 @@ impl Fates {
         for exception in &schedule.exceptions {
             fates.list(exception);
         }
-        fates.redraws.order_by_key(|redraw| core::cmp::Reverse(redraw.after));
+        fates.redraws.sort_by_key(|redraw| core::cmp::Reverse(redraw.after));
         fates
     }
 
@@ -195,7 +197,7 @@ impl Fates {
             self.drawn = true;
             self.listed_messages.clear();
             self.listed_disks.clear();
-            self.listed_power = OrderedMap::new();
+            self.listed_power = BTreeMap::new();
         }
     }
 
@@ -323,7 +325,7 @@ impl Fates {
     fn keep_message(&mut self, id: &MessageId, fate: &MessageFate, listed: bool) {
         let Some(record) = &mut self.record else { return };
         let moved = fate.axes & (bit(Axis::Delay) | bit(Axis::Hold)) != 0;
-        record.messages.or_insert_with(*id, || Exception::Message {
+        record.messages.entry(*id).or_insert_with(|| Exception::Message {
             id: *id,
             lost: fate.lost,
             // A listed exception may restate the ordinary; keep it as it was listed.

@@ -15,12 +15,11 @@ use serde_json::Value;
 
 use super::{
     Campaign,
-    crew::{self, Came, Over},
     discover::Disk,
+    pool::{self, RunStatus, StopReason},
     trial::{self, Ended, Failure},
 };
 use crate::{
-    collections::Order,
     error::CliError,
     files,
     oracle::sometimes::{MARKS, Mark},
@@ -95,7 +94,7 @@ impl Corpus {
             paths.push(entry.map_err(unreadable)?.path());
         }
         paths.retain(|path| path.to_string_lossy().ends_with(ENDING));
-        paths.order();
+        paths.sort();
         let read = |path: PathBuf| {
             let text = files::read(&path)?;
             let schedule = read_schedule(text.as_bytes());
@@ -130,7 +129,7 @@ impl Corpus {
     pub(super) fn replay(
         &mut self,
         campaign: &Campaign,
-        failed: &mut dyn FnMut(Failed<'_>) -> ControlFlow<Over>,
+        failed: &mut dyn FnMut(Failed<'_>) -> ControlFlow<StopReason>,
     ) {
         let stored = Arc::new(core::mem::take(&mut self.stored));
         let (all, system) = (stored.clone(), campaign.recipe.system);
@@ -139,18 +138,18 @@ impl Corpus {
             all.get(at as usize).map(|(_, schedule)| trial::replayed(&system, schedule, &options))
         };
         let mut left = vec![true; stored.len()];
-        let mut take = |came| {
-            let (at, ended) = match came {
-                Came::Nothing => return failed(None),
-                Came::Result(at, ended) => (at as usize, ended),
-                Came::Hangs(at, crash) => {
+        let mut take = |status| {
+            let (at, ended) = match status {
+                RunStatus::Pending => return failed(None),
+                RunStatus::Done(at, ended) => (at as usize, ended),
+                RunStatus::Hung(at, crash) => {
                     let schedule = stored.get(at as usize).map(|(_, schedule)| schedule.clone());
                     let hung = |schedule| (trial::crashed(&crash, schedule), Vec::new());
                     (at as usize, schedule.map(hung))
                 }
             };
             let (Some((ended, marks)), Some((file, schedule))) = (ended, stored.get(at)) else {
-                return ControlFlow::Break(Over::Enough);
+                return ControlFlow::Break(StopReason::Enough);
             };
             left[at] = false;
             self.count(file, schedule, &marks);
@@ -162,7 +161,7 @@ impl Corpus {
                 _ => failed(None),
             }
         };
-        crew::in_order(campaign.jobs, Some(stored.len() as u64), Arc::new(work), &mut take);
+        pool::in_order_watched(campaign.jobs, Some(stored.len() as u64), Arc::new(work), &mut take);
         // Those that were not run stay as they are.
         for ((file, _), _) in stored.iter().zip(left).filter(|(_, left)| *left) {
             self.add(file.clone(), Vec::new(), false);

@@ -10,7 +10,6 @@ use std::{
 };
 
 use crate::{
-    collections::Order,
     error::CliError,
     files,
     fuzz::{
@@ -275,7 +274,7 @@ impl Findings {
             }
             let own = &self.list[at];
             let mut seeds = [&own.seeds[..], &theirs.seeds[..]].concat();
-            seeds.order();
+            seeds.sort();
             seeds.truncate(SEEDS_LISTED);
             let count = own.count + theirs.count;
             // Without a seed it comes from a corpus.
@@ -295,7 +294,7 @@ impl Findings {
 
     /// Puts them in the order of their lowest seeds.
     pub fn sort(&mut self) {
-        self.list.order_by_key(|finding| finding.seeds.first().copied());
+        self.list.sort_by_key(|finding| finding.seeds.first().copied());
     }
 
     fn take_details(&mut self, other: &Self, print: Fingerprint) {

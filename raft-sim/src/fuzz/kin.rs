@@ -5,6 +5,8 @@
 //! rule is not watched, the same bug shows its other faces. Another bug hardly finds what it needs in
 //! a handful of faults and operations that were kept because this one needs them.
 
+use std::collections::BTreeSet;
+
 use super::{
     finding::Finding,
     fingerprint::{self, Fingerprint},
@@ -12,7 +14,6 @@ use super::{
     watched,
 };
 use crate::{
-    collections::{Order, OrderedSet},
     oracle::OracleId,
     outcome::{RunOptions, Verdict},
     random::prf::RunKey,
@@ -64,7 +65,7 @@ pub(super) fn beside(
     unwatched.without.push(*broken);
     let less = with_one_less(schedule).flat_map(|less| [(less.clone(), true), (less, false)]);
     let changed = core::iter::once((schedule.clone(), false)).chain(less);
-    let mut prints = OrderedSet::new();
+    let mut prints = BTreeSet::new();
     let mut events = 0;
     for (one, watched) in changed.take(RUNS_MAX) {
         if stop() {
@@ -158,7 +159,7 @@ impl Group<'_> {
     #[must_use]
     pub fn told(&self) -> Option<String> {
         let mut also = self.also.clone();
-        also.order_by_key(|finding| core::cmp::Reverse(finding.count));
+        also.sort_by_key(|finding| core::cmp::Reverse(finding.count));
         let one = |finding: &&Finding| {
             let runs = if finding.count == 1 { "run" } else { "runs" };
             format!("{} [{}] ({} {runs})", finding.cause.name(), finding.fingerprint, finding.count)

@@ -9,8 +9,8 @@
 //! | `recipe`, `setting` | seed to schedule, with the caller's wishes; single fields set by hand |
 //! | `trial` | one seed, run and compared |
 //! | `guard` | a panic ends a run, not the campaign |
-//! | `pool`, `crew` | threads over numbered work, results in order; over runs, which may never end |
-//! | `watched` | one run that may never end |
+//! | `pool` | threads over numbered work, results in order; over runs, which may never end |
+//! | `pool/watched` | one run that may never end |
 //! | `fingerprint`, `finding` | which failures are the same; what is kept of them |
 //! | `discover`, `place` | what happens with a new one; a folder of its own |
 //! | `known` | findings that wait for their mending |
@@ -26,14 +26,12 @@
 
 pub mod branch;
 pub mod corpus;
-mod crew;
 mod discover;
 pub mod divergence;
 pub mod finding;
 pub mod fingerprint;
 pub mod gate;
 pub mod guard;
-mod inbox;
 pub mod kin;
 pub mod known;
 pub mod percentile;
@@ -52,13 +50,13 @@ pub mod trial;
 use std::{ops::ControlFlow, path::PathBuf, sync::Arc};
 
 use corpus::Corpus;
-use crew::{Came, Over};
 use discover::{Source, discover};
 use divergence::Divergence;
 use finding::{Finding, Findings};
 use gate::Vacuous;
 use known::Known;
 pub(crate) use pool::watched;
+use pool::{RunStatus, StopReason};
 use recipe::Recipe;
 use trial::{Ended, Failure, Trial};
 
@@ -302,25 +300,25 @@ impl Course<'_> {
             (trial::run(&recipe, &options, seed, recheck, twice), traits(&recipe, seed))
         };
         let (mut error, mut hung) = (None, false);
-        let mut see = |came: Came<Run>| {
-            let (trial, traits) = match came {
-                Came::Result(_, run) => run,
-                Came::Hangs(number, crash) => {
+        let mut see = |status: RunStatus<Run>| {
+            let (trial, traits) = match status {
+                RunStatus::Done(_, run) => run,
+                RunStatus::Hung(number, crash) => {
                     hung = true;
                     let seed = first.saturating_add(number);
                     (trial::hung(&campaign.recipe, seed, crash), traits(&campaign.recipe, seed))
                 }
-                Came::Nothing => return self.flow(false),
+                RunStatus::Pending => return self.flow(false),
             };
             error = error.take().or(self.take(&trial, &traits).err());
             self.flow(error.is_some())
         };
-        crew::in_order(campaign.jobs, campaign.count, Arc::new(work), &mut see);
+        pool::in_order_watched(campaign.jobs, campaign.count, Arc::new(work), &mut see);
         self.end_if(hung);
         error.map_or(Ok(()), Err)
     }
 
-    /// A campaign ends where a run hangs: see [`crew`].
+    /// A campaign ends where a run hangs: see [`pool::in_order_watched`].
     fn end_if(&mut self, hung: bool) {
         if hung {
             self.result.stopped.get_or_insert(Stop::Findings);
@@ -328,14 +326,14 @@ impl Course<'_> {
     }
 
     /// Whether to go on.
-    fn flow(&mut self, over: bool) -> ControlFlow<Over> {
+    fn flow(&mut self, over: bool) -> ControlFlow<StopReason> {
         let enough = self.result.findings.groups().len() as u64 >= self.campaign.max_findings;
         let stopped = if enough { Some(Stop::Findings) } else { self.watch.stop() };
         self.result.stopped = self.result.stopped.or(stopped);
         match self.result.stopped {
-            _ if over => ControlFlow::Break(Over::Enough),
-            Some(Stop::Findings) => ControlFlow::Break(Over::Enough),
-            Some(Stop::Time | Stop::Signal(_)) => ControlFlow::Break(Over::Stopped),
+            _ if over => ControlFlow::Break(StopReason::Enough),
+            Some(Stop::Findings) => ControlFlow::Break(StopReason::Enough),
+            Some(Stop::Time | Stop::Signal(_)) => ControlFlow::Break(StopReason::Interrupted),
             None => ControlFlow::Continue(()),
         }
     }

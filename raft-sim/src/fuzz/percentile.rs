@@ -3,26 +3,26 @@
 //! Counting how often each value occurred keeps everything a percentile needs, and
 //! two counts add up to the count of both, so shards merge exactly.
 
-use crate::collections::OrderedMap;
+use std::collections::BTreeMap;
 
 /// How often each value occurred.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Histogram {
-    counts: OrderedMap<u64, u64>,
+    counts: BTreeMap<u64, u64>,
     total: u64,
 }
 
 impl Histogram {
     /// Counts `value` once.
     pub fn add(&mut self, value: u64) {
-        *self.counts.or_default(value) += 1;
+        *self.counts.entry(value).or_default() += 1;
         self.total += 1;
     }
 
     /// Counts `value` so many `times`.
     pub fn add_times(&mut self, value: u64, times: u64) {
         if times > 0 {
-            *self.counts.or_default(value) += times;
+            *self.counts.entry(value).or_default() += times;
             self.total += times;
         }
     }

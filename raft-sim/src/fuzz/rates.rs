@@ -6,10 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::fingerprint::Fingerprint;
-use crate::{
-    collections::{Order, OrderedMap},
-    schedule::plan::{Axis, Plan},
-};
+use crate::schedule::plan::{Axis, Plan};
 
 /// Sentences told of one finding.
 const TOLD_MAX: usize = 3;
@@ -105,7 +102,7 @@ const fn axis_words(axis: Axis) -> &'static str {
 pub struct Rates {
     runs: u64,
     with: BTreeMap<String, u64>,
-    found: OrderedMap<Fingerprint, Found>,
+    found: BTreeMap<Fingerprint, Found>,
 }
 
 /// The runs of one finding.
@@ -119,7 +116,7 @@ impl Rates {
     /// Counts a run that had these `traits`, and failed with `found` if it did.
     pub(super) fn add(&mut self, traits: &[String], found: Option<Fingerprint>) {
         self.runs += 1;
-        let mut found = found.map(|print| self.found.or_default(print));
+        let mut found = found.map(|print| self.found.entry(print).or_default());
         if let Some(found) = &mut found {
             found.runs += 1;
         }
@@ -148,7 +145,7 @@ impl Rates {
 
     /// Adds so many runs of a finding, of which so many had each trait.
     pub fn add_found(&mut self, print: Fingerprint, runs: u64, with: &BTreeMap<String, u64>) {
-        let found = self.found.or_default(print);
+        let found = self.found.entry(print).or_default();
         found.runs += runs;
         with.iter().for_each(|(name, times)| count(&mut found.with, name, *times));
     }
@@ -187,7 +184,7 @@ impl Rates {
                 says.then_some((link, name))
             })
             .collect();
-        links.order_by_key(|(link, name)| (link.rank(), *name));
+        links.sort_by_key(|(link, name)| (link.rank(), *name));
         links.iter().take(TOLD_MAX).map(|(link, name)| link.told(name)).collect()
     }
 }

@@ -7,7 +7,6 @@
 use raft_core::{LogIndex, NodeId, Role, Term};
 
 use super::{Status, hosted::Host};
-use crate::collections::Order;
 use crate::process::{HardRecord, NodeView};
 
 #[derive(Debug, Default)]
@@ -45,7 +44,7 @@ impl Shown {
         self.view.role = status.role;
         self.view.commit = status.commit.max(saved);
         self.view.peers.clone_from(&status.peers);
-        self.view.peers.order_by_key(|peer| peer.peer);
+        self.view.peers.sort_by_key(|peer| peer.peer);
         self.view.voters.clone_from(&status.voters);
         self.view.voters.sort_unstable();
         self.view.outgoing.clone_from(&status.outgoing);

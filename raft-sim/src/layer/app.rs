@@ -3,7 +3,10 @@
 //!
 //! Beside its state it keeps a list of what it did, for the rules: no part of that is replicated.
 
-use core::cell::{Cell, RefCell};
+use std::sync::{
+    Mutex, MutexGuard, PoisonError,
+    atomic::{AtomicU64, Ordering},
+};
 
 use bytes::Bytes;
 use raft_core::{
@@ -28,8 +31,8 @@ const LOCK: Bytes = Bytes::from_static(b"lock");
 pub struct App {
     kv: Kv,
     locks: Locks,
-    deeds: RefCell<Vec<Deed>>,
-    fails_at: Cell<LogIndex>,
+    deeds: Mutex<Vec<Deed>>,
+    fails_at: AtomicU64,
 }
 
 /// Under which name a key of the schedule stands.
@@ -64,12 +67,16 @@ impl Query {
 impl App {
     /// What it did since it was last asked.
     pub(super) fn take_deeds(&self) -> Vec<Deed> {
-        self.deeds.take()
+        core::mem::take(&mut self.deeds())
+    }
+
+    fn deeds(&self) -> MutexGuard<'_, Vec<Deed>> {
+        self.deeds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// It panics when it comes to this entry.
     pub(super) fn fail_at(&self, index: LogIndex) {
-        self.fails_at.set(index);
+        self.fails_at.store(index.0, Ordering::Relaxed);
     }
 
     /// The sessions that own a key.
@@ -84,7 +91,7 @@ impl App {
     }
 
     fn tell(&self, deed: Deed) {
-        self.deeds.borrow_mut().push(deed);
+        self.deeds().push(deed);
     }
 
     fn set(&mut self, at: &Applying, command: KvCommand, key: Bytes) -> KvReply {
@@ -143,7 +150,7 @@ impl Machine for App {
     type Answer = Found;
 
     fn apply(&mut self, at: &Applying, command: Command) -> Reply {
-        if self.fails_at.get() == at.index {
+        if self.fails_at.load(Ordering::Relaxed) == at.index.0 {
             // Whoever runs it catches this: it is no panic that anybody must hear of.
             std::panic::resume_unwind(Box::new("a command that no machine can carry out"));
         }

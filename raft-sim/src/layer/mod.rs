@@ -5,7 +5,7 @@
 //! what they do is judged from end to end, and everything else that they use (sessions, watches,
 //! locks, keys that go with their session) by rules of its own.
 //!
-//! It takes as long to compile as all oracles. Without the feature `layer` something empty stands in
+//! Without the feature `layer` something empty stands in
 //! the place of each of its types.
 
 #[cfg(not(feature = "layer"))]

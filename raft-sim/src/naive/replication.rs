@@ -10,7 +10,6 @@ use raft_core::{LogIndex, LogPosition, NodeId, Role};
 
 use super::{Body, Bug, Message, Naive, Waiting};
 use crate::{
-    collections::Order,
     process::{Answer, Effect, Ending, Entry, view::Changed},
     units::Ns,
 };
@@ -296,7 +295,7 @@ impl Naive {
             count += 1;
         }
         let matched = &mut matched[..count];
-        matched.order_by(|a, b| b.cmp(a));
+        matched.sort_by(|a, b| b.cmp(a));
         let Some(&held) = matched.get(self.quorum() - 1) else { return };
         let own_term = self.position(held).term == self.term || self.has(Bug::OldTermCommit);
         if held > self.commit && own_term {

@@ -1,7 +1,7 @@
 //! A node alone, or with the layer that applications use on it.
 
 use core::{fmt, ops::Deref};
-use std::rc::Rc;
+use std::sync::Arc;
 
 use raft_core::{Instant, Node};
 
@@ -14,7 +14,7 @@ use crate::layer::{Out, Server};
 pub(super) enum Held {
     Alone(Node),
     /// Shared only with clones, which can be looked at and do nothing more.
-    Serving(Rc<Server>),
+    Serving(Arc<Server>),
 }
 
 impl fmt::Debug for Held {
@@ -42,7 +42,7 @@ impl Held {
     pub(super) fn server(&mut self) -> Option<&mut Server> {
         match self {
             Self::Alone(_) => None,
-            Self::Serving(server) => Rc::get_mut(server),
+            Self::Serving(server) => Arc::get_mut(server),
         }
     }
 }

@@ -157,6 +157,9 @@ const fn round([v0, v1, v2, v3]: [u64; 4]) -> [u64; 4] {
 
 #[cfg(test)]
 mod tests {
+    use rand::{RngExt as _, SeedableRng as _};
+    use rand_chacha::ChaCha8Rng;
+
     use super::*;
 
     /// SipHash-c-d byte by byte, as the paper tells it: a slow twin that shares no code.
@@ -238,12 +241,9 @@ mod tests {
     }
 
     #[test]
-    fn agrees_with_the_slow_twin() {
-        let mut x = 1_u64;
-        let mut next = || {
-            x = x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            x ^ (x >> 29)
-        };
+    fn agrees_with_the_reference_implementation() {
+        let mut rng = ChaCha8Rng::seed_from_u64(1);
+        let mut next = || rng.random::<u64>();
         for _ in 0..200 {
             let key = RunKey { k0: next(), k1: next() };
             both(key, []);

@@ -5,7 +5,7 @@
 //! rounds (Bernstein 2008): equal values on every release and machine, which golden vectors hold it
 //! to.
 
-use chacha20::{
+use rand_chacha::{
     ChaCha12Rng,
     rand_core::{Rng as _, SeedableRng as _},
 };
@@ -93,14 +93,8 @@ impl Purpose {
 }
 
 /// One stream.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Stream(ChaCha12Rng);
-
-impl Clone for Stream {
-    fn clone(&self) -> Self {
-        Self(ChaCha12Rng::deserialize_state(&self.0.serialize_state()))
-    }
-}
 
 impl Stream {
     /// The stream of `purpose` under `seed`.

@@ -7,7 +7,6 @@ use core::fmt::Write;
 
 use super::account::{self, Account};
 use crate::{
-    collections::Order,
     fuzz::{
         Campaign, CampaignResult, finding::Finding, kin::Group, summary::Summary, trial::Cause,
     },
@@ -93,7 +92,7 @@ pub(super) fn headline(group: &Group<'_>, runs: u64) -> String {
 fn failures(text: &mut String, account: &Account<'_>) {
     let result = account.result;
     let mut findings = result.findings.groups();
-    findings.order_by_key(|group| core::cmp::Reverse(group.count()));
+    findings.sort_by_key(|group| core::cmp::Reverse(group.count()));
     let runs = result.summary.runs;
     for group in findings.iter().take(FINDINGS_SHOWN) {
         let finding = group.first;
@@ -117,7 +116,7 @@ fn failures(text: &mut String, account: &Account<'_>) {
     }
     let mut known: Vec<_> =
         result.findings.muted().iter().filter(|known| known.count > 0).collect();
-    known.order_by_key(|known| core::cmp::Reverse(known.count));
+    known.sort_by_key(|known| core::cmp::Reverse(known.count));
     for muted in &known {
         let (count, print, why) = (grouped(muted.count), &muted.fingerprint, &muted.why);
         line!(text, "KNOWN: {print} in {count} of {} clusters: {why}", grouped(runs));

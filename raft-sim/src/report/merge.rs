@@ -9,15 +9,12 @@ use super::{
     account::{Asked, Parts, Subject},
     read::Report,
 };
-use crate::{
-    collections::Order,
-    fuzz::{
-        CampaignResult, DIVERGENCES_MAX, Stop,
-        finding::{Finding, Findings},
-        gate,
-        seeds::SeedSet,
-        summary::Summary,
-    },
+use crate::fuzz::{
+    CampaignResult, DIVERGENCES_MAX, Stop,
+    finding::{Finding, Findings},
+    gate,
+    seeds::SeedSet,
+    summary::Summary,
 };
 
 /// A report, and where it was found.
@@ -82,7 +79,7 @@ pub fn merge(mut parts: Vec<Part>) -> Result<Option<Whole>, Apart> {
     }
     // By name last, so that the order in which they are given says nothing.
     let first_seed = |part: &Part| seeds(part).intervals().first().map(|interval| interval.start);
-    parts.order_by(|a, b| (first_seed(a), &a.name).cmp(&(first_seed(b), &b.name)));
+    parts.sort_by(|a, b| (first_seed(a), &a.name).cmp(&(first_seed(b), &b.name)));
     let repeated = repeated(&parts);
     let (mut counted, mut rest) = (Vec::new(), Vec::new());
     for (at, part) in parts.iter().enumerate() {
@@ -136,7 +133,7 @@ fn repeated(parts: &[Part]) -> Vec<usize> {
         return gone;
     }
     let mut order: Vec<usize> = (0..parts.len()).filter(|at| !gone.contains(at)).collect();
-    order.order_by_key(|&at| core::cmp::Reverse(seeds(&parts[at]).count()));
+    order.sort_by_key(|&at| core::cmp::Reverse(seeds(&parts[at]).count()));
     for &at in &order {
         let others = order.iter().filter(|&&other| other != at && !gone.contains(&other));
         let near = others.map(|&other| &parts[other]);
@@ -188,7 +185,7 @@ fn asked(counted: &[&Part], rest: &[&Part]) -> Asked {
             }
         }
     }
-    numbers.order();
+    numbers.sort();
     numbers.dedup();
     asked.parts = of.filter(|_| in_parts).map(|of| Parts { numbers, of });
     asked
@@ -207,7 +204,7 @@ fn join(whole: &mut CampaignResult, part: &CampaignResult, counted: bool) {
         // One that a repetition did not show is still there.
         whole.summary.diverged += u64::from(!counted);
     }
-    whole.divergences.order_by_key(|(seed, _)| *seed);
+    whole.divergences.sort_by_key(|(seed, _)| *seed);
     whole.divergences.truncate(DIVERGENCES_MAX);
 }
 

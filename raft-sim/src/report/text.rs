@@ -6,7 +6,6 @@ use core::fmt::Write;
 
 use super::account::{self, Account, Subject};
 use crate::{
-    collections::Order,
     fuzz::{Campaign, CampaignResult, summary::Summary},
     oracle::{OracleId, sometimes::Mark},
     report::rate::{per_second, seconds},
@@ -113,7 +112,7 @@ fn reached(text: &mut String, sums: &Summary) {
         .map(|(i, mark)| (at(&sums.marks.hit, i), at(&sums.marks.armed, i), mark))
         .collect();
     // Missing ones first, then the catalogue's order.
-    rows.order_by_key(|&(hit, armed, _)| (hit > 0 || armed == 0, armed == 0));
+    rows.sort_by_key(|&(hit, armed, _)| (hit > 0 || armed == 0, armed == 0));
     for (hit, armed, mark) in rows {
         let note = match (hit, armed) {
             (_, 0) => "  (out of reach)",
@@ -155,7 +154,7 @@ fn ending(text: &mut String, account: &Account<'_>) {
     if !findings.is_empty() {
         let runs = result.summary.failed - result.findings.muted_runs();
         line!(text, "\nFindings: {} ({runs} runs)", findings.len());
-        findings.order_by_key(|group| core::cmp::Reverse(group.count()));
+        findings.sort_by_key(|group| core::cmp::Reverse(group.count()));
         for group in findings.iter().take(FINDINGS_SHOWN) {
             let finding = group.first;
             line!(

@@ -4,11 +4,11 @@
 //! so that the world can index by node and client without surprises.
 
 use core::fmt::Display;
+use std::collections::BTreeSet;
 
 use raft_core::Options;
 
 use crate::{
-    collections::OrderedSet,
     schedule::{Exception, Fault, Schedule, plan::Plan},
     units::Ns,
     workload::kv::Call,
@@ -219,7 +219,7 @@ impl Schedule {
     }
 
     fn check_ops(&self) -> Checked {
-        let mut seen = OrderedSet::new();
+        let mut seen = BTreeSet::new();
         for (at, op) in self.ops.iter().enumerate() {
             let field = |name| Of { list: "ops", at, name };
             let clients = self.plan.work.clients;
@@ -244,7 +244,7 @@ impl Schedule {
     }
 
     fn check_faults(&self, nodes: u64) -> Checked {
-        let mut seen = OrderedSet::new();
+        let mut seen = BTreeSet::new();
         for (at, timed) in self.faults.iter().enumerate() {
             let field = |name| Of { list: "faults", at, name };
             let node = |value, name| in_range(value, 1, nodes, field(name));

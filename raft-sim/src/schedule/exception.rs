@@ -6,7 +6,7 @@ use super::is_default;
 use crate::{random::prf::RunKey, units::Ns};
 
 /// One exceptional fate, keyed by what it is about.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self", tag = "kind", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Exception {
@@ -15,13 +15,13 @@ pub enum Exception {
         /// Which message.
         id: MessageId,
         /// Lost altogether.
-        #[serde(skip_serializing_if = "is_default")]
+        #[serde(default, skip_serializing_if = "is_default")]
         lost: bool,
         /// Delay instead of the ordinary one.
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         delay_ns: Option<Ns>,
         /// Extra copies, each with its delay.
-        #[serde(skip_serializing_if = "Vec::is_empty")]
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
         copies_ns: Vec<Ns>,
     },
     /// A disk operation that takes another time than the ordinary.
@@ -47,7 +47,7 @@ pub enum Exception {
         /// Key of all draws from then on.
         key: RunKey,
         /// What is listed counts no more, and the plan's laws draw exceptional fates.
-        #[serde(skip_serializing_if = "is_default")]
+        #[serde(default, skip_serializing_if = "is_default")]
         drawn: bool,
     },
     /// Anything this version does not know: kept, counted as not applied.

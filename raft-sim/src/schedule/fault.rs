@@ -21,7 +21,7 @@ pub struct TimedFault {
 }
 
 /// Kinds of timed faults.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self", tag = "kind", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Fault {
@@ -87,7 +87,7 @@ pub enum Fault {
         /// Time down.
         down_ns: Ns,
         /// Even below the level of entries that are in some log already.
-        #[serde(skip_serializing_if = "is_default")]
+        #[serde(default, skip_serializing_if = "is_default")]
         hostile: bool,
     },
     /// The node stops and its disk is gone for good; an operator replaces it.
@@ -101,12 +101,12 @@ pub enum Fault {
         /// Who is lost.
         nodes: Vec<u64>,
         /// They are not dead: their links to the survivors are cut, and they go on.
-        #[serde(skip_serializing_if = "is_default")]
+        #[serde(default, skip_serializing_if = "is_default")]
         alive: bool,
         /// How long until the operator gives them up.
         plan_after_ns: Ns,
         /// How long after that they are heard again; 0 for never.
-        #[serde(skip_serializing_if = "is_default")]
+        #[serde(default, skip_serializing_if = "is_default")]
         back_after_ns: Ns,
     },
     /// The next command that any machine comes to makes every machine fail.
@@ -116,10 +116,10 @@ pub enum Fault {
         /// What has to happen.
         moment: Moment,
         /// To which node; 0 for any.
-        #[serde(skip_serializing_if = "is_default")]
+        #[serde(default, skip_serializing_if = "is_default")]
         node: u64,
         /// How many outputs of that step are still carried out.
-        #[serde(skip_serializing_if = "is_default")]
+        #[serde(default, skip_serializing_if = "is_default")]
         after_outputs: u64,
         /// What strikes it.
         strike: Strike,
@@ -141,7 +141,7 @@ pub enum Fault {
         /// Whose.
         node: u64,
         /// An operator takes the command for one that no machine can run, and has it skipped.
-        #[serde(skip_serializing_if = "is_default")]
+        #[serde(default, skip_serializing_if = "is_default")]
         skipped: bool,
     },
     /// The disk of a node that was removed for good is emptied, and the node goes on under the name
@@ -160,7 +160,7 @@ pub enum Fault {
     /// Work of an operator when all is mended: one after the other, under a leader that stays.
     Upkeep {
         /// Who is asked; 0 for whoever leads.
-        #[serde(skip_serializing_if = "is_default")]
+        #[serde(default, skip_serializing_if = "is_default")]
         node: u64,
         /// What for.
         what: Operation,
@@ -181,7 +181,7 @@ pub enum Fault {
     /// others by their stricter forms.
     Strict {
         /// What else is asked for.
-        #[serde(skip_serializing_if = "Vec::is_empty")]
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
         also: Vec<Demand>,
     },
     /// Anything this version does not know: kept as it is, applied as nothing, counted as refused.

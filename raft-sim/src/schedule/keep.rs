@@ -5,13 +5,13 @@
 //! may edit a newer file without spoiling it. A place inside a list is named by the item's own
 //! identity, not its position: removing another item moves nothing.
 
-use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 
-use crate::collections::OrderedMap;
+use serde_json::{Map, Value};
 
 /// Fields that were read and not understood, each under the path of names that leads to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Kept(OrderedMap<Vec<String>, Map<String, Value>>);
+pub struct Kept(BTreeMap<Vec<String>, Map<String, Value>>);
 
 impl Kept {
     /// What `raw` says and `typed`, the same value after it went through our types, does not.
@@ -41,7 +41,7 @@ impl Kept {
                 for (name, value) in raw {
                     match typed.get(name) {
                         None => {
-                            let here = self.0.or_default(path.clone());
+                            let here = self.0.entry(path.clone()).or_default();
                             here.insert(name.clone(), value.clone());
                         }
                         Some(known) => {

@@ -1,151 +1,93 @@
-//! Reading faults, operations and exceptions: objects that name their kind in one field.
-//!
-//! Serde derives the same, in five times the code: it was a twentieth of a first build.
+//! The names of the kinds of faults, operations and exceptions, and how unknown kinds are read.
 
-use serde::{
-    Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned, de::Error as _,
-};
-use serde_json::{Error, Value};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+use serde_json::Value;
 
-use super::{
-    Exception, Fault, Operation,
-    strike::{LogBytes, Oddity, Tuning},
-};
+use super::{Exception, Fault, Operation, strike::Oddity};
 
-fn field<T: DeserializeOwned>(object: &Value, name: &'static str) -> Result<T, Error> {
-    T::deserialize(object.get(name).ok_or_else(|| Error::missing_field(name))?)
+impl Fault {
+    /// The values of `kind` that this release can read.
+    pub const KINDS: &'static [&'static str] = &[
+        "cut",
+        "clog",
+        "kill",
+        "power-loss",
+        "pause",
+        "operate",
+        "relevel",
+        "poison",
+        "lose-disk",
+        "lose-majority",
+        "at-moment",
+        "hang",
+        "break-machine",
+        "unlike",
+        "upkeep",
+        "slow-disks",
+        "chunks",
+        "wipe-removed",
+        "strict",
+    ];
 }
 
-fn optional<T: DeserializeOwned + Default>(object: &Value, name: &str) -> Result<T, Error> {
-    object.get(name).map_or_else(|| Ok(T::default()), T::deserialize)
+impl Exception {
+    /// The values of `kind` that this release can read.
+    pub const KINDS: &'static [&'static str] = &["message", "disk", "power-loss", "redraw"];
 }
 
-/// Lists the kinds of a type with their fields; those behind the semicolon may be left out.
-macro_rules! kinds {
-    ($name:ident by $tag:literal:
-        $($kind:literal $variant:ident $({ $($field:ident),* $(; $($optional:ident),*)? })? $(($whole:ty))?)*
-    ) => {
-        impl $name {
-            /// Kinds this version knows.
-            pub const KINDS: &'static [&'static str] = &[$($kind),*];
-
-            fn read(object: &Value) -> Result<Self, Error> {
-                Ok(match field::<String>(object, $tag)?.as_str() {
-                    $($kind => Self::$variant
-                        $({
-                            $($field: field(object, stringify!($field))?,)*
-                            $($($optional: optional(object, stringify!($optional))?,)*)?
-                        })?
-                        $((<$whole>::deserialize(object)?))?,)*
-                    other => return Err(Error::unknown_variant(other, Self::KINDS)),
-                })
-            }
-        }
-    };
+impl Operation {
+    /// The values of `op` that this release can read.
+    pub const KINDS: &'static [&'static str] = &[
+        "add-learner",
+        "add-voter",
+        "promote",
+        "promote-now",
+        "demote",
+        "remove",
+        "to-witness",
+        "replace-voters",
+        "leave-joint",
+        "refresh",
+        "settings",
+        "transfer",
+        "cancel-transfer",
+        "campaign",
+        "step-down",
+        "forget-leader",
+        "eligibility",
+        "lease",
+        "conditional",
+        "take-snapshot",
+        "skip-entry",
+        "capacity",
+        "unreachable",
+        "fail-write",
+        "disable",
+        "shutdown",
+    ];
 }
 
-kinds! { Fault by "kind":
-    "cut" Cut { shape, links, for_ns, drop_inflight }
-    "clog" Clog { from, to, for_ns, capacity }
-    "kill" Kill { node, down_ns, again_after_ns }
-    "power-loss" PowerLoss { nodes, down_ns }
-    "pause" Pause { node, for_ns }
-    "operate" Operate { node, what }
-    "relevel" Relevel { node, level, down_ns; hostile }
-    "poison" Poison {}
-    "lose-disk" LoseDisk { node }
-    "lose-majority" LoseMajority { nodes, plan_after_ns; alive, back_after_ns }
-    "at-moment" AtMoment { moment, strike, for_ns; node, after_outputs }
-    "hang" Hang { node, what, for_ns }
-    "break-machine" BreakMachine { node; skipped }
-    "unlike" Unlike { node, how }
-    "upkeep" Upkeep { what; node }
-    "slow-disks" SlowDisks { write_ns }
-    "chunks" Chunks { bytes, window }
-    "wipe-removed" WipeRemoved { node }
-    "strict" Strict { ; also }
+impl Oddity {
+    /// The values of `is` that this release can read.
+    pub const KINDS: &'static [&'static str] = &[
+        "smaller",
+        "timeouts",
+        "durable-machine",
+        "keeps-all",
+        "small-store",
+        "log-bytes",
+        "tells-no-label",
+        "forgets-marks",
+        "comes-unannounced",
+        "tuned",
+        "fails-installs",
+    ];
 }
-
-kinds! { Exception by "kind":
-    "message" Message { id; lost, delay_ns, copies_ns }
-    "disk" Disk { id, latency_ns }
-    "power-loss" PowerLoss { node, boot, keep }
-    "redraw" Redraw { after, key; drawn }
-}
-
-kinds! { Operation by "op":
-    "add-learner" AddLearner { member, witness }
-    "add-voter" AddVoter { member, witness; life }
-    "promote" Promote { member }
-    "promote-now" PromoteNow { member }
-    "demote" Demote { member }
-    "remove" Remove { member }
-    "to-witness" ToWitness { member }
-    "replace-voters" ReplaceVoters { voters, explicit_leave }
-    "leave-joint" LeaveJoint
-    "refresh" Refresh
-    "settings" Settings { election_percent, lease }
-    "transfer" Transfer { to, replace }
-    "cancel-transfer" CancelTransfer
-    "campaign" Campaign { ; ahead }
-    "step-down" StepDown
-    "forget-leader" ForgetLeader
-    "eligibility" Eligibility { priority, can_lead }
-    "lease" Lease { on }
-    "conditional" Conditional { expect, force, what }
-    "take-snapshot" TakeSnapshot
-    "skip-entry" SkipEntry
-    "capacity" Capacity { level }
-    "unreachable" Unreachable { peer }
-    "fail-write" FailWrite
-    "disable" Disable { off }
-    "shutdown" Shutdown
-}
-
-kinds! { Oddity by "is":
-    "smaller" Smaller { by }
-    "timeouts" Timeouts { percent }
-    "durable-machine" DurableMachine
-    "keeps-all" KeepsAll
-    "small-store" SmallStore { bytes }
-    "log-bytes" LogBytes(LogBytes)
-    "tells-no-label" TellsNoLabel
-    "forgets-marks" ForgetsMarks
-    "comes-unannounced" ComesUnannounced
-    "tuned" Tuned(Tuning)
-    "fails-installs" FailsInstalls
-}
-
-/// Any other kind is an error.
-macro_rules! closed {
-    ($name:ident) => {
-        impl<'de> Deserialize<'de> for $name {
-            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                Self::read(&Value::deserialize(deserializer)?).map_err(D::Error::custom)
-            }
-        }
-    };
-}
-
-closed!(Operation);
-closed!(Oddity);
 
 /// Other kinds are kept, and written as they came. A known kind with a field that is missing or of a
 /// wrong type is an error, not an unknown kind.
-macro_rules! open {
+macro_rules! keep_unknown_kinds {
     ($name:ident, $what:literal) => {
-        impl $name {
-            /// Reads one of the kinds that this version knows.
-            ///
-            /// # Errors
-            /// It is of another kind, or a field is missing or of a wrong type.
-            pub fn deserialize<'de, D: Deserializer<'de>>(
-                deserializer: D,
-            ) -> Result<Self, D::Error> {
-                Self::read(&Value::deserialize(deserializer)?).map_err(D::Error::custom)
-            }
-        }
-
         impl Serialize for $name {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 match self {
@@ -159,8 +101,13 @@ macro_rules! open {
             fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
                 let value = Value::deserialize(deserializer)?;
                 match value.get("kind").and_then(Value::as_str) {
-                    None => Err(D::Error::custom(concat!($what, " without a `kind`"))),
-                    Some(kind) if Self::KINDS.contains(&kind) => Self::read(&value)
+                    None => Err(D::Error::custom(format!(
+                        "{} without a `kind`: add the field with one of the values {}",
+                        $what,
+                        Self::KINDS.join(", ")
+                    ))),
+                    // This calls the inherent function that `#[serde(remote = "Self")]` derives.
+                    Some(kind) if Self::KINDS.contains(&kind) => Self::deserialize(&value)
                         .map_err(|error| D::Error::custom(format!("{kind}: {error}"))),
                     Some(_) => Ok(Self::Unknown(value)),
                 }
@@ -169,28 +116,66 @@ macro_rules! open {
     };
 }
 
-open!(Fault, "a fault");
-open!(Exception, "an exception");
+keep_unknown_kinds!(Fault, "a fault");
+keep_unknown_kinds!(Exception, "an exception");
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::schedule::swarm;
+    use std::collections::BTreeSet;
 
-    /// Writing is derived, so a kind or a field that is missing above shows here.
+    use serde::de::DeserializeOwned;
+    use serde_json::json;
+
+    use super::*;
+    use crate::schedule::{generate::timed::draw_faults, swarm};
+
     #[test]
     fn every_kind_is_read_as_it_was_written() {
         let mut text = String::new();
         for seed in 0..1_500 {
             let plan = swarm::plan("harsh", seed).unwrap();
-            for fault in crate::schedule::generate::timed::draw_faults(&plan, seed) {
+            for fault in draw_faults(&plan, seed) {
                 let value = serde_json::to_value(&fault.fault).unwrap();
-                assert_eq!(Fault::read(&value).unwrap(), fault.fault);
                 text.push_str(&value.to_string());
+                assert_eq!(read::<Fault>(value), fault.fault);
             }
         }
         let all = [Fault::KINDS, Operation::KINDS, Oddity::KINDS].concat();
         let never: Vec<_> = all.iter().filter(|it| !text.contains(&format!(":\"{it}\""))).collect();
         assert_eq!(never, [&"skip-entry"], "which only the world's own operator asks for");
+    }
+
+    /// A variant that is missing from `KINDS` would be read as `Unknown` and never be injected.
+    #[test]
+    fn the_lists_of_kinds_name_every_variant() {
+        let unknown = json!({ "kind": "?", "op": "?", "is": "?" });
+        for (kinds, error) in [
+            (Fault::KINDS, Fault::deserialize(&unknown).unwrap_err()),
+            (Exception::KINDS, Exception::deserialize(&unknown).unwrap_err()),
+            (Operation::KINDS, Operation::deserialize(&unknown).unwrap_err()),
+            (Oddity::KINDS, Oddity::deserialize(&unknown).unwrap_err()),
+        ] {
+            // Serde writes: unknown variant `?`, expected one of `cut`, `clog`, ...
+            let error = error.to_string();
+            let derived: BTreeSet<&str> = error.split('`').skip(3).step_by(2).collect();
+            assert_eq!(derived, kinds.iter().copied().collect());
+        }
+    }
+
+    #[test]
+    fn an_operation_may_be_written_as_an_array() {
+        let transfer = Operation::Transfer { to: 2, replace: true };
+        assert_eq!(read::<Operation>(json!(["transfer", 2, true])), transfer);
+        assert_eq!(read::<Operation>(json!(["step-down"])), Operation::StepDown);
+        assert_eq!(read::<Operation>(json!(["campaign"])), Operation::Campaign { ahead: 0 });
+        let what = json!(["conditional", "index", false, ["add-voter", 4, false]]);
+        let fault = read(json!({ "kind": "operate", "node": 0, "what": what }));
+        let Fault::Operate { what, .. } = fault else { panic!("{fault:?}") };
+        let add = Operation::AddVoter { member: 4, witness: false, life: 0 };
+        assert_eq!(what.unconditional(), &add);
+    }
+
+    fn read<T: DeserializeOwned>(value: Value) -> T {
+        serde_json::from_value(value).unwrap()
     }
 }

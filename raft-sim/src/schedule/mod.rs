@@ -8,7 +8,7 @@ pub mod axes;
 pub mod check;
 mod exception;
 mod fault;
-pub(crate) mod generate;
+mod generate;
 pub mod keep;
 mod kinds;
 mod operation;
@@ -17,6 +17,7 @@ pub mod strike;
 
 pub use exception::{DiskOpId, Exception, MessageId};
 pub use fault::{Fault, TimedFault};
+pub(crate) use generate::driver;
 pub use generate::swarm;
 pub use operation::{Expectation, Operation};
 use serde::{Deserialize, Serialize};

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{is_default, plan::Axis};
 
 /// What operators ask for.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Operation {
@@ -23,7 +23,7 @@ pub enum Operation {
         /// Without data.
         witness: bool,
         /// Which life of its disk; 0 for whichever is heard first.
-        #[serde(skip_serializing_if = "is_default")]
+        #[serde(default, skip_serializing_if = "is_default")]
         life: u64,
     },
     /// Let a learner vote.
@@ -81,6 +81,7 @@ pub enum Operation {
     /// Campaign now.
     Campaign {
         /// In a term at least so far above the node's own; 0 for the next.
+        #[serde(default)]
         ahead: u64,
     },
     /// Step down.

@@ -5,7 +5,7 @@
 //! counts nothing.
 
 use super::deeds::{Deed, Kind};
-use crate::{collections::Order, oracle::OracleId};
+use crate::oracle::OracleId;
 
 /// Why a run failed, as far as a story needs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -176,9 +176,9 @@ pub(super) fn heaviest(deeds: &[Deed], concern: &Concern, from: u32, most: usize
     let weighed = deeds.iter().map(|deed| concern.weight(deed)).enumerate();
     let mut chosen: Vec<(u32, usize)> =
         weighed.filter(|(_, weight)| *weight >= from).map(|(at, weight)| (weight, at)).collect();
-    chosen.order_by(|one, other| other.cmp(one));
+    chosen.sort_by(|one, other| other.cmp(one));
     chosen.truncate(most);
     let mut places: Vec<usize> = chosen.into_iter().map(|(_, at)| at).collect();
-    places.order();
+    places.sort();
     places
 }

@@ -1,45 +1,46 @@
 //! What clients ask for, by the numbers that traces have for it.
 
+use std::collections::BTreeMap;
+
 use super::words;
 use crate::{
-    collections::{Order, OrderedMap},
     schedule::{ClientOp, Schedule},
     workload::{kv::Call, reads::Level},
 };
 
 /// Which operation of the schedule a client is at.
 pub(super) struct Clients<'a> {
-    planned: OrderedMap<u64, Vec<&'a ClientOp>>,
+    planned: BTreeMap<u64, Vec<&'a ClientOp>>,
     /// Operations begun: client, and place among those planned, if that is sure.
-    begun: OrderedMap<u64, (u64, Option<usize>)>,
-    next: OrderedMap<u64, Option<usize>>,
+    begun: BTreeMap<u64, (u64, Option<usize>)>,
+    next: BTreeMap<u64, Option<usize>>,
     /// Who accepted each operation; none if several did, and any of them may answer.
-    accepted: OrderedMap<u64, Option<u64>>,
+    accepted: BTreeMap<u64, Option<u64>>,
     /// What the simulator does itself when all is mended: a write, and then each key is read.
     probes: Vec<Call>,
     /// Newest entry of any answer, now and when each operation began.
     answered: u64,
-    before: OrderedMap<u64, u64>,
+    before: BTreeMap<u64, u64>,
 }
 
 impl<'a> Clients<'a> {
     pub(super) fn new(schedule: &'a Schedule) -> Self {
-        let mut planned: OrderedMap<u64, Vec<&ClientOp>> = OrderedMap::new();
+        let mut planned: BTreeMap<u64, Vec<&ClientOp>> = BTreeMap::new();
         for op in &schedule.ops {
-            planned.or_default(u64::from(op.client)).push(op);
+            planned.entry(u64::from(op.client)).or_default().push(op);
         }
-        planned.values_mut().for_each(|ops| ops.order_by_key(|op| op.number));
+        planned.values_mut().for_each(|ops| ops.sort_by_key(|op| op.number));
         let keys = schedule.plan.work.keys;
         let probe = Call::Put { key: keys, value: 1 << 62 };
         let probes = core::iter::once(probe).chain((0..=keys).map(|key| Call::Get { key }));
         Self {
             planned,
-            begun: OrderedMap::new(),
-            next: OrderedMap::new(),
-            accepted: OrderedMap::new(),
+            begun: BTreeMap::new(),
+            next: BTreeMap::new(),
+            accepted: BTreeMap::new(),
             probes: probes.collect(),
             answered: 0,
-            before: OrderedMap::new(),
+            before: BTreeMap::new(),
         }
     }
 
@@ -57,7 +58,7 @@ impl<'a> Clients<'a> {
 
     /// Node `n` will answer `op`.
     pub(super) fn accept(&mut self, op: u64, n: u64) {
-        let by = self.accepted.or_insert(op, Some(n));
+        let by = self.accepted.entry(op).or_insert(Some(n));
         *by = by.filter(|before| *before == n);
     }
 
@@ -68,7 +69,7 @@ impl<'a> Clients<'a> {
     }
 
     pub(super) fn begin(&mut self, client: u64, op: u64) {
-        let next = self.next.or_insert(client, Some(0));
+        let next = self.next.entry(client).or_insert(Some(0));
         self.begun.insert(op, (client, *next));
         self.before.insert(op, self.answered);
         *next = next.map(|next| next + 1);

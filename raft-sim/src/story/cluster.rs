@@ -3,16 +3,12 @@
 //! Traces state what changed. Put together again, that says what a reader wants to know of any
 //! moment, also for a run that cannot be made any more.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde_json::Value;
 
 use super::logs::{self, Arrived, Entries};
-use crate::{
-    collections::{OrderedMap, OrderedSet},
-    outcome::Line,
-    units::Ns,
-};
+use crate::{outcome::Line, units::Ns};
 
 /// What can be seen of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,13 +57,13 @@ type Label = (u64, u64, String, u64, u64, u64);
 pub struct Cluster {
     /// Nodes by number.
     pub nodes: BTreeMap<u64, NodeNow>,
-    sent: OrderedMap<Label, VecDeque<Sent>>,
+    sent: BTreeMap<Label, VecDeque<Sent>>,
     /// Entries that reached each node.
-    arrived: OrderedMap<u64, Arrived>,
+    arrived: BTreeMap<u64, Arrived>,
     /// Votes told: voter, term, candidate.
-    votes: OrderedSet<(u64, u64, u64)>,
+    votes: BTreeSet<(u64, u64, u64)>,
     /// Whose votes were heard, by candidate and term.
-    heard: OrderedMap<(u64, u64), OrderedSet<u64>>,
+    heard: BTreeMap<(u64, u64), BTreeSet<u64>>,
 }
 
 /// Where a message that arrives came from.
@@ -121,12 +117,12 @@ impl Cluster {
             if let Some(sent) = sent {
                 sent.arrived = true;
                 if let Some(entries) = &sent.entries {
-                    logs::arrive(self.arrived.or_default(line.n), entries.clone());
+                    logs::arrive(self.arrived.entry(line.n).or_default(), entries.clone());
                 }
                 origin = Some(Origin { line: sent.line, took: line.t.saturating_sub(sent.at) });
             }
             if kind == "vote-reply" && self.votes.contains(&(from, term, line.n)) {
-                self.heard.or_default((line.n, term)).insert(from);
+                self.heard.entry((line.n, term)).or_default().insert(from);
             }
         }
         if line.ev == "write-done"
@@ -167,7 +163,7 @@ impl Cluster {
             (number("durable"), number("commit"), number("applied"));
         if (node.log.len() as u64, node.log.last().copied().unwrap_or(0)) != (last, last_term) {
             let leads = node.role == "Leader" && node.term == last_term;
-            let arrived = self.arrived.or_default(n);
+            let arrived = self.arrived.entry(n).or_default();
             logs::end_with(&mut node.log, (last_term, last), leads, arrived);
         }
     }
@@ -193,7 +189,7 @@ impl Cluster {
                     _ => None,
                 };
                 let sent = Sent { line: place, at: line.t, arrived: false, entries };
-                self.sent.or_default(label).push_back(sent);
+                self.sent.entry(label).or_default().push_back(sent);
             }
             ["persist", ..] => {
                 let hard = note

@@ -4,11 +4,12 @@
 //! event off as an arrow. So a reader sees at a glance who led, who was down or cut off, and who heard
 //! whom.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde_json::Value;
 
 use super::cluster::Cluster;
 use crate::{
-    collections::{Order, OrderedMap, OrderedSet},
     outcome::Line,
     schedule::{Fault, Schedule},
     units::Ns,
@@ -35,7 +36,7 @@ pub(super) struct Columns {
     /// Letters of a line, with its sentence.
     pub(super) line: usize,
     /// By the place of an event: a sign for each node, and who heard whom.
-    rows: OrderedMap<usize, Row>,
+    rows: BTreeMap<usize, Row>,
 }
 
 struct Row {
@@ -53,11 +54,11 @@ impl Columns {
         line: usize,
     ) -> Option<Self> {
         let mut nodes: Vec<u64> = lines.iter().map(|line| line.n).filter(|n| *n > 0).collect();
-        nodes.order();
+        nodes.sort();
         nodes.dedup();
         let column = |node: u64| nodes.iter().position(|n| *n == node);
         let (mut cluster, mut cuts) = (Cluster::default(), Cuts::default());
-        let mut rows = OrderedMap::new();
+        let mut rows = BTreeMap::new();
         for (place, line) in lines.iter().enumerate() {
             cluster.take(place, line);
             cuts.take(line, &cluster, schedule);
@@ -158,7 +159,7 @@ impl Cuts {
             _ if *from == node => Some(*to),
             _ => (*to == node).then_some(*from),
         });
-        let others: OrderedSet<u64> = others.collect();
+        let others: BTreeSet<u64> = others.collect();
         others.contains(&0) || others.len() * 2 > nodes - 1
     }
 }

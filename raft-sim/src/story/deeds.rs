@@ -1,5 +1,7 @@
 //! What each event of a trace means for the protocol, in words.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
 use super::{
@@ -8,7 +10,6 @@ use super::{
     flaws, logs, words,
 };
 use crate::{
-    collections::OrderedMap,
     outcome::Line,
     schedule::{ClientOp, Fault, Schedule},
     units::Ns,
@@ -94,7 +95,7 @@ pub(super) struct Teller<'a> {
     /// The node of this event led before it.
     led: bool,
     /// What each machine was given, up to which entry.
-    handed: OrderedMap<u64, u64>,
+    handed: BTreeMap<u64, u64>,
     deeds: Vec<Deed>,
 }
 
@@ -107,7 +108,7 @@ impl<'a> Teller<'a> {
             clients: Clients::new(schedule),
             place: 0,
             led: false,
-            handed: OrderedMap::new(),
+            handed: BTreeMap::new(),
             deeds: Vec::new(),
         }
     }
@@ -120,7 +121,7 @@ impl<'a> Teller<'a> {
         self.led = before.role == "Leader" && line.ev != "boot";
         // Without a word of it, a machine may also begin anew or from a snapshot.
         let applied = self.cluster.node(line.n).applied;
-        let handed = self.handed.or_default(line.n);
+        let handed = self.handed.entry(line.n).or_default();
         *handed = if line.ev == "boot" { applied } else { applied.max(*handed) };
         self.event(line, &before, origin);
         if line.n > 0 {

@@ -32,6 +32,8 @@ pub mod words;
 use serde_json::Value;
 
 pub use choose::Failure;
+use std::collections::BTreeMap;
+
 use choose::{Concern, LONG_FROM, SHORT_FROM, heaviest};
 use cluster::NodeNow;
 use columns::Columns;
@@ -39,7 +41,6 @@ use deeds::{Deed, Kind, Teller};
 use sentences::{add, sentence, write_deeds, write_rule};
 
 use crate::{
-    collections::{Order, OrderedMap},
     oracle::OracleId,
     outcome::{Line, RunOutcome, Verdict},
     schedule::{ClientOp, Schedule},
@@ -208,7 +209,7 @@ fn drawn(
         let last = deeds.partition_point(|deed| deed.place + 1 < lines.len());
         chosen.extend(answered(&deeds[..last], lines));
         chosen.extend(last..deeds.len());
-        chosen.order();
+        chosen.sort();
         chosen.dedup();
     }
     let places: Vec<usize> =
@@ -310,7 +311,7 @@ pub fn windows(schedule: &Schedule, trace: &Trace) -> Vec<Window> {
     let Some(failure) = failure_in(trace) else { return Vec::new() };
     let concern = Concern::of(&failure);
     let mut teller = Teller::new(schedule);
-    let mut windows: OrderedMap<u64, Window> = OrderedMap::new();
+    let mut windows: BTreeMap<u64, Window> = BTreeMap::new();
     for line in &trace.lines {
         for deed in teller.next(line) {
             let Some(op) = deed.operation.filter(|op| concern.names_operation(*op)) else {
@@ -333,9 +334,9 @@ pub fn windows(schedule: &Schedule, trace: &Trace) -> Vec<Window> {
 
 /// What clients ask for, by the place of the event in which a node hears it. What is not sure is left
 /// out.
-pub(crate) fn asked<'a>(schedule: &'a Schedule, lines: &[Line]) -> OrderedMap<usize, &'a ClientOp> {
+pub(crate) fn asked<'a>(schedule: &'a Schedule, lines: &[Line]) -> BTreeMap<usize, &'a ClientOp> {
     let mut teller = Teller::new(schedule);
-    let mut asked = OrderedMap::new();
+    let mut asked = BTreeMap::new();
     for (place, line) in lines.iter().enumerate() {
         let op = line.rest.get("op").and_then(Value::as_u64).filter(|_| line.ev == "request");
         if let Some(planned) = op.and_then(|op| teller.planned(op)) {
@@ -362,7 +363,7 @@ fn sends(line: &Line) -> Vec<String> {
         }
     }
     let told = |(what, mut to): (String, Vec<u64>)| {
-        to.order();
+        to.sort();
         to.dedup();
         format!("and sends {}: {what}", words::nodes(&to))
     };

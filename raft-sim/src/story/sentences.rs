@@ -8,7 +8,7 @@ use super::{
     deeds::{Deed, Kind},
     rules, words,
 };
-use crate::{collections::Order, system::HANGS, units::Ns};
+use crate::{system::HANGS, units::Ns};
 
 /// Quiet stretches from this long on are summed up.
 const STRETCH: Ns = 1_000_000_000;
@@ -65,7 +65,7 @@ pub(super) fn write_deeds(
             break;
         };
         let mut nodes: Vec<u64> = group.iter().map(|(_, deed)| deed.node).collect();
-        nodes.order();
+        nodes.sort();
         nodes.dedup();
         write_pause(text, deeds, told..*first, (deed.at, IDLE), columns);
         // The message is drawn once, beside the first sentence of its event.

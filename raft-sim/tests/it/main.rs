@@ -8,6 +8,7 @@ mod cli_files;
 mod cli_histories;
 mod cli_refusals;
 mod cli_run;
+mod compatibility;
 mod exports;
 mod findings;
 mod golden;

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{cli::error::CliError, collections::Order, lin::formats::text::read_all};
+use crate::{cli::error::CliError, lin::formats::text::read_all};
 
 /// What Jepsen writes of one run, the most telling first. They all say the same.
 const OF_A_RUN: [&str; 5] =
@@ -47,8 +47,8 @@ fn walk(folder: &Path, depth: usize, found: &mut Vec<PathBuf>) -> Result<(), Cli
             files.push(entry.path());
         }
     }
-    files.order();
-    folders.order();
+    files.sort();
+    folders.sort();
     let of_a_run = OF_A_RUN.iter().find_map(|name| {
         // A run that was cut short leaves empty files.
         let full = |path: &&PathBuf| fs::metadata(path).is_ok_and(|file| file.len() > 0);

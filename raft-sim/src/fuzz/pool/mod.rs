@@ -4,27 +4,23 @@
 //! adds the results up sees them as if one thread had done all. A worker may be at most a window
 //! ahead of the oldest unfinished piece, so nothing piles up behind a slow run.
 
+mod queue;
 pub(crate) mod watched;
 
-use std::{
-    ops::ControlFlow,
-    sync::{Condvar, Mutex, MutexGuard, PoisonError},
-    thread,
-    time::Duration,
-};
+use core::{ops::ControlFlow, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, thread};
 
-use super::inbox::Inbox;
-use crate::collections::OrderedMap;
+use queue::OrderedResults;
+use watched::{POLL_INTERVAL, StallTimer, TIMEOUT_POLLS, spawn};
 
-/// Pieces a worker may be ahead of the oldest unfinished one, per job.
-const WINDOW_PER_JOB: u64 = 64;
+use super::guard::Crash;
 
-#[derive(Debug, Default)]
-struct Desk {
-    next: u64,
-    taken: u64,
-    closed: bool,
-}
+/// Runs that are still made after one that hangs, unless another does.
+const RUNS_AFTER_HANG: u64 = queue::WINDOW_PER_JOB;
+/// How often whoever stops a campaign looks up: runs that do not hang are seen to move at once.
+const FINAL_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Such looks without any progress after which a run hangs.
+const FINAL_TIMEOUT_POLLS: u32 = 200;
 
 /// Does `work(0)`, `work(1)`, … below `count` on `jobs` threads and gives each result to `take` in
 /// that order on the calling thread, until it breaks or the numbers end. Results beyond a break
@@ -36,79 +32,130 @@ pub fn in_order<T: Send>(
     mut take: impl FnMut(u64, T) -> ControlFlow<()>,
 ) {
     let jobs = jobs.max(1);
-    let window = WINDOW_PER_JOB * jobs as u64;
-    let desk = Mutex::new(Desk::default());
-    let moved = Condvar::new();
-    let results = Inbox::new();
-
     thread::scope(|scope| {
+        let mut results = OrderedResults::new(jobs, count);
         for _ in 0..jobs {
-            let (results, desk, moved, work) = (results.clone(), &desk, &moved, &work);
-            scope.spawn(move || {
-                let _guard = CloseOnPanic { desk, moved };
-                while let Some(number) = draw(desk, moved, count, window) {
-                    results.put((number, work(number)));
-                }
-            });
+            let (worker, work) = (results.worker(), &work);
+            scope.spawn(move || worker.run(work));
         }
-        let mut early = OrderedMap::new();
-        let mut due = 0;
-        'results: while count.is_none_or(|count| due < count) {
-            // Workers that are gone without a result have panicked, and the scope passes that on.
-            let Ok(came) = results.take(Duration::from_millis(100)) else { break };
-            early.extend(came);
-            while let Some(result) = early.remove(&due) {
-                let flow = take(due, result);
-                due += 1;
-                let mut desk = lock(&desk);
-                desk.taken = due;
-                desk.closed |= flow.is_break();
-                drop(desk);
-                moved.notify_all();
-                if flow.is_break() {
-                    break 'results;
-                }
+        while let Some(number) = results.due() {
+            let Ok(Some(result)) = results.wait(POLL_INTERVAL) else { continue };
+            if take(number, result).is_break() {
+                break;
             }
+            results.advance();
         }
     });
 }
 
-fn draw(desk: &Mutex<Desk>, moved: &Condvar, count: Option<u64>, window: u64) -> Option<u64> {
-    let mut desk = lock(desk);
-    loop {
-        if desk.closed || count.is_some_and(|count| desk.next >= count) {
-            return None;
+/// The state of the run whose result is due next.
+pub(super) enum RunStatus<T> {
+    /// The run with this number has finished with this result.
+    Done(u64, T),
+    /// The run with this number hangs.
+    Hung(u64, Crash),
+    /// The run is still in progress.
+    Pending,
+}
+
+/// The reason why the caller of [`in_order_watched`] wants no more results.
+pub(super) enum StopReason {
+    /// The caller has all the results that it needs.
+    Enough,
+    /// A signal arrived or the time limit was reached.
+    Interrupted,
+}
+
+/// Like [`in_order`], for simulated runs that may hang.
+///
+/// A thread that hangs cannot be stopped and keeps its processor and its memory. After a hang, the
+/// pool therefore does only [`RUNS_AFTER_HANG`] more runs, which are the same for any `jobs`.
+///
+/// `take` is also called with [`RunStatus::Pending`] ten times a second, so that it can check for
+/// signals. After it returns [`StopReason::Interrupted`], it still receives the runs that hang at
+/// that moment.
+pub(super) fn in_order_watched<T: Send + 'static>(
+    jobs: usize,
+    count: Option<u64>,
+    work: Arc<dyn Fn(u64) -> T + Send + Sync>,
+    take: &mut dyn FnMut(RunStatus<T>) -> ControlFlow<StopReason>,
+) {
+    let jobs = jobs.max(1);
+    let mut results = OrderedResults::new(jobs, count);
+    let add_worker = |results: &OrderedResults<T>| {
+        let (worker, work) = (results.worker(), work.clone());
+        spawn(move || worker.run(&*work));
+    };
+    (0..jobs).for_each(|_| add_worker(&results));
+    let mut timers = BTreeMap::new();
+    let mut hung_before = false;
+    while let Some(number) = results.due() {
+        let status = match results.wait(POLL_INTERVAL) {
+            Ok(Some(result)) => RunStatus::Done(number, result),
+            Ok(None) => RunStatus::Pending,
+            Err(_) => {
+                // Time all runs, so that runs that hang together are given up together.
+                timers = timers.split_off(&number);
+                let mut status = RunStatus::Pending;
+                for (running, place) in results.running() {
+                    let timer: &mut StallTimer = timers.entry(running).or_default();
+                    if timer.poll(&place) >= TIMEOUT_POLLS && running == number {
+                        status =
+                            RunStatus::Hung(number, timer.crash(POLL_INTERVAL * TIMEOUT_POLLS));
+                    }
+                }
+                status
+            }
+        };
+        let hung = matches!(status, RunStatus::Hung(..));
+        if !matches!(status, RunStatus::Pending) {
+            results.advance();
         }
-        if desk.next < desk.taken + window {
-            desk.next += 1;
-            return Some(desk.next - 1);
+        match take(status) {
+            ControlFlow::Continue(()) if hung => {
+                results.end_at(number + 1 + if hung_before { 0 } else { RUNS_AFTER_HANG });
+                hung_before = true;
+                add_worker(&results);
+            }
+            ControlFlow::Continue(()) => {}
+            ControlFlow::Break(StopReason::Enough) => return,
+            ControlFlow::Break(StopReason::Interrupted) => return report_hangs(results, take),
         }
-        desk = moved.wait(desk).unwrap_or_else(PoisonError::into_inner);
     }
 }
 
-fn lock(desk: &Mutex<Desk>) -> MutexGuard<'_, Desk> {
-    desk.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Lets the other workers leave when one panics, so that the panic surfaces instead of a hang.
-struct CloseOnPanic<'a> {
-    desk: &'a Mutex<Desk>,
-    moved: &'a Condvar,
-}
-
-impl Drop for CloseOnPanic<'_> {
-    fn drop(&mut self) {
-        if thread::panicking() {
-            lock(self.desk).closed = true;
-            self.moved.notify_all();
+/// Gives what hangs at the end to `take`, and if anything does also the finished results, in order.
+fn report_hangs<T>(
+    mut results: OrderedResults<T>,
+    take: &mut dyn FnMut(RunStatus<T>) -> ControlFlow<StopReason>,
+) {
+    results.end_at(0);
+    let mut stalled: Vec<_> = results
+        .running()
+        .into_iter()
+        .map(|(number, place)| (number, place, StallTimer::default()))
+        .collect();
+    for polls in 0..=FINAL_TIMEOUT_POLLS {
+        stalled.retain_mut(|(_, place, timer)| timer.poll(place) >= polls);
+        if stalled.is_empty() {
+            return;
         }
+        thread::park_timeout(FINAL_POLL_INTERVAL);
+    }
+    let done =
+        results.take_finished().into_iter().map(|(n, result)| (n, RunStatus::Done(n, result)));
+    let waited = FINAL_POLL_INTERVAL * FINAL_TIMEOUT_POLLS;
+    let hung =
+        stalled.into_iter().map(|(n, _, timer)| (n, RunStatus::Hung(n, timer.crash(waited))));
+    for status in done.chain(hung).collect::<BTreeMap<_, _>>().into_values() {
+        // It has said already that this is the end.
+        let _: ControlFlow<StopReason> = take(status);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::ops::ControlFlow;
+    use std::{ops::ControlFlow, panic::catch_unwind};
 
     use super::in_order;
 
@@ -153,5 +200,13 @@ mod tests {
             },
         );
         assert_eq!(last, 500);
+    }
+
+    #[test]
+    fn a_panic_reaches_the_caller_instead_of_blocking_the_other_threads() {
+        let go_on = |_, ()| ControlFlow::Continue(());
+        assert!(catch_unwind(|| in_order(3, None, |n| assert_ne!(n, 7), go_on)).is_err());
+        let fail = |_, ()| panic!("in the consumer");
+        assert!(catch_unwind(|| in_order(3, None, |_| (), fail)).is_err());
     }
 }

@@ -5,13 +5,16 @@
 //! waits goes on to look at signals and at the clock meanwhile.
 
 use core::time::Duration;
-use std::{sync::Arc, thread};
+use std::{
+    sync::{
+        Arc,
+        mpsc::{self, RecvTimeoutError},
+    },
+    thread,
+};
 
 use crate::{
-    fuzz::{
-        guard::{self, Crash},
-        inbox::{Deserted, Inbox},
-    },
+    fuzz::guard::{self, Crash},
     outcome::{RunOptions, RunOutcome},
     schedule::Schedule,
     system::{HANGS, System, cut_short},
@@ -19,31 +22,31 @@ use crate::{
 };
 
 /// How often whoever waits looks up.
-pub(crate) const LOOK: Duration = Duration::from_millis(100);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Looks without any progress after which a run is given up.
-pub(crate) const PATIENCE: u32 = 100;
+pub(super) const TIMEOUT_POLLS: u32 = 100;
 /// The same where the run is known to hang.
-const PATIENCE_AGAIN: u32 = 10;
+const KNOWN_HANG_POLLS: u32 = 10;
 
 /// Counts how long a run stands still.
 #[derive(Debug, Default)]
-pub(crate) struct Stillness {
+pub(super) struct StallTimer {
     seen: Option<(u64, u64, u64)>,
-    looks: u32,
+    stalled_polls: u32,
 }
 
-impl Stillness {
+impl StallTimer {
     /// Looks at `place`; for how many looks nothing has moved there.
-    pub(crate) fn look(&mut self, place: &Place) -> u32 {
+    pub(super) fn poll(&mut self, place: &Place) -> u32 {
         let now = place.busy();
         let still = now.is_some() && now == self.seen;
-        let looks = if still { self.looks + 1 } else { 0 };
-        *self = Self { seen: now, looks };
-        looks
+        let stalled_polls = if still { self.stalled_polls + 1 } else { 0 };
+        *self = Self { seen: now, stalled_polls };
+        stalled_polls
     }
 
     /// What the run hangs in, which stood still for so long.
-    pub(crate) fn hangs(&self, waited: Duration) -> Crash {
+    pub(super) fn crash(&self, waited: Duration) -> Crash {
         let (event, at_ns, node) = self.seen.unwrap_or_default();
         let message = format!("{HANGS}: no event ended for {} s", waited.as_secs());
         Crash { message, node, event, at_ns, ..Crash::default() }
@@ -123,7 +126,7 @@ pub(crate) fn traced_again(
     let options = RunOptions { trace: true, ..options.clone() };
     let known = (crash.event, crash.at_ns, crash.node);
     let work = move || guard::guarded(|| Box::new(system.run(&schedule, &options)));
-    wait_knowing(Some(known), work)
+    wait_for(Some(known), work)
         .unwrap_or_else(|hangs| Box::new(cut_short(&hangs.place, crash.message.clone())))
 }
 
@@ -134,35 +137,35 @@ pub(crate) fn traced_again(
 pub(crate) fn wait<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Box<Hangs>> {
-    wait_knowing(None, work)
+    wait_for(None, work)
 }
 
 /// The same; at the place where it is `known` to hang it is given up sooner.
-fn wait_knowing<T: Send + 'static>(
+fn wait_for<T: Send + 'static>(
     known: Option<(u64, u64, u64)>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Box<Hangs>> {
-    let inbox = Inbox::new();
-    let worker = inbox.clone();
+    let (sender, events) = mpsc::channel();
     spawn(move || {
-        worker.put(Word::Begun(observe::place()));
-        worker.put(Word::Done(work()));
+        // A send fails only after the caller has given up on the run.
+        let _ = sender.send(WorkerEvent::Started(observe::place()));
+        let _ = sender.send(WorkerEvent::Done(work()));
     });
     let mut place = Arc::default();
-    let mut stillness = Stillness::default();
+    let mut timer = StallTimer::default();
     loop {
-        match inbox.take(LOOK) {
-            Ok(Some(Word::Begun(at))) => place = at,
-            Ok(Some(Word::Done(result))) => return Ok(result),
-            Ok(None) => {
+        match events.recv_timeout(POLL_INTERVAL) {
+            Ok(WorkerEvent::Started(at)) => place = at,
+            Ok(WorkerEvent::Done(result)) => return Ok(result),
+            Err(RecvTimeoutError::Timeout) => {
                 let again = known.is_some() && place.busy() == known;
-                let patience = if again { PATIENCE_AGAIN } else { PATIENCE };
-                if stillness.look(&place) >= patience {
-                    let crash = stillness.hangs(LOOK * patience);
+                let polls_max = if again { KNOWN_HANG_POLLS } else { TIMEOUT_POLLS };
+                if timer.poll(&place) >= polls_max {
+                    let crash = timer.crash(POLL_INTERVAL * polls_max);
                     return Err(Box::new(Hangs { crash, place }));
                 }
             }
-            Err(Deserted) => {
+            Err(RecvTimeoutError::Disconnected) => {
                 let message = "the thread of a run ended without a result".to_owned();
                 let crash = Crash { file: file!().into(), message, ..Crash::default() };
                 return Err(Box::new(Hangs { crash, place }));
@@ -172,14 +175,14 @@ fn wait_knowing<T: Send + 'static>(
 }
 
 /// What a thread says of its work.
-enum Word<T> {
+enum WorkerEvent<T> {
     /// Where it will stand.
-    Begun(Arc<Place>),
+    Started(Arc<Place>),
     Done(T),
 }
 
 #[expect(clippy::disallowed_methods, reason = "the run itself is on one thread")]
-pub(crate) fn spawn(work: impl FnOnce() + Send + 'static) {
+pub(super) fn spawn(work: impl FnOnce() + Send + 'static) {
     // A thread that hangs cannot be waited for, so none is.
-    drop(thread::spawn(Box::new(work) as Box<dyn FnOnce() + Send>));
+    drop(thread::spawn(work));
 }

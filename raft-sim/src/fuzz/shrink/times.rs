@@ -2,7 +2,6 @@
 
 use super::{Search, shorter};
 use crate::{
-    collections::Order,
     error::CliError,
     schedule::{Exception, Fault, Schedule},
     units::Ns,
@@ -48,7 +47,7 @@ fn count(schedule: &Schedule) -> usize {
 /// later ones nearer and keeps their order.
 fn each(schedule: &mut Schedule, visit: &mut dyn FnMut(&mut Ns)) {
     visit(&mut schedule.heal_at_ns);
-    schedule.faults.order_by_key(|timed| timed.at_ns);
+    schedule.faults.sort_by_key(|timed| timed.at_ns);
     let (mut before, mut now) = (0, 0);
     for timed in &mut schedule.faults {
         let mut gap = timed.at_ns - before;

@@ -5,7 +5,6 @@
 use serde_json::{Value, json};
 
 use crate::{
-    collections::Order,
     outcome::Line,
     schedule::{Fault, Schedule},
     story::{self, Detail, cluster::NodeNow, words},
@@ -57,7 +56,7 @@ fn data(schedule: &Schedule, trace: &Trace) -> Value {
         changes.extend(step.changed.iter().map(|(n, now)| change(place, *n, now)));
     });
     let mut nodes: Vec<u64> = lines.iter().map(|line| line.n).filter(|n| *n > 0).collect();
-    nodes.order();
+    nodes.sort();
     nodes.dedup();
     let (faults, mut rows) = faults(lines, &nodes);
     let mut operations = Vec::new();
@@ -130,7 +129,7 @@ pub(crate) fn reach(fault: &Fault) -> (Vec<u64>, Ns) {
     match fault {
         Fault::Cut { links, for_ns, .. } => {
             let mut about: Vec<u64> = links.iter().flat_map(|(from, to)| [*from, *to]).collect();
-            about.order();
+            about.sort();
             about.dedup();
             (about, *for_ns)
         }

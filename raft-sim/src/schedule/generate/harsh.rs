@@ -5,7 +5,6 @@
 //! to everything that is promised. Groups are small, since there each vote is needed.
 
 use crate::{
-    collections::Order,
     random::stream::{Purpose, Stream},
     schedule::{
         Fault, Operation,
@@ -288,7 +287,7 @@ fn upkeep(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
         let mut voters: Vec<u64> = (1..=nodes).collect();
         s.shuffle(&mut voters);
         voters.truncate(s.between(1, nodes.min(5)) as usize);
-        voters.order();
+        voters.sort();
         let best = s.one_in(1, 2);
         let witnesses = plan.operate.witnesses || plan.conditions.witnesses;
         let some = s.one_in(1, 2);

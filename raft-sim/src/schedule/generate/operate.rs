@@ -5,7 +5,6 @@
 //! changes that go somewhere: a spare is added more often than a voter is removed.
 
 use crate::{
-    collections::Order,
     random::stream::Stream,
     schedule::{
         Expectation, Fault, Operation,
@@ -81,7 +80,7 @@ fn changes_of(plan: &Plan, gap_ns: Ns, witnesses: bool, s: &mut Stream) -> Vec<(
             5 if witnesses => Operation::ToWitness { member },
             6 | 5 => {
                 voters.truncate(keep);
-                voters.order();
+                voters.sort();
                 Operation::ReplaceVoters { voters, explicit_leave }
             }
             7 => Operation::LeaveJoint,

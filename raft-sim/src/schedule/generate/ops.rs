@@ -5,7 +5,6 @@
 //! effect.
 
 use crate::{
-    collections::Order,
     random::stream::Stream,
     schedule::{ClientOp, check::TIME_MAX_NS, plan::Plan},
     units::Ns,
@@ -41,7 +40,7 @@ pub(crate) fn draw_ops(plan: &Plan, s: &mut Stream) -> Vec<ClientOp> {
             with: Terms::default(),
         });
     }
-    ops.order_by_key(|op| (op.client, op.number));
+    ops.sort_by_key(|op| (op.client, op.number));
     ops
 }
 

@@ -4,7 +4,7 @@
 //! a leader that is heard but does not hear, a bridge between two halves, a ring in which every
 //! node sees another majority. Alquraan et al., OSDI 2018 (partial partitions).
 
-use crate::{collections::Order, random::stream::Stream};
+use crate::random::stream::Stream;
 
 /// Directed links, ascending.
 pub(crate) type Links = Vec<(u64, u64)>;
@@ -76,7 +76,7 @@ fn ring(nodes: &[u64]) -> Shape {
     if links.is_empty() {
         return bridge(nodes);
     }
-    links.order();
+    links.sort();
     Shape::Cut("majorities-ring", links)
 }
 
@@ -85,20 +85,20 @@ fn shatter(nodes: &[u64]) -> Links {
         .iter()
         .flat_map(|a| nodes.iter().filter(move |b| a != *b).map(move |b| (*a, *b)))
         .collect();
-    links.order();
+    links.sort();
     links
 }
 
 fn one_way(from: &[u64], to: &[u64]) -> Links {
     let mut links: Links = from.iter().flat_map(|a| to.iter().map(move |b| (*a, *b))).collect();
-    links.order();
+    links.sort();
     links
 }
 
 fn both_ways(left: &[u64], right: &[u64]) -> Links {
     let mut links = one_way(left, right);
     links.extend(one_way(right, left));
-    links.order();
+    links.sort();
     links
 }
 

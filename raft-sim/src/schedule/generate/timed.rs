@@ -5,7 +5,6 @@
 //! can only be owed while a quorum could be alive.
 
 use crate::{
-    collections::Order,
     random::stream::{Purpose, Stream},
     schedule::{
         Fault, TimedFault,
@@ -44,7 +43,7 @@ pub(crate) fn draw_faults(plan: &Plan, seed: u64) -> Vec<TimedFault> {
     all.extend(driver::snapshot_requests(plan, &mut Stream::new(seed, Purpose::POLICY)));
     all.extend(operate::conditional(plan, &mut Stream::new(seed, Purpose::CONDITIONS)));
     all.extend(harsh::faults(plan, seed));
-    all.order_by_key(|(at_ns, _)| *at_ns);
+    all.sort_by_key(|(at_ns, _)| *at_ns);
     (1..).zip(all).map(|(id, (at_ns, fault))| TimedFault { id, at_ns, fault }).collect()
 }
 
@@ -57,7 +56,7 @@ pub(crate) fn draw_core(plan: &Plan, s: &mut Stream) -> Vec<u64> {
     } else {
         nodes.extend(u64::from(plan.voters) + 1..=u64::from(plan.nodes()));
     }
-    nodes.order();
+    nodes.sort();
     nodes
 }
 
@@ -320,7 +319,7 @@ fn lost_majority(plan: &Plan, s: &mut Stream) -> Option<(Ns, Fault)> {
     let fewest = voters.div_ceil(2);
     let lost = s.between(fewest, (voters - 1).max(fewest));
     nodes.truncate(lost as usize);
-    nodes.order();
+    nodes.sort();
     let alive = s.one_in(1, 2);
     let plan_after_ns = s.log_uniform(e / 2, 12 * e);
     let back_after_ns = s.log_uniform(e / 10, 12 * e);

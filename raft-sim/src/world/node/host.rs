@@ -25,7 +25,7 @@ use crate::{
         Answer, Changed, Effect, Ending, Entry, Input, NodeView, Stepped,
         erased::{Erased, Running},
     },
-    schedule::generate::driver::ROOMY,
+    schedule::driver::ROOMY,
     units::Ns,
     workload::{
         kv::Machine,
