@@ -17,7 +17,6 @@ pub(crate) mod lifecycle;
 pub(crate) mod membership;
 pub(crate) mod operations;
 pub(crate) mod outbox;
-pub(crate) mod pace;
 pub(crate) mod read;
 pub(crate) mod receive;
 pub(crate) mod recovery;
@@ -26,6 +25,7 @@ pub(crate) mod role;
 pub(crate) mod settle;
 pub(crate) mod skip;
 pub(crate) mod snapshot;
+pub(crate) mod stall;
 pub(crate) mod state;
 pub(crate) mod status;
 #[cfg(feature = "serde")]
@@ -46,7 +46,7 @@ use crate::{
     node::{
         due::Due,
         outbox::Outbox,
-        pace::Pace,
+        stall::Pace,
         state::{Election, Machine, OwnPromise, Requests},
     },
     note::Note,

@@ -14,7 +14,7 @@ use crate::{
     node::{
         Node,
         outbox::Outbox,
-        pace::Pace,
+        stall::Pace,
         state::{Election, Machine, OwnPromise, Requests},
     },
     note::Note,

@@ -1,7 +1,7 @@
 //! Membership at a node: what follows from the configurations of its log.
 
 pub(crate) mod change;
-pub(crate) mod gate;
+pub(crate) mod data_gate;
 pub(crate) mod guard;
 pub(crate) mod markers;
 pub(crate) mod peers;

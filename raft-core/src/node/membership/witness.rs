@@ -1,7 +1,7 @@
 //! Witnesses: members that vote and acknowledge, and keep no data.
 //!
 //! A witness makes a third vote cheap. It never leads and applies nothing. Its copy cannot bring
-//! data back, so who is to become one keeps its data until that is [decided](super::gate).
+//! data back, so who is to become one keeps its data until that is [decided](super::data_gate).
 
 use crate::{
     error::ReadFailure,
