@@ -63,8 +63,8 @@ pub(crate) struct Changes {
     pub(crate) stubs: LogIndex,
     /// What counts as applied was passed over by a witness, or by a snapshot without data: until the next
     /// install is reported the machine has none of it.
-    #[cfg_attr(feature = "serde", serde(default))]
-    pub(crate) passed_over: bool,
+    #[cfg_attr(feature = "serde", serde(default, rename = "passed_over"))]
+    pub(crate) needs_install: bool,
     /// An uncommitted configuration that makes a data voter a witness: it commits only when enough
     /// of the others hold it.
     pub(crate) data_gate: Option<LogIndex>,
@@ -82,7 +82,7 @@ impl Empty for Changes {
         tainted: false,
         witness_from: None,
         stubs: LogIndex::ZERO,
-        passed_over: false,
+        needs_install: false,
         data_gate: None,
         unannounced: false,
     };
@@ -132,7 +132,7 @@ impl Changes {
         let flags =
             [was_member, self.told_removed, self.other_incarnation, self.addressed, self.tainted];
         flags.into_iter().for_each(|flag| word(u64::from(flag)));
-        word(u64::from(self.unannounced) | u64::from(self.passed_over) << 1);
+        word(u64::from(self.unannounced) | u64::from(self.needs_install) << 1);
         word(self.stubs.0);
         word(self.witness_from.map_or(0, |at| at.0));
         word(self.data_gate.map_or(0, |at| at.0));

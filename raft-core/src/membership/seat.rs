@@ -21,6 +21,11 @@ impl Seat {
         )
     }
 
+    /// Whether the node is a member that stores data, as a voter or as a learner.
+    pub(crate) const fn holds_data(self) -> bool {
+        self.is_member() && !self.is_witness()
+    }
+
     /// Votes in the only, or while joint the new, half.
     pub(crate) const fn is_incoming(self) -> bool {
         self.0 & Self::INCOMING != 0

@@ -150,7 +150,7 @@ impl Node {
         node.markers_recovered();
         node.install_recovered();
         node.restart_election_timer();
-        if node.own_seat.may_lead() && !node.peers.iter().any(|peer| peer.seat.is_voter()) {
+        if node.own_seat.may_lead() && !node.has_other_voters() {
             // There is nobody to wait for.
             node.election.at = now;
         }

@@ -116,7 +116,7 @@ impl Node {
         self.begin_until_durable(position.index);
         self.publish_snapshot(stage, meta);
         self.last_label = Some(0);
-        if self.peers.iter().all(|peer| !peer.seat.is_voter()) {
+        if !self.has_other_voters() {
             // Nobody else to wait for.
             self.election.at = self.now;
         }

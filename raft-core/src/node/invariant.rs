@@ -16,6 +16,15 @@ impl Node {
             (self.commit <= last, "commit is within the log"),
             (self.writes.durable() <= last, "durable is within the log"),
             (self.verified <= last, "verified is within the log"),
+            (
+                self.configuration == *self.markers.history.newest().1,
+                "the cached configuration is the newest one in the log",
+            ),
+            (
+                self.own_seat == self.configuration.seat(self.hard.node),
+                "the cached seat matches the effective configuration",
+            ),
+            (self.peers.is_sorted_by(|a, b| a.id < b.id), "peers are sorted by id and unique"),
             (self.machine.applied <= self.machine.handed, "applied was handed out"),
             (self.machine.handed <= self.commit, "handed out is committed"),
             (self.machine.handed <= self.writes.durable(), "handed out is durable here"),

@@ -159,6 +159,10 @@ impl Node {
     }
 
     fn enter_role(&mut self, role: RoleState) {
+        debug_assert!(
+            matches!(role, RoleState::Follower) || self.role() != Role::Leader,
+            "a leader changes its role only by becoming a follower"
+        );
         self.role = role;
         self.role_since = self.now;
     }
@@ -228,7 +232,7 @@ impl Node {
     /// The first entry of a leadership. Settings that were never changed stand in no other entry,
     /// and the options of each voter may differ: so the leader's are told with it.
     fn opening_entry(&self) -> Entry {
-        let alone = !self.peers.iter().any(|peer| peer.seat.is_voter());
+        let alone = !self.has_other_voters();
         if alone || self.settings.version > 0 || !self.markers.settings.is_empty() {
             return Entry { kind: EntryKind::NOOP, ..Entry::default() };
         }

@@ -74,8 +74,7 @@ impl Node {
             return Err(SkipError::AlreadyAppended { at: skip.at });
         }
         // What others have run took effect, and perhaps somebody was told so.
-        let holds = |peer: &Peer| peer.seat.is_member() && !peer.seat.is_witness();
-        let ran = |peer: &&Peer| holds(peer) && peer.applied >= index;
+        let ran = |peer: &&Peer| peer.seat.holds_data() && peer.applied >= index;
         if let Some(peer) = self.peers.iter().find(ran) {
             return Err(SkipError::AppliedElsewhere { node: peer.id });
         }
@@ -165,7 +164,7 @@ impl Node {
     /// Once a skip of this log is committed this node takes itself out: it must not lead until
     /// then.
     pub(crate) fn is_doomed(&self) -> bool {
-        let unseen = if self.lacks_data() { self.changes.stubs } else { LogIndex::ZERO };
+        let unseen = self.unfilled_stubs();
         let strays =
             |s: &Skip| !s.honoured && s.target <= self.machine.applied && s.target > unseen;
         let witnesses = !self.configuration.parts().witnesses.is_empty();
@@ -215,7 +214,7 @@ impl Node {
         let durable = self.writes.durable();
         // A witness counts as applied what no machine has seen: there is nothing to go astray. If
         // it is to hold data it gets a machine from a snapshot.
-        let unseen = if self.lacks_data() { self.changes.stubs } else { LogIndex::ZERO };
+        let unseen = self.unfilled_stubs();
         for skip in self.skips.known.iter().filter(|skip| skip.at <= commit && !skip.honoured) {
             let same = |f: ApplyFailure| {
                 f.index == skip.target && f.digest.is_none_or(|digest| digest == skip.digest)

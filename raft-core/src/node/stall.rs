@@ -56,6 +56,21 @@ impl Standstill {
     }
 }
 
+/// Which of a node's resources have made no progress for too long.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stalls {
+    disk: bool,
+    machine: bool,
+    /// The store has been full for too long.
+    store: bool,
+}
+
+impl Stalls {
+    const fn any(self) -> bool {
+        self.disk || self.machine || self.store
+    }
+}
+
 /// Work of one kind, counted.
 #[derive(Clone, Copy, Debug)]
 struct Work {
@@ -246,7 +261,7 @@ impl Node {
         pace.machine = Standstill::seen(pace.machine, seen, now, machine_patience);
         pace.store = Standstill::seen(pace.store, (store, false), now, usual);
         self.pace.tidy();
-        if self.hanging() != [false; 3] {
+        if self.hanging().any() {
             self.leave_fast_path();
         }
     }
@@ -271,8 +286,8 @@ impl Node {
     #[must_use]
     pub fn stall(&self) -> Option<Stall> {
         match self.hanging() {
-            [true, ..] => Some(Stall::Disk),
-            [_, true, _] => Some(Stall::Machine),
+            Stalls { disk: true, .. } => Some(Stall::Disk),
+            Stalls { machine: true, .. } => Some(Stall::Machine),
             _ if self.capacity != Capacity::All => Some(Stall::Store),
             _ => self.gives_room().then_some(Stall::Newcomer),
         }
@@ -286,7 +301,7 @@ impl Node {
     /// Whether a campaign waits for the end of a write or an apply of this node's own. Who alone
     /// can win stands all the same: the others need its log.
     pub(crate) fn waits_for_own_work(&self) -> bool {
-        let [disk, machine, _] = self.hanging();
+        let Stalls { disk, machine, .. } = self.hanging();
         (disk || machine) && !self.is_needed()
     }
 
@@ -312,13 +327,17 @@ impl Node {
 
     /// Whether disk, machine and store had been of no use for too long at the last look, and still
     /// are.
-    pub(crate) fn hanging(&self) -> [bool; 3] {
+    pub(crate) fn hanging(&self) -> Stalls {
         let [disk, machine, store] = self.open_work();
         let hangs = |seen: Option<Standstill>, done: Option<u64>| {
             seen.is_some_and(|seen| seen.hangs && Some(seen.done) == done)
         };
         let pace = &self.pace;
-        [hangs(pace.disk, disk), hangs(pace.machine, machine), hangs(pace.store, store)]
+        Stalls {
+            disk: hangs(pace.disk, disk),
+            machine: hangs(pace.machine, machine),
+            store: hangs(pace.store, store),
+        }
     }
 
     /// Whether a proposal would wait for a disk or a machine that hangs, or take the room of a
@@ -339,7 +358,7 @@ impl Node {
     /// Whether this node could serve if it led.
     pub(crate) fn is_of_use(&self) -> bool {
         let sound = self.machine.failed.is_none() && self.capacity == Capacity::All;
-        sound && (!self.pace.is_made() || self.hanging() == [false; 3])
+        sound && (!self.pace.is_made() || !self.hanging().any())
     }
 
     /// Offers leadership to somebody who can do what this leader cannot, or who is to lead rather
@@ -366,7 +385,7 @@ impl Node {
     /// Who could do what this leader cannot does not want to lead. The next is asked at once. If there is none the
     /// lead is given up, and left alone for long: those of priority 0 take it only where nobody else does.
     pub(crate) fn offer_was_refused(&mut self) {
-        let [disk, machine, _] = self.hanging();
+        let Stalls { disk, machine, .. } = self.hanging();
         if !(disk || machine || self.machine.failed.is_some()) {
             return;
         }
@@ -381,7 +400,7 @@ impl Node {
 
     /// The most caught-up member that is ready and does what hangs here.
     fn better_leader(&self) -> Option<NodeId> {
-        let [disk, machine, store] = self.hanging();
+        let Stalls { disk, machine, store } = self.hanging();
         let (now, usual) = (self.now, self.usual_patience());
         let alone =
             |seen: Option<Standstill>| seen.is_some_and(|seen| seen.is_left_behind(now, usual));

@@ -68,7 +68,7 @@ impl Node {
         let boot = self.booted_at.plus(self.promise.boot_ns);
         let until = boot.max(self.promise.until);
         let decided = self.markers.history.newest().0 <= self.commit;
-        let alone = decided && !self.peers.iter().any(|peer| peer.seat.is_voter());
+        let alone = decided && !self.has_other_voters();
         (self.now < until && !alone).then_some(until)
     }
 

@@ -48,7 +48,7 @@ impl Node {
             let last = self.log.last_index();
             if leads { Progress::start(last) } else { Progress::default() }
         };
-        let data = |seat: Seat| seat.is_member() && !seat.is_witness();
+
         for peer in &mut self.peers {
             let was = core::mem::replace(&mut peer.seat, configuration.seat(peer.id));
             let now = peer.seat;
@@ -71,7 +71,7 @@ impl Node {
             if was.is_member() && !now.is_member() {
                 peer.departing.set(departure);
             }
-            if leads && data(now) && (other_incarnation || !data(was)) {
+            if leads && now.holds_data() && (other_incarnation || !was.holds_data()) {
                 if peer.is_mute_witness() {
                     peer.progress.supply.held = Incarnation(0);
                 }
@@ -90,13 +90,14 @@ impl Node {
             peer.unstated = is_unstated(peer.seat, peer.incarnation);
             if leads {
                 peer.progress = Progress::start(self.log.last_index());
-                peer.counts_from = if data(peer.seat) { index } else { LogIndex::ZERO };
+                peer.counts_from = if peer.seat.holds_data() { index } else { LogIndex::ZERO };
                 peer.silence = Silence::start(self.now);
             }
             let at = self.peers.partition_point(|other| other.id < node);
             self.peers.insert(at, peer);
         }
         while self.forget_unknown(UNKNOWN_MAX) {}
+        debug_assert!(self.peer(own).is_none(), "a node is not its own peer");
     }
 
     /// The incarnation of a peer's disk, as it shows it or the configuration states it; 0 if

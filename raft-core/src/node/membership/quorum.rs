@@ -7,6 +7,11 @@ use crate::{
 };
 
 impl Node {
+    /// Whether any other node votes in the effective configuration.
+    pub(crate) fn has_other_voters(&self) -> bool {
+        self.peers.iter().any(|peer| peer.seat.is_voter())
+    }
+
     /// The highest value that a quorum of the configuration in force has reached, where this node
     /// reached `own` and its peers `value`. 0 without voters.
     pub(crate) fn reached(&self, own: u64, value: impl Fn(&Peer) -> u64) -> u64 {

@@ -8,7 +8,7 @@
 use crate::{
     error::Rejected,
     input::Changed,
-    membership::{configuration::Configuration, seat::Seat},
+    membership::configuration::Configuration,
     message::{Message, NotMember},
     node::Node,
     peer::{Content, Departing, Peer, progress::Progress, silence::Silence},
@@ -113,11 +113,11 @@ impl Node {
             self.hard.change(&mut self.writes).removed = LogIndex::ZERO;
         }
         self.changes.told_removed = self.hard.removed > LogIndex::ZERO;
-        let data = |seat: Seat| seat.is_member() && !seat.is_witness();
-        let is_data = data(self.own_seat);
+
+        let is_data = self.own_seat.holds_data();
         // Stubs that were there before this node was to hold data can stand for no data.
         let became = is_data
-            && !data(before.seat(own))
+            && !before.seat(own).holds_data()
             && appended.is_some_and(|index| self.changes.stubs < index)
             && self.lacks_data();
         let was = self.lifecycle();

@@ -8,28 +8,55 @@ use crate::{
     input::Changed,
     node::Node,
     peer::{Content, Peer},
+    snapshot::meta::SnapshotMeta,
     types::{LogIndex, LogPosition, Role},
 };
 
+/// How much of the group's data a node holds. A witness stores stubs instead of entries, so a
+/// current or former witness can count an index as applied without having its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DataState {
+    /// The disk and the state machine hold everything that counts as applied.
+    Complete,
+    /// The disk holds the data, but the state machine is empty until a snapshot is installed.
+    AwaitingInstall,
+    /// The disk lacks data, as intended: the committed configuration makes this node a witness.
+    Witness,
+    /// The disk lacks data although this node is not a witness. Only a snapshot can supply it.
+    Missing,
+}
+
 impl Node {
-    /// Whether data of some index may be missing on this disk.
-    pub(crate) fn lacks_data(&self) -> bool {
-        if self.changes.stubs == LogIndex::ZERO {
-            return false;
+    /// How much of the group's data this node holds.
+    pub(crate) fn data_state(&self) -> DataState {
+        let newest = self.snapshots.newest.as_deref();
+        let supplied = newest.filter(|meta| !meta.lacks_data());
+        if self.changes.stubs > supplied.map_or(LogIndex::ZERO, SnapshotMeta::index) {
+            if self.changes.witness_from.is_some() {
+                DataState::Witness
+            } else {
+                DataState::Missing
+            }
+        } else if self.changes.needs_install || newest.is_some_and(SnapshotMeta::lacks_data) {
+            DataState::AwaitingInstall
+        } else {
+            DataState::Complete
         }
-        let newest = self.snapshots.newest.as_ref().filter(|meta| !meta.lacks_data());
-        self.changes.stubs > newest.map_or(LogIndex::ZERO, |meta| meta.index())
     }
 
-    /// Whether the machine lacks what counts as applied, whatever the disk holds by now.
-    pub(crate) fn machine_is_hollow(&self) -> bool {
-        self.changes.passed_over
-            || self.snapshots.newest.as_ref().is_some_and(|meta| meta.lacks_data())
+    /// Whether data of some index may be missing on this disk.
+    pub(crate) fn lacks_data(&self) -> bool {
+        matches!(self.data_state(), DataState::Witness | DataState::Missing)
     }
 
     /// The last stub that a snapshot has brought the data of. The log may keep it, but has nothing to give.
     pub(crate) fn filled_stubs(&self) -> LogIndex {
         if self.lacks_data() { LogIndex::ZERO } else { self.changes.stubs }
+    }
+
+    /// The highest index whose data is missing on this disk, or 0 if no data is missing.
+    pub(crate) fn unfilled_stubs(&self) -> LogIndex {
+        if self.lacks_data() { self.changes.stubs } else { LogIndex::ZERO }
     }
 
     /// Whether this node is to hold data and stands on stubs: it asks for a full snapshot, and does
@@ -130,7 +157,7 @@ impl Node {
         self.snapshots.install_overtaken(ready);
         // The machine has not seen it: from here on this disk stands for no data.
         self.changes.stubs = self.changes.stubs.max(ready);
-        self.changes.passed_over = true;
+        self.changes.needs_install = true;
         // Nor does it matter where the machine failed that it had.
         self.machine.failed.clear();
         self.changed(Changed::APPLIED);

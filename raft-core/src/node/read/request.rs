@@ -8,7 +8,7 @@ use crate::{
     error::{NoLease, ReadError, Rejected},
     input::{Accepted, Capacity, Input, Issued},
     log::{Entry, EntryKind},
-    node::Node,
+    node::{Node, membership::witness::DataState},
     requests::{
         read::{ReadLevel, ReadRequest},
         read_queue::{PendingRead, Waiting},
@@ -188,7 +188,7 @@ impl Node {
             Membership::Blank | Membership::Witness => Err(Rejected::NoData),
             // A leader outside its own configuration leads until that is committed.
             _ if !self.belongs() && self.role() != Role::Leader => Err(Rejected::NotInGroup),
-            _ if self.machine_is_hollow() || self.lacks_data() => Err(Rejected::NoData),
+            _ if self.data_state() != DataState::Complete => Err(Rejected::NoData),
             Membership::Removed | Membership::Learner | Membership::Voter => Ok(()),
         }
     }

@@ -37,6 +37,8 @@ impl Node {
     /// What was handed out up to `upto` is under way no longer.
     #[inline(always)]
     pub(crate) fn machine_is_at(&mut self, upto: LogIndex) {
+        debug_assert!(upto > self.machine.applied, "the applied index only rises");
+        debug_assert!(upto <= self.machine.handed, "only emitted entries are applied");
         self.machine.applied = upto;
         while let Some((last, bytes)) = self.machine.applying.first().copied() {
             if last > upto {

@@ -247,6 +247,7 @@ impl Node {
 
     /// Appends an entry of the core's own in the middle of a leadership.
     pub(crate) fn append_for_core(&mut self, entry: Entry) -> LogIndex {
+        debug_assert_eq!(self.role(), Role::Leader, "only a leader creates entries");
         let index = self.append_own(entry);
         self.requests.tickets.mint_for_core(index);
         index

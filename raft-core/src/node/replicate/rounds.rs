@@ -97,6 +97,7 @@ impl Node {
         let period = self.options.check_quorum_ns;
         let now = self.now;
         let RoleState::Leader(leader) = &mut self.role else { return };
+        debug_assert!(reached <= leader.round, "a quorum acknowledges only rounds that have begun");
         leader.quorum_round = reached;
         while let Some((round, began)) = leader.open_rounds.front().copied() {
             if round > reached {

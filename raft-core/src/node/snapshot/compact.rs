@@ -99,6 +99,10 @@ impl Node {
         if gain == 0 || small && target != skipped {
             return;
         }
+        debug_assert!(
+            target <= needs.snapshot.min(needs.applied),
+            "only applied entries that a durable snapshot covers are compacted"
+        );
         self.log.compact_to(target);
         self.snapshots.sizes.cut(target);
         assert_eq!(self.log.base().index, target, "the log stands where it was cut");

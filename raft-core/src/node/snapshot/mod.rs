@@ -79,7 +79,7 @@ impl Node {
                 // Of what a witness passed over its machine has seen nothing.
                 sut.installing.is_none_or(|at| {
                     let applied = self.machine.applied;
-                    let ahead = at > applied || at == applied && self.changes.passed_over;
+                    let ahead = at > applied || at == applied && self.changes.needs_install;
                     at <= self.machine.handed && ahead
                 }),
                 "an install that is over is forgotten",

@@ -131,7 +131,7 @@ impl Node {
             self.snapshots.handed_out.jump(index, meta.settings);
         }
         // What a witness passed over no machine holds.
-        let fills = index == self.machine.handed && self.changes.passed_over;
+        let fills = index == self.machine.handed && self.changes.needs_install;
         if index > self.machine.handed || fills {
             let out = &mut self.snapshots.handed_out;
             out.known_at = index;
@@ -143,8 +143,8 @@ impl Node {
             self.snapshots.installing.set(Some(index));
             self.outbox.push_back(Output::InstallSnapshot(meta.clone()));
             // The disk has the data now; the machine only when the install is reported.
-            if self.machine_is_hollow() {
-                self.changes.passed_over = true;
+            if self.snapshots.newest.as_deref().is_some_and(SnapshotMeta::lacks_data) {
+                self.changes.needs_install = true;
             }
             // It may be of a time before this node was a witness, and empties the machine all the same.
             if meta.lacks_data()
@@ -181,7 +181,7 @@ impl Node {
             self.snapshots.installing.set(Some(index));
             self.outbox.push_back(Output::InstallSnapshot(meta));
             // Nothing tells whether the snapshot before this one had emptied it.
-            self.changes.passed_over = true;
+            self.changes.needs_install = true;
         }
     }
 
@@ -204,8 +204,8 @@ impl Node {
             Some(at) if upto < at => true,
             Some(_) => {
                 self.snapshots.installing.clear();
-                if self.changes.passed_over {
-                    self.changes.passed_over = false;
+                if self.changes.needs_install {
+                    self.changes.needs_install = false;
                     self.changes.tidy();
                 }
                 false

@@ -11,7 +11,7 @@ use crate::{
     base::remembered::Remembered,
     error::Rejected,
     input::{Capacity, Changed, Input},
-    node::Node,
+    node::{Node, membership::witness::DataState},
     options::Options,
     output::Output,
     snapshot::{
@@ -79,13 +79,11 @@ impl Node {
         if self.commit <= newest {
             return Err(TakeSnapshotError::NothingNew { newest });
         }
-        if self.machine_lacks_data() { Err(TakeSnapshotError::NoData) } else { Ok(()) }
-    }
-
-    /// The machine has not seen what the log stands on, and this node is no witness, which would
-    /// say so of its snapshot.
-    fn machine_lacks_data(&self) -> bool {
-        self.changes.witness_from.is_none() && self.lacks_data()
+        if self.data_state() == DataState::Missing {
+            Err(TakeSnapshotError::NoData)
+        } else {
+            Ok(())
+        }
     }
 
     pub(crate) fn on_take_snapshot(&mut self) -> Result<(), Rejected> {
@@ -179,7 +177,7 @@ impl Node {
             self.fetch_handed_out();
             return;
         }
-        if self.machine_lacks_data()
+        if self.data_state() == DataState::Missing
             || self.machine.failed.is_some()
             || self.skips.straddle(self.machine.handed)
         {

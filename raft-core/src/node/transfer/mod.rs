@@ -171,6 +171,10 @@ impl Node {
     /// Stops taking requests and heads for `to`; a transfer under way ends as cancelled.
     pub(crate) fn begin_transfer(&mut self, to: NodeId, ticket: Option<OperationTicket>) {
         assert_ne!(to, self.hard.node, "nobody hands over to itself");
+        debug_assert!(
+            self.peer(to).is_some_and(|peer| peer.seat.may_lead()),
+            "the target of a transfer is a data voter"
+        );
         self.end_transfer(OperationFailure::Cancelled);
         self.leave_fast_path();
         let deadline = self.now.plus(self.transfer_patience());
