@@ -100,7 +100,7 @@ impl CliError {
             Self::BadOutput { path, why } => Self::BadValue {
                 what: flag.to_owned(),
                 given: path.display().to_string(),
-                expected: format!("another ({why})"),
+                expected: format!("a path that can be written ({why})"),
             },
             Self::Unwritable { path, why } => Self::UnwritableFor { flag, path, why },
             other => other,
@@ -112,10 +112,10 @@ impl fmt::Display for CliError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::UnknownName { what, given, known } => {
-                write!(f, "no {what} is named `{given}`; there is: {}", known.join(", "))
+                write!(f, "unknown {what} `{given}`: expected one of {}", known.join(", "))
             }
             Self::BadValue { what, given, expected } => {
-                write!(f, "{what} cannot be `{given}`: give {expected}")
+                write!(f, "invalid value `{given}` for {what}: expected {expected}")
             }
             Self::Unreadable { path, why } => write!(
                 f,
@@ -125,23 +125,28 @@ impl fmt::Display for CliError {
             Self::Malformed { path, why } => write!(f, "`{}`: {why}", path.display()),
             Self::BadOutput { path, why } => write!(
                 f,
-                "cannot write into `{}`: {why}; name another folder with --out",
+                "cannot write to `{}`: {why}; choose another path with --out",
                 path.display()
             ),
             Self::Unwritable { path, why } => write!(
                 f,
-                "cannot write `{}`: {why}; make the folder writable or name another with --out",
+                "cannot write `{}`: {why}; make the directory writable or choose another with \
+                 --out",
                 path.display()
             ),
             Self::UnwritableFor { flag, path, why } => write!(
                 f,
-                "cannot write `{}`: {why}; make its folder writable or name another with {flag}",
+                "cannot write `{}`: {why}; make its directory writable or choose another path \
+                 with {flag}",
                 path.display()
             ),
             Self::Unprintable { why } => {
-                write!(f, "cannot print results: {why}; send stdout somewhere with room")
+                write!(
+                    f,
+                    "cannot write the results to stdout: {why}; check where stdout is redirected"
+                )
             }
-            Self::Internal(why) => write!(f, "the simulator itself failed: {why}"),
+            Self::Internal(why) => write!(f, "internal error in the simulator: {why}"),
         }
     }
 }

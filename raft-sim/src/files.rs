@@ -29,7 +29,7 @@ pub fn prepare(folder: &Path) -> Result<(), CliError> {
 /// [`CliError::BadOutput`] if one is.
 pub fn can_be_folder(folder: &Path) -> Result<(), CliError> {
     let Some(file) = folder.ancestors().find(|part| part.is_file()) else { return Ok(()) };
-    let why = format!("`{}` is a file, not a folder", file.display());
+    let why = format!("`{}` is a file, not a directory", file.display());
     Err(CliError::BadOutput { path: folder.to_path_buf(), why })
 }
 

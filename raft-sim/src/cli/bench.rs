@@ -24,7 +24,7 @@ use crate::{
 /// Runs before the clock starts, to warm caches and the allocator.
 const WARM_UP: u64 = 5;
 
-struct Measured {
+struct Measurement {
     level: &'static str,
     runs: u64,
     events: u64,
@@ -51,8 +51,9 @@ pub(super) fn run(systems: &[System], args: &BenchArgs) -> Result<Exit, CliError
     }
     let name = recipe.system.name;
     if !args.output.quiet {
-        let mut told = format!(
-            "{name}, profile {}, seeds 0..{}, one thread\n{:<8} {:>12} {:>9} {:>9} {:>10} {:>10} {:>8}\n",
+        let mut table = format!(
+            "{name}, profile {}, seeds 0..{}, one thread\n{:<8} {:>12} {:>9} {:>9} {:>10} {:>10} \
+             {:>8}\n",
             recipe.profile,
             args.runs,
             "oracles",
@@ -61,10 +62,10 @@ pub(super) fn run(systems: &[System], args: &BenchArgs) -> Result<Exit, CliError
             "wall s",
             "p50 ms",
             "p90 ms",
-            "unclean"
+            "failed"
         );
         for m in &measured {
-            told.push_str(&format!(
+            table.push_str(&format!(
                 "{:<8} {:>12} {:>9} {:>9} {:>10} {:>10} {:>8}\n",
                 m.level,
                 per_second(m.events, m.wall_ms),
@@ -75,7 +76,7 @@ pub(super) fn run(systems: &[System], args: &BenchArgs) -> Result<Exit, CliError
                 m.unclean,
             ));
         }
-        if args.output.json { print::note(&told) } else { print::result(told.trim_end())? }
+        if args.output.json { print::note(&table) } else { print::result(table.trim_end())? }
     }
     if args.output.json {
         let levels: serde_json::Map<_, _> =
@@ -96,8 +97,8 @@ fn measure(
     options: &RunOptions,
     level: &'static str,
     runs: u64,
-) -> Result<Measured, CliError> {
-    let mut sum = Measured {
+) -> Result<Measurement, CliError> {
+    let mut sum = Measurement {
         level,
         runs,
         events: 0,
@@ -120,7 +121,7 @@ fn measure(
     Ok(sum)
 }
 
-fn to_json(m: &Measured) -> serde_json::Value {
+fn to_json(m: &Measurement) -> serde_json::Value {
     json!({
         "events": m.events,
         "commits": m.commits,

@@ -25,9 +25,9 @@ use crate::{
 pub(super) fn run(systems: &[System], args: &ReplayArgs, event: u64) -> Result<Exit, CliError> {
     let [file] = args.files.as_slice() else {
         return Err(CliError::BadValue {
-            what: "--branch".to_owned(),
+            what: "FILE".to_owned(),
             given: format!("{} files", args.files.len()),
-            expected: "one file".to_owned(),
+            expected: "exactly one file when --branch is used".to_owned(),
         });
     };
     let without = resolve::oracles(&args.without_oracle)?;
@@ -36,12 +36,17 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs, event: u64) -> Result<E
     let traced = RunOptions { trace: true, ..options.clone() };
     let ran = watched::ran(system, schedule, &traced);
     if ran.crash.as_ref().is_some_and(Crash::hangs) {
-        print::note(&format!("{name} hangs: each further run would take ten seconds"));
+        print::note(&format!(
+            "cannot branch {name}: the run hangs, and each continuation could block for 10 s"
+        ));
         return Ok(Exit::Violation);
     }
     let lines = &ran.outcome.trace;
     let Some(branches) = Branches::of(system, schedule, options, &ran.outcome) else {
-        print::note(&format!("{name} breaks no rule on {}: it was never doomed", system.name));
+        print::note(&format!(
+            "{name} breaks no rule on {}, so there is no failure for --branch to locate",
+            system.name
+        ));
         return Ok(Exit::Vacuous);
     };
     let last = lines.last().map_or(0, |line| line.i);
@@ -49,33 +54,37 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs, event: u64) -> Result<E
         return Err(CliError::BadValue {
             what: "--branch".to_owned(),
             given: event.to_string(),
-            expected: format!("0 to {last}, the last event of this run"),
+            expected: format!("an event number from 0 to {last}, the last event of this run"),
         });
     };
-    let told = |place: usize| story::one_event(schedule, lines, place);
+    let describe = |place: usize| story::one_event(schedule, lines, place);
     print::page(&format!(
-        "{}\n\nWith the rest drawn anew after this event ({event}), {}.",
-        told(place),
-        ended(branches.tally(place))
+        "{}\n\nWith random continuations after event {event}, {}.",
+        describe(place),
+        describe_tally(branches.tally(place))
     ))?;
     let Some(doomed) = branches.doomed() else {
-        print::page("Even after its last event some runs go well: the rule is judged later.")?;
+        print::page(
+            "No event makes the failure inevitable: some continuations pass even after the last \
+             event.",
+        )?;
         return Ok(Exit::Clean);
     };
     let number = lines.get(doomed.place).map_or(0, |line| line.i);
     print::page(&format!(
-        "\nDoomed from event {number} on: whatever came after it, the rule was broken.\n\n{}",
-        told(doomed.place)
+        "\nPoint of no return: after event {number}, every continuation that was tried breaks \
+         the rule.\n\n{}",
+        describe(doomed.place)
     ))?;
     if let Some(before) = doomed.before {
-        let before = ended(before);
-        print::page(&format!("\nOne event earlier it was still open: {before}."))?;
+        let before = describe_tally(before);
+        print::page(&format!("\nOne event earlier the failure was still avoidable: {before}."))?;
     }
     Ok(Exit::Clean)
 }
 
 /// `13 of 40 runs break the rule again`.
-fn ended(Tally { broken, runs }: Tally) -> String {
+fn describe_tally(Tally { broken, runs }: Tally) -> String {
     match broken {
         0 => format!("none of {runs} runs breaks the rule again"),
         1 => format!("1 of {runs} runs breaks the rule again"),

@@ -5,8 +5,8 @@
 
 mod input;
 mod measure;
-mod told;
-mod twin;
+mod reference;
+mod verdict;
 
 use std::{
     fs,
@@ -38,9 +38,9 @@ use crate::{
 /// Bad arguments; output that cannot be written.
 pub(super) fn run(args: &CheckArgs) -> Result<Exit, CliError> {
     let options = FileOptions {
-        format: named("format", args.format.as_deref(), Format::ALL, Format::name)?,
-        model: named("model", args.model.as_deref(), ModelName::ALL, ModelName::name)?,
-        level: named("level", Some(&args.level), Level::ALL, Level::name)?.unwrap_or_default(),
+        format: parse_name("format", args.format.as_deref(), Format::ALL, Format::name)?,
+        model: parse_name("model", args.model.as_deref(), ModelName::ALL, ModelName::name)?,
+        level: parse_name("level", Some(&args.level), Level::ALL, Level::name)?.unwrap_or_default(),
         budget: Budget {
             configurations: args.configurations,
             memory_bytes: args.memory.saturating_mul(1 << 20),
@@ -49,13 +49,13 @@ pub(super) fn run(args: &CheckArgs) -> Result<Exit, CliError> {
     };
     let time_ms = resolve::duration_ms(&args.time)?;
     if let Some(runs) = args.twin {
-        return twin::run(args, runs);
+        return reference::run(args, runs);
     }
     if let Some(most) = args.measure {
         return measure::run(args, most, &options.budget, time_ms);
     }
-    if let Some(to) = named("format", args.convert.as_deref(), Format::ALL, Format::name)? {
-        return converted(args, &options, to);
+    if let Some(to) = parse_name("format", args.convert.as_deref(), Format::ALL, Format::name)? {
+        return convert_file(args, &options, to);
     }
     let initial = Initial::parse(&args.initial).map_err(|expected| CliError::BadValue {
         what: "--initial".into(),
@@ -95,7 +95,7 @@ pub(super) fn run(args: &CheckArgs) -> Result<Exit, CliError> {
             // One unreadable file among many does not hide what the others say.
             Err(error) => print::note(&format!("raft-sim: {error}")),
             Ok(answer) if !args.output.json && (!args.output.quiet || ended != Exit::Clean) => {
-                print::result(&told::answer(path, answer, options.level, args.explain, took))?;
+                print::result(&verdict::describe(path, answer, options.level, args.explain, took))?;
             }
             Ok(_) => {}
         }
@@ -122,7 +122,8 @@ pub(super) fn run(args: &CheckArgs) -> Result<Exit, CliError> {
     } else if files.len() > 1 && !args.output.quiet {
         let [good, bad, unknown, unread] = counts;
         print::result(&format!(
-            "{} files: {good} {}, {bad} not, {unknown} unknown, {unread} not read; {} ms in all",
+            "{} files: {good} {}, {bad} with a violation, {unknown} unknown, {unread} \
+             unreadable; {} ms in total",
             files.len(),
             options.level.name(),
             millis_us(sum)
@@ -132,14 +133,16 @@ pub(super) fn run(args: &CheckArgs) -> Result<Exit, CliError> {
         && !args.output.quiet
     {
         let file = file.display();
-        print::note(&format!("raft-sim: no explained violation, so {file} was not written"));
+        print::note(&format!(
+            "raft-sim: {file} was not written because there is no violation with an explanation"
+        ));
     }
     Ok(exit)
 }
 
 /// Whether an explanation that nobody asked for has taken long enough: a quarter as long as the
 /// verdict, from its first question on. Small files are told the same on a busy machine.
-fn patience(watch: Stopwatch, bytes: usize) -> impl FnMut() -> bool {
+fn explanation_timeout(watch: Stopwatch, bytes: usize) -> impl FnMut() -> bool {
     const SMALL: usize = 64 << 10;
     let least = Duration::from_millis(if bytes <= SMALL { 1_000 } else { 5 });
     let mut verdict_took = None;
@@ -155,7 +158,7 @@ fn all_files(args: &CheckArgs, exit: &mut Exit) -> Result<Vec<PathBuf>, CliError
     for given in &args.files {
         let found = input::files(given)?;
         if found.is_empty() {
-            print::note(&format!("raft-sim: there is no history in `{}`", given.display()));
+            print::note(&format!("raft-sim: found no history files in `{}`", given.display()));
             *exit = exit.worse(Exit::Vacuous);
         }
         files.extend(found);
@@ -163,12 +166,12 @@ fn all_files(args: &CheckArgs, exit: &mut Exit) -> Result<Vec<PathBuf>, CliError
     Ok(files)
 }
 
-fn converted(args: &CheckArgs, options: &FileOptions, to: Format) -> Result<Exit, CliError> {
+fn convert_file(args: &CheckArgs, options: &FileOptions, to: Format) -> Result<Exit, CliError> {
     let [path] = &args.files[..] else {
         return Err(CliError::BadValue {
-            what: "--convert".into(),
+            what: "FILE".into(),
             given: format!("{} files", args.files.len()),
-            expected: "exactly one file".into(),
+            expected: "exactly one file when --convert is used".into(),
         });
     };
     let content = input::read(path)?;
@@ -185,7 +188,11 @@ fn write_file(path: &Path, text: &str) -> Result<(), CliError> {
         why: error.to_string(),
     };
     if path.is_dir() || path.file_name().is_none() {
-        return Err(CliError::BadOutput { path: path.to_path_buf(), why: "it is no file".into() });
+        return Err(CliError::BadValue {
+            what: "--html or --write".into(),
+            given: path.display().to_string(),
+            expected: "the path of a file, not of a directory".into(),
+        });
     }
     let mut beside = path.as_os_str().to_owned();
     beside.push(".new");
@@ -203,7 +210,7 @@ fn seconds_us(took: Duration) -> String {
     format!("{}.{:06}", took.as_secs(), took.subsec_micros())
 }
 
-fn named<T: Copy>(
+fn parse_name<T: Copy>(
     what: &'static str,
     given: Option<&str>,
     all: &[T],
@@ -226,7 +233,7 @@ fn check(
     watch: Stopwatch,
 ) -> Result<FileAnswer, CliError> {
     let content = input::read(path)?;
-    check_file_as(&content, options, read, stop, &mut patience(watch, content.len()))
+    check_file_as(&content, options, read, stop, &mut explanation_timeout(watch, content.len()))
         .map_err(|error| CliError::Malformed { path: path.to_path_buf(), why: error.to_string() })
 }
 
@@ -297,13 +304,13 @@ fn violation_json(violation: &Violation) -> Value {
     let operations: Vec<Value> = violation
         .operations
         .iter()
-        .map(|told| {
+        .map(|operation| {
             json!({
-                "op": told.op,
-                "client": told.client,
-                "asked_line": told.asked,
-                "answered_line": told.answered,
-                "text": told.text,
+                "op": operation.op,
+                "client": operation.client,
+                "asked_line": operation.asked,
+                "answered_line": operation.answered,
+                "text": operation.text,
             })
         })
         .collect();

@@ -8,7 +8,7 @@ use crate::{
         error::CliError,
         exit::Exit,
         print, resolve,
-        subject::{self, Stored},
+        subject::{self, RunFile},
     },
     outcome::Line,
     story::{self, words},
@@ -24,9 +24,11 @@ pub(super) fn run(systems: &[System], args: &DiffArgs) -> Result<Exit, CliError>
     let (first, second) = match args.files.as_slice() {
         [one] if args.system.is_none() => {
             return Err(CliError::BadValue {
-                what: "diff".to_owned(),
+                what: "FILE".to_owned(),
                 given: one.display().to_string(),
-                expected: "two files, or one with --system for the second run".to_owned(),
+                expected:
+                    "two files, or one file and --system to select the system for the second run"
+                        .to_owned(),
             });
         }
         [one] => (one, one),
@@ -35,51 +37,55 @@ pub(super) fn run(systems: &[System], args: &DiffArgs) -> Result<Exit, CliError>
     };
     let left = read(systems, args, first, None)?;
     let right = read(systems, args, second, args.system.as_deref())?;
-    let across = family(&left) != family(&right);
+    let across_systems = family(&left) != family(&right);
     // Digests of other implementations count other things.
-    let hidden = lines_divergence(&left.lines, &right.lines).filter(|_| !across);
-    let (one, other) = (seen(&left, across), seen(&right, across));
-    let Some(parted) = lines_divergence(&one, &other) else {
+    let hidden = lines_divergence(&left.lines, &right.lines).filter(|_| !across_systems);
+    let (one, other) =
+        (comparable_events(&left, across_systems), comparable_events(&right, across_systems));
+    let Some(divergence) = lines_divergence(&one, &other) else {
         let Some(hidden) = hidden else {
-            print::result("Both runs are the same, event by event.")?;
+            print::result("The two runs are identical.")?;
             return Ok(Exit::Clean);
         };
         let event = hidden.event;
         print::page(&format!(
-            "Both runs look the same, event by event. What a trace does not show differs from event \
+            "The two runs have the same events, but their state digests differ from event \
              {event} on."
         ))?;
         return Ok(Exit::Violation);
     };
     let place = one.iter().zip(&other).take_while(|(a, b)| a == b).count();
-    let value = |text: &str| if text.is_empty() { "nothing" } else { text }.to_owned();
-    let how = match parted.field.as_str() {
-        "i" | "t" | "n" | "ev" | "end" => "Then another event follows in each".to_owned(),
+    let value = |text: &str| if text.is_empty() { "absent" } else { text }.to_owned();
+    let how = match divergence.field.as_str() {
+        "i" | "t" | "n" | "ev" | "end" => "The next event differs".to_owned(),
         field => {
-            let (one, other) = (value(&parted.left), value(&parted.right));
-            format!("Then they differ in `{field}`: {one} against {other}")
+            let (one, other) = (value(&divergence.left), value(&divergence.right));
+            format!(
+                "In the next event, `{field}` is {one} in the first run and {other} in the \
+                second"
+            )
         }
     };
-    let mut told = format!(
-        "The runs are equal for {}, up to {}. {how}.\n",
+    let mut text = format!(
+        "The runs match for {}, up to {}. {how}.\n",
         words::count(place as u64, "event"),
-        words::time(parted.t)
+        words::time(divergence.t)
     );
-    if let Some(hidden) = hidden.filter(|hidden| hidden.event < parted.event) {
+    if let Some(hidden) = hidden.filter(|hidden| hidden.event < divergence.event) {
         let event = hidden.event;
-        told.push_str(&format!("What a trace does not show differs from event {event} on.\n"));
+        text.push_str(&format!("Their state digests already differ from event {event} on.\n"));
     }
     for (name, trace) in [("first", &left), ("second", &right)] {
         let system = &trace.header.system.name;
-        told.push_str(&format!("\nThe {name} run ({system}):\n"));
+        text.push_str(&format!("\nThe {name} run ({system}):\n"));
         let event = trace.header.schedule.as_ref().filter(|_| place < trace.lines.len());
         match event {
-            Some(schedule) => told.push_str(&story::one_event(schedule, &trace.lines, place)),
-            None => told.push_str("has ended"),
+            Some(schedule) => text.push_str(&story::one_event(schedule, &trace.lines, place)),
+            None => text.push_str("  has no more events"),
         }
-        told.push_str(&format!("\n  and it ends: {}\n", trace.footer.verdict));
+        text.push_str(&format!("\n  final result: {}\n", trace.footer.verdict));
     }
-    print::page(told.trim_end())?;
+    print::page(text.trim_end())?;
     Ok(Exit::Violation)
 }
 
@@ -91,12 +97,12 @@ fn family(trace: &Trace) -> &str {
 
 /// The events of a run without digests. `across` implementations only time, node, event and what the
 /// node is then can be compared: each writes and sends in its own way.
-fn seen(trace: &Trace, across: bool) -> Vec<Line> {
+fn comparable_events(trace: &Trace, across_systems: bool) -> Vec<Line> {
     let mut views = BTreeMap::new();
     let mut lines = trace.lines.clone();
     for line in &mut lines {
         line.d.clear();
-        if across {
+        if across_systems {
             if let Some(view) = line.rest.shift_remove("view") {
                 views.insert(line.n, view);
             }
@@ -116,7 +122,7 @@ fn read(
 ) -> Result<Trace, CliError> {
     if system.is_none()
         && path.is_file()
-        && let Stored::Trace(trace) = subject::read(path)?
+        && let RunFile::Trace(trace) = subject::read(path)?
     {
         return Ok(*trace);
     }

@@ -31,8 +31,9 @@ const VECTORS: &[(&[u64], u64)] = &[
 ];
 
 /// What a process of one's own has done if equal runs differ.
-const IMPURE: &str = "\nThe process answers the same lines differently. All it may go by is what it was told since its \
-    boot: no clock, no chance but from `seed`, no order of a hash map, no threads that race.";
+const NONDETERMINISM_HINT: &str = "\nThe external process responded differently to identical requests. Its responses must \
+     depend only on the requests received since `boot`. Look for use of the system clock, \
+     randomness that is not derived from `seed`, hash map iteration, or races between threads.";
 
 /// Runs the command.
 ///
@@ -46,16 +47,19 @@ pub(super) fn run(systems: &[System], args: &DoctorArgs) -> Result<Exit, CliErro
     let mut first = Vec::new();
     let mut differing = Vec::new();
     for seed in 0..args.runs {
-        let (line, differs) = twice(&recipe, &options, seed)?;
+        let (line, differs) = run_twice(&recipe, &options, seed)?;
         first.push(line);
         differing.extend(differs.map(|place| format!("seed {seed}, same process: {place}")));
     }
     if args.fresh {
-        let other = fresh(&recipe, args)?;
+        let other = digests_from_child(&recipe, args)?;
         let pairs =
             first.iter().zip(other.iter().map(String::as_str).chain(core::iter::repeat("nothing")));
         for (ours, theirs) in pairs.filter(|(ours, theirs)| ours.as_str() != *theirs) {
-            differing.push(format!("fresh process: `{theirs}` there, `{ours}` here"));
+            differing.push(format!(
+                "seed, digest and event count are `{theirs}` in a new process, but `{ours}` in \
+                 this process"
+            ));
         }
     }
 
@@ -71,28 +75,28 @@ pub(super) fn run(systems: &[System], args: &DoctorArgs) -> Result<Exit, CliErro
     let cores = thread::available_parallelism().map_or(1, usize::from);
     let build = if cfg!(debug_assertions) { "debug" } else { "release" };
     if !args.output.quiet {
-        let mut told = format!(
+        let mut text = format!(
             "raft-sim {} (generator rs{GENERATOR}), {} {}\n\
              {}-{}, {build} build, {cores} cores\n\
-             keyed hash: {}\n\
-             determinism: {} seeds twice in one process{}: {}",
+             hash function: {}\n\
+             determinism: ran {} seeds twice in this process{}: {}",
             env!("CARGO_PKG_VERSION"),
             recipe.system.name,
             recipe.system.version,
             std::env::consts::ARCH,
             std::env::consts::OS,
-            if vectors_ok { "golden vectors agree" } else { "GOLDEN VECTORS DIFFER" },
+            if vectors_ok { "matches its test vectors" } else { "DOES NOT MATCH ITS TEST VECTORS" },
             args.runs,
-            if args.fresh { " and in a fresh one" } else { "" },
+            if args.fresh { " and once in a new process" } else { "" },
             if differing.is_empty() { "all digests agree" } else { "DIGESTS DIFFER" },
         );
         for line in &differing {
-            told.push_str(&format!("\n  {line}"));
+            text.push_str(&format!("\n  {line}"));
         }
         if !differing.is_empty() && recipe.system.flag().0 == "--command" {
-            told.push_str(IMPURE);
+            text.push_str(NONDETERMINISM_HINT);
         }
-        if args.output.json { print::note(&told) } else { print::result(&told)? }
+        if args.output.json { print::note(&text) } else { print::result(&text)? }
     }
     if args.output.json {
         let value = json!({
@@ -151,7 +155,7 @@ fn line(recipe: &Recipe, options: &RunOptions, seed: u64) -> Result<String, CliE
 }
 
 /// Runs `seed` twice. Also says where the runs parted, if they did.
-fn twice(
+fn run_twice(
     recipe: &Recipe,
     options: &RunOptions,
     seed: u64,
@@ -167,8 +171,9 @@ fn twice(
     Ok((ours, Some(place.to_string())))
 }
 
-fn fresh(recipe: &Recipe, args: &DoctorArgs) -> Result<Vec<String>, CliError> {
-    let failed = |why: String| CliError::Internal(format!("a fresh process could not run: {why}"));
+fn digests_from_child(recipe: &Recipe, args: &DoctorArgs) -> Result<Vec<String>, CliError> {
+    let failed =
+        |why: String| CliError::Internal(format!("the child process for --fresh failed: {why}"));
     let program = std::env::current_exe().map_err(|error| failed(error.to_string()))?;
     let mut command = Command::new(program);
     command.args(["digest", "--runs", &args.runs.to_string()]);

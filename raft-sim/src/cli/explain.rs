@@ -10,7 +10,7 @@ use crate::{
         error::CliError,
         exit::Exit,
         print,
-        subject::{self, Stored, Subject},
+        subject::{self, RunFile, Subject},
     },
     fuzz::watched,
     outcome::RunOptions,
@@ -28,12 +28,12 @@ pub(super) fn run(systems: &[System], args: &ExplainArgs) -> Result<Exit, CliErr
     let trace = trace_of(systems, &args.subject, &args.plan)?;
     let detail = if args.verbose { Detail::Long } else { Detail::Short };
     let width = print::width(stdout().is_terminal());
-    let told =
+    let text =
         story::explain_in_columns(&trace, detail, width).ok_or_else(|| CliError::Malformed {
             path: args.subject.file.clone().unwrap_or_default(),
             why: ReplayError::NoSchedule.to_string(),
         })?;
-    print::page(told.trim_end())?;
+    print::page(text.trim_end())?;
     Ok(Exit::Clean)
 }
 
@@ -47,7 +47,7 @@ pub(super) fn trace_of(
     plan: &PlanArgs,
 ) -> Result<Trace, CliError> {
     if let Some(path) = which.file.as_ref().filter(|path| path.is_file())
-        && let Stored::Trace(trace) = subject::read(path)?
+        && let RunFile::Trace(trace) = subject::read(path)?
     {
         return Ok(*trace);
     }

@@ -8,7 +8,7 @@ use crate::{
         error::CliError,
         exit::Exit,
         print,
-        subject::{self, Stored},
+        subject::{self, RunFile},
     },
     export::{self, Format, Refused, Run},
     files,
@@ -30,22 +30,22 @@ pub(super) fn run(systems: &[System], args: &ExportArgs) -> Result<Exit, CliErro
     })?;
     let refused = |Refused(why): Refused| CliError::Malformed {
         path: args.subject.file.clone().unwrap_or_else(|| PathBuf::from("--seed")),
-        why: format!("cannot be written as {}: {why}", format.name()),
+        why: format!("cannot export this run as {}: {why}", format.name()),
     };
     let text = match &args.subject.file {
         Some(path) if format.needs_only_trace() && path.is_file() => match subject::read(path)? {
-            Stored::Trace(trace) => Some(export::trace(&trace, format).map_err(refused)?),
-            Stored::Schedule(_) => None,
+            RunFile::Trace(trace) => Some(export::trace(&trace, format).map_err(refused)?),
+            RunFile::Schedule(_) => None,
         },
         _ => None,
     };
     let text = match text {
         Some(text) => text,
-        None => made(systems, args, format)?.map_err(refused)?,
+        None => run_and_export(systems, args, format)?.map_err(refused)?,
     };
     match &args.out {
         Some(path) => {
-            let path = files::in_folder(path, name_in_folder(format));
+            let path = files::in_folder(path, default_file_name(format));
             files::write(&path, text.as_bytes())?;
             print::result(&path.display().to_string())?;
         }
@@ -55,7 +55,7 @@ pub(super) fn run(systems: &[System], args: &ExportArgs) -> Result<Exit, CliErro
 }
 
 /// What the file is called if only its folder is named.
-const fn name_in_folder(format: Format) -> &'static str {
+const fn default_file_name(format: Format) -> &'static str {
     match format {
         Format::Perfetto => "perfetto.json",
         Format::Shiviz => "shiviz.txt",
@@ -66,7 +66,7 @@ const fn name_in_folder(format: Format) -> &'static str {
 }
 
 /// Makes the run and writes it.
-fn made(
+fn run_and_export(
     systems: &[System],
     args: &ExportArgs,
     format: Format,
@@ -77,7 +77,10 @@ fn made(
     if format == Format::RustTest
         && !matches!(ran.outcome.verdict, Verdict::Violation(_) | Verdict::Panic { .. })
     {
-        print::note(&format!("{} breaks no rule: the test passes", subject.name));
+        print::note(&format!(
+            "{} breaks no rule, so the exported test already passes",
+            subject.name
+        ));
     }
     // With all fates listed it replays on later versions as well.
     let schedule = ran.outcome.materialised.as_ref().unwrap_or(&subject.schedule);

@@ -12,7 +12,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use publish::{Publish, Troubles};
+use publish::{CiReporter, OutputErrors};
 
 use crate::{
     cli::{
@@ -56,17 +56,18 @@ pub(super) fn run(systems: &[System], args: &FuzzArgs, more: &FuzzMore) -> Resul
     let shard = more.shard.as_deref().map(|text| resolve::shard(text, &variable)).transpose()?;
     if shard.is_some() && seeds.random {
         return Err(CliError::BadValue {
-            what: "--seed with --shard".to_owned(),
+            what: "--seed".to_owned(),
             given: "random".to_owned(),
-            expected: "the same seed for every shard, such as the hash of the commit".to_owned(),
+            expected: "the same seed for every shard when --shard is used, such as the commit hash"
+                .to_owned(),
         });
     }
     let part =
         shard.map_or(Some((seeds.first, seeds.count)), |s| s.seeds(seeds.first, seeds.count));
     let (first, count) = part.ok_or_else(|| CliError::BadValue {
-        what: "--seed with --shard".to_owned(),
+        what: "--seed".to_owned(),
         given: seeds.first.to_string(),
-        expected: "a smaller one, so that the seeds of every shard fit into 64 bits".to_owned(),
+        expected: "a smaller seed, so that the seeds of every shard fit in 64 bits".to_owned(),
     })?;
     let campaign = Campaign {
         recipe: resolve::recipe(systems, &args.plan, seeds.profile.as_deref(), first)?,
@@ -92,9 +93,9 @@ pub(super) fn run(systems: &[System], args: &FuzzArgs, more: &FuzzMore) -> Resul
         files::prepare(out)?;
     }
     if seeds.random {
-        print::note(&format!("seed base: {}", seeds.first));
+        print::note(&format!("first seed: {}", seeds.first));
     }
-    let mut watcher = Watcher {
+    let mut reporter = Reporter {
         interrupt: Interrupt::listen(),
         progress: Progress::new(args.output.quiet, count.unwrap_or(0)),
         watch: Stopwatch::start(),
@@ -105,22 +106,22 @@ pub(super) fn run(systems: &[System], args: &FuzzArgs, more: &FuzzMore) -> Resul
         subject: Subject::of(&campaign),
         asked: Asked::new(seeds.first, seeds.count, shard, !args.no_vacuity_gate),
         program: program(),
-        publish: Publish::new(more.junit.as_deref()),
-        troubles: Troubles::default(),
+        publish: CiReporter::new(more.junit.as_deref()),
+        output_errors: OutputErrors::default(),
     };
     let mut besides = Besides { known, corpus: corpus.as_mut(), ..Besides::default() };
     besides.shrink_events = more.shrink_events;
     besides.skipped = first - seeds.first;
-    let result = crate::fuzz::run_with(besides, &campaign, &mut watcher)?;
-    watcher.progress.finish();
+    let result = crate::fuzz::run_with(besides, &campaign, &mut reporter)?;
+    reporter.progress.finish();
 
     let found = !result.findings.list().is_empty() || !result.divergences.is_empty();
-    watcher.out = args.out.as_deref().or_else(|| found.then(|| Path::new(FINDINGS)));
+    reporter.out = args.out.as_deref().or_else(|| found.then(|| Path::new(FINDINGS)));
     let score = corpus.as_ref().map(Corpus::score);
-    let report = watcher.report(&result, score);
-    let Watcher { subject, asked, program, publish, mut troubles, watch, .. } = watcher;
+    let report = reporter.report(&result, score);
+    let Reporter { subject, asked, program, publish, mut output_errors, watch, .. } = reporter;
     if let Some(refusal) = corpus.as_mut().and_then(Corpus::take_refusal) {
-        troubles.note(Err(refusal));
+        output_errors.record(Err(refusal));
     }
     let account = Account {
         subject: &subject,
@@ -131,27 +132,27 @@ pub(super) fn run(systems: &[System], args: &FuzzArgs, more: &FuzzMore) -> Resul
         wall_ms: watch.millis(),
         program: &program,
     };
-    tell(&account, &report, &publish, &args.output, more.details, &mut troubles);
-    Ok(troubles.exit(account.exit()))
+    print_reports(&account, &report, &publish, &args.output, more.details, &mut output_errors);
+    Ok(output_errors.exit(account.exit()))
 }
 
 /// Tells a campaign that is over to everybody who wants to know.
-pub(super) fn tell(
+pub(super) fn print_reports(
     account: &Account<'_>,
     report: &serde_json::Value,
-    publish: &Publish<'_>,
+    publish: &CiReporter<'_>,
     output: &OutputArgs,
     details: bool,
-    troubles: &mut Troubles,
+    output_errors: &mut OutputErrors,
 ) {
     let text = if details { text::of(account) } else { brief::of(account) };
     if !output.quiet {
-        let block = publish.harmless(&text);
-        if output.json { print::note(&block) } else { troubles.note(print::result(&block)) }
+        let block = publish.escape(&text);
+        if output.json { print::note(&block) } else { output_errors.record(print::result(&block)) }
     }
-    publish.tell(account, &text, output.json, troubles);
+    publish.write_reports(account, &text, output.json, output_errors);
     if output.json {
-        troubles.note(print::result(&format!("{report:#}")));
+        output_errors.record(print::result(&format!("{report:#}")));
     }
 }
 
@@ -170,7 +171,7 @@ fn read_known(named: Option<&Path>) -> Result<Known, CliError> {
     Known::parse(&text).map_err(|why| CliError::Malformed { path: path.to_owned(), why })
 }
 
-struct Watcher<'a> {
+struct Reporter<'a> {
     interrupt: Interrupt,
     progress: Progress,
     watch: Stopwatch,
@@ -182,11 +183,11 @@ struct Watcher<'a> {
     subject: Subject,
     asked: Asked,
     program: String,
-    publish: Publish<'a>,
-    troubles: Troubles,
+    publish: CiReporter<'a>,
+    output_errors: OutputErrors,
 }
 
-impl Watcher<'_> {
+impl Reporter<'_> {
     /// The report so far, which is also written if there is a place for it.
     fn report(&mut self, result: &CampaignResult, corpus: Option<Score>) -> serde_json::Value {
         let report = json::of(&Account {
@@ -203,22 +204,25 @@ impl Watcher<'_> {
             (None, Some(folder)) => place::claim(folder, &report).map(|file| {
                 if !file.ends_with("report.json") {
                     let file = file.display();
-                    self.progress.tell(&format!("the report is {file}: the folder has another's"));
+                    self.progress.tell(&format!(
+                        "writing the report to {file} because report.json belongs to another \
+                         fuzz campaign"
+                    ));
                 }
                 self.file = Some(file);
             }),
             (None, None) => Ok(()),
         };
-        self.troubles.note(written);
+        self.output_errors.record(written);
         report
     }
 
-    fn tell(&self, text: &str) {
-        self.progress.tell(&self.publish.harmless(text));
+    fn print(&self, text: &str) {
+        self.progress.tell(&self.publish.escape(text));
     }
 }
 
-impl Watch for Watcher<'_> {
+impl Watch for Reporter<'_> {
     fn stop(&mut self) -> Option<Stop> {
         if let Some(exit) = self.interrupt.exit() {
             return Some(Stop::Signal(exit));
@@ -227,7 +231,7 @@ impl Watch for Watcher<'_> {
     }
 
     fn found(&mut self, finding: &Finding) {
-        self.tell(&finding.told(&self.program));
+        self.print(&finding.told(&self.program));
     }
 
     fn written(&mut self, _finding: &Finding, story: &str) {
@@ -235,16 +239,16 @@ impl Watch for Watcher<'_> {
             story.trim_end(),
             print::width(stderr().is_terminal()).saturating_sub(2),
         );
-        self.tell(&format!("  {}\n", story.replace('\n', "\n  ")));
+        self.print(&format!("  {}\n", story.replace('\n', "\n  ")));
     }
 
     fn unwritten(&mut self, _finding: &Finding, why: &CliError, again: &str) {
         let program = &self.program;
-        self.tell(&format!("  NOT KEPT: {why}\n  see it again with: {program} {again}\n"));
+        self.print(&format!("  NOT SAVED: {why}\n  reproduce with: {program} {again}\n"));
     }
 
     fn diverged(&mut self, seed: u64, divergence: &Divergence) {
-        self.tell(&format!("NOT DETERMINISTIC: seed {seed}: {divergence}"));
+        self.print(&format!("NOT DETERMINISTIC: seed {seed}: {divergence}"));
     }
 
     fn counted(&mut self, result: &CampaignResult) -> Result<(), CliError> {

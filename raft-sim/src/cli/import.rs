@@ -21,7 +21,7 @@ fn is_recording(path: &Path) -> bool {
 /// Recordings that cannot be read.
 pub(super) fn replay(args: &ReplayArgs) -> Result<Option<Exit>, CliError> {
     if args.files.iter().all(|path| is_recording(path)) {
-        told::alone(args).map(Some)
+        imp::replay_each(args).map(Some)
     } else {
         Ok(None)
     }
@@ -32,11 +32,11 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<Option<Exit>, CliError> {
 /// # Errors
 /// Recordings that cannot be read, a trace that cannot be written.
 pub(super) fn run(args: &ImportArgs) -> Result<Exit, CliError> {
-    told::together(args)
+    imp::import_all(args)
 }
 
 #[cfg(feature = "recordings")]
-mod told {
+mod imp {
     use serde_json::json;
 
     use super::{CliError, Exit, ImportArgs, ReplayArgs};
@@ -50,7 +50,7 @@ mod told {
     };
 
     /// Each recording for itself: whether its node comes to the same digests, and its story.
-    pub(super) fn alone(args: &ReplayArgs) -> Result<Exit, CliError> {
+    pub(super) fn replay_each(args: &ReplayArgs) -> Result<Exit, CliError> {
         let mut exit = Exit::Clean;
         let mut all = Vec::new();
         for path in &args.files {
@@ -59,17 +59,17 @@ mod told {
             if args.output.json {
                 all.extend(nodes(&imported));
             } else if !args.output.quiet || exit != Exit::Clean {
-                tell(&imported)?;
+                print_results(&imported)?;
             }
         }
         if args.output.json {
-            print::result(&format!("{:#}", json!({ "nodes": all, "exit": named(exit) })))?;
+            print::result(&format!("{:#}", json!({ "nodes": all, "exit": exit_json(exit) })))?;
         }
         Ok(exit)
     }
 
     /// All recordings as one cluster, judged, and written down as a trace.
-    pub(super) fn together(args: &ImportArgs) -> Result<Exit, CliError> {
+    pub(super) fn import_all(args: &ImportArgs) -> Result<Exit, CliError> {
         let without = resolve::oracles(&args.without_oracle)?;
         let imported = import(&args.recordings, &without, OracleLevel::Safety)?;
         let out = files::in_folder(&args.out, "trace.jsonl");
@@ -81,11 +81,11 @@ mod told {
                 "events": imported.outcome.stats.events,
                 "nodes": nodes(&imported),
                 "told": story::verdict(&imported.outcome.verdict),
-                "exit": named(exit),
+                "exit": exit_json(exit),
             });
             print::result(&format!("{value:#}"))?;
         } else if !args.output.quiet || exit != Exit::Clean {
-            tell(&imported)?;
+            print_results(&imported)?;
         }
         Ok(exit)
     }
@@ -96,18 +96,21 @@ mod told {
         if astray { exit.worse(Exit::Nondeterminism) } else { exit }
     }
 
-    fn tell(imported: &Imported) -> Result<(), CliError> {
+    fn print_results(imported: &Imported) -> Result<(), CliError> {
         for node in &imported.nodes {
             print::result(&node.to_string())?;
         }
         for node in &imported.missing {
-            print::result(&format!("{node}: not recorded, so what needs all disks is not judged"))?;
+            print::result(&format!(
+                "{node}: no recording, so the rules that need the disks of all voters are not \
+                 checked"
+            ))?;
         }
-        let told = story::explain(&imported.trace(), Detail::Short).unwrap_or_default();
-        print::result(&format!("\n{}", told.trim_end()))
+        let explanation = story::explain(&imported.trace(), Detail::Short).unwrap_or_default();
+        print::result(&format!("\n{}", explanation.trim_end()))
     }
 
-    fn named(exit: Exit) -> serde_json::Value {
+    fn exit_json(exit: Exit) -> serde_json::Value {
         json!({ "code": exit.code(), "name": exit.name() })
     }
 
@@ -128,23 +131,24 @@ mod told {
 
 /// The serialised form of a node takes as long to compile as all the rest: only who needs it has it.
 #[cfg(not(feature = "recordings"))]
-mod told {
+mod imp {
     use std::path::PathBuf;
 
     use super::{CliError, Exit, ImportArgs, ReplayArgs};
 
-    pub(super) fn alone(args: &ReplayArgs) -> Result<Exit, CliError> {
-        Err(refused(&args.files))
+    pub(super) fn replay_each(args: &ReplayArgs) -> Result<Exit, CliError> {
+        Err(feature_missing(&args.files))
     }
 
-    pub(super) fn together(args: &ImportArgs) -> Result<Exit, CliError> {
-        Err(refused(&args.recordings))
+    pub(super) fn import_all(args: &ImportArgs) -> Result<Exit, CliError> {
+        Err(feature_missing(&args.recordings))
     }
 
-    fn refused(paths: &[PathBuf]) -> CliError {
+    fn feature_missing(paths: &[PathBuf]) -> CliError {
         CliError::Malformed {
             path: paths.first().cloned().unwrap_or_default(),
-            why: "to read recordings of servers, build raft-sim with `--features recordings`"
+            why: "this build cannot read server recordings; rebuild raft-sim with `--features \
+                recordings`"
                 .to_owned(),
         }
     }

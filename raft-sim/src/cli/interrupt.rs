@@ -25,7 +25,10 @@ impl Interrupt {
     pub fn listen() -> Self {
         let interrupt = Self::default();
         if let Err(error) = raise_on_signals(&interrupt.signal) {
-            print::note(&format!("raft-sim: signals cannot be caught: {error}"));
+            print::note(&format!(
+                "raft-sim: cannot install signal handlers, so an interrupt will not write a \
+                 partial report: {error}"
+            ));
         }
         interrupt
     }
@@ -52,7 +55,7 @@ const fn exit_of(signal: usize) -> Option<Exit> {
 }
 
 /// Ends children and process at the first signal, for commands that do not [`Interrupt::listen`].
-pub(super) fn end_at_once() {
+pub(super) fn exit_on_first_signal() {
     #[cfg(unix)]
     if let Ok(mut signals) = signal_hook::iterator::Signals::new([SIGINT, SIGTERM]) {
         let wait = move || {
@@ -74,7 +77,7 @@ fn raise_on_signals(flag: &Arc<AtomicUsize>) -> std::io::Result<()> {
     use crate::cli::progress::Stopwatch;
 
     /// A signal this soon after the first is the same stop, told twice.
-    const ONE_STOP: Duration = Duration::from_millis(300);
+    const DUPLICATE_WINDOW: Duration = Duration::from_millis(300);
 
     let mut signals = signal_hook::iterator::Signals::new([SIGINT, SIGTERM])?;
     let flag = flag.clone();
@@ -86,7 +89,7 @@ fn raise_on_signals(flag: &Arc<AtomicUsize>) -> std::io::Result<()> {
                     flag.store(signal, Ordering::Relaxed);
                     first = Some(Stopwatch::start());
                 }
-                Some(watch) if watch.elapsed() < ONE_STOP => {}
+                Some(watch) if watch.elapsed() < DUPLICATE_WINDOW => {}
                 Some(_) => {
                     crate::pipe::end_all();
                     std::process::exit(exit_of(signal).map_or(130, |exit| i32::from(exit.code())))

@@ -25,9 +25,9 @@ pub(super) fn run(
 ) -> Result<Exit, CliError> {
     let [file] = args.files.as_slice() else {
         return Err(CliError::BadValue {
-            what: "a closer look".to_owned(),
+            what: "FILE".to_owned(),
             given: format!("{} files", args.files.len()),
-            expected: "one file with --node, --from and --until".to_owned(),
+            expected: "exactly one file when --node, --from or --until is used".to_owned(),
         });
     };
     let from = more.from.as_deref().map(|text| resolve::duration_of("--from", text)).transpose()?;
@@ -38,7 +38,7 @@ pub(super) fn run(
         return Err(CliError::BadValue {
             what: "--node".to_owned(),
             given: node.to_string(),
-            expected: format!("1 to {nodes}"),
+            expected: format!("a node number from 1 to {nodes}"),
         });
     }
     let first = super::explain::traced(&subject);
@@ -48,11 +48,11 @@ pub(super) fn run(
         return Err(CliError::BadValue {
             what: "--until".to_owned(),
             given: until.to_string(),
-            expected: format!("0 to {last}, the last event of this run"),
+            expected: format!("an event number from 0 to {last}, the last event of this run"),
         });
     }
-    let asked = more.node.is_some() || more.until.is_some();
-    let trace = if asked {
+    let wants_debug_output = more.node.is_some() || more.until.is_some();
+    let trace = if wants_debug_output {
         // What a process says of itself can only be asked while it runs.
         subject.options = RunOptions { look_at: Some(until), ..subject.options };
         super::explain::traced(&subject)
@@ -66,22 +66,22 @@ pub(super) fn run(
         let few = if more.node.is_some() { 0 } else { lines.len().saturating_sub(20) };
         lines.get(few).map_or(0, |line| line.t)
     });
-    let told = story::closely(&subject.schedule, lines, more.node, from);
+    let text = story::closely(&subject.schedule, lines, more.node, from);
     let shown: Vec<u64> = match more.node {
         Some(node) => vec![node],
-        None if asked => (1..=nodes).collect(),
+        None if wants_debug_output => (1..=nodes).collect(),
         None => Vec::new(),
     };
-    let mut own_words = String::new();
+    let mut debug_output = String::new();
     let debug = lines.last().and_then(|line| line.rest.get("debug"));
     for node in shown {
         let own = debug.and_then(|all| all.get(format!("n{node}"))).and_then(Value::as_str);
-        let own = own.unwrap_or("nothing: it is down");
-        own_words.push_str(&format!("\nn{node} says of itself:\n{own}\n"));
+        let own = own.unwrap_or("(none, because the node is down)");
+        debug_output.push_str(&format!("\nDebug output of n{node}:\n{own}\n"));
     }
-    print::page(told.trim_end())?;
-    if !own_words.is_empty() {
-        print::result(&story::words::printable(own_words.trim_end()))?;
+    print::page(text.trim_end())?;
+    if !debug_output.is_empty() {
+        print::result(&story::words::printable(debug_output.trim_end()))?;
     }
     Ok(Exit::Clean)
 }

@@ -11,7 +11,7 @@ use super::{
     exit::Exit,
     fuzz::{
         self, FINDINGS, place,
-        publish::{Publish, Troubles},
+        publish::{CiReporter, OutputErrors},
     },
     print, program,
 };
@@ -24,6 +24,7 @@ use crate::{
         merge::{self, Part},
         read::{self, Report},
     },
+    story::words,
 };
 
 /// Folders below a named one that are searched.
@@ -39,7 +40,8 @@ pub(super) fn run(args: &MergeArgs) -> Result<Exit, CliError> {
         let before = paths.len();
         collect(path, 0, &mut paths)?;
         if paths.len() == before {
-            let why = "there is no report.json in it; was --out given to `fuzz`?".to_owned();
+            let why = "no report.json found in this directory; run `fuzz` with --out to write one"
+                .to_owned();
             return Err(CliError::Malformed { path: path.clone(), why });
         }
     }
@@ -60,9 +62,9 @@ pub(super) fn run(args: &MergeArgs) -> Result<Exit, CliError> {
     if !args.output.quiet {
         let repeated = match whole.repeated {
             0 => String::new(),
-            repeated => format!(", {repeated} of them without a run of its own"),
+            repeated => format!(", of which {repeated} added no new seeds"),
         };
-        print::note(&format!("{} reports{repeated}", paths.len()));
+        print::note(&format!("merged {}{repeated}", words::count(paths.len() as u64, "report")));
     }
     let program = program();
     let account = Account {
@@ -75,16 +77,23 @@ pub(super) fn run(args: &MergeArgs) -> Result<Exit, CliError> {
         program: &program,
     };
     let report = json::of(&account);
-    let publish = Publish::new(args.junit.as_deref());
-    let mut troubles = Troubles::default();
-    fuzz::tell(&account, &report, &publish, &args.output, args.details, &mut troubles);
+    let publish = CiReporter::new(args.junit.as_deref());
+    let mut output_errors = OutputErrors::default();
+    fuzz::print_reports(
+        &account,
+        &report,
+        &publish,
+        &args.output,
+        args.details,
+        &mut output_errors,
+    );
     // Told first: it may be that nothing can be written.
     let written = copied.and_then(|()| match &args.out {
         Some(out) => place::claim(out, &report).map(drop),
         None => Ok(()),
     });
-    troubles.note(written);
-    Ok(troubles.exit(account.exit()))
+    output_errors.record(written);
+    Ok(output_errors.exit(account.exit()))
 }
 
 /// Adds the report, or all reports in the folder and those below it.

@@ -57,7 +57,7 @@ pub fn main_of<R: Raft>(names: &[&'static str]) -> ExitCode {
 /// Runs the command in the process's arguments on `systems`, of which the first is the default.
 #[must_use]
 pub fn main(systems: &[System]) -> ExitCode {
-    let told = |error: CliError| {
+    let report_error = |error: CliError| {
         print::note(&format!("raft-sim: {error}"));
         error.exit()
     };
@@ -66,17 +66,19 @@ pub fn main(systems: &[System]) -> ExitCode {
         if let Some(command) = args::command_line(&matches) {
             match pipe::system(&command) {
                 Ok(system) => systems.insert(0, system),
-                Err(why) => return Ok(told(CliError::Malformed { path: command.into(), why })),
+                Err(why) => {
+                    return Ok(report_error(CliError::Malformed { path: command.into(), why }));
+                }
             }
-            finding::always_name(&systems[0]);
-            matches = args::command_on(systems[0].name).try_get_matches()?;
+            finding::set_command_flag(&systems[0]);
+            matches = args::command_with_default_system(systems[0].name).try_get_matches()?;
         }
         let arguments = Arguments::from_arg_matches(&matches)?;
         let listens = matches!(arguments.command, Command::Fuzz(_) | Command::Replay(_));
         if args::command_line(&matches).is_some() && !listens {
-            interrupt::end_at_once();
+            interrupt::exit_on_first_signal();
         }
-        Ok(dispatch(&systems, &arguments.command, &matches)?.unwrap_or_else(told))
+        Ok(dispatch(&systems, &arguments.command, &matches)?.unwrap_or_else(report_error))
     });
     pipe::end_all();
     let exit = ended.unwrap_or_else(|error| {

@@ -19,7 +19,7 @@ use crate::{
         exit::Exit,
         interrupt::Interrupt,
         print, resolve,
-        subject::{self, Stored},
+        subject::{self, RunFile},
     },
     fuzz::{
         divergence, fingerprint,
@@ -37,14 +37,14 @@ use crate::{
 };
 
 /// The schedule of a finding before it was shrunk: once the bug is mended, the hardest of its files.
-const DRAWN: &str = "drawn.json";
+const UNSHRUNK_FILE: &str = "drawn.json";
 
 /// How a replay went.
-struct Replayed {
+struct ReplayResult {
     path: PathBuf,
     exit: Exit,
     /// One sentence.
-    told: String,
+    message: String,
     digest: Option<u64>,
     /// A trace's digest was met again; none for a schedule.
     exact: Option<bool>,
@@ -53,10 +53,10 @@ struct Replayed {
     story: Option<String>,
 }
 
-impl Replayed {
+impl ReplayResult {
     /// Says `more` in the same sentence.
-    fn and(&mut self, more: &str) {
-        self.told = format!("{}; {more}", self.told.trim_end_matches('.'));
+    fn append(&mut self, more: &str) {
+        self.message = format!("{}; {more}", self.message.trim_end_matches('.'));
     }
 }
 
@@ -84,9 +84,9 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs) -> Result<Exit, CliErro
         let replayed = match replay(systems, args, &without, &path) {
             Ok(replayed) => replayed,
             // One bad file among many does not hide what the others say.
-            Err(error) => Replayed {
+            Err(error) => ReplayResult {
                 exit: error.exit(),
-                told: error.to_string(),
+                message: error.to_string(),
                 digest: None,
                 exact: None,
                 fingerprint: None,
@@ -96,12 +96,12 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs) -> Result<Exit, CliErro
         };
         exit = exit.worse(replayed.exit);
         if replayed.exit == Exit::Usage {
-            print::note(&format!("raft-sim: {}", replayed.told));
+            print::note(&format!("raft-sim: {}", replayed.message));
         } else if !args.output.json && (!args.output.quiet || replayed.exit != Exit::Clean) {
-            let told = format!("{}: {}", replayed.path.display(), replayed.told);
-            print::result(&story::words::printable(&told))?;
+            let message = format!("{}: {}", replayed.path.display(), replayed.message);
+            print::result(&story::words::printable(&message))?;
             // One story for each cause: a folder may hold many schedules of one.
-            let known = |earlier: &Replayed| earlier.fingerprint == replayed.fingerprint;
+            let known = |earlier: &ReplayResult| earlier.fingerprint == replayed.fingerprint;
             if let Some(story) = &replayed.story
                 && !args.output.quiet
                 && !all.iter().any(known)
@@ -112,7 +112,9 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs) -> Result<Exit, CliErro
         all.push(replayed);
     }
     if all.is_empty() && !args.output.quiet {
-        print::note("nothing to replay: no schedule or trace was found");
+        print::note(
+            "nothing to replay: found no schedule.json or trace.jsonl in the given directories",
+        );
     }
     if args.output.json {
         let value = json!({
@@ -124,11 +126,11 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs) -> Result<Exit, CliErro
     Ok(exit)
 }
 
-fn to_json(replayed: &Replayed) -> Value {
+fn to_json(replayed: &ReplayResult) -> Value {
     json!({
         "file": replayed.path,
         "exit": { "code": replayed.exit.code(), "name": replayed.exit.name() },
-        "told": replayed.told,
+        "told": replayed.message,
         "digest": replayed.digest.map(|digest| format!("{digest:016x}")),
         "exact": replayed.exact,
         "fingerprint": replayed.fingerprint,
@@ -142,7 +144,7 @@ fn collect(path: &Path, named: bool, files: &mut Vec<PathBuf>) -> Result<(), Cli
         why: error.to_string(),
     };
     if !fs::metadata(path).map_err(unreadable)?.is_dir() {
-        if named || is_ours(path) {
+        if named || is_replayable(path) {
             files.push(path.to_path_buf());
         }
         return Ok(());
@@ -152,14 +154,14 @@ fn collect(path: &Path, named: bool, files: &mut Vec<PathBuf>) -> Result<(), Cli
         entries.push(entry.map_err(unreadable)?.path());
     }
     // Of a finding, what was drawn comes last: it is the longest.
-    entries.sort_by_key(|entry| (entry.ends_with(DRAWN), entry.clone()));
+    entries.sort_by_key(|entry| (entry.ends_with(UNSHRUNK_FILE), entry.clone()));
     entries.iter().try_for_each(|entry| collect(entry, false, files))
 }
 
 /// Whether a file in a folder is meant: reports, histories and stories lie beside them.
-fn is_ours(path: &Path) -> bool {
+fn is_replayable(path: &Path) -> bool {
     let name = path.file_name().map(|name| name.to_string_lossy()).unwrap_or_default();
-    name.ends_with("schedule.json") || name.ends_with("trace.jsonl") || name == DRAWN
+    name.ends_with("schedule.json") || name.ends_with("trace.jsonl") || name == UNSHRUNK_FILE
 }
 
 fn replay(
@@ -167,15 +169,15 @@ fn replay(
     args: &ReplayArgs,
     without: &[OracleId],
     path: &Path,
-) -> Result<Replayed, CliError> {
+) -> Result<ReplayResult, CliError> {
     let malformed = |why: String| CliError::Malformed { path: path.to_path_buf(), why };
     let trace = match subject::read(path)? {
-        Stored::Schedule(schedule) => {
+        RunFile::Schedule(schedule) => {
             let options = RunOptions { without: without.to_vec(), ..RunOptions::default() };
             let replay = Replay::new(systems, args, *schedule, options)?;
             return Ok(replay.schedule(path));
         }
-        Stored::Trace(trace) => trace,
+        RunFile::Trace(trace) => trace,
     };
     let schedule = trace
         .header
@@ -211,11 +213,13 @@ impl<'a> Replay<'a> {
         watched::ran(&self.system, &self.schedule, &self.options)
     }
 
-    fn schedule(&self, path: &Path) -> Replayed {
-        let (mut replayed, left) = self.ended(path, self.run());
+    fn schedule(&self, path: &Path) -> ReplayResult {
+        let (mut replayed, left) = self.summarize(path, self.run());
         let unknown = unknown_kinds(&self.schedule);
         if unknown > 0 {
-            replayed.and(&format!("{unknown} faults or fates of unknown kind were not applied"));
+            replayed.append(&format!(
+                "skipped {unknown} faults of a kind that this version does not support"
+            ));
             if self.args.strict {
                 replayed.exit = replayed.exit.worse(Exit::Usage);
             }
@@ -224,29 +228,32 @@ impl<'a> Replay<'a> {
             let met = outcome.fates;
             if met.listed > 0 {
                 let (applied, listed) = (met.applied, met.listed);
-                replayed.and(&format!("{applied} of {listed} listed fates applied"));
+                replayed.append(&format!(
+                    "applied {applied} of {listed} listed message or disk faults"
+                ));
             }
             if self.args.strict && met.applied < met.listed {
                 replayed.exit = replayed.exit.worse(Exit::Violation);
             }
         }
         if replayed.exit != Exit::Clean {
-            self.twice(&left, &mut replayed);
+            self.check_determinism(&left, &mut replayed);
         }
         replayed
     }
 
-    fn trace(&self, path: &Path, trace: &Trace) -> Result<Replayed, CliError> {
+    fn trace(&self, path: &Path, trace: &Trace) -> Result<ReplayResult, CliError> {
         let Ran { outcome, crash } = self.run();
         let again = compare(trace, *outcome).map_err(|error| CliError::Malformed {
             path: path.to_path_buf(),
             why: error.to_string(),
         })?;
         let (mut replayed, left) =
-            self.ended(path, Ran { outcome: Box::new(again.outcome), crash });
+            self.summarize(path, Ran { outcome: Box::new(again.outcome), crash });
         replayed.exact = Some(again.exact);
         if again.exact {
-            replayed.told = format!("exact, digest {}; {}", trace.footer.digest, replayed.told);
+            replayed.message =
+                format!("matches the trace (digest {}); {}", trace.footer.digest, replayed.message);
             return Ok(replayed);
         }
         let place = again
@@ -258,19 +265,23 @@ impl<'a> Replay<'a> {
         } else {
             String::new()
         };
-        replayed.told = format!(
-            "NOT the run of the trace{other}, {} of {} events met again: {place}; {}",
-            again.score.events_met, again.score.events, replayed.told
+        replayed.message = format!(
+            "DIFFERS from the trace{other}, {} of {} events reproduced: {place}; {}",
+            again.score.events_met, again.score.events, replayed.message
         );
         if self.args.strict {
             replayed.exit = replayed.exit.worse(Exit::Violation);
         }
-        self.twice(&left, &mut replayed);
+        self.check_determinism(&left, &mut replayed);
         Ok(replayed)
     }
 
     /// Runs once more: if this differs, nothing else is to be believed.
-    fn twice(&self, left: &Result<Box<RunOutcome>, Crash>, replayed: &mut Replayed) {
+    fn check_determinism(
+        &self,
+        left: &Result<Box<RunOutcome>, Crash>,
+        replayed: &mut ReplayResult,
+    ) {
         if left.as_ref().is_err_and(Crash::hangs) {
             // Each time takes ten seconds and a thread that cannot be ended.
             return;
@@ -280,16 +291,16 @@ impl<'a> Replay<'a> {
             let place =
                 divergence::locate(&self.system, &self.schedule, &self.options, left, &right);
             replayed.exit = replayed.exit.worse(Exit::Nondeterminism);
-            replayed.told = format!("NOT DETERMINISTIC: {place}; {}", replayed.told);
+            replayed.message = format!("NOT DETERMINISTIC: {place}; {}", replayed.message);
         }
     }
 
     /// What is told of `ran`, and how it ended.
-    fn ended(&self, path: &Path, ran: Ran) -> (Replayed, Result<Box<RunOutcome>, Crash>) {
-        let mut replayed = Replayed {
+    fn summarize(&self, path: &Path, ran: Ran) -> (ReplayResult, Result<Box<RunOutcome>, Crash>) {
+        let mut replayed = ReplayResult {
             path: path.to_path_buf(),
             exit: super::run::exit_of(&ran.outcome.verdict),
-            told: story::verdict(&ran.outcome.verdict),
+            message: story::verdict(&ran.outcome.verdict),
             digest: None,
             exact: None,
             fingerprint: None,
@@ -309,7 +320,7 @@ impl<'a> Replay<'a> {
                 if crash.is_ours() {
                     replayed.exit = Exit::Internal;
                 }
-                replayed.told = if crash.hangs() {
+                replayed.message = if crash.hangs() {
                     format!("VIOLATION: n{} hangs in event {}", crash.node, crash.event)
                 } else {
                     format!("VIOLATION: panic at {place}: {}", crash.message)
@@ -318,7 +329,7 @@ impl<'a> Replay<'a> {
             }
         }
         if let Some(print) = &replayed.fingerprint {
-            replayed.told.push_str(&format!(" [{print}]"));
+            replayed.message.push_str(&format!(" [{print}]"));
         }
         (replayed, judged)
     }

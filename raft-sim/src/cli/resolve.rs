@@ -21,7 +21,7 @@ use crate::{
     fuzz::recipe::{Recipe, RecipeError, Setting, nanoseconds},
     oracle::OracleId,
     random::token::{self, SeedArgument},
-    schedule::{axes::AxisChoice, plan::Axis},
+    schedule::{axes::AxisChoice, plan::Axis, swarm},
     system::System,
 };
 
@@ -76,7 +76,7 @@ pub fn seed(text: Option<&str>) -> Result<Seed, CliError> {
         Err(error) => Err(CliError::BadValue {
             what: "--seed".to_owned(),
             given: text.to_owned(),
-            expected: format!("another ({error})"),
+            expected: format!("a seed that this version can run ({error})"),
         }),
     }
 }
@@ -96,9 +96,9 @@ pub fn seeds(args: &SeedArgs) -> Result<Seeds, CliError> {
     let count = args.runs.or(if time_ms.is_some() { None } else { Some(RUNS_DEFAULT) });
     if count.is_some_and(|count| seed.number.checked_add(count).is_none()) {
         return Err(CliError::BadValue {
-            what: "--seed with --runs".to_owned(),
+            what: "--seed and --runs".to_owned(),
             given: format!("{} and {}", seed.number, count.unwrap_or(0)),
-            expected: "seeds whose last one still fits into 64 bits".to_owned(),
+            expected: "a last seed that fits in 64 bits".to_owned(),
         });
     }
     Ok(Seeds { first: seed.number, count, time_ms, profile: seed.profile, random: seed.random })
@@ -108,7 +108,7 @@ fn range(text: &str) -> Result<Range<u64>, CliError> {
     let bad = || CliError::BadValue {
         what: "--seeds".to_owned(),
         given: text.to_owned(),
-        expected: "a range A..B with A not above B, such as 0..1000".to_owned(),
+        expected: "a range A..B with A <= B, such as 0..1000".to_owned(),
     };
     let (start, end) = text.split_once("..").ok_or_else(bad)?;
     let number = |text| match seed(Some(text)) {
@@ -177,7 +177,10 @@ pub fn system(systems: &[System], name: Option<&str>) -> Result<System, CliError
         return Err(CliError::BadValue {
             what: "--system".to_owned(),
             given: "layer".to_owned(),
-            expected: "a system of this program; build it with `-F layer` to have that one".into(),
+            expected:
+                "a system that is compiled in; rebuild with `--features layer` to enable this \
+                 system"
+                    .into(),
         });
     }
     found.copied().ok_or_else(|| CliError::UnknownName {
@@ -204,22 +207,31 @@ pub fn recipe(
             return Err(CliError::BadValue {
                 what: "--profile".to_owned(),
                 given: named.to_owned(),
-                expected: format!("none, or `{token}` as the seed token says"),
+                expected: format!(
+                    "`{token}`, the profile in the seed token; omit --profile to use it"
+                ),
             });
         }
         (named, token) => named.or(token).unwrap_or(system.profile),
     };
+    check_profile(profile)?;
     let recipe = Recipe {
         system,
         profile: profile.to_owned(),
         axes: AxisChoice {
-            only: names("axis", &args.only, Axis::ALL, Axis::name)?,
-            without: names("axis", &args.without, Axis::ALL, Axis::name)?,
+            only: names("fault kind", &args.only, Axis::ALL, Axis::name)?,
+            without: names("fault kind", &args.without, Axis::ALL, Axis::name)?,
         },
         settings: args.settings.iter().map(|text| setting(text)).collect::<Result<_, _>>()?,
     };
     recipe.plan(first_seed).map_err(|error| refused(&error))?;
     Ok(recipe)
+}
+
+/// Returns an error that lists the valid profiles unless `name` is one of them.
+pub(super) fn check_profile(name: &str) -> Result<(), CliError> {
+    let known: Vec<_> = swarm::PROFILES.iter().map(|profile| profile.name).collect();
+    names("profile", &[name.to_owned()], &known, |name| name).map(drop)
 }
 
 /// A recipe that cannot be followed, as a mistake in the flags.
@@ -240,7 +252,7 @@ pub fn refused(error: &RecipeError) -> CliError {
                 format!("{path}={value}")
             }
         },
-        expected: format!("another ({error})"),
+        expected: error.expected(),
     }
 }
 
@@ -249,7 +261,7 @@ pub fn refused(error: &RecipeError) -> CliError {
 /// # Errors
 /// Lists the ids there are.
 pub fn oracles(ids: &[String]) -> Result<Vec<OracleId>, CliError> {
-    names("oracle", ids, OracleId::ALL, OracleId::name)
+    names("rule", ids, OracleId::ALL, OracleId::name)
 }
 
 fn setting(text: &str) -> Result<Setting, CliError> {

@@ -8,7 +8,9 @@ use std::io::{IsTerminal, stdout};
 use serde_json::json;
 
 use crate::{
-    cli::{args::RunArgs, error::CliError, exit::Exit, fuzz::publish::Troubles, print, resolve},
+    cli::{
+        args::RunArgs, error::CliError, exit::Exit, fuzz::publish::OutputErrors, print, resolve,
+    },
     files,
     fuzz::{
         finding,
@@ -58,21 +60,21 @@ pub(super) fn run(systems: &[System], args: &RunArgs) -> Result<Exit, CliError> 
     if args.output.quiet {
         // A crash was told above.
         if exit != Exit::Clean && crash.is_none() && !args.output.json {
-            let told = format!("seed {}: {}", seed.number, story::verdict(&outcome.verdict));
-            print::result(&story::words::printable(&told))?;
+            let text = format!("seed {}: {}", seed.number, story::verdict(&outcome.verdict));
+            print::result(&story::words::printable(&text))?;
         }
     } else {
-        let mut told = String::new();
+        let mut text = String::new();
         if args.verbose {
             for line in &outcome.trace {
-                told.push_str(&story::event(line));
-                told.push('\n');
+                text.push_str(&story::event(line));
+                text.push('\n');
             }
         }
         let width = print::width(stdout().is_terminal());
-        told.push_str(&story::lines::wrapped(&story::tell(kept, &outcome), width));
-        let told = story::words::printable(told.trim_end());
-        if args.output.json { print::note(&told) } else { print::result(&told)? }
+        text.push_str(&story::lines::wrapped(&story::tell(kept, &outcome), width));
+        let text = story::words::printable(text.trim_end());
+        if args.output.json { print::note(&text) } else { print::result(&text)? }
     }
     if args.output.json {
         let token = recipe
@@ -90,12 +92,12 @@ pub(super) fn run(systems: &[System], args: &RunArgs) -> Result<Exit, CliError> 
         print::result(&format!("{value:#}"))?;
     }
     // What came of it is told by now, also where nothing can be written.
-    let mut troubles = Troubles::default();
+    let mut output_errors = OutputErrors::default();
     if let Some(out) = &args.out {
         let (system, outcome) = (&recipe.system, Some(&*outcome));
-        troubles.note(finding::write_run(out, system, &options, kept, outcome));
+        output_errors.record(finding::write_run(out, system, &options, kept, outcome));
     }
-    Ok(troubles.exit(exit))
+    Ok(output_errors.exit(exit))
 }
 
 /// The exit code of a single verdict.

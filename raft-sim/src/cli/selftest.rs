@@ -28,10 +28,10 @@ use crate::{
 };
 
 /// With its oracle off, a bug is looked for in this many seeds more.
-const OTHERS_SEEDS: u64 = 64;
+const OTHER_RULE_SEEDS: u64 = 64;
 
 /// What became of one bug.
-struct Caught {
+struct Detection {
     bug: Bug,
     oracle: OracleId,
     /// The first seed in which the oracle fired first.
@@ -44,7 +44,7 @@ struct Caught {
     unclean: Option<String>,
 }
 
-impl Caught {
+impl Detection {
     fn passed(&self) -> bool {
         self.seed.is_some() && self.unclean.is_none()
     }
@@ -63,7 +63,7 @@ pub(super) fn run(args: &SelftestArgs) -> Result<Exit, CliError> {
         args.bugs.is_empty() || args.bugs.iter().any(|part| bug.system().contains(part.as_str()))
     };
     let systems = systems();
-    let mut bench = Bench { recipe: recipe(&systems, &args.profile)?, jobs, clean_below: 0 };
+    let mut search = BugSearch { recipe: recipe(&systems, &args.profile)?, jobs, clean_below: 0 };
     let mut all = Vec::new();
     for (&bug, system) in Bug::ALL.iter().zip(&systems).filter(|(bug, _)| wanted(bug)) {
         let Some(oracle) = bug.breaks() else { continue };
@@ -71,15 +71,15 @@ pub(super) fn run(args: &SelftestArgs) -> Result<Exit, CliError> {
             return Ok(exit);
         }
         progress.tick(all.len() as u64, |_| format!("{}: looking for {oracle}", bug.system()));
-        let caught = bench.catch(bug, system, oracle, args.runs);
+        let caught = search.catch(bug, system, oracle, args.runs);
         if !args.output.quiet && !args.output.json {
-            print::result(&told(&caught))?;
+            print::result(&describe(&caught))?;
         }
         all.push(caught);
     }
     progress.finish();
     let failed = all.iter().filter(|caught| !caught.passed()).count();
-    let unheard: Vec<&str> = OracleId::ALL
+    let never_violated: Vec<&str> = OracleId::ALL
         .iter()
         // Some ask for more than the naive Raft promises; the zoo breaks those.
         .filter(|id| **id < OracleId::Healthy)
@@ -88,26 +88,26 @@ pub(super) fn run(args: &SelftestArgs) -> Result<Exit, CliError> {
         .collect();
     let exit = if all.is_empty() {
         Exit::Vacuous
-    } else if failed > 0 || !unheard.is_empty() {
+    } else if failed > 0 || !never_violated.is_empty() {
         Exit::Violation
     } else {
         Exit::Clean
     };
     let wall = seconds(watch.millis());
     let summary = format!(
-        "{} bugs, {} caught by their oracle, {failed} not, in {wall} s{}",
+        "{} planted bugs: {} detected by the expected rule, {failed} failed, in {wall} s{}",
         all.len(),
         all.len() - failed,
-        if unheard.is_empty() {
+        if never_violated.is_empty() {
             String::new()
         } else {
-            format!("; oracles never heard: {}", unheard.join(", "))
+            format!("; rules that detected no bug: {}", never_violated.join(", "))
         }
     );
     if args.output.json {
         let value = json!({
             "bugs": all.iter().map(to_json).collect::<Vec<_>>(),
-            "unheard": unheard,
+            "unheard": never_violated,
             "failed": failed,
             "wall_s": crate::report::json::decimal(&wall),
             "exit": { "code": exit.code(), "name": exit.name() },
@@ -120,6 +120,7 @@ pub(super) fn run(args: &SelftestArgs) -> Result<Exit, CliError> {
 }
 
 fn recipe(systems: &[System], profile: &str) -> Result<Recipe, CliError> {
+    resolve::check_profile(profile)?;
     let recipe = Recipe {
         system: resolve::system(systems, None)?,
         profile: profile.to_owned(),
@@ -130,7 +131,7 @@ fn recipe(systems: &[System], profile: &str) -> Result<Recipe, CliError> {
     Ok(recipe)
 }
 
-struct Bench {
+struct BugSearch {
     /// Of the bug-free system.
     recipe: Recipe,
     jobs: usize,
@@ -138,10 +139,16 @@ struct Bench {
     clean_below: u64,
 }
 
-impl Bench {
-    fn catch(&mut self, bug: Bug, system: &System, oracle: OracleId, seeds: u64) -> Caught {
-        let mut caught =
-            Caught { bug, oracle, seed: None, before: BTreeMap::new(), other: None, unclean: None };
+impl BugSearch {
+    fn catch(&mut self, bug: Bug, system: &System, oracle: OracleId, seeds: u64) -> Detection {
+        let mut caught = Detection {
+            bug,
+            oracle,
+            seed: None,
+            before: BTreeMap::new(),
+            other: None,
+            unclean: None,
+        };
         self.each(system, &[], 0..seeds, |seed, fired| match fired {
             Some(name) if name == oracle.name() => {
                 caught.seed = Some(seed);
@@ -155,7 +162,7 @@ impl Bench {
         });
         if let Some(seed) = caught.seed {
             // The seed that showed it first, then others.
-            let range = seed..seeds.min(seed + OTHERS_SEEDS);
+            let range = seed..seeds.min(seed + OTHER_RULE_SEEDS);
             self.each(system, &[oracle], range, |seed, fired| match fired {
                 Some(name) => {
                     caught.other = Some((name, seed));
@@ -163,13 +170,13 @@ impl Bench {
                 }
                 None => ControlFlow::Continue(()),
             });
-            caught.unclean = self.unclean_without(seed + 1);
+            caught.unclean = self.failure_without_bug(seed + 1);
         }
         caught
     }
 
     /// Runs the bug-free system on all seeds below `end` that were not run yet.
-    fn unclean_without(&mut self, end: u64) -> Option<String> {
+    fn failure_without_bug(&mut self, end: u64) -> Option<String> {
         let mut unclean = None;
         let system = self.recipe.system;
         self.each(&system, &[], self.clean_below..end, |seed, fired| match fired {
@@ -218,10 +225,10 @@ fn fired(recipe: &Recipe, options: &RunOptions, seed: u64) -> Option<&'static st
     }
 }
 
-fn told(caught: &Caught) -> String {
+fn describe(caught: &Detection) -> String {
     let name = caught.bug.system();
     let found = match caught.seed {
-        Some(seed) => format!("seed {seed}"),
+        Some(seed) => format!("found with seed {seed}"),
         None => "NOT FOUND".to_owned(),
     };
     let before: Vec<String> =
@@ -229,21 +236,23 @@ fn told(caught: &Caught) -> String {
     let earlier = if before.is_empty() {
         String::new()
     } else {
-        format!("; other seeds: {}", before.join(", "))
+        format!("; rules broken by earlier seeds: {}", before.join(", "))
     };
     let other = match (caught.seed, caught.other) {
         (None, _) => String::new(),
-        (_, Some((name, seed))) => format!("; with it off: {name} (seed {seed})"),
-        (_, None) => format!("; with it off: nobody in {OTHERS_SEEDS} seeds"),
+        (_, Some((name, seed))) => {
+            format!("; with this rule disabled, found by {name} (seed {seed})")
+        }
+        (_, None) => format!("; with this rule disabled, not found in {OTHER_RULE_SEEDS} seeds"),
     };
     let unclean = match &caught.unclean {
-        Some(what) => format!("; WITHOUT THE BUG NOT CLEAN: {what}"),
+        Some(what) => format!("; ALSO FAILS WITHOUT THE BUG: {what}"),
         None => String::new(),
     };
     format!("{name:<32} {:<28} {found}{earlier}{other}{unclean}", caught.oracle.name())
 }
 
-fn to_json(caught: &Caught) -> Value {
+fn to_json(caught: &Detection) -> Value {
     json!({
         "bug": caught.bug.system(),
         "oracle": caught.oracle.name(),

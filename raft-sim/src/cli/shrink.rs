@@ -12,7 +12,7 @@ use crate::{
         args::ShrinkArgs,
         error::CliError,
         exit::Exit,
-        fuzz::publish::Troubles,
+        fuzz::publish::OutputErrors,
         interrupt::Interrupt,
         print, resolve,
         subject::{self, Subject},
@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// Where results go if no folder is named.
-const SHRUNK: &str = "shrunk";
+const DEFAULT_DIRECTORY: &str = "shrunk";
 
 /// Runs the command.
 ///
@@ -43,26 +43,29 @@ pub(super) fn run(systems: &[crate::system::System], args: &ShrinkArgs) -> Resul
     let jobs = resolve::jobs(args.jobs)?;
     let interrupt = Interrupt::listen();
     let (system, options) = (&subject.system, &subject.options);
-    let failure = match ended(&subject) {
+    let failure = match run_once(&subject) {
         Ended::Failed(failure) => *failure,
         Ended::Internal(why) => return Err(CliError::Internal(why)),
         Ended::Clean | Ended::Excused(_) | Ended::Inconclusive(_) => {
             print::note(&format!(
-                "{} breaks no rule on {}: there is nothing to shrink",
+                "{} breaks no rule on {}, so there is nothing to shrink",
                 subject.name, system.name
             ));
             return Ok(Exit::Vacuous);
         }
     };
     let Failure { cause, fingerprint, event, node, schedule, .. } = failure;
-    let folder =
-        args.out.clone().unwrap_or_else(|| Path::new(SHRUNK).join(fingerprint.to_string()));
+    let folder = args
+        .out
+        .clone()
+        .unwrap_or_else(|| Path::new(DEFAULT_DIRECTORY).join(fingerprint.to_string()));
     let file = folder.join("schedule.json");
-    let mut keeper = OnDisk { file: file.clone(), interrupt, troubles: Troubles::default() };
+    let mut keeper =
+        ScheduleWriter { file: file.clone(), interrupt, output_errors: OutputErrors::default() };
     if cause.hangs() {
-        let exit = hangs(&subject.name, node, event, &file, args)?;
+        let exit = report_hang(&subject.name, node, event, &file, args)?;
         keeper.keep(&schedule)?;
-        return Ok(keeper.troubles.exit(exit));
+        return Ok(keeper.output_errors.exit(exit));
     }
     if !args.output.quiet {
         let (rule, size) = (cause.name(), Size::of(&schedule));
@@ -75,11 +78,17 @@ pub(super) fn run(systems: &[crate::system::System], args: &ShrinkArgs) -> Resul
 
     let traced = RunOptions { trace: true, ..options.clone() };
     let outcome = watched::ran(system, &schedule, &traced).outcome;
-    let OnDisk { interrupt, mut troubles, .. } = keeper;
-    if !troubles.any() {
-        troubles.note(finding::write_run(&folder, system, options, &schedule, Some(&outcome)));
+    let ScheduleWriter { interrupt, mut output_errors, .. } = keeper;
+    if !output_errors.any() {
+        output_errors.record(finding::write_run(
+            &folder,
+            system,
+            options,
+            &schedule,
+            Some(&outcome),
+        ));
     }
-    let kept = (!troubles.any()).then(|| file.display().to_string());
+    let kept = (!output_errors.any()).then(|| file.display().to_string());
     if args.output.json {
         let mut value = shrunk.to_json();
         value["fingerprint"] = fingerprint.to_string().into();
@@ -87,17 +96,17 @@ pub(super) fn run(systems: &[crate::system::System], args: &ShrinkArgs) -> Resul
         value["schedule"] = kept.into();
         print::result(&format!("{value:#}"))?;
     } else {
-        let kept = kept.unwrap_or_else(|| "its schedule could not be written".to_owned());
+        let kept = kept.unwrap_or_else(|| "the shrunk schedule could not be saved".to_owned());
         print::result(&format!("{}\n{kept}", shrunk.told()))?;
         if let Some(story) = story::of_failure(&schedule, &outcome) {
             print::page(&format!("\n{}", story.trim_end()))?;
         }
     }
-    Ok(interrupt.exit().unwrap_or_else(|| troubles.exit(Exit::Clean)))
+    Ok(interrupt.exit().unwrap_or_else(|| output_errors.exit(Exit::Clean)))
 }
 
 /// How the run ends, also if it does not.
-fn ended(subject: &Subject) -> Ended {
+fn run_once(subject: &Subject) -> Ended {
     let (system, schedule) = (subject.system, subject.schedule.clone());
     let options = subject.options.clone();
     let ended = watched::wait(move || trial::ended(&system, &schedule, &options));
@@ -106,7 +115,7 @@ fn ended(subject: &Subject) -> Ended {
 
 /// Each smaller schedule that hangs as well would take ten seconds and a thread that cannot be ended,
 /// so what hangs is kept as it is.
-fn hangs(
+fn report_hang(
     name: &str,
     node: Option<u64>,
     event: u64,
@@ -114,8 +123,8 @@ fn hangs(
     args: &ShrinkArgs,
 ) -> Result<Exit, CliError> {
     print::note(&format!(
-        "{name} hangs at n{} in event {event}. It is not shrunk: a run that hangs cannot be stopped \
-         from outside",
+        "{name} hangs at n{} in event {event}. The schedule is saved without shrinking, because \
+         each attempt that hangs would leak a thread",
         node.unwrap_or(0)
     ));
     if args.output.json {
@@ -127,18 +136,18 @@ fn hangs(
     Ok(Exit::Violation)
 }
 
-struct OnDisk {
+struct ScheduleWriter {
     file: PathBuf,
     interrupt: Interrupt,
-    troubles: Troubles,
+    output_errors: OutputErrors,
 }
 
-impl Keeper for OnDisk {
+impl Keeper for ScheduleWriter {
     fn keep(&mut self, best: &Schedule) -> Result<(), CliError> {
         // One refusal is told, and no other is asked for.
-        if !self.troubles.any() {
+        if !self.output_errors.any() {
             let text = document::write_schedule(best);
-            self.troubles.note(files::write(&self.file, text.as_bytes()));
+            self.output_errors.record(files::write(&self.file, text.as_bytes()));
         }
         Ok(())
     }

@@ -27,10 +27,10 @@ const SCHEDULE: &str = "schedule.json";
 /// Folders between the one that is named and a finding's.
 const DEPTH_MAX: usize = 2;
 /// Findings listed of a folder that holds several.
-const LISTED: usize = 20;
+const LISTED_MAX: usize = 20;
 
 /// A file that can be run again.
-pub(super) enum Stored {
+pub(super) enum RunFile {
     Schedule(Box<Schedule>),
     Trace(Box<Trace>),
 }
@@ -39,7 +39,7 @@ pub(super) enum Stored {
 ///
 /// # Errors
 /// Says what is wrong with the file and where.
-pub(super) fn read(path: &Path) -> Result<Stored, CliError> {
+pub(super) fn read(path: &Path) -> Result<RunFile, CliError> {
     let bytes = fs::read(path).map_err(|error| CliError::Unreadable {
         path: path.to_path_buf(),
         why: error.to_string(),
@@ -51,10 +51,12 @@ pub(super) fn read(path: &Path) -> Result<Stored, CliError> {
     let is_trace = String::from_utf8_lossy(first).contains("raft-sim-trace")
         || path.extension().is_some_and(|ending| ending == "jsonl");
     if is_trace {
-        return Ok(Stored::Trace(Box::new(read_trace(&bytes).map_err(|error| malformed(&error))?)));
+        return Ok(RunFile::Trace(Box::new(
+            read_trace(&bytes).map_err(|error| malformed(&error))?,
+        )));
     }
     let schedule = read_schedule(&bytes).map_err(|error| malformed(&error))?;
-    Ok(Stored::Schedule(Box::new(schedule)))
+    Ok(RunFile::Schedule(Box::new(schedule)))
 }
 
 /// The options a trace was recorded with.
@@ -106,9 +108,12 @@ pub(super) fn find(
     let shapes = [!plan.settings.is_empty(), !plan.only.is_empty(), !plan.without.is_empty()];
     if plan.profile.is_some() || shapes.contains(&true) {
         return Err(CliError::BadValue {
-            what: "a file with --profile, --set, --only or --without".to_owned(),
+            what: "FILE".to_owned(),
             given: path.display().to_string(),
-            expected: "either the file or --seed: a stored schedule has its plan".to_owned(),
+            expected:
+                "--seed instead of a file, because --profile, --set, --only and --without cannot \
+                 change a saved schedule"
+                    .to_owned(),
         });
     }
     stored(systems, path, plan.system.as_deref(), without)
@@ -125,7 +130,7 @@ pub(super) fn stored(
     without: Vec<OracleId>,
 ) -> Result<Subject, CliError> {
     let path = if path.is_dir() { only_run_in(path)? } else { path.to_path_buf() };
-    let (schedule, options) = runnable(&path, without)?;
+    let (schedule, options) = load(&path, without)?;
     let system = resolve::system(systems, Some(system.unwrap_or(&schedule.system)))?;
     Ok(Subject { system, schedule, options, name: path.display().to_string() })
 }
@@ -136,13 +141,19 @@ fn only_run_in(folder: &Path) -> Result<PathBuf, CliError> {
     find_runs(folder, DEPTH_MAX, &mut found);
     found.sort();
     let why = match &found[..] {
-        [] => "there is no schedule.json in it: name a schedule, a trace or a finding".to_owned(),
+        [] => "no schedule.json found in this directory; pass a schedule, a trace or the \
+            directory of a finding"
+            .to_owned(),
         [one] => return Ok(one.join(SCHEDULE)),
         several => {
-            let more = several.len().saturating_sub(LISTED);
+            let more = several.len().saturating_sub(LISTED_MAX);
             let more = if more > 0 { format!("\n  and {more} more") } else { String::new() };
-            let lines: String = several.iter().take(LISTED).map(|run| listed(run)).collect();
-            format!("there are {} findings in it, name one:{lines}{more}", several.len())
+            let lines: String =
+                several.iter().take(LISTED_MAX).map(|run| describe_finding(run)).collect();
+            format!(
+                "this directory contains {} findings; pass one of them:{lines}{more}",
+                several.len()
+            )
         }
     };
     Err(CliError::Malformed { path: folder.to_path_buf(), why })
@@ -161,19 +172,19 @@ fn find_runs(folder: &Path, depth: usize, found: &mut Vec<PathBuf>) {
 }
 
 /// A finding's folder, and what its story says was broken.
-fn listed(run: &Path) -> String {
+fn describe_finding(run: &Path) -> String {
     let story = fs::read_to_string(run.join("story.txt")).unwrap_or_default();
     let broken = story.lines().find_map(|line| line.strip_prefix("BROKEN: "));
     let broken = broken.map(|what| format!("  {what}")).unwrap_or_default();
     words::printable(&format!("\n  {}{broken}", run.display()))
 }
 
-fn runnable(path: &Path, without: Vec<OracleId>) -> Result<(Schedule, RunOptions), CliError> {
+fn load(path: &Path, without: Vec<OracleId>) -> Result<(Schedule, RunOptions), CliError> {
     match read(path)? {
-        Stored::Schedule(schedule) => {
+        RunFile::Schedule(schedule) => {
             Ok((*schedule, RunOptions { without, ..RunOptions::default() }))
         }
-        Stored::Trace(trace) => {
+        RunFile::Trace(trace) => {
             let mut options = flags(&trace);
             options.without.extend(without);
             let schedule = trace.header.schedule.ok_or_else(|| CliError::Malformed {

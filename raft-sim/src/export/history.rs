@@ -20,10 +20,10 @@ pub(super) fn edn(outcome: &RunOutcome) -> Result<String, Refused> {
     let history = &outcome.history;
     if history.is_empty() {
         let why = match outcome.verdict {
-            Verdict::Panic { .. } => "the run ended in a panic, and what clients saw went with it",
-            _ => "no client asked for anything",
+            Verdict::Panic { .. } => "the run ended in a panic, which discarded it",
+            _ => "no client sent a request",
         };
-        return Err(Refused(format!("there is no history: {why}")));
+        return Err(Refused(format!("there is no client history because {why}")));
     }
     let mut ends: Vec<(u64, &Operation, &str)> = Vec::with_capacity(history.len() * 2);
     for operation in history {
@@ -44,7 +44,7 @@ pub(super) fn edn(outcome: &RunOutcome) -> Result<String, Refused> {
         let begins = kind == "invoke";
         let process = if begins { processes.begin(operation) } else { processes.end(operation) };
         let time = times.get(&(operation.op, begins)).copied().unwrap_or(last);
-        let (f, value) = said(operation, kind == "ok");
+        let (f, value) = function_and_value(operation, kind == "ok");
         text.push_str(&format!(
             "{{:process {process}, :type :{kind}, :f :{f}, :value [{} {value}], :time {time}, \
              :index {index}}}\n",
@@ -55,7 +55,7 @@ pub(super) fn edn(outcome: &RunOutcome) -> Result<String, Refused> {
 }
 
 /// Name and value of an operation; with what it saw if it was `answered`.
-fn said(operation: &Operation, answered: bool) -> (&'static str, String) {
+fn function_and_value(operation: &Operation, answered: bool) -> (&'static str, String) {
     match (&operation.call, &operation.reply) {
         (Call::Get { .. }, Some(Reply::Value { value: Some(list) })) if answered => {
             ("read", number(list.last().copied()))

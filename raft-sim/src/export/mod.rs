@@ -109,11 +109,17 @@ pub fn run(run: &Run<'_>, format: Format) -> Result<String, Refused> {
 /// When the format needs more than a trace, or the trace has no schedule.
 pub fn trace(stored: &Trace, format: Format) -> Result<String, Refused> {
     let schedule = stored.header.schedule.as_ref().ok_or_else(|| {
-        Refused("the trace has no schedule in its header: it is of one node".to_owned())
+        Refused(
+            "the trace covers a single node and has no schedule; use a trace of a whole cluster"
+                .to_owned(),
+        )
     })?;
     match format {
         Format::Perfetto => Ok(perfetto::events(schedule, &stored.lines)),
         Format::Shiviz => Ok(shiviz::log(schedule, &stored.lines)),
-        other => Err(Refused(format!("{} needs the run itself, not only its trace", other.name()))),
+        other => Err(Refused(format!(
+            "the {} format needs a replay of the run; a trace alone is not enough",
+            other.name()
+        ))),
     }
 }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::{
     outcome::Line,
-    report::view::reach,
+    report::view::fault_extent,
     schedule::{Fault, Schedule},
     story::{self, cluster::notes, words},
     units::Ns,
@@ -22,7 +22,7 @@ use crate::{
 const FAULTS: u64 = 1_000;
 const CLIENTS: u64 = 1_001;
 /// How long an event is drawn, if there is room.
-const SEEN: Ns = 100_000;
+const SLICE_NS: Ns = 100_000;
 
 /// Track `which` of a process. Tracks are numbered across processes.
 const fn track(process: u64, which: u64) -> u64 {
@@ -71,7 +71,7 @@ pub(super) fn events(schedule: &Schedule, lines: &[Line]) -> String {
             }
         }
         if let Some(fault) = line.rest.get("fault") {
-            let lasts = Fault::deserialize(fault).map_or(0, |fault| reach(&fault).1);
+            let lasts = Fault::deserialize(fault).map_or(0, |fault| fault_extent(&fault).1);
             for (phase, at) in [("b", line.t), ("e", line.t.saturating_add(lasts))] {
                 all.push(json!({
                     "name": words::fault(fault), "cat": "fault", "ph": phase, "id": line.i,
@@ -87,11 +87,11 @@ pub(super) fn events(schedule: &Schedule, lines: &[Line]) -> String {
     let names = roles.keys().map(|node| (*node, format!("n{node}")));
     let names = names.chain([(FAULTS, "faults".to_owned()), (CLIENTS, "clients".to_owned())]);
     for (process, name) in names {
-        all.push(called("process_name", process, track(process, 1), &name));
+        all.push(metadata("process_name", process, track(process, 1), &name));
     }
     for node in roles.keys() {
-        all.push(called("thread_name", *node, track(*node, 1), "events"));
-        all.push(called("thread_name", *node, track(*node, 2), "role"));
+        all.push(metadata("thread_name", *node, track(*node, 1), "events"));
+        all.push(metadata("thread_name", *node, track(*node, 2), "role"));
     }
     let all: Vec<String> = all.iter().map(ToString::to_string).collect();
     format!("{{\"displayTimeUnit\":\"ms\",\"traceEvents\":[\n{}\n]}}\n", all.join(",\n"))
@@ -100,12 +100,12 @@ pub(super) fn events(schedule: &Schedule, lines: &[Line]) -> String {
 /// When each event is drawn and for how long. Those of one node at one time follow each other by a
 /// nanosecond.
 fn begins(lines: &[Line]) -> Vec<(Ns, Ns)> {
-    let mut begins: Vec<(Ns, Ns)> = lines.iter().map(|line| (line.t, SEEN)).collect();
+    let mut begins: Vec<(Ns, Ns)> = lines.iter().map(|line| (line.t, SLICE_NS)).collect();
     let mut last: BTreeMap<u64, usize> = BTreeMap::new();
     for (place, line) in lines.iter().enumerate() {
         if let Some(before) = last.insert(line.n, place) {
             begins[place].0 = line.t.max(begins[before].0 + 1);
-            begins[before].1 = SEEN.min(begins[place].0 - begins[before].0);
+            begins[before].1 = SLICE_NS.min(begins[place].0 - begins[before].0);
         }
     }
     begins
@@ -164,7 +164,7 @@ fn slice(name: &str, cat: &str, process: u64, which: u64, at: (Ns, Ns), args: Va
     })
 }
 
-fn called(what: &str, process: u64, track: u64, name: &str) -> Value {
+fn metadata(what: &str, process: u64, track: u64, name: &str) -> Value {
     json!({ "name": what, "ph": "M", "pid": process, "tid": track, "args": { "name": name } })
 }
 

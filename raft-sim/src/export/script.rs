@@ -4,7 +4,7 @@
 //! came to lead; messages take no time in it and arrive in its own order. `cargo bless` fills in what
 //! the cluster says. What the language has no word for stands in a comment where it happened.
 
-mod say;
+mod syntax;
 
 use std::{collections::BTreeMap, fmt::Write};
 
@@ -32,8 +32,8 @@ pub(super) fn script(run: &Run<'_>) -> Result<String, Refused> {
     let (core, other) = (Core::NAME, run.system.name);
     if other != core {
         return Err(Refused(format!(
-            "scripts are about the nodes of `{core}`, and this run is one of `{other}`; see with \
-             --system {core} whether they break as well"
+            "scenario scripts only run on `{core}`, but this run uses `{other}`; pass --system \
+             {core} to replay it on that system"
         )));
     }
     let lines = &run.outcome.trace;
@@ -44,7 +44,7 @@ pub(super) fn script(run: &Run<'_>) -> Result<String, Refused> {
         cuts: Vec::new(),
         up: (1..=u64::from(run.schedule.plan.nodes())).map(|node| (node, true)).collect(),
         cluster: Cluster::default(),
-        asked: story::asked(run.schedule, lines),
+        requests: story::client_requests(run.schedule, lines),
     };
     for (place, line) in lines.iter().enumerate() {
         script.event(place, line);
@@ -59,7 +59,7 @@ pub(super) fn script(run: &Run<'_>) -> Result<String, Refused> {
 /// The comment that opens a script, and its cluster.
 fn head(run: &Run<'_>) -> String {
     let plan = &run.schedule.plan;
-    let (told, id) = match &run.outcome.verdict {
+    let (summary, id) = match &run.outcome.verdict {
         Verdict::Violation(broken) => {
             (story::rules::rule_of(broken.oracle).broken, broken.oracle.name())
         }
@@ -72,13 +72,13 @@ fn head(run: &Run<'_>) -> String {
     let spares = list(plan.voters + 1..=plan.nodes());
     let blank = if spares.is_empty() { String::new() } else { format!(" blank=({spares})") };
     format!(
-        "# From a run of the simulator in which {told} (inv:{id}).\n\
-         # Messages take no time here, and {} exceptional fates of messages and writes are left out:\n\
-         # where order matters, say it with `deliver` and `sync`. `cargo bless` fills in the answers.\n\
+        "# Exported from a simulator run in which {summary} (inv:{id}).\n\
+         # Messages have no latency in a script, and {} message or disk faults were omitted.\n\
+         # Where order matters, add `deliver` and `sync`. `cargo bless` fills in the output.\n\
          cluster nodes=({}){blank}{}\n----\n\n",
         run.schedule.exceptions.len(),
         list(1..=plan.voters),
-        say::options(plan),
+        syntax::options(plan),
     )
 }
 
@@ -92,7 +92,7 @@ struct Script<'a> {
     cuts: Vec<(u64, u64, Ns)>,
     up: BTreeMap<u64, bool>,
     cluster: Cluster,
-    asked: BTreeMap<usize, &'a ClientOp>,
+    requests: BTreeMap<usize, &'a ClientOp>,
 }
 
 impl Script<'_> {
@@ -133,7 +133,7 @@ impl Script<'_> {
     }
 
     /// Says `command` at its time.
-    fn say(&mut self, line: &Line, command: String) {
+    fn command(&mut self, line: &Line, command: String) {
         self.at(line.t);
         self.block.push(command);
     }
@@ -150,20 +150,20 @@ impl Script<'_> {
         match line.ev.as_str() {
             "boot" if was.boots > 0 => {
                 if self.up.insert(n, true) == Some(true) {
-                    self.say(line, format!("power-loss n{n} keep=all"));
+                    self.command(line, format!("power-loss n{n} keep=all"));
                 }
-                self.say(line, format!("restart n{n}"));
+                self.command(line, format!("restart n{n}"));
             }
             // What is refused is asked again.
             "request" if accepted => {
                 let op = line.rest.get("op").and_then(Value::as_u64).unwrap_or(0);
-                let command = match self.asked.get(&place) {
+                let command = match self.requests.get(&place) {
                     Some(ClientOp { call: Call::Get { .. }, how, .. }) => {
-                        format!("read n{n}{}", say::level(how.level))
+                        format!("read n{n}{}", syntax::level(how.level))
                     }
                     _ => format!("propose n{n} op{op}"),
                 };
-                self.say(line, command);
+                self.command(line, command);
             }
             "fault" => self.fault(line, leader),
             _ => {}
@@ -173,13 +173,13 @@ impl Script<'_> {
                 let node = who.trim_start_matches('n').parse().unwrap_or(0);
                 if self.up.insert(node, false) == Some(true) {
                     let keep = if lost == "0" { "all" } else { "0" };
-                    self.say(line, format!("power-loss n{node} keep={keep}"));
+                    self.command(line, format!("power-loss n{node} keep={keep}"));
                 }
             }
         }
         if now.role == "Leader" && (was.role != "Leader" || now.term != was.term) {
-            self.comment(&format!("n{n} comes to lead term {}", now.term));
-            self.say(line, format!("campaign n{n}"));
+            self.comment(&format!("n{n} becomes leader of term {}", now.term));
+            self.command(line, format!("campaign n{n}"));
             self.block.push("stabilize".to_owned());
         }
     }
@@ -187,19 +187,18 @@ impl Script<'_> {
     fn fault(&mut self, line: &Line, leader: u64) {
         let value = line.rest.get("fault").unwrap_or(&Value::Null);
         let Ok(fault) = Fault::deserialize(value) else {
-            return self.comment(&format!("no word for this: {value}"));
+            return self.comment(&format!("omitted because scripts cannot express it: {value}"));
         };
         self.comment(&words::fault(value));
         match &fault {
             Fault::Operate { node, what } => {
-                let asked = if *node == 0 { leader } else { *node };
-                let term = self.cluster.node(asked).term;
-                match say::operation(asked, what, term) {
-                    _ if self.up.get(&asked) != Some(&true) => {
-                        self.comment("nobody is there to ask")
-                    }
-                    Some(command) => self.say(line, command),
-                    None => self.comment("no word for this"),
+                let target = if *node == 0 { leader } else { *node };
+                let term = self.cluster.node(target).term;
+                match syntax::operation(target, what, term) {
+                    _ if self.up.get(&target) != Some(&true) => self
+                        .comment("omitted because the target node is down or there is no leader"),
+                    Some(command) => self.command(line, command),
+                    None => self.comment("omitted because scripts cannot express it"),
                 }
             }
             Fault::Cut { links, for_ns, .. } => {
@@ -208,13 +207,13 @@ impl Script<'_> {
                 let links = if links.is_empty() && leader > 0 { &alone[..] } else { links };
                 for (from, to) in links {
                     let link = (*from, *to, until);
-                    self.say(line, cut(&link));
+                    self.command(line, cut(&link));
                     self.cuts.push(link);
                 }
             }
             // Who goes down is told where it does.
             Fault::Kill { .. } | Fault::PowerLoss { .. } => {}
-            _ => self.comment("no word for this"),
+            _ => self.comment("omitted because scripts cannot express it"),
         }
     }
 }

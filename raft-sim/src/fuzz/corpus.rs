@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::{
     Campaign,
-    discover::Disk,
+    discover::FileWriter,
     pool::{self, RunStatus, StopReason},
     trial::{self, Ended, Failure},
 };
@@ -30,7 +30,7 @@ use crate::{
 /// Schedules that are kept. When there are so many, a new one needs one that has become useless.
 pub const SCHEDULES_MAX: usize = 200;
 /// How names of schedules end, here and wherever a folder of them is replayed.
-const ENDING: &str = "schedule.json";
+const SUFFIX: &str = "schedule.json";
 /// What names its folder.
 const FLAG: &str = "--corpus";
 /// The field of a schedule that says what it reached.
@@ -63,19 +63,19 @@ pub struct Corpus {
     folder: PathBuf,
     /// Read, and not replayed yet.
     stored: Vec<(PathBuf, Schedule)>,
-    kept: Vec<Kept>,
+    kept: Vec<CorpusEntry>,
     /// How many schedules reach each pair of situations.
     pairs: Vec<u32>,
-    disk: Disk,
+    disk: FileWriter,
     score: Score,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct CorpusEntry {
     file: PathBuf,
-    met: Vec<usize>,
+    hit: Vec<usize>,
     /// Written by a campaign, which may take it away again.
-    ours: bool,
+    generated: bool,
 }
 
 impl Corpus {
@@ -93,7 +93,7 @@ impl Corpus {
         for entry in fs::read_dir(folder).map_err(unreadable)? {
             paths.push(entry.map_err(unreadable)?.path());
         }
-        paths.retain(|path| path.to_string_lossy().ends_with(ENDING));
+        paths.retain(|path| path.to_string_lossy().ends_with(SUFFIX));
         paths.sort();
         let read = |path: PathBuf| {
             let text = files::read(&path)?;
@@ -109,7 +109,7 @@ impl Corpus {
             stored: paths.into_iter().map(read).collect::<Result<_, _>>()?,
             kept: Vec::new(),
             pairs: vec![0; MARKS * MARKS],
-            disk: Disk::default(),
+            disk: FileWriter::default(),
             score: Score::default(),
         })
     }
@@ -122,7 +122,7 @@ impl Corpus {
 
     /// Why nothing more was kept, if the disk refused a schedule.
     pub fn take_refusal(&mut self) -> Option<CliError> {
-        core::mem::take(&mut self.disk).into_refusal()
+        core::mem::take(&mut self.disk).into_error()
     }
 
     /// Runs all schedules and gives each failure to `failed`, until that breaks.
@@ -169,7 +169,7 @@ impl Corpus {
     }
 
     fn count(&mut self, file: &Path, schedule: &Schedule, marks: &[u64]) {
-        let met = met(marks);
+        let hit = hit(marks);
         let once = schedule.unknown.get(REACHED).and_then(Value::as_array);
         let names = once.into_iter().flatten().filter_map(Value::as_str);
         for name in names {
@@ -178,36 +178,36 @@ impl Corpus {
                 continue;
             };
             self.score.kept_for += 1;
-            self.score.reached += u64::from(met.contains(&mark));
+            self.score.reached += u64::from(hit.contains(&mark));
         }
         self.score.replayed += 1;
-        self.add(file.to_path_buf(), met, once.is_some());
+        self.add(file.to_path_buf(), hit, once.is_some());
     }
 
-    fn add(&mut self, file: PathBuf, met: Vec<usize>, ours: bool) {
-        pairs(&met).for_each(|pair| self.pairs[pair] += 1);
-        self.kept.push(Kept { file, met, ours });
+    fn add(&mut self, file: PathBuf, hit: Vec<usize>, generated: bool) {
+        pairs(&hit).for_each(|pair| self.pairs[pair] += 1);
+        self.kept.push(CorpusEntry { file, hit, generated });
     }
 
     /// Keeps the schedule of a run that reached these `marks`, if that is new.
     pub(super) fn offer(&mut self, marks: &[u64], schedule: &dyn Fn() -> Option<Schedule>) {
-        let met = met(marks);
-        if pairs(&met).all(|pair| self.pairs[pair] > 0)
-            || self.disk.refusal().is_some()
+        let hit = hit(marks);
+        if pairs(&hit).all(|pair| self.pairs[pair] > 0)
+            || self.disk.error().is_some()
             || !self.has_room()
         {
             return;
         }
         let Some(mut schedule) = schedule() else { return };
-        let names = met.iter().filter_map(|&at| Mark::ALL.get(at)).map(|mark| mark.name());
+        let names = hit.iter().filter_map(|&at| Mark::ALL.get(at)).map(|mark| mark.name());
         schedule.unknown.insert(REACHED.to_owned(), names.collect());
-        let file = self.folder.join(format!("{:016x}.{ENDING}", schedule_hash(&schedule)));
+        let file = self.folder.join(format!("{:016x}.{SUFFIX}", schedule_hash(&schedule)));
         let text = write_schedule(&schedule);
         let write = || files::write(&file, text.as_bytes()).map_err(|error| error.for_flag(FLAG));
         self.disk.write(write);
-        if self.disk.refusal().is_none() {
+        if self.disk.error().is_none() {
             self.score.added += 1;
-            self.add(file, met, true);
+            self.add(file, hit, true);
         }
     }
 
@@ -216,24 +216,26 @@ impl Corpus {
         if self.kept.len() < SCHEDULES_MAX {
             return true;
         }
-        let useless = |kept: &Kept| {
-            kept.ours && !kept.met.is_empty() && pairs(&kept.met).all(|pair| self.pairs[pair] > 1)
+        let redundant = |kept: &CorpusEntry| {
+            kept.generated
+                && !kept.hit.is_empty()
+                && pairs(&kept.hit).all(|pair| self.pairs[pair] > 1)
         };
-        let Some(at) = self.kept.iter().position(useless) else { return false };
+        let Some(at) = self.kept.iter().position(redundant) else { return false };
         let kept = self.kept.swap_remove(at);
-        pairs(&kept.met).for_each(|pair| self.pairs[pair] -= 1);
+        pairs(&kept.hit).for_each(|pair| self.pairs[pair] -= 1);
         fs::remove_file(&kept.file).is_ok()
     }
 }
 
 /// The situations that were met, by [`Mark::ALL`].
-fn met(marks: &[u64]) -> Vec<usize> {
+fn hit(marks: &[u64]) -> Vec<usize> {
     marks.iter().take(MARKS).enumerate().filter(|(_, n)| **n > 0).map(|(at, _)| at).collect()
 }
 
 /// The places of all pairs, each situation with itself included.
-fn pairs(met: &[usize]) -> impl Iterator<Item = usize> + '_ {
-    met.iter().enumerate().flat_map(|(at, a)| met[at..].iter().map(move |b| a * MARKS + b))
+fn pairs(hit: &[usize]) -> impl Iterator<Item = usize> + '_ {
+    hit.iter().enumerate().flat_map(|(at, a)| hit[at..].iter().map(move |b| a * MARKS + b))
 }
 
 #[cfg(test)]
@@ -245,16 +247,16 @@ mod tests {
         swarm::schedule(swarm::plan("calm", seed).unwrap(), seed, "naive")
     }
 
-    fn marks(met: &[usize]) -> Vec<u64> {
-        (0..MARKS).map(|at| u64::from(met.contains(&at))).collect()
+    fn marks(hit: &[usize]) -> Vec<u64> {
+        (0..MARKS).map(|at| u64::from(hit.contains(&at))).collect()
     }
 
     #[test]
     fn what_is_new_is_kept_with_what_it_reached() {
         let folder = tempfile::tempdir().unwrap();
         let mut corpus = Corpus::open(&folder.path().join("new")).unwrap();
-        let mut added = |seed, met: &[usize]| {
-            corpus.offer(&marks(met), &|| Some(schedule(seed)));
+        let mut added = |seed, hit: &[usize]| {
+            corpus.offer(&marks(hit), &|| Some(schedule(seed)));
             corpus.score().added
         };
         assert_eq!(added(1, &[3, 5]), 1);
@@ -272,14 +274,14 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut corpus = Corpus::open(folder.path()).unwrap();
         let all = (0..20).flat_map(|a| (a + 1..20).map(move |b| [a, b]));
-        for (seed, met) in all.enumerate() {
-            corpus.offer(&marks(&met), &|| Some(schedule(seed as u64)));
+        for (seed, hit) in all.enumerate() {
+            corpus.offer(&marks(&hit), &|| Some(schedule(seed as u64)));
         }
         let full = SCHEDULES_MAX as u64;
         assert_eq!(corpus.score().schedules, 190);
         for seed in 190..220 {
-            let met = [20 + seed as usize % 30, 51];
-            corpus.offer(&marks(&met), &|| Some(schedule(seed)));
+            let hit = [20 + seed as usize % 30, 51];
+            corpus.offer(&marks(&hit), &|| Some(schedule(seed)));
         }
         assert_eq!(corpus.score().schedules, full, "nothing was useless");
         let everything: Vec<usize> = (0..MARKS).collect();

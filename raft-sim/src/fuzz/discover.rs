@@ -5,31 +5,31 @@
 
 use super::{
     Campaign, CampaignResult, Watch, finding, place,
-    smaller::{self, Smaller},
+    smaller::{self, ShrunkFinding},
     trial::{Failure, Trial},
 };
 use crate::{error::CliError, random::token::SeedToken, story};
 
 /// Writes until the first refusal, and keeps that.
 #[derive(Debug, Default)]
-pub(super) struct Disk {
-    refusal: Option<CliError>,
+pub(super) struct FileWriter {
+    error: Option<CliError>,
 }
 
-impl Disk {
+impl FileWriter {
     /// Does `write` unless one was refused before.
     pub(super) fn write(&mut self, write: impl FnOnce() -> Result<(), CliError>) {
-        if self.refusal.is_none() {
-            self.refusal = write().err();
+        if self.error.is_none() {
+            self.error = write().err();
         }
     }
 
-    pub(super) const fn refusal(&self) -> Option<&CliError> {
-        self.refusal.as_ref()
+    pub(super) const fn error(&self) -> Option<&CliError> {
+        self.error.as_ref()
     }
 
-    pub(super) fn into_refusal(self) -> Option<CliError> {
-        self.refusal
+    pub(super) fn into_error(self) -> Option<CliError> {
+        self.error
     }
 }
 
@@ -68,20 +68,30 @@ pub(super) fn discover(
     let (finding, outcome) =
         finding::confirm(system, options, failure, seed, token, &campaign.findings_folder);
     watch.found(&finding);
-    let (folder, lasting) = (finding.folder(), finding::lasting(failure));
-    let mut disk = Disk::default();
-    disk.write(|| finding::write_run(&folder, system, options, &lasting, outcome.as_deref()));
-    let mut story = outcome.as_deref().and_then(|outcome| story::of_failure(&lasting, outcome));
+    let (folder, saved_schedule) = (finding.folder(), finding::saved_schedule(failure));
+    let mut disk = FileWriter::default();
+    disk.write(|| {
+        finding::write_run(&folder, system, options, &saved_schedule, outcome.as_deref())
+    });
+    let mut story =
+        outcome.as_deref().and_then(|outcome| story::of_failure(&saved_schedule, outcome));
     // Each smaller schedule that hangs as well would cost a thread that cannot be ended.
     if shrink_events > 0 && finding.confirmed && !failure.cause.hangs() {
-        let Smaller { shrunk, story: small, beside } =
-            smaller::keep(system, options, failure, &finding, shrink_events, &mut disk, watch)?;
+        let ShrunkFinding { shrunk, story: small, beside } = smaller::shrink_finding(
+            system,
+            options,
+            failure,
+            &finding,
+            shrink_events,
+            &mut disk,
+            watch,
+        )?;
         result.findings.add_shrunk(finding.fingerprint, shrunk);
         result.findings.add_beside(finding.fingerprint, beside);
         story = Some(format!("{}\n\n{}", shrunk.told(), small.unwrap_or_default()));
     }
     watch.written(&finding, &story.unwrap_or_default());
-    if let Some(why) = disk.into_refusal() {
+    if let Some(why) = disk.into_error() {
         place::release(&folder);
         watch.unwritten(&finding, &why, &again);
         result.findings.add_unwritten(finding.fingerprint, again);

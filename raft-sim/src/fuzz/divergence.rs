@@ -33,8 +33,8 @@ impl fmt::Display for Divergence {
             Some(place) => place.fmt(f),
             None => write!(
                 f,
-                "after event {}, within {STRIDE} events; {TRIES} traced pairs agreed, so the \
-                 source is rare",
+                "one of the {STRIDE} events after event {}; the exact event is unknown because \
+                 the difference did not recur in {TRIES} traced runs",
                 self.agreed_until
             ),
         }

@@ -15,7 +15,7 @@ use crate::{
     fuzz::{
         fingerprint::Fingerprint,
         kin::{self, Group},
-        known::{Known, Muted, Mutes},
+        known::{Known, KnownCounts, Muted},
         place,
         rates::Rates,
         shrink::Shrunk,
@@ -66,13 +66,13 @@ pub struct Finding {
 }
 
 /// What must be said with every command of this program: the process that it tests.
-static AGAIN: OnceLock<String> = OnceLock::new();
+static COMMAND_FLAG: OnceLock<String> = OnceLock::new();
 
 /// From now on commands to paste name `system`, if its name alone does not tell how to run it.
-pub(crate) fn always_name(system: &System) {
+pub(crate) fn set_command_flag(system: &System) {
     let (flag, value) = system.flag();
     if flag != "--system" {
-        AGAIN.get_or_init(|| format!(" {flag} {}", quoted(value)));
+        COMMAND_FLAG.get_or_init(|| format!(" {flag} {}", quoted(value)));
     }
 }
 
@@ -82,7 +82,7 @@ impl Finding {
     pub fn command(&self, program: &str) -> String {
         let mut text =
             format!("{} replay {}", quoted(program), quoted(&self.schedule_file.to_string_lossy()));
-        text.push_str(AGAIN.get().map_or("", String::as_str));
+        text.push_str(COMMAND_FLAG.get().map_or("", String::as_str));
         for oracle in &self.without {
             text.push_str(" --without-oracle ");
             text.push_str(oracle.name());
@@ -102,21 +102,21 @@ impl Finding {
         let name = match (&self.token, self.seeds.first()) {
             (Some(token), _) => token.to_string(),
             (None, Some(seed)) => format!("seed {seed} with the given flags"),
-            (None, None) => "a schedule of the corpus".to_owned(),
+            (None, None) => "a schedule from the corpus".to_owned(),
         };
         let place = match self.node {
             Some(node) => format!("event {}, n{node}, at {}", self.event, units::time(self.at_ns)),
             None => format!("event {}, at {}", self.event, units::time(self.at_ns)),
         };
-        let doubt = if self.cause.hangs() {
-            "\n  its thread cannot be ended from outside, so only a few more runs are made"
+        let caveat = if self.cause.hangs() {
+            "\n  the hung thread cannot be killed, so fuzzing stops after a few more runs"
         } else if self.confirmed {
             ""
         } else {
-            "\n  not confirmed: its schedule alone did not fail in the same way"
+            "\n  not confirmed: replaying the saved schedule did not reproduce this failure"
         };
         format!(
-            "FOUND {} [{}] in {name} ({place})\n  {}{doubt}\n  file:  {}\n  rerun: {}",
+            "FOUND {} [{}] in {name} ({place})\n  {}{caveat}\n  file:  {}\n  rerun: {}",
             self.cause.name(),
             self.fingerprint,
             self.reason,
@@ -133,7 +133,7 @@ pub struct Findings {
     shrunk: Vec<(Fingerprint, Shrunk)>,
     unwritten: Vec<(Fingerprint, String)>,
     beside: Vec<(Fingerprint, Vec<Fingerprint>)>,
-    mutes: Mutes,
+    known_counts: KnownCounts,
     rates: Rates,
 }
 
@@ -141,13 +141,13 @@ impl Findings {
     /// None yet; those that are `known` will not be among them.
     #[must_use]
     pub fn besides(known: Known) -> Self {
-        Self { mutes: Mutes::new(known), ..Self::default() }
+        Self { known_counts: KnownCounts::new(known), ..Self::default() }
     }
 
     /// What is known, and how often it was met.
     #[must_use]
     pub fn muted(&self) -> &[Muted] {
-        self.mutes.list()
+        self.known_counts.list()
     }
 
     /// Runs that failed for a reason that is known.
@@ -160,7 +160,7 @@ impl Findings {
     ///
     /// Returns whether it was known.
     pub fn count(&mut self, fingerprint: Fingerprint, seed: u64) -> bool {
-        if self.mutes.count(fingerprint, seed) {
+        if self.known_counts.count(fingerprint, seed) {
             return true;
         }
         let Some(known) = self.list.iter_mut().find(|f| f.fingerprint == fingerprint) else {
@@ -176,7 +176,8 @@ impl Findings {
     /// Whether failures of this kind were found, or are known, already.
     #[must_use]
     pub fn knows(&self, fingerprint: Fingerprint) -> bool {
-        self.mutes.knows(fingerprint) || self.list.iter().any(|f| f.fingerprint == fingerprint)
+        self.known_counts.knows(fingerprint)
+            || self.list.iter().any(|f| f.fingerprint == fingerprint)
     }
 
     /// Adds a new one.
@@ -256,7 +257,7 @@ impl Findings {
 
     /// Adds what was `muted` in another part of the campaign.
     pub fn add_muted(&mut self, muted: &[Muted]) {
-        self.mutes.join(muted);
+        self.known_counts.join(muted);
     }
 
     /// Adds the findings of another part of the campaign. Of two that are the same, the one of the
@@ -287,7 +288,7 @@ impl Findings {
         }
         self.sort();
         if counted {
-            self.mutes.join(other.muted());
+            self.known_counts.join(other.muted());
             self.rates.join(&other.rates);
         }
     }
@@ -344,13 +345,13 @@ pub fn keep(
     folder: &Path,
 ) -> Result<Finding, CliError> {
     let (finding, outcome) = confirm(system, options, failure, Some(seed), token, folder);
-    write_run(&finding.folder(), system, options, &lasting(failure), outcome.as_deref())?;
+    write_run(&finding.folder(), system, options, &saved_schedule(failure), outcome.as_deref())?;
     Ok(finding)
 }
 
 /// The schedule of `failure` as it is kept: all that was exceptional is listed, and what comes after
 /// the failure is drawn. Once the bug is mended, its run is as hard as that of the seed.
-pub(super) fn lasting(failure: &Failure) -> Schedule {
+pub(super) fn saved_schedule(failure: &Failure) -> Schedule {
     Schedule { drawn: true, ..failure.schedule.clone() }
 }
 
@@ -363,7 +364,7 @@ pub(super) fn confirm(
     token: Option<SeedToken>,
     folder: &Path,
 ) -> (Finding, Option<Box<RunOutcome>>) {
-    let schedule = lasting(failure);
+    let schedule = saved_schedule(failure);
     let outcome = match &failure.cause {
         Cause::Panic(crash) if crash.hangs() => {
             Some(watched::traced_again(system, &schedule, options, crash))

@@ -40,11 +40,13 @@ impl fmt::Display for Vacuous {
             Self::NothingCommitted => f.write_str("no run committed a single command"),
             Self::Excused { excused, runs } => write!(
                 f,
-                "{excused} of {runs} runs were excused, more than {EXCUSED_PERCENT_MAX} in 100"
+                "{excused} of {runs} runs were excused from a liveness check, but at most \
+                 {EXCUSED_PERCENT_MAX}% may be"
             ),
             Self::Missed(Missing { mark, armed, hit }) => write!(
                 f,
-                "mark `{}` was met in {hit} of {armed} runs that could have met it",
+                "coverage point `{}` was hit in {hit} of the {armed} runs that could reach it; \
+                 at least 1 in 1,000 is required",
                 mark.name()
             ),
         }

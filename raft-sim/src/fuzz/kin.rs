@@ -40,20 +40,20 @@ const SETTINGS: &[fn(&mut Plan)] = &[
 ];
 
 /// Rules about one thing: a mistake in it breaks now one of them and now the other.
-const SUBJECTS: &[&[OracleId]] = &[
+const RELATED_RULES: &[&[OracleId]] = &[
     // Votes, and whether they are on disk.
     &[OracleId::OneVotePerTerm, OracleId::LeaderHoldsDurableQuorum, OracleId::PersistBeforeSend],
     // What was committed stays.
     &[OracleId::LeaderCompleteness, OracleId::CommittedImmutable, OracleId::CommittedDurable],
 ];
 
-fn are_about_one_thing(a: OracleId, b: OracleId) -> bool {
-    a == b || SUBJECTS.iter().any(|rules| rules.contains(&a) && rules.contains(&b))
+fn are_related(a: OracleId, b: OracleId) -> bool {
+    a == b || RELATED_RULES.iter().any(|rules| rules.contains(&a) && rules.contains(&b))
 }
 
 /// The fingerprints of what `schedule`, in which `cause` was seen, comes to with one thing changed; as
 /// many as were found until `stop` says yes.
-pub(super) fn beside(
+pub(super) fn related_fingerprints(
     system: &System,
     options: &RunOptions,
     schedule: &Schedule,
@@ -61,9 +61,10 @@ pub(super) fn beside(
     stop: &mut dyn FnMut() -> bool,
 ) -> Vec<Fingerprint> {
     let Cause::Oracle(broken) = cause else { return Vec::new() };
-    let mut unwatched = options.clone();
-    unwatched.without.push(*broken);
-    let less = with_one_less(schedule).flat_map(|less| [(less.clone(), true), (less, false)]);
+    let mut without_rule = options.clone();
+    without_rule.without.push(*broken);
+    let less =
+        with_one_item_removed(schedule).flat_map(|less| [(less.clone(), true), (less, false)]);
     let changed = core::iter::once((schedule.clone(), false)).chain(less);
     let mut prints = BTreeSet::new();
     let mut events = 0;
@@ -71,7 +72,7 @@ pub(super) fn beside(
         if stop() {
             break;
         }
-        let options = if watched { options } else { &unwatched };
+        let options = if watched { options } else { &without_rule };
         prints.extend(failure_of(system, options, &one, &mut events).map(|(_, print)| print));
     }
     // Another timing and other settings show a bug in other situations. They also show any other bug
@@ -84,7 +85,7 @@ pub(super) fn beside(
             other.plan.events_max = other.plan.events_max.min(EVENTS_REDRAWN);
             if !stop() && other.check().is_ok() {
                 let failed = failure_of(system, options, &other, &mut events);
-                let failed = failed.filter(|(oracle, _)| are_about_one_thing(*oracle, *broken));
+                let failed = failed.filter(|(oracle, _)| are_related(*oracle, *broken));
                 prints.extend(failed.map(|(_, print)| print));
             }
         }
@@ -92,7 +93,7 @@ pub(super) fn beside(
     prints.into_iter().collect()
 }
 
-fn with_one_less(schedule: &Schedule) -> impl Iterator<Item = Schedule> + '_ {
+fn with_one_item_removed(schedule: &Schedule) -> impl Iterator<Item = Schedule> + '_ {
     fn without<T: 'static>(
         schedule: &Schedule,
         len: usize,
@@ -164,25 +165,26 @@ impl Group<'_> {
             let runs = if finding.count == 1 { "run" } else { "runs" };
             format!("{} [{}] ({} {runs})", finding.cause.name(), finding.fingerprint, finding.count)
         };
-        let faces: Vec<String> = also.iter().take(FACES_TOLD).map(one).collect();
-        let more = also.len() - faces.len();
+        let related: Vec<String> = also.iter().take(RELATED_SHOWN).map(one).collect();
+        let more = also.len() - related.len();
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        (!also.is_empty()).then(|| format!("also shows as {}{more}", faces.join(", ")))
+        (!also.is_empty())
+            .then(|| format!("the same cause also appears as {}{more}", related.join(", ")))
     }
 }
 
 /// Other faces of a cause that are told; the report has all.
-const FACES_TOLD: usize = 5;
+const RELATED_SHOWN: usize = 5;
 /// Words of a reason, numbers aside, that say what is wrong before they say where.
-const BEGINNING: usize = 5;
+const PREFIX_WORDS: usize = 5;
 /// What stands behind a time.
 const UNITS: [&str; 6] = ["ns", "µs", "ms", "s", "min", "h"];
 
-fn beginning(finding: &Finding) -> (&'static str, Vec<&str>) {
+fn reason_prefix(finding: &Finding) -> (&'static str, Vec<&str>) {
     let words = finding.reason.split_whitespace();
     let words = words.filter(|word| !word.contains(|c: char| c.is_ascii_digit()));
     let words = words.filter(|word| !UNITS.contains(word));
-    (finding.cause.name(), words.take(BEGINNING).collect())
+    (finding.cause.name(), words.take(PREFIX_WORDS).collect())
 }
 
 /// Groups `findings`, which come by their lowest seed, by what each was found `beside`, and where the
@@ -191,7 +193,7 @@ pub(super) fn groups<'a>(
     findings: &'a [Finding],
     beside: &[(Fingerprint, Vec<Fingerprint>)],
 ) -> Vec<Group<'a>> {
-    let is_looked_at =
+    let was_probed =
         |finding: &Finding| beside.iter().any(|(print, _)| *print == finding.fingerprint);
     let near = |a: &Finding, b: &Finding| {
         let by = |a: Fingerprint, b: Fingerprint| {
@@ -201,8 +203,8 @@ pub(super) fn groups<'a>(
         // Where the situation names a failure, one rule broken in the same words is one cause. Where
         // the words do, they tell causes apart.
         let by_event = matches!(a.cause, Cause::Oracle(id) if fingerprint::is_named_by_event(id));
-        let same_words = by_event && beginning(a) == beginning(b);
-        linked || same_words && is_looked_at(a) && is_looked_at(b)
+        let same_words = by_event && reason_prefix(a) == reason_prefix(b);
+        linked || same_words && was_probed(a) && was_probed(b)
     };
     // Each begins as a group of its own, which is named by its lowest seed.
     let mut group_of: Vec<usize> = (0..findings.len()).collect();

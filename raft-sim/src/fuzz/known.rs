@@ -10,14 +10,14 @@ pub const FILE: &str = "known.toml";
 
 /// One line of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Line {
+struct KnownEntry {
     fingerprint: String,
     why: String,
 }
 
 /// What is known.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Known(Vec<Line>);
+pub struct Known(Vec<KnownEntry>);
 
 impl Known {
     /// Reads the text of such a file.
@@ -30,21 +30,24 @@ impl Known {
         for (fingerprint, why) in table {
             let hex = |c: char| c.is_ascii_digit() || ('a'..='f').contains(&c);
             if fingerprint.len() != 8 || !fingerprint.chars().all(hex) {
-                return Err(format!("`{fingerprint}` is no fingerprint: give eight hex digits"));
+                return Err(format!(
+                    "`{fingerprint}` is not a finding ID: expected eight hex digits in lower case"
+                ));
             }
             let Some(why) = why.as_str().filter(|why| !why.trim().is_empty()) else {
                 return Err(format!(
-                    "`{fingerprint}` needs a reason: {fingerprint} = \"what it waits for\""
+                    "`{fingerprint}` needs a reason: write {fingerprint} = \"why this finding is \
+                     not fixed yet\""
                 ));
             };
-            known.push(Line { fingerprint, why: why.to_owned() });
+            known.push(KnownEntry { fingerprint, why: why.to_owned() });
         }
         Ok(Self(known))
     }
 
     /// The place of the line that mutes `fingerprint`: by itself, or by what it was called before
     /// fingerprints told causes apart.
-    fn place(&self, fingerprint: Fingerprint) -> Option<usize> {
+    fn position(&self, fingerprint: Fingerprint) -> Option<usize> {
         let names = [fingerprint.to_string(), fingerprint.former().to_string()];
         names.iter().find_map(|name| self.0.iter().position(|line| line.fingerprint == *name))
     }
@@ -65,13 +68,13 @@ pub struct Muted {
 
 /// What was muted so far.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Mutes {
+pub(super) struct KnownCounts {
     known: Known,
     /// By line of the file.
     muted: Vec<Muted>,
 }
 
-impl Mutes {
+impl KnownCounts {
     pub(super) fn new(known: Known) -> Self {
         let muted = known.0.iter().map(|line| Muted {
             fingerprint: line.fingerprint.clone(),
@@ -84,15 +87,17 @@ impl Mutes {
 
     /// Counts a failure if it is known. Whether it is.
     pub(super) fn count(&mut self, fingerprint: Fingerprint, seed: u64) -> bool {
-        let place = self.known.place(fingerprint);
-        let Some(muted) = place.and_then(|place| self.muted.get_mut(place)) else { return false };
+        let position = self.known.position(fingerprint);
+        let Some(muted) = position.and_then(|position| self.muted.get_mut(position)) else {
+            return false;
+        };
         muted.count += 1;
         muted.first_seed.get_or_insert(seed);
         true
     }
 
     pub(super) fn knows(&self, fingerprint: Fingerprint) -> bool {
-        self.known.place(fingerprint).is_some()
+        self.known.position(fingerprint).is_some()
     }
 
     pub(super) fn list(&self) -> &[Muted] {

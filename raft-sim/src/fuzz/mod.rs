@@ -236,15 +236,15 @@ pub fn run_with(
     watch: &mut dyn Watch,
 ) -> Result<CampaignResult, CliError> {
     let Besides { known, shrink_events, skipped, corpus } = besides;
-    let mut course =
-        Course { campaign, shrink_events, corpus, result: CampaignResult::new(known), watch };
+    let mut runner =
+        Runner { campaign, shrink_events, corpus, result: CampaignResult::new(known), watch };
     // Nothing runs if the signal came first or the range is empty.
-    course.result.stopped = course.watch.stop();
-    course.replay()?;
-    if course.result.stopped.is_none() {
-        course.run(skipped)?;
+    runner.result.stopped = runner.watch.stop();
+    runner.replay()?;
+    if runner.result.stopped.is_none() {
+        runner.run(skipped)?;
     }
-    let mut result = course.result;
+    let mut result = runner.result;
     let done = campaign.count.map(|count| result.summary.runs >= count);
     result.complete = done.unwrap_or(result.stopped == Some(Stop::Time));
     if done == Some(true) && matches!(result.stopped, Some(Stop::Time | Stop::Findings)) {
@@ -258,7 +258,7 @@ pub fn run_with(
 }
 
 /// A campaign under way.
-struct Course<'a> {
+struct Runner<'a> {
     campaign: &'a Campaign,
     shrink_events: u64,
     corpus: Option<&'a mut Corpus>,
@@ -269,7 +269,7 @@ struct Course<'a> {
 /// A seed's run, and what its plan had.
 type Run = (Trial, Vec<String>);
 
-impl Course<'_> {
+impl Runner<'_> {
     /// Runs the schedules of the corpus.
     fn replay(&mut self) -> Result<(), CliError> {
         let Some(corpus) = self.corpus.take() else { return Ok(()) };

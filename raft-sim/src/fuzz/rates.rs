@@ -9,7 +9,7 @@ use super::fingerprint::Fingerprint;
 use crate::schedule::plan::{Axis, Plan};
 
 /// Sentences told of one finding.
-const TOLD_MAX: usize = 3;
+const SHOWN_MAX: usize = 3;
 /// "Only with" is told if so many runs would all have had it by chance once in more than this.
 const CHANCE_ONE_IN: u128 = 100_000;
 /// "So many times as often" is told from this chi-square on, and from so many runs on.
@@ -46,13 +46,13 @@ const KNOBS: [(&str, &str, &str); 7] = [
     ("knobs.check_quorum=false", "check-quorum off", "check-quorum on"),
     ("knobs.lease=true", "leases on", "leases off"),
     ("knobs.inflight_messages=1", "one append in flight", "several appends in flight"),
-    ("knobs.append_entries=1", "one entry an append", "several entries an append"),
-    ("knobs.persist_inflight=1", "one write at a time", "several writes at a time"),
+    ("knobs.append_entries=1", "one entry per append", "several entries per append"),
+    ("knobs.persist_inflight=1", "one disk write in flight", "several disk writes in flight"),
     ("knobs.apply_inflight=1", "one entry applied at a time", "several entries applied at a time"),
 ];
 
 /// A trait in words, or its absence.
-fn words(name: &str, is_there: bool) -> String {
+fn trait_phrase(name: &str, is_there: bool) -> String {
     if let Some((_, there, absent)) = KNOBS.iter().find(|(knob, ..)| *knob == name) {
         return format!("with {}", if is_there { there } else { absent });
     }
@@ -61,39 +61,39 @@ fn words(name: &str, is_there: bool) -> String {
         return format!("{with} {voters} voter{}", if voters == "1" { "" } else { "s" });
     }
     let axis = Axis::ALL.iter().find(|axis| axis.name() == name);
-    format!("{with} {}", axis.map_or(name, |&axis| axis_words(axis)))
+    format!("{with} {}", axis.map_or(name, |&axis| axis_name(axis)))
 }
 
-const fn axis_words(axis: Axis) -> &'static str {
+const fn axis_name(axis: Axis) -> &'static str {
     match axis {
         Axis::Loss => "lost messages",
-        Axis::Duplicate => "duplicates",
+        Axis::Duplicate => "duplicated messages",
         Axis::Delay => "delayed messages",
-        Axis::Hold => "messages held back",
-        Axis::Clog => "clogged links",
+        Axis::Hold => "long-delayed messages",
+        Axis::Clog => "stalled links",
         Axis::Partition => "partitions",
         Axis::Crash => "crashes",
         Axis::PowerLoss => "power losses",
         Axis::ClusterPowerLoss => "power losses of the whole cluster",
-        Axis::Pause => "pauses",
-        Axis::Drift => "wrong clocks",
+        Axis::Pause => "process pauses",
+        Axis::Drift => "clock drift",
         Axis::DiskLatency => "stalling disks",
-        Axis::DiskReorder => "writes out of order",
+        Axis::DiskReorder => "reordered disk writes",
         Axis::SlowNode => "a slow node",
         Axis::Snapshots => "snapshots",
-        Axis::Membership => "changes of members",
-        Axis::Leadership => "changes of leadership",
+        Axis::Membership => "membership changes",
+        Axis::Leadership => "leadership changes",
         Axis::MixedVersions => "mixed versions",
-        Axis::Poison => "commands that no machine can run",
+        Axis::Poison => "commands that fail in every state machine",
         Axis::Replace => "lost disks",
         Axis::Recovery => "a lost majority",
-        Axis::Admission => "narrow limits",
+        Axis::Admission => "tight admission limits",
         Axis::SnapshotPolicy => "snapshots on request",
-        Axis::StorePressure => "full stores",
-        Axis::Unreachable => "reports of transports",
-        Axis::Disable => "nodes out of service",
-        Axis::ConditionalChanges => "conditional changes of members",
-        Axis::Founding => "a group founded in the run",
+        Axis::StorePressure => "full or failing storage",
+        Axis::Unreachable => "reports of unreachable peers",
+        Axis::Disable => "disabled nodes",
+        Axis::ConditionalChanges => "conditional membership changes",
+        Axis::Founding => "a cluster that bootstraps during the run",
     }
 }
 
@@ -102,12 +102,12 @@ const fn axis_words(axis: Axis) -> &'static str {
 pub struct Rates {
     runs: u64,
     with: BTreeMap<String, u64>,
-    found: BTreeMap<Fingerprint, Found>,
+    found: BTreeMap<Fingerprint, FindingCounts>,
 }
 
 /// The runs of one finding.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Found {
+struct FindingCounts {
     runs: u64,
     with: BTreeMap<String, u64>,
 }
@@ -167,25 +167,29 @@ impl Rates {
     #[must_use]
     pub fn told(&self, print: Fingerprint) -> Vec<String> {
         let Some(found) = self.found.get(&print) else { return Vec::new() };
-        let mut links: Vec<(Link, &String)> = self
+        let mut correlations: Vec<(Correlation, &String)> = self
             .with
             .iter()
             .filter_map(|(name, &with)| {
                 let failed = found.with.get(name).copied().unwrap_or(0);
-                let link = Link::between(
-                    Part { failed, runs: with },
-                    Part {
+                let correlation = Correlation::between(
+                    Sample { failed, runs: with },
+                    Sample {
                         failed: found.runs.saturating_sub(failed),
                         runs: self.runs.saturating_sub(with),
                     },
                 )?;
                 // "Not with 3 voters" says only that it is another number.
-                let says = !name.starts_with(VOTERS) || link.is_with();
-                says.then_some((link, name))
+                let says = !name.starts_with(VOTERS) || correlation.is_with();
+                says.then_some((correlation, name))
             })
             .collect();
-        links.sort_by_key(|(link, name)| (link.rank(), *name));
-        links.iter().take(TOLD_MAX).map(|(link, name)| link.told(name)).collect()
+        correlations.sort_by_key(|(correlation, name)| (correlation.rank(), *name));
+        correlations
+            .iter()
+            .take(SHOWN_MAX)
+            .map(|(correlation, name)| correlation.describe(name))
+            .collect()
     }
 }
 
@@ -198,30 +202,30 @@ fn count(counts: &mut BTreeMap<String, u64>, name: &str, times: u64) {
 
 /// Some of the runs.
 #[derive(Clone, Copy, Debug)]
-struct Part {
+struct Sample {
     failed: u64,
     runs: u64,
 }
 
 /// What a trait has to do with a finding. The weight says how clearly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Link {
+enum Correlation {
     OnlyWith(u128),
     OnlyWithout(u128),
     OftenWith(u64, u128),
     OftenWithout(u64, u128),
 }
 
-impl Link {
-    fn between(with: Part, without: Part) -> Option<Self> {
+impl Correlation {
+    fn between(with: Sample, without: Sample) -> Option<Self> {
         let weight = chi_square(with, without);
-        if without.failed == 0 && is_no_chance(with, without) {
+        if without.failed == 0 && is_significant(with, without) {
             return Some(Self::OnlyWith(weight));
         }
-        if with.failed == 0 && is_no_chance(without, with) {
+        if with.failed == 0 && is_significant(without, with) {
             return Some(Self::OnlyWithout(weight));
         }
-        let often = |more: Part, less: Part| {
+        let often = |more: Sample, less: Sample| {
             // Rates as fractions: more.failed / more.runs to less.failed / less.runs.
             let over = u128::from(more.failed) * u128::from(less.runs);
             let under = u128::from(less.failed) * u128::from(more.runs);
@@ -246,8 +250,8 @@ impl Link {
         }
     }
 
-    fn told(self, name: &str) -> String {
-        let words = words(name, self.is_with());
+    fn describe(self, name: &str) -> String {
+        let words = trait_phrase(name, self.is_with());
         match self {
             Self::OnlyWith(_) | Self::OnlyWithout(_) => format!("only {words}"),
             Self::OftenWith(times, _) | Self::OftenWithout(times, _) => {
@@ -259,7 +263,7 @@ impl Link {
 
 /// Whether so many failures would hardly all fall into `all` by chance, were they as likely in `none`:
 /// the share of runs, to the power of the failures.
-fn is_no_chance(all: Part, none: Part) -> bool {
+fn is_significant(all: Sample, none: Sample) -> bool {
     let runs = u128::from(all.runs) + u128::from(none.runs);
     if runs == 0 {
         return false;
@@ -280,7 +284,7 @@ fn is_no_chance(all: Part, none: Part) -> bool {
 }
 
 /// Pearson's chi-square of the two by two table, rounded down.
-fn chi_square(with: Part, without: Part) -> u128 {
+fn chi_square(with: Sample, without: Sample) -> u128 {
     // Above 2^24 runs the counts are scaled down, so that nothing overflows.
     let bits = u64::BITS - (with.runs.saturating_add(without.runs)).leading_zeros();
     let scaled = |n: u64| u128::from(n >> bits.saturating_sub(24));
@@ -293,28 +297,37 @@ fn chi_square(with: Part, without: Part) -> u128 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Link, Part, Rates};
+    use super::{Correlation, Rates, Sample};
     use crate::fuzz::fingerprint::Fingerprint;
 
-    const fn part(failed: u64, runs: u64) -> Part {
-        Part { failed, runs }
+    const fn part(failed: u64, runs: u64) -> Sample {
+        Sample { failed, runs }
     }
 
     #[test]
     fn only_what_the_numbers_carry_is_told() {
         // All 17 failures in one half of the runs: by chance once in 131,072.
-        assert!(matches!(Link::between(part(17, 500), part(0, 500)), Some(Link::OnlyWith(_))));
-        assert_eq!(Link::between(part(16, 500), part(0, 500)), None);
+        assert!(matches!(
+            Correlation::between(part(17, 500), part(0, 500)),
+            Some(Correlation::OnlyWith(_))
+        ));
+        assert_eq!(Correlation::between(part(16, 500), part(0, 500)), None);
         // In a tenth of them a few are enough; in nearly all of them a hundred are not.
-        assert!(matches!(Link::between(part(6, 100), part(0, 900)), Some(Link::OnlyWith(_))));
-        assert_eq!(Link::between(part(100, 950), part(0, 50)), None);
-        assert!(matches!(Link::between(part(0, 500), part(40, 500)), Some(Link::OnlyWithout(_))));
+        assert!(matches!(
+            Correlation::between(part(6, 100), part(0, 900)),
+            Some(Correlation::OnlyWith(_))
+        ));
+        assert_eq!(Correlation::between(part(100, 950), part(0, 50)), None);
+        assert!(matches!(
+            Correlation::between(part(0, 500), part(40, 500)),
+            Some(Correlation::OnlyWithout(_))
+        ));
     }
 
     #[test]
     fn rates_are_compared_from_twice_as_often_on() {
-        let times = |with, without| match Link::between(with, without) {
-            Some(Link::OftenWith(times, _)) => Some(times),
+        let times = |with, without| match Correlation::between(with, without) {
+            Some(Correlation::OftenWith(times, _)) => Some(times),
             other => {
                 assert_eq!(other, None);
                 None
@@ -345,7 +358,10 @@ mod tests {
         let [mut joined, other] = parts;
         joined.join(&other);
         assert_eq!(joined, whole);
-        assert_eq!(whole.told(print), ["only with duplicates", "10 times as often with 2 voters"]);
+        assert_eq!(
+            whole.told(print),
+            ["only with duplicated messages", "10 times as often with 2 voters"]
+        );
         assert_eq!(whole.told(Fingerprint::named("00000000").unwrap()), [""; 0]);
     }
 }

@@ -76,21 +76,32 @@ pub enum RecipeError {
     },
 }
 
+impl RecipeError {
+    /// Describes the valid input, as a phrase that follows the word "expected".
+    pub(crate) fn expected(&self) -> String {
+        match self {
+            Self::Profile(_) => "the name of a profile".to_owned(),
+            Self::Field { known, .. } if known.is_empty() => {
+                "a field name without this suffix".to_owned()
+            }
+            Self::Field { known, .. } => format!("one of the fields {}", known.join(", ")),
+            Self::Value { expected, .. } => expected.clone(),
+            Self::Range { path, low, high, example, .. } => {
+                format!("a number from {low} to {high}, such as {path}={example}")
+            }
+        }
+    }
+}
+
 impl fmt::Display for RecipeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Profile(why) => f.write_str(why),
-            Self::Field { path, known } => {
-                write!(f, "a plan has no field `{path}`; there is: {}", known.join(", "))
+            Self::Field { path, .. } => {
+                write!(f, "unknown field `{path}`: expected {}", self.expected())
             }
-            Self::Value { path, value, expected } => {
-                write!(f, "`{path}` cannot be `{value}`: give {expected}")
-            }
-            Self::Range { path, value, low, high, example } => {
-                write!(
-                    f,
-                    "`{path}` cannot be `{value}`: give {low} to {high}, such as {path}={example}"
-                )
+            Self::Value { path, value, .. } | Self::Range { path, value, .. } => {
+                write!(f, "invalid value `{value}` for `{path}`: expected {}", self.expected())
             }
         }
     }
@@ -126,7 +137,7 @@ impl Recipe {
     /// # Errors
     /// When a wish cannot be granted; the same for every seed of the profile.
     pub fn plan(&self, seed: u64) -> Result<Plan, RecipeError> {
-        let plan = self.drawn(seed, &self.axes)?;
+        let plan = self.generate_plan(seed, &self.axes)?;
         if self.settings.is_empty() {
             return Ok(plan);
         }
@@ -147,7 +158,7 @@ impl Recipe {
         Ok(schedule)
     }
 
-    fn drawn(&self, seed: u64, axes: &AxisChoice) -> Result<Plan, RecipeError> {
+    fn generate_plan(&self, seed: u64, axes: &AxisChoice) -> Result<Plan, RecipeError> {
         swarm::plan_with(&self.profile, seed, axes)
             .map_err(|why| RecipeError::Profile(why.to_string()))
     }
@@ -155,17 +166,17 @@ impl Recipe {
     /// Draws once more with the axes that settings such as `axis.loss=5%` switch on.
     fn with_axes_set(&self, plan: Plan, seed: u64) -> Result<Plan, RecipeError> {
         let mut axes: Vec<Axis> = Axis::ALL.iter().copied().filter(|&a| plan.has(a)).collect();
-        let mut wished = Vec::new();
+        let mut required = Vec::new();
         for setting in &self.settings {
-            wished.extend(setting::axis_of(setting)?);
+            required.extend(setting::axis_of(setting)?);
         }
-        if wished.iter().all(|axis| axes.contains(axis)) {
+        if required.iter().all(|axis| axes.contains(axis)) {
             return Ok(plan);
         }
-        let stays = |axis: &Axis| wished.contains(axis) || self.axes.only.contains(axis);
-        axes.retain(|axis| stays(axis) || !wished.iter().any(|wish| wish.excludes(*axis)));
-        axes.extend(wished);
-        self.drawn(seed, &AxisChoice { only: axes, without: Vec::new() })
+        let stays = |axis: &Axis| required.contains(axis) || self.axes.only.contains(axis);
+        axes.retain(|axis| stays(axis) || !required.iter().any(|needed| needed.excludes(*axis)));
+        axes.extend(required);
+        self.generate_plan(seed, &AxisChoice { only: axes, without: Vec::new() })
     }
 }
 

@@ -63,7 +63,7 @@ fn chance_of_axis(name: &str) -> Result<(Axis, &'static str), RecipeError> {
 
 /// `plan` with all `settings`, in their order.
 pub(super) fn set_all(plan: &Plan, settings: &[Setting]) -> Result<Plan, RecipeError> {
-    let drawn = whole(plan);
+    let drawn = with_all_fields(plan);
     let mut tree = drawn.clone();
     let mut new = plan.clone();
     for setting in settings {
@@ -79,7 +79,7 @@ pub(super) fn set_all(plan: &Plan, settings: &[Setting]) -> Result<Plan, RecipeE
         })?;
     }
     let is_set = |field: &str| settings.iter().any(|setting| setting.path == field);
-    suit(&mut new, &is_set);
+    adjust_dependent_fields(&mut new, &is_set);
     let Some(limit) = new.limits().into_iter().find(|limit| !limit.holds()) else {
         return Ok(new);
     };
@@ -91,7 +91,7 @@ pub(super) fn set_all(plan: &Plan, settings: &[Setting]) -> Result<Plan, RecipeE
 }
 
 /// Every field of the plan, also those that files leave out.
-fn whole(plan: &Plan) -> Value {
+fn with_all_fields(plan: &Plan) -> Value {
     let mut tree = json!(plan);
     let mut add = |name: &str, section: Value| {
         if let (Some(tree), Value::Object(fields)) = (tree.as_object_mut(), section) {
@@ -141,12 +141,12 @@ fn set(tree: &mut Value, setting: &Setting, field: &str) -> Result<(), RecipeErr
     *place = match place {
         Value::Bool(_) => value.parse().map(Value::Bool).map_err(|_| bad("true or false"))?,
         Value::Number(_) if CHANCES.iter().any(|(chance, _)| *chance == field) => {
-            let expected = "a chance from 0 to 1 such as 0.05, or a percentage such as 5%";
+            let expected = "a probability from 0 to 1 such as 0.05, or a percentage such as 5%";
             chance(value).map(Value::from).ok_or_else(|| bad(expected))?
         }
         Value::Number(_) if field.ends_with("_ns") => nanoseconds(value)
             .map(Value::from)
-            .ok_or_else(|| bad("a time such as 150ms, or whole nanoseconds"))?,
+            .ok_or_else(|| bad("a duration such as 150ms, or a whole number of nanoseconds"))?,
         Value::Number(_) => {
             value.parse::<u64>().map(Value::from).map_err(|_| bad("a whole number such as 1"))?
         }
@@ -155,15 +155,17 @@ fn set(tree: &mut Value, setting: &Setting, field: &str) -> Result<(), RecipeErr
             let names = items(value).map(|name| name.parse::<Axis>().map(|_| Value::from(name)));
             let names: Result<Vec<_>, _> = names.collect();
             Value::Array(
-                names.map_err(|error| bad(&format!("names such as loss+crash ({error})")))?,
+                names.map_err(|error| bad(&format!("fault kinds such as loss+crash ({error})")))?,
             )
         }
         Value::Array(_) => {
             let nodes = items(value).map(|node| node.parse::<u64>().map(Value::from));
             let nodes: Result<Vec<_>, _> = nodes.collect();
-            Value::Array(nodes.map_err(|_| bad("nodes such as 1+3, or nothing for none"))?)
+            Value::Array(nodes.map_err(|_| bad("node numbers such as 1+3, or an empty value"))?)
         }
-        Value::Object(_) | Value::Null => return Err(bad("one of its fields")),
+        Value::Object(_) | Value::Null => {
+            return Err(bad("a field inside this section, written as SECTION.FIELD=VALUE"));
+        }
     };
     Ok(())
 }
@@ -182,7 +184,7 @@ fn out_of_range(setting: &Setting, low: u64, high: u64, drawn: &Value) -> Recipe
 }
 
 /// Brings what was drawn, and not set, in line with what was set.
-fn suit(plan: &mut Plan, is_set: &dyn Fn(&str) -> bool) {
+fn adjust_dependent_fields(plan: &mut Plan, is_set: &dyn Fn(&str) -> bool) {
     if is_set("timed.drift_ppb") && !is_set("knobs.clock_error_ppm") {
         plan.bound_clocks();
     } else if is_set("knobs.clock_error_ppm") && !is_set("timed.drift_ppb") {
@@ -190,12 +192,13 @@ fn suit(plan: &mut Plan, is_set: &dyn Fn(&str) -> bool) {
         plan.timed.drift_ppb = plan.timed.drift_ppb.min(most);
     }
     // Whatever clocks do, a leader is heard before the fastest follower loses patience.
-    let wrong = u64::from(plan.timed.drift_ppb / 1_000).min(999_999);
-    let patience = plan.knobs.election_ns / 5 * 3 / (1_000_000 + wrong) * (1_000_000 - wrong);
+    let drift_ppm = u64::from(plan.timed.drift_ppb / 1_000).min(999_999);
+    let heartbeat_max =
+        plan.knobs.election_ns / 5 * 3 / (1_000_000 + drift_ppm) * (1_000_000 - drift_ppm);
     let knobs = &mut plan.knobs;
     if !is_set("knobs.heartbeat_ns") {
-        if knobs.heartbeat_ns > patience {
-            knobs.heartbeat_ns = (patience / 6 * 5).max(1);
+        if knobs.heartbeat_ns > heartbeat_max {
+            knobs.heartbeat_ns = (heartbeat_max / 6 * 5).max(1);
         }
     } else if !is_set("knobs.election_ns") && knobs.heartbeat_ns >= knobs.election_ns {
         knobs.election_ns = knobs.heartbeat_ns.saturating_mul(2);
@@ -225,11 +228,11 @@ fn chance(text: &str) -> Option<u32> {
         Some(digits) => (digits, 2),
         None => (text, 0),
     };
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    if whole.is_empty() || fraction.len() > 15 {
+    let (with_all_fields, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    if with_all_fields.is_empty() || fraction.len() > 15 {
         return None;
     }
-    let numerator: u128 = format!("{whole}{fraction}").parse().ok()?;
+    let numerator: u128 = format!("{with_all_fields}{fraction}").parse().ok()?;
     let denominator = 10_u128.checked_pow(u32::try_from(fraction.len()).ok()? + shift)?;
     if numerator > denominator {
         return None;

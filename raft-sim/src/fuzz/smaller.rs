@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::{
     Watch,
-    discover::Disk,
+    discover::FileWriter,
     finding::{self, Finding},
     fingerprint::Fingerprint,
     kin,
@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// A schedule made smaller.
-pub(super) struct Smaller {
+pub(super) struct ShrunkFinding {
     /// How far it came.
     pub(super) shrunk: Shrunk,
     /// What is left, as a story.
@@ -32,17 +32,17 @@ pub(super) struct Smaller {
 ///
 /// # Errors
 /// None of the disk's: it keeps them.
-pub(super) fn keep(
+pub(super) fn shrink_finding(
     system: &System,
     options: &RunOptions,
     failure: &Failure,
     finding: &Finding,
     events: u64,
-    disk: &mut Disk,
+    disk: &mut FileWriter,
     watch: &mut dyn Watch,
-) -> Result<Smaller, CliError> {
+) -> Result<ShrunkFinding, CliError> {
     let folder = finding.folder();
-    let drawn = write_schedule(&finding::lasting(failure));
+    let drawn = write_schedule(&finding::saved_schedule(failure));
     disk.write(|| files::write(&folder.join("drawn.json"), drawn.as_bytes()));
     let same = SameFailure::new(
         system,
@@ -51,7 +51,7 @@ pub(super) fn keep(
         failure.fingerprint,
         failure.event,
     );
-    let mut keeper = OnDisk { file: finding.schedule_file.clone(), disk, watch };
+    let mut keeper = ScheduleWriter { file: finding.schedule_file.clone(), disk, watch };
     // The other threads are busy with the next seeds.
     let limits = Limits { jobs: 1, events };
     let fails = |one: &Schedule| same.tried(one);
@@ -60,20 +60,22 @@ pub(super) fn keep(
     keeper
         .disk
         .write(|| finding::write_run(&folder, system, options, &schedule, outcome.as_deref()));
-    Ok(Smaller {
+    Ok(ShrunkFinding {
         shrunk,
         story: outcome.and_then(|outcome| story::of_failure(&schedule, &outcome)),
-        beside: kin::beside(system, options, &schedule, &failure.cause, &mut || keeper.stop()),
+        beside: kin::related_fingerprints(system, options, &schedule, &failure.cause, &mut || {
+            keeper.stop()
+        }),
     })
 }
 
-struct OnDisk<'a> {
+struct ScheduleWriter<'a> {
     file: PathBuf,
-    disk: &'a mut Disk,
+    disk: &'a mut FileWriter,
     watch: &'a mut dyn Watch,
 }
 
-impl Keeper for OnDisk<'_> {
+impl Keeper for ScheduleWriter<'_> {
     fn keep(&mut self, best: &Schedule) -> Result<(), CliError> {
         self.disk.write(|| files::write(&self.file, write_schedule(best).as_bytes()));
         Ok(())

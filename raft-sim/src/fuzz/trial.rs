@@ -119,7 +119,12 @@ pub fn run(
 ) -> Trial {
     let schedule = match recipe.schedule(seed) {
         Ok(schedule) => schedule,
-        Err(error) => return broken(seed, format!("seed {seed} has no schedule: {error}")),
+        Err(error) => {
+            return internal_error(
+                seed,
+                format!("cannot generate the schedule of seed {seed}: {error}"),
+            );
+        }
     };
     let system = &recipe.system;
     let mut trial = Trial {
@@ -190,7 +195,7 @@ pub(super) fn replayed(
 
 /// The trial of a seed whose run does not end.
 pub(super) fn hung(recipe: &Recipe, seed: u64, crash: Crash) -> Trial {
-    let mut trial = broken(seed, String::new());
+    let mut trial = internal_error(seed, String::new());
     match recipe.schedule(seed) {
         Ok(schedule) => {
             (trial.stratum, trial.voters) = (schedule.plan.stratum.clone(), schedule.plan.voters);
@@ -218,7 +223,7 @@ pub(crate) fn crashed(crash: &Crash, schedule: Schedule) -> Ended {
     }))
 }
 
-fn broken(seed: u64, why: String) -> Trial {
+fn internal_error(seed: u64, why: String) -> Trial {
     Trial {
         seed,
         ended: Ended::Internal(why),

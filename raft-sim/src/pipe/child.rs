@@ -14,23 +14,23 @@ use std::{
 
 /// Seconds for one line; below what a whole step may take, see `fuzz/pool/watched.rs`.
 const LIMIT_S: u32 = 5;
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Children that live, for signals: each is a group of its own, and gets none from the terminal.
-static ALIVE: Mutex<Vec<Arc<Life>>> = Mutex::new(Vec::new());
+static ALIVE: Mutex<Vec<Arc<ChildState>>> = Mutex::new(Vec::new());
 
-struct Life {
+struct ChildState {
     /// And whether it was ended: until then its number is nobody else's.
     child: Mutex<(Child, bool)>,
     /// Odd while an answer is waited for.
-    turn: AtomicU64,
+    sequence: AtomicU64,
 }
 
 fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
     of.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Life {
+impl ChildState {
     /// Ends the process and those it started, and says how it ended.
     fn end(&self) -> String {
         let (child, ended) = &mut *lock(&self.child);
@@ -47,7 +47,7 @@ impl Life {
 
 /// Ends all children: this process is about to end.
 pub(crate) fn end_all() {
-    lock(&ALIVE).iter().for_each(|life| drop(life.end()));
+    lock(&ALIVE).iter().for_each(|state| drop(state.end()));
 }
 
 #[expect(clippy::disallowed_methods, reason = "keeps time or drains a pipe, and decides nothing")]
@@ -55,27 +55,29 @@ fn spawn(work: impl FnOnce() + Send + 'static) {
     drop(thread::spawn(Box::new(work) as Box<dyn FnOnce() + Send>));
 }
 
-pub(super) struct Speaker {
-    life: Arc<Life>,
+pub(super) struct ChildProcess {
+    state: Arc<ChildState>,
     to: ChildStdin,
     from: BufReader<ChildStdout>,
     /// Its last words, once it has ended.
-    complaint: Receiver<String>,
+    stderr_tail: Receiver<String>,
 }
 
-impl Speaker {
+impl ChildProcess {
     pub(super) fn start(words: &[String]) -> Result<Self, String> {
         let (program, arguments) = words.split_first().ok_or("the command is empty")?;
         let mut command = Command::new(program);
         command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         #[cfg(unix)]
         std::os::unix::process::CommandExt::process_group(&mut command, 0);
-        let mut child = command.spawn().map_err(|error| format!("{program}: {error}"))?;
+        let mut child =
+            command.spawn().map_err(|error| format!("cannot start {program}: {error}"))?;
         let pipes = child.stdin.take().zip(child.stdout.take()).zip(child.stderr.take());
-        let ((to, from), errors) = pipes.ok_or("it has no pipes")?;
-        let life = Arc::new(Life { child: Mutex::new((child, false)), turn: AtomicU64::new(0) });
-        lock(&ALIVE).push(life.clone());
-        let (complain, complaint) = channel();
+        let ((to, from), errors) = pipes.ok_or("cannot open pipes to the process")?;
+        let state =
+            Arc::new(ChildState { child: Mutex::new((child, false)), sequence: AtomicU64::new(0) });
+        lock(&ALIVE).push(state.clone());
+        let (send_tail, stderr_tail) = channel();
         spawn(move || {
             let mut why = String::new();
             for line in BufReader::new(errors).split(b'\n').map_while(Result::ok) {
@@ -84,52 +86,52 @@ impl Speaker {
                     why = String::from_utf8_lossy(&line).into_owned();
                 }
             }
-            drop(complain.send(why));
+            drop(send_tail.send(why));
         });
-        let watched = Arc::downgrade(&life);
+        let watched = Arc::downgrade(&state);
         spawn(move || {
-            let (mut seen, mut looks) = (0, 0);
-            while let Some(life) = watched.upgrade() {
-                let turn = life.turn.load(SeqCst);
-                looks = if turn == seen && turn % 2 == 1 { looks + 1 } else { 0 };
-                seen = turn;
-                if LOOK * looks >= Duration::from_secs(LIMIT_S.into()) {
-                    life.turn.store(u64::MAX, SeqCst);
-                    life.end();
+            let (mut seen, mut polls) = (0, 0);
+            while let Some(state) = watched.upgrade() {
+                let sequence = state.sequence.load(SeqCst);
+                polls = if sequence == seen && sequence % 2 == 1 { polls + 1 } else { 0 };
+                seen = sequence;
+                if POLL_INTERVAL * polls >= Duration::from_secs(LIMIT_S.into()) {
+                    state.sequence.store(u64::MAX, SeqCst);
+                    state.end();
                     return;
                 }
-                drop(life);
-                thread::park_timeout(LOOK);
+                drop(state);
+                thread::park_timeout(POLL_INTERVAL);
             }
         });
-        Ok(Self { life, to, from: BufReader::new(from), complaint })
+        Ok(Self { state, to, from: BufReader::new(from), stderr_tail })
     }
 
     /// Says `line`, and hears the answer.
-    pub(super) fn ask(&mut self, line: &str) -> Result<Vec<u8>, String> {
+    pub(super) fn request(&mut self, line: &str) -> Result<Vec<u8>, String> {
         if !self.from.buffer().is_empty() {
             return Err("it had said more than one line".to_owned());
         }
-        self.life.turn.fetch_add(1, SeqCst);
+        self.state.sequence.fetch_add(1, SeqCst);
         // Who has ended cannot be written to, and says so when it is read from.
         drop(self.to.write_all(line.as_bytes()));
         let mut answer = Vec::new();
         drop((&mut self.from).take(1 << 28).read_until(b'\n', &mut answer));
-        if self.life.turn.fetch_add(1, SeqCst) == u64::MAX {
+        if self.state.sequence.fetch_add(1, SeqCst) == u64::MAX {
             return Err(format!("it did not answer within {LIMIT_S} s"));
         }
         if answer.pop() == Some(b'\n') {
             return Ok(answer);
         }
         // Its standard error ends when it does: whoever is killed later has ended by itself.
-        let why = self.complaint.recv_timeout(LOOK * 10).unwrap_or_default();
-        Err(format!("it ended without an answer ({}): {why}", self.life.end()))
+        let why = self.stderr_tail.recv_timeout(POLL_INTERVAL * 10).unwrap_or_default();
+        Err(format!("it ended without an answer ({}): {why}", self.state.end()))
     }
 }
 
-impl Drop for Speaker {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
-        lock(&ALIVE).retain(|life| !Arc::ptr_eq(life, &self.life));
-        self.life.end();
+        lock(&ALIVE).retain(|state| !Arc::ptr_eq(state, &self.state));
+        self.state.end();
     }
 }

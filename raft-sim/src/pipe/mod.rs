@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 
 pub(crate) use self::child::end_all;
 use self::{
-    child::Speaker,
-    words::{Fields, Said, list, object},
+    child::ChildProcess,
+    words::{Fields, Parsed, list, object},
 };
 use crate::{host::*, process::Kind, system::System};
 
@@ -26,15 +26,15 @@ use crate::{host::*, process::Kind, system::System};
 /// # Errors
 /// In words, if it cannot be started or its first line is not of this protocol.
 pub fn system(command: &str) -> Result<System, String> {
-    let words = shlex::split(command).ok_or("a quotation mark is left open")?;
-    let line = Speaker::start(&words)?.ask("")?;
-    let (name, version, promises, liberties) = heard(&line, words::hello)?;
-    let maker = Maker::leak(move |from| Ok(Box::new(Piped::boot(&words, from)?)));
+    let words = shlex::split(command).ok_or("the command has an unclosed quotation mark")?;
+    let line = ChildProcess::start(&words)?.request("")?;
+    let (name, version, promises, liberties) = parse_response(&line, words::hello)?;
+    let maker = Maker::leak(move |from| Ok(Box::new(PipeNode::boot(&words, from)?)));
     let kind = Kind { variant: 0, promises, liberties, maker: Some(maker) };
     Ok(System::of_kind::<Hosted>(name.leak(), kind).run_by(command, version.leak()))
 }
 
-fn heard<T>(line: &[u8], read: impl FnOnce(&mut Fields) -> Said<T>) -> Said<T> {
+fn parse_response<T>(line: &[u8], read: impl FnOnce(&mut Fields) -> Parsed<T>) -> Parsed<T> {
     let value = serde_json::from_slice(line).map_err(|error| error.to_string());
     let read = value.and_then(|value| object(value, read));
     read.map_err(|why| format!("{why}, in its line {:.300}", String::from_utf8_lossy(line)))
@@ -43,87 +43,93 @@ fn heard<T>(line: &[u8], read: impl FnOnce(&mut Fields) -> Said<T>) -> Said<T> {
 thread_local! {
     /// The process of this thread's run, the nodes started in it, and whether it failed one: that one
     /// tells, and the others are silent. It ends with the last that lives.
-    static RUN: RefCell<Weak<RefCell<(Speaker, u64, bool)>>> = const { RefCell::new(Weak::new()) };
+    static RUN: RefCell<Weak<RefCell<(ChildProcess, u64, bool)>>> = const { RefCell::new(Weak::new()) };
 }
 
 /// One node.
-struct Piped {
-    run: Rc<RefCell<(Speaker, u64, bool)>>,
+struct PipeNode {
+    run: Rc<RefCell<(ChildProcess, u64, bool)>>,
     /// By which the process knows it: a node may live twice, to see whether both do the same.
     core: u64,
     work: Vec<Work>,
     status: Status,
 }
 
-impl Piped {
+impl PipeNode {
     fn boot(words: &[String], from: &Restart<'_>) -> Result<Self, String> {
         let mut run = RUN.with_borrow(Weak::upgrade);
         if run.is_none() {
-            let mut speaker = Speaker::start(words)?;
-            speaker.ask("")?;
-            run = Some(Rc::new(RefCell::new((speaker, 0, false))));
+            let mut process = ChildProcess::start(words)?;
+            process.request("")?;
+            run = Some(Rc::new(RefCell::new((process, 0, false))));
         }
         let run = run.ok_or("there is no process")?;
         RUN.set(Rc::downgrade(&run));
         run.borrow_mut().1 += 1;
         let core = run.borrow().1;
         let mut new = Self { run, core, work: Vec::new(), status: Status::default() };
-        new.ask(boot(from), "", Ok);
+        new.request(boot(from), "", Ok);
         Ok(new)
     }
 
     /// Tells the process `what` and takes in what it says; its answer of this `name` is returned.
-    fn ask<T>(&mut self, mut what: Value, name: &str, read: fn(Value) -> Said<T>) -> Option<T> {
+    fn request<T>(
+        &mut self,
+        mut what: Value,
+        name: &str,
+        read: fn(Value) -> Parsed<T>,
+    ) -> Option<T> {
         what["core"] = self.core.into();
-        let asked = format!("{what}\n");
-        let (speaker, _, failed) = &mut *self.run.borrow_mut();
-        let said = (!*failed).then(|| speaker.ask(&asked))?;
+        let request_line = format!("{what}\n");
+        let (process, _, failed) = &mut *self.run.borrow_mut();
+        let said = (!*failed).then(|| process.request(&request_line))?;
         let mut take = |of: &mut Fields| {
-            let work = of.maybe("work", |work| list(work, |it| object(it, words::work)))?;
+            let work = of.optional("work", |work| list(work, |it| object(it, words::work)))?;
             self.work.extend(work.unwrap_or_default());
             self.status = of.get("status", |status| object(status, words::status))?;
-            of.maybe(name, read)
+            of.optional(name, read)
         };
-        let heard = said.and_then(|line| heard(&line, &mut take));
-        heard.unwrap_or_else(|why| {
+        let response = said.and_then(|line| parse_response(&line, &mut take));
+        response.unwrap_or_else(|why| {
             *failed = true;
-            self.work.push(Work::Halt(format!("{why}; it was told {:.300}", asked.trim_end())));
+            self.work
+                .push(Work::Halt(format!("{why}; it was told {:.300}", request_line.trim_end())));
             None
         })
     }
 }
 
-impl Raft for Piped {
+impl Raft for PipeNode {
     fn start(_: &Restart<'_>) -> Result<Self, String> {
-        Err("it is started by a command".to_owned())
+        Err("an external system must be started with --command".to_owned())
     }
 
     fn receive(&mut self, from: NodeId, message: &Message) {
         let body = message.body::<String>();
-        self.ask(json!({ "do": "receive", "from": from.0, "body": body }), "", Ok);
+        self.request(json!({ "do": "receive", "from": from.0, "body": body }), "", Ok);
     }
 
     fn timeout(&mut self) {
-        self.ask(json!({ "do": "timeout" }), "", Ok);
+        self.request(json!({ "do": "timeout" }), "", Ok);
     }
 
     fn propose(&mut self, command: Bytes) -> Option<LogPosition> {
         let what = json!({ "do": "propose", "command": STANDARD.encode(command) });
-        self.ask(what, "proposed", |at| object(at, words::at))
+        self.request(what, "proposed", |at| object(at, words::at))
     }
 
     fn read(&mut self, ticket: u64) -> Read {
         let what = json!({ "do": "read", "ticket": ticket.to_string() });
-        self.ask(what, "read", words::read).unwrap_or(Read::Refused)
+        self.request(what, "read", words::read).unwrap_or(Read::Refused)
     }
 
     fn compact(&mut self, snapshot: &Snapshot) -> bool {
         let what = json!({ "do": "compact", "snapshot": image(snapshot) });
-        self.ask(what, "compacted", Ok).is_some_and(|compacted| compacted == true)
+        self.request(what, "compacted", Ok).is_some_and(|compacted| compacted == true)
     }
 
     fn reconfigure(&mut self, voters: &[NodeId]) {
-        self.ask(json!({ "do": "reconfigure", "voters": ids(voters) }), "", Ok);
+        self.request(json!({ "do": "reconfigure", "voters": ids(voters) }), "", Ok);
     }
 
     fn work(&mut self, work: &mut Vec<Work>) {

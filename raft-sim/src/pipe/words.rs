@@ -5,13 +5,13 @@ use serde_json::{Map, Value};
 
 use crate::host::{MessageKind as Kind, MessageLabel as Label, *};
 
-pub(super) type Said<T> = Result<T, String>;
+pub(super) type Parsed<T> = Result<T, String>;
 
 /// An object whose fields are taken out one by one; what is left was a slip of the pen.
 pub(super) struct Fields(Map<String, Value>);
 
 /// Reads an object with `read`.
-pub(super) fn object<T>(value: Value, read: impl FnOnce(&mut Fields) -> Said<T>) -> Said<T> {
+pub(super) fn object<T>(value: Value, read: impl FnOnce(&mut Fields) -> Parsed<T>) -> Parsed<T> {
     let Value::Object(fields) = value else { return Err(format!("{value} is no object")) };
     let mut fields = Fields(fields);
     let whole = read(&mut fields)?;
@@ -19,66 +19,70 @@ pub(super) fn object<T>(value: Value, read: impl FnOnce(&mut Fields) -> Said<T>)
 }
 
 impl Fields {
-    pub(super) fn maybe<T>(&mut self, name: &str, read: fn(Value) -> Said<T>) -> Said<Option<T>> {
+    pub(super) fn optional<T>(
+        &mut self,
+        name: &str,
+        read: fn(Value) -> Parsed<T>,
+    ) -> Parsed<Option<T>> {
         let value = self.0.remove(name).filter(|value| !value.is_null());
         value.map(read).transpose().map_err(|why| format!("`{name}`: {why}"))
     }
 
-    pub(super) fn get<T>(&mut self, name: &str, read: fn(Value) -> Said<T>) -> Said<T> {
-        self.maybe(name, read)?.ok_or_else(|| format!("`{name}` is missing"))
+    pub(super) fn get<T>(&mut self, name: &str, read: fn(Value) -> Parsed<T>) -> Parsed<T> {
+        self.optional(name, read)?.ok_or_else(|| format!("`{name}` is missing"))
     }
 }
 
 /// A number of 64 bits, which not every language can write as one.
-fn long(value: Value) -> Said<u64> {
+fn long(value: Value) -> Parsed<u64> {
     let number = value.as_u64().or_else(|| value.as_str()?.parse().ok());
     number.ok_or_else(|| format!("{value} is no whole number"))
 }
 
-fn text(value: Value) -> Said<String> {
+fn text(value: Value) -> Parsed<String> {
     value.as_str().map(str::to_owned).ok_or_else(|| format!("{value} is no text"))
 }
 
-pub(super) fn list<T>(value: Value, read: fn(Value) -> Said<T>) -> Said<Vec<T>> {
+pub(super) fn list<T>(value: Value, read: fn(Value) -> Parsed<T>) -> Parsed<Vec<T>> {
     let Value::Array(list) = value else { return Err(format!("{value} is no list")) };
     list.into_iter().map(read).collect()
 }
 
-fn bytes(value: Value) -> Said<Bytes> {
+fn bytes(value: Value) -> Parsed<Bytes> {
     STANDARD.decode(text(value)?).map(Bytes::from).map_err(|error| error.to_string())
 }
 
-fn nodes(value: Value) -> Said<Vec<NodeId>> {
+fn nodes(value: Value) -> Parsed<Vec<NodeId>> {
     list(value, |node| long(node).map(NodeId))
 }
 
 /// A node, or 0 for none.
-fn node(value: Value) -> Said<Option<NodeId>> {
+fn node(value: Value) -> Parsed<Option<NodeId>> {
     long(value).map(|node| (node != 0).then_some(NodeId(node)))
 }
 
-fn index(value: Value) -> Said<LogIndex> {
+fn index(value: Value) -> Parsed<LogIndex> {
     long(value).map(LogIndex)
 }
 
-fn term(value: Value) -> Said<Term> {
+fn term(value: Value) -> Parsed<Term> {
     long(value).map(Term)
 }
 
-pub(super) fn at(of: &mut Fields) -> Said<LogPosition> {
+pub(super) fn at(of: &mut Fields) -> Parsed<LogPosition> {
     Ok(LogPosition::new(of.get("term", term)?, of.get("index", index)?))
 }
 
-fn entry(of: &mut Fields) -> Said<Entry> {
-    let (at, outgoing) = (at(of)?, of.maybe("outgoing", nodes)?.unwrap_or_default());
-    Ok(match (of.maybe("command", bytes)?, of.maybe("voters", nodes)?) {
+fn entry(of: &mut Fields) -> Parsed<Entry> {
+    let (at, outgoing) = (at(of)?, of.optional("outgoing", nodes)?.unwrap_or_default());
+    Ok(match (of.optional("command", bytes)?, of.optional("voters", nodes)?) {
         (Some(command), _) => Entry::command(at, command),
         (_, Some(voters)) => Entry::configuration(at, &voters, &outgoing),
         _ => Entry::noop(at),
     })
 }
 
-fn send(of: &mut Fields) -> Said<Work> {
+fn send(of: &mut Fields) -> Parsed<Work> {
     let (to, term) = (NodeId(of.get("to", long)?), of.get("term", term)?);
     let kind = of.get("kind", text)?;
     let known = (1..=14).map(Kind).find(|known| known.name() == kind);
@@ -86,19 +90,19 @@ fn send(of: &mut Fields) -> Said<Work> {
         Kind::REQUEST_VOTE => Label::request_vote(term, of.get("log", |log| object(log, at))?),
         Kind::VOTE_REPLY => Label::vote_reply(term, (of.get("granted", Ok)? == true).then_some(to)),
         Kind::APPEND => Label::append(term, of.get("previous", index)?, of.get("last", index)?),
-        Kind::APPEND_REPLY => Label::append_reply(term, of.maybe("matched", index)?),
+        Kind::APPEND_REPLY => Label::append_reply(term, of.optional("matched", index)?),
         other => Label::plain(other, term),
     };
     Ok(Work::Send { to, message: Message::new(label, of.get("body", text)?) })
 }
 
-pub(super) fn work(of: &mut Fields) -> Said<Work> {
+pub(super) fn work(of: &mut Fields) -> Parsed<Work> {
     Ok(match &*of.get("do", text)? {
         "save" => Work::Save(Save {
-            term: of.maybe("term", term)?,
-            vote: of.maybe("vote", node)?,
-            words: of.maybe("words", text)?.map(Bytes::from),
-            log: match of.maybe("entries", |entries| list(entries, |it| object(it, entry)))? {
+            term: of.optional("term", term)?,
+            vote: of.optional("vote", node)?,
+            words: of.optional("words", text)?.map(Bytes::from),
+            log: match of.optional("entries", |entries| list(entries, |it| object(it, entry)))? {
                 Some(entries) => Some((of.get("after", index)?, entries)),
                 None => None,
             },
@@ -116,46 +120,50 @@ pub(super) fn work(of: &mut Fields) -> Said<Work> {
         "install" => Work::Install(Snapshot {
             last: of.get("last", |last| object(last, at))?,
             voters: of.get("voters", nodes)?,
-            outgoing: of.maybe("outgoing", nodes)?.unwrap_or_default(),
+            outgoing: of.optional("outgoing", nodes)?.unwrap_or_default(),
             data: of.get("data", bytes)?,
         }),
         other => return Err(format!("nobody can do `{other}`")),
     })
 }
 
-fn peer(of: &mut Fields) -> Said<PeerView> {
+fn peer(of: &mut Fields) -> Parsed<PeerView> {
     let node = NodeId(of.get("node", long)?);
     Ok(PeerView::new(node, of.get("matched", index)?, of.get("next", index)?))
 }
 
-fn role(value: Value) -> Said<Role> {
+fn role(value: Value) -> Parsed<Role> {
     let roles = [Role::Follower, Role::PreCandidate, Role::Candidate, Role::Leader];
     let found = roles.into_iter().find(|role| value == role.to_string());
     found.ok_or_else(|| format!("{value} is no role"))
 }
 
-pub(super) fn status(of: &mut Fields) -> Said<Status> {
+pub(super) fn status(of: &mut Fields) -> Parsed<Status> {
     Ok(Status {
         role: of.get("role", role)?,
         term: of.get("term", term)?,
-        leader: of.maybe("leader", node)?.flatten(),
+        leader: of.optional("leader", node)?.flatten(),
         commit: of.get("commit", index)?,
-        voters: of.maybe("voters", nodes)?.unwrap_or_default(),
-        outgoing: of.maybe("outgoing", nodes)?.unwrap_or_default(),
-        peers: of.maybe("peers", |peers| list(peers, |it| object(it, peer)))?.unwrap_or_default(),
+        voters: of.optional("voters", nodes)?.unwrap_or_default(),
+        outgoing: of.optional("outgoing", nodes)?.unwrap_or_default(),
+        peers: of
+            .optional("peers", |peers| list(peers, |it| object(it, peer)))?
+            .unwrap_or_default(),
     })
 }
 
 /// What becomes of a read: "taken", or the index that a state must have reached.
-pub(super) fn read(value: Value) -> Said<Read> {
+pub(super) fn read(value: Value) -> Parsed<Read> {
     if value == "taken" { Ok(Read::Taken) } else { index(value).map(Read::Confirm) }
 }
 
 /// The first line: name and version of the system, what it promises, and its liberties.
-pub(super) fn hello(of: &mut Fields) -> Said<(String, String, Promises, Liberties)> {
+pub(super) fn hello(of: &mut Fields) -> Parsed<(String, String, Promises, Liberties)> {
     let version = of.get("raft_sim", long)?;
     if version != 1 {
-        return Err(format!("version {version} of the protocol is not known here, only 1"));
+        return Err(format!(
+            "the process uses pipe protocol version {version}, but only version 1 is supported"
+        ));
     }
     let (mut promises, mut liberties) = (PROMISES, liberties());
     (promises.persist_before_send, promises.linearizable_reads) = (false, false);
@@ -178,8 +186,8 @@ pub(super) fn hello(of: &mut Fields) -> Said<(String, String, Promises, Libertie
         *on |= said.extract_if(.., |said| said == name).count() > 0;
     }
     if let Some(name) = said.iter().flatten().next() {
-        return Err(format!("nobody can promise `{name}` or take it as a liberty"));
+        return Err(format!("unknown name `{name}` in `promises` or `liberties`"));
     }
-    let version = of.maybe("version", text)?.unwrap_or_default();
+    let version = of.optional("version", text)?.unwrap_or_default();
     Ok((of.get("name", text)?, version, promises, liberties))
 }

@@ -13,7 +13,7 @@ use raft_core::{
 
 use super::{
     Replayed,
-    files::{Tape, malformed, open},
+    files::{NodeRecording, malformed, open},
 };
 use crate::{
     error::CliError,
@@ -91,9 +91,9 @@ impl Disk {
 }
 
 #[derive(Debug)]
-pub(super) struct Actor {
+pub(super) struct ReplayNode {
     pub(super) node: Node,
-    tape: Tape,
+    recording: NodeRecording,
     /// The part that is read, by its place.
     at: usize,
     part: Part,
@@ -110,20 +110,23 @@ pub(super) struct Actor {
     pub(super) view: NodeView,
 }
 
-impl Actor {
+impl ReplayNode {
     /// Begins with the newest part that begins before `from`, and goes on up to there.
-    pub(super) fn open(tape: Tape, from: u64) -> Result<Self, CliError> {
-        let later = tape.parts.partition_point(|part| part.unix_ns <= from);
+    pub(super) fn open(recording: NodeRecording, from: u64) -> Result<Self, CliError> {
+        let later = recording.parts.partition_point(|part| part.unix_ns <= from);
         let at = later.saturating_sub(1);
-        let path = &tape.parts[at].path;
+        let path = &recording.parts[at].path;
         let Some((checkpoint, part)) = open(path)? else {
-            return Err(malformed(path, &"it was cut short"));
+            return Err(malformed(
+                path,
+                &"the recording is truncated before the end of its first checkpoint",
+            ));
         };
-        let node = tape.node;
+        let node = recording.node;
         let replayed = Replayed { node, steps: 0, starts: 0, digests: 0, digest: 0, astray: None };
         let mut actor = Self {
             node: checkpoint.node,
-            tape,
+            recording,
             at,
             part,
             read: VecDeque::new(),
@@ -204,7 +207,7 @@ impl Actor {
     }
 
     pub(super) fn id(&self) -> NodeId {
-        self.tape.node
+        self.recording.node
     }
 
     /// What comes next, and at which time of day.
@@ -258,7 +261,7 @@ impl Actor {
                 Some(Happened::Polls(count)) => {
                     self.next = Some(Next::Turn(self.latest, None, count));
                 }
-                None if !self.read_on()? => return Ok(()),
+                None if !self.read_record()? => return Ok(()),
                 None => {}
             }
         }
@@ -266,14 +269,14 @@ impl Actor {
     }
 
     /// Reads a record. Whether there was one.
-    fn read_on(&mut self) -> Result<bool, CliError> {
-        let path = &self.tape.parts[self.at].path;
+    fn read_record(&mut self) -> Result<bool, CliError> {
+        let path = &self.recording.parts[self.at].path;
         let record = self.part.next_record();
         match record.map_err(|error| malformed(path, &error))? {
             Some(Recorded::Happened(happened)) => self.read.extend(happened),
             Some(Recorded::Digest(now, digest)) => self.compare(now, digest),
             None => {
-                let Some(next) = self.tape.parts.get(self.at + 1) else { return Ok(false) };
+                let Some(next) = self.recording.parts.get(self.at + 1) else { return Ok(false) };
                 self.at += 1;
                 let Some((checkpoint, part)) = open(&next.path)? else { return Ok(true) };
                 self.part = part;
@@ -297,8 +300,8 @@ impl Actor {
             (replayed.digests, replayed.digest) = (replayed.digests + 1, digest);
         } else {
             replayed.astray = Some(format!(
-                "{} goes astray before {} ms of its clock, after {} inputs: its digest is {met:016x}, \
-                 and was {digest:016x}",
+                "{} diverges by {} ms on its own clock, after {} inputs: the replayed digest is \
+                 {met:016x}, but the recorded digest is {digest:016x}",
                 replayed.node,
                 now.0 / 1_000_000,
                 replayed.steps

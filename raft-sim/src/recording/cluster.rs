@@ -18,8 +18,10 @@ use serde_json::json;
 
 use super::{
     Imported,
-    actor::{Actor, Disk, Next, Work, Write, event_of, id_of, since, unknown, unknown_at, view_of},
-    files::{Tape, find},
+    actor::{
+        Disk, Next, ReplayNode, Work, Write, event_of, id_of, since, unknown, unknown_at, view_of,
+    },
+    files::{NodeRecording, find},
 };
 use crate::{
     error::CliError,
@@ -32,16 +34,16 @@ use crate::{
 };
 
 /// So far apart the clocks of hosts may be.
-const CLOCKS_NS: Ns = 100_000_000;
+const CLOCK_SKEW_MAX_NS: Ns = 100_000_000;
 /// What cannot be judged of recordings that begin in the middle.
-const NEED_A_BEGINNING: [OracleId; 4] = [
+const NEED_FULL_HISTORY: [OracleId; 4] = [
     OracleId::LeaderHoldsDurableQuorum,
     OracleId::OnlyVotersCount,
     OracleId::LeaseBound,
     OracleId::LeaderCompleteness,
 ];
 /// What cannot be judged if some voter was not recorded.
-const NEED_ALL: [OracleId; 4] = [
+const NEED_ALL_VOTERS: [OracleId; 4] = [
     OracleId::LeaderHoldsDurableQuorum,
     OracleId::OnlyVotersCount,
     OracleId::LeaderCompleteness,
@@ -49,17 +51,17 @@ const NEED_ALL: [OracleId; 4] = [
 ];
 
 /// Sender, receiver, and what tells messages apart.
-type Said = (NodeId, NodeId, [u64; 5]);
+type MessageKey = (NodeId, NodeId, [u64; 5]);
 
 struct Cluster {
-    actors: Vec<Actor>,
+    actors: Vec<ReplayNode>,
     watch: Watch,
     /// Time of day at which the run begins.
     start: u64,
     /// Everything up to here was committed before.
     before: LogIndex,
     /// Messages that were sent and not heard.
-    said: BTreeMap<Said, u64>,
+    in_flight: BTreeMap<MessageKey, u64>,
     kills: Vec<TimedFault>,
     /// Voters without a recording.
     missing: BTreeSet<NodeId>,
@@ -75,26 +77,28 @@ pub(super) fn join(
     if imported.missing.is_empty() || level == OracleLevel::None {
         return Ok(imported);
     }
-    join_all(find(paths)?, &[without, &NEED_ALL].concat(), level)
+    join_all(find(paths)?, &[without, &NEED_ALL_VOTERS].concat(), level)
 }
 
 fn join_all(
-    tapes: Vec<Tape>,
+    recordings: Vec<NodeRecording>,
     without: &[OracleId],
     level: OracleLevel,
 ) -> Result<Imported, CliError> {
     // A node that begins with an empty disk has no past that could be missing.
-    let late = tapes.iter().map(|tape| &tape.parts[0]).filter(|part| !part.blank);
+    let late = recordings.iter().map(|recording| &recording.parts[0]).filter(|part| !part.blank);
     let late = late.map(|part| part.unix_ns).max();
-    let first = tapes.iter().map(|tape| tape.parts[0].unix_ns).min();
-    let actors = tapes.into_iter().map(|tape| Actor::open(tape, late.unwrap_or_default()));
-    let actors = actors.collect::<Result<Vec<Actor>, _>>()?;
+    let first = recordings.iter().map(|recording| recording.parts[0].unix_ns).min();
+    let actors = recordings
+        .into_iter()
+        .map(|recording| ReplayNode::open(recording, late.unwrap_or_default()));
+    let actors = actors.collect::<Result<Vec<ReplayNode>, _>>()?;
     let before = actors.iter().map(|actor| actor.node.commit()).max();
     let mut without = without.to_vec();
     if late.is_some() {
-        without.extend(NEED_A_BEGINNING);
+        without.extend(NEED_FULL_HISTORY);
     }
-    let recorded: Vec<NodeId> = actors.iter().map(Actor::id).collect();
+    let recorded: Vec<NodeId> = actors.iter().map(ReplayNode::id).collect();
     let known = actors.iter().map(|actor| actor.node.configuration_in_force_ref().voters());
     let voters = known.filter(|voters| !voters.is_empty()).last().unwrap_or(&recorded).to_vec();
     let promises = Promises { bounded: false, linearizable_reads: false, ..Promises::ALL };
@@ -105,7 +109,7 @@ fn join_all(
         watch: Watch::new(Oracles::new(setup), true),
         start: late.or(first).unwrap_or_default(),
         before: before.unwrap_or_default(),
-        said: BTreeMap::new(),
+        in_flight: BTreeMap::new(),
         kills: Vec::new(),
         missing: BTreeSet::new(),
     };
@@ -124,7 +128,7 @@ impl Cluster {
             }
             waiting[n] = false;
         }
-        while let Some((n, unix)) = self.whose_turn() {
+        while let Some((n, unix)) = self.next_node() {
             if self.watch.violation.is_some() {
                 break;
             }
@@ -147,7 +151,7 @@ impl Cluster {
     }
 
     /// The node to which something happens next, and when.
-    fn whose_turn(&self) -> Option<(usize, u64)> {
+    fn next_node(&self) -> Option<(usize, u64)> {
         let times = self.actors.iter().enumerate();
         let mut times: Vec<(u64, usize)> =
             times.filter_map(|(n, actor)| Some((actor.peek()?.0, n))).collect();
@@ -162,12 +166,12 @@ impl Cluster {
         let Some((_, Next::Turn(_, Some(Input::Receive(message)), _))) = actor.peek() else {
             return false;
         };
-        let said = said(message.from, actor.id(), &MessageLabel::from(&**message));
+        let key = message_key(message.from, actor.id(), &MessageLabel::from(&**message));
         let sender = self.actors.iter().find(|sender| sender.id() == message.from);
-        let next = sender.and_then(Actor::peek);
-        !self.said.contains_key(&said)
+        let next = sender.and_then(ReplayNode::peek);
+        !self.in_flight.contains_key(&key)
             && next.is_some_and(|(then, next)| {
-                then < at.saturating_add(CLOCKS_NS) && matches!(next, Next::Turn(..))
+                then < at.saturating_add(CLOCK_SKEW_MAX_NS) && matches!(next, Next::Turn(..))
             })
     }
 
@@ -271,7 +275,7 @@ impl Cluster {
         }
         self.begin(n, unix, code, name);
         if let Some((from, label)) = heard {
-            self.hear(node, from, &label);
+            self.deliver(node, from, &label);
         }
         if let Some(ack) = done {
             self.publish(n, ack);
@@ -279,20 +283,20 @@ impl Cluster {
         if let Some(upto) = applied {
             self.apply(n, upto);
         }
-        self.tell_configurations(&outputs);
+        self.observe_configurations(&outputs);
         self.report(n, view, changed, from);
         for output in outputs {
-            self.carry_out(n, output);
+            self.handle_output(n, output);
         }
         self.watch.end();
     }
 
-    fn hear(&mut self, node: NodeId, from: NodeId, label: &MessageLabel) {
-        let said = said(from, node, label);
-        if let Some(count) = self.said.get_mut(&said) {
+    fn deliver(&mut self, node: NodeId, from: NodeId, label: &MessageLabel) {
+        let key = message_key(from, node, label);
+        if let Some(count) = self.in_flight.get_mut(&key) {
             *count -= 1;
             if *count == 0 {
-                self.said.remove(&said);
+                self.in_flight.remove(&key);
             }
         }
         self.watch.field("from", || json!(from.0));
@@ -346,14 +350,16 @@ impl Cluster {
         }
     }
 
-    fn tell_configurations(&mut self, outputs: &[Output]) {
+    fn observe_configurations(&mut self, outputs: &[Output]) {
         for output in outputs {
             let Output::Persist(write) = output else { continue };
             for at in write.entries.iter().filter(|at| at.entry.kind == EntryKind::CONFIGURATION) {
-                let Ok(told) = Configuration::decode(at.entry.payload.clone()) else { continue };
+                let Ok(configuration) = Configuration::decode(at.entry.payload.clone()) else {
+                    continue;
+                };
                 let entry = self.known_id(id_of(at.position, at.entry));
-                let (voters, outgoing) = (told.voters(), told.outgoing());
-                let lives = &told.parts().incarnations[..];
+                let (voters, outgoing) = (configuration.voters(), configuration.outgoing());
+                let lives = &configuration.parts().incarnations[..];
                 let seen = Observation::ConfigurationWritten { entry, voters, outgoing, lives };
                 self.watch.see(seen);
             }
@@ -387,7 +393,7 @@ impl Cluster {
         }
     }
 
-    fn carry_out(&mut self, n: usize, output: Output) {
+    fn handle_output(&mut self, n: usize, output: Output) {
         let node = self.actors[n].id();
         match output {
             Output::Persist(write) => {
@@ -410,7 +416,7 @@ impl Cluster {
             }
             Output::Send(message) => {
                 let (to, mut label) = (message.to, MessageLabel::from(&*message));
-                *self.said.entry(said(node, to, &label)).or_default() += 1;
+                *self.in_flight.entry(message_key(node, to, &label)).or_default() += 1;
                 if let Claim::Candidacy(last) = &mut label.claim {
                     *last = self.known_position(*last);
                 }
@@ -514,7 +520,7 @@ fn published(write: &Write) -> Option<Published<'_>> {
     Some(Published { index: *index, ids, keep_log: *keep_log })
 }
 
-fn said(from: NodeId, to: NodeId, label: &MessageLabel) -> Said {
+fn message_key(from: NodeId, to: NodeId, label: &MessageLabel) -> MessageKey {
     let MessageLabel { kind, term, first, last, round, .. } = label;
     (from, to, [u64::from(kind.0), term.0, first.0, last.0, *round])
 }
@@ -525,7 +531,8 @@ fn lost(held: &Disk, found: &Disk) -> Option<String> {
     let (had, has) = (held.last(), found.last());
     if has < had && held.ids.starts_with(&found.ids) {
         return Some(format!(
-            "had its log on disk up to {had}, as its disk said, and finds it up to {has} after a restart"
+            "lost persisted entries: its disk acknowledged the log up to index {had}, but the \
+             log ends at index {has} after a restart"
         ));
     }
     let (had, has) = (held.hard, found.hard);
@@ -536,7 +543,8 @@ fn lost(held: &Disk, found: &Disk) -> Option<String> {
             hard.vote.map_or("no vote".to_owned(), |to| format!("a vote for {to}"))
         };
         format!(
-            "had term {} and {} on disk, as its disk said, and finds term {} and {} after a restart",
+            "lost its persisted term or vote: its disk acknowledged term {} and {}, but holds \
+             term {} and {} after a restart",
             had.term,
             vote(had),
             has.term,

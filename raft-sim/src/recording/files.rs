@@ -16,14 +16,14 @@ use crate::error::CliError;
 
 /// One node's recording, without gaps.
 #[derive(Debug)]
-pub(super) struct Tape {
+pub(super) struct NodeRecording {
     pub(super) node: NodeId,
-    pub(super) parts: Vec<Head>,
+    pub(super) parts: Vec<PartHeader>,
 }
 
 /// How a part begins.
 #[derive(Debug)]
-pub(super) struct Head {
+pub(super) struct PartHeader {
     pub(super) path: PathBuf,
     /// Time of day.
     pub(super) unix_ns: u64,
@@ -39,7 +39,7 @@ fn name(path: &Path) -> Option<(u64, u64)> {
 }
 
 /// All parts in these files and folders, by node.
-pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<Tape>, CliError> {
+pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<NodeRecording>, CliError> {
     let mut found: BTreeMap<u64, BTreeMap<u64, PathBuf>> = BTreeMap::new();
     for path in paths {
         let unreadable = |error| unreadable(path, &error);
@@ -61,20 +61,20 @@ pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<Tape>, CliError> {
         if !any {
             return Err(malformed(
                 path,
-                &"no recording is here: servers write files like n1-00000001.part",
+                &"no recording found: expected files with names like n1-00000001.part",
             ));
         }
     }
     if found.len() > 64 {
         return Err(CliError::BadValue {
-            what: "a cluster".to_owned(),
+            what: "the recordings".to_owned(),
             given: format!("{} nodes", found.len()),
-            expected: "recordings of at most 64".to_owned(),
+            expected: "at most 64 nodes".to_owned(),
         });
     }
-    let mut tapes = Vec::new();
+    let mut recordings = Vec::new();
     for (node, files) in found {
-        let mut parts: Vec<Head> = Vec::new();
+        let mut parts: Vec<PartHeader> = Vec::new();
         for path in files.into_values() {
             let Some((checkpoint, _)) = open(&path)? else { continue };
             if checkpoint.beginning == Beginning::Gap {
@@ -82,13 +82,13 @@ pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<Tape>, CliError> {
             }
             let Checkpoint { unix_ns, disk, .. } = checkpoint;
             let blank = disk.last().index.0 == 0 && disk.hard_state().term.0 == 0;
-            parts.push(Head { path, unix_ns, blank });
+            parts.push(PartHeader { path, unix_ns, blank });
         }
         if !parts.is_empty() {
-            tapes.push(Tape { node: NodeId(node), parts });
+            recordings.push(NodeRecording { node: NodeId(node), parts });
         }
     }
-    Ok(tapes)
+    Ok(recordings)
 }
 
 /// Reads a part. `None` if it was cut short before it began.

@@ -49,10 +49,10 @@ impl fmt::Display for Replayed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { node, steps, starts, digests, digest, astray } = self;
         let more = if *starts == 1 { "" } else { "s" };
-        write!(f, "{node}: {steps} inputs since {starts} start{more}; ")?;
+        write!(f, "{node}: replayed {steps} inputs and {starts} process start{more}; ")?;
         match astray {
-            Some(how) => write!(f, "NOT the run of the recording: {how}"),
-            None => write!(f, "{digests} digests met again, the last {digest:016x}"),
+            Some(how) => write!(f, "DIFFERS from the recording: {how}"),
+            None => write!(f, "all {digests} recorded digests match (last: {digest:016x})"),
         }
     }
 }

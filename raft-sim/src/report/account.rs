@@ -77,13 +77,13 @@ impl Subject {
     pub fn difference(&self, other: &Self) -> Option<(&'static str, String, String)> {
         let texts = |subject: &Self| {
             let list = |names: &[String]| {
-                if names.is_empty() { "nothing".to_owned() } else { names.join(",") }
+                if names.is_empty() { "not set".to_owned() } else { names.join(",") }
             };
             [
-                ("simulator", subject.simulator.clone()),
-                ("generator", subject.generator.to_string()),
+                ("simulator version", subject.simulator.clone()),
+                ("seed generator", subject.generator.to_string()),
                 ("system", subject.system.clone()),
-                ("version of the system", subject.system_version.clone()),
+                ("system version", subject.system_version.clone()),
                 ("profile", subject.profile.clone()),
                 ("--only", list(&subject.only)),
                 ("--without", list(&subject.without)),
@@ -170,23 +170,23 @@ impl Account<'_> {
         let hung = self.result.findings.list().iter().any(|finding| finding.cause.hangs());
         match self.result.stopped {
             None => "",
-            Some(Stop::Findings) if hung => " (ended by a run that hangs)",
-            Some(Stop::Time) => " (the time was over)",
-            Some(Stop::Findings) => " (as many findings as wanted)",
+            Some(Stop::Findings) if hung => " (stopped early because a run hangs)",
+            Some(Stop::Time) => " (stopped at the time limit)",
+            Some(Stop::Findings) => " (stopped at the limit on findings)",
             Some(Stop::Signal(_)) => " (stopped by a signal; the report is partial)",
         }
     }
 }
 
 /// Tells a campaign that runs here and is no part of another.
-pub(super) fn tell_whole<T>(
+pub(super) fn render_campaign<T>(
     campaign: &Campaign,
     result: &CampaignResult,
     wall_ms: u64,
     program: &str,
-    tell: impl FnOnce(&Account<'_>) -> T,
+    render: impl FnOnce(&Account<'_>) -> T,
 ) -> T {
     let (subject, asked) =
         (&Subject::of(campaign), &Asked::new(campaign.first, campaign.count, None, campaign.gate));
-    tell(&Account { subject, asked, result, missing: &[], corpus: None, wall_ms, program })
+    render(&Account { subject, asked, result, missing: &[], corpus: None, wall_ms, program })
 }

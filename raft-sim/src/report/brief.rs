@@ -13,7 +13,7 @@ use crate::{
     oracle::{OracleId, sometimes::Mark},
     report::rate::{per_second, seconds},
     schedule::plan::Axis,
-    story::{rules::rule_of, words},
+    story::rules::rule_of,
 };
 
 /// Findings told here; the report has all.
@@ -55,7 +55,7 @@ pub(super) fn grouped(number: u64) -> String {
 /// The campaign in a few lines.
 #[must_use]
 pub fn block(campaign: &Campaign, result: &CampaignResult, wall_ms: u64, program: &str) -> String {
-    account::tell_whole(campaign, result, wall_ms, program, of)
+    account::render_campaign(campaign, result, wall_ms, program, of)
 }
 
 /// What an account tells, in a few lines.
@@ -64,14 +64,14 @@ pub fn of(account: &Account<'_>) -> String {
     let (exit, result) = (account.exit(), account.result);
     let mut text = String::new();
     failures(&mut text, account);
-    tried(&mut text, account);
-    let said = match (exit.code(), result.findings.muted_runs()) {
+    statistics(&mut text, account);
+    let detail = match (exit.code(), result.findings.muted_runs()) {
         (0, 0) => ": no rule was broken",
-        (0, _) => ": nothing was broken but what is known",
+        (0, _) => ": only known findings occurred",
         _ => "",
     };
     let ending = account.ending();
-    line!(text, "\nResult: {}{said}{ending}. --details shows all tables.", exit.name());
+    line!(text, "\nResult: {}{detail}{ending}. Use --details for full statistics.", exit.name());
     text
 }
 
@@ -79,13 +79,15 @@ pub fn of(account: &Account<'_>) -> String {
 pub(super) fn headline(group: &Group<'_>, runs: u64) -> String {
     let broken = broken(&group.first.cause);
     let count = group.count_of_rule();
-    let told = match count {
-        0 => format!("in a schedule of the corpus {broken}"),
-        _ => format!("in {} of {} clusters {broken}", grouped(count), grouped(runs)),
+    let headline = match count {
+        0 => format!("in a schedule from the corpus, {broken}"),
+        _ => format!("in {} of {} runs, {broken}", grouped(count), grouped(runs)),
     };
     match group.count() - count {
-        0 => told,
-        others => format!("{told}; {} more broke other rules", grouped(others)),
+        0 => headline,
+        others => {
+            format!("{headline}; the same cause broke other rules in {} more", grouped(others))
+        }
     }
 }
 
@@ -103,9 +105,9 @@ fn failures(text: &mut String, account: &Account<'_>) {
         }
         let when = result.findings.rates().told(finding.fingerprint);
         if !when.is_empty() {
-            line!(text, "  comes {}", when.join("; "));
+            line!(text, "  occurs {}", when.join("; "));
         }
-        line!(text, "  go on with: {}\n", result.findings.command(finding, account.program));
+        line!(text, "  reproduce with: {}\n", result.findings.command(finding, account.program));
     }
     if let Some(more) = findings.len().checked_sub(FINDINGS_SHOWN).filter(|&more| more > 0) {
         line!(
@@ -119,23 +121,26 @@ fn failures(text: &mut String, account: &Account<'_>) {
     known.sort_by_key(|known| core::cmp::Reverse(known.count));
     for muted in &known {
         let (count, print, why) = (grouped(muted.count), &muted.fingerprint, &muted.why);
-        line!(text, "KNOWN: {print} in {count} of {} clusters: {why}", grouped(runs));
+        line!(text, "KNOWN: {print} in {count} of {} runs: {why}", grouped(runs));
     }
     if !known.is_empty() {
         line!(text);
     }
     for (seed, divergence) in result.divergences.iter().take(1) {
-        line!(text, "NOT DETERMINISTIC: seed {seed} run twice: {divergence}\n");
+        line!(text, "NOT DETERMINISTIC: two runs of seed {seed} differ at {divergence}\n");
     }
     if let Some(why) = &result.summary.first_internal {
         let failed = grouped(result.summary.internal);
-        line!(text, "THE SIMULATOR ITSELF FAILED in {failed} runs, first: {why}\n");
+        line!(
+            text,
+            "INTERNAL ERROR: the simulator failed in {failed} runs; the first error was: {why}\n"
+        );
     }
     for missing in account.missing {
         line!(text, "MISSING: {missing}\n");
     }
     for lack in result.vacuous.iter().take(FINDINGS_SHOWN) {
-        line!(text, "TOO LITTLE SHOWN: {lack}\n");
+        line!(text, "INSUFFICIENT COVERAGE: {lack}\n");
     }
 }
 
@@ -151,18 +156,18 @@ const INJECTED: &[(&str, &[(Axis, &str)])] = &[
         "Network",
         &[
             (Axis::Loss, "messages lost"),
-            (Axis::Duplicate, "doubled"),
-            (Axis::Hold, "held back"),
+            (Axis::Duplicate, "duplicated"),
+            (Axis::Hold, "long-delayed"),
             (Axis::Partition, "partitions"),
         ],
     ),
     (
-        "Machines",
+        "Nodes",
         &[
             (Axis::Crash, "crashes"),
             (Axis::PowerLoss, "power losses"),
-            (Axis::Pause, "pauses"),
-            (Axis::Drift, "wrong clocks"),
+            (Axis::Pause, "process pauses"),
+            (Axis::Drift, "drifting clocks"),
             (Axis::Recovery, "lost majorities"),
         ],
     ),
@@ -170,29 +175,29 @@ const INJECTED: &[(&str, &[(Axis, &str)])] = &[
         "Disks",
         &[
             (Axis::SlowNode, "slow writes"),
-            (Axis::DiskReorder, "finished out of order"),
-            (Axis::StorePressure, "full or failing"),
-            (Axis::Replace, "lost for good"),
+            (Axis::DiskReorder, "reordered writes"),
+            (Axis::StorePressure, "full-disk or write errors"),
+            (Axis::Replace, "disks lost permanently"),
         ],
     ),
     (
         // Not every system takes what its operators want.
-        "Asked for",
+        "Requested",
         &[
-            (Axis::Membership, "changes of members"),
-            (Axis::Leadership, "of leadership"),
+            (Axis::Membership, "membership changes"),
+            (Axis::Leadership, "leadership changes"),
             (Axis::Snapshots, "snapshots"),
         ],
     ),
 ];
 
-fn tried(text: &mut String, account: &Account<'_>) {
+fn statistics(text: &mut String, account: &Account<'_>) {
     let Account { subject, wall_ms, .. } = *account;
     let sums = &account.result.summary;
     let seeds = if sums.runs == 0 { "none".to_owned() } else { sums.seeds.to_string() };
     line!(
         text,
-        "{} simulated clusters of {}, seeds {seeds}, in {} s ({} events a second)",
+        "Simulated {} runs of {}, seeds {seeds}, in {} s ({} events/s)",
         grouped(sums.runs),
         format!("{} {}", subject.system, subject.system_version).trim_end(),
         seconds(wall_ms),
@@ -205,26 +210,32 @@ fn tried(text: &mut String, account: &Account<'_>) {
             .filter(|(axis, _)| count(*axis) > 0)
             .map(|(axis, words)| format!("{} {words}", grouped(count(*axis))))
             .collect();
-        let parts = if parts.is_empty() { "no trouble".to_owned() } else { parts.join(", ") };
+        let parts = if parts.is_empty() { "none".to_owned() } else { parts.join(", ") };
         line!(text, "  {heading:<10} {parts}");
     }
     let terms = &sums.per_run.terms;
     line!(
         text,
-        "  {:<10} {} writes committed; half of the clusters had {} or more, one had {}",
+        "  {:<10} {} writes committed; leaders elected per run: median {}, maximum {}",
         "Clients",
         grouped(sums.commits),
-        words::count(terms.percentile(50), "leader"),
+        terms.percentile(50),
         terms.max(),
     );
-    reached(text, sums);
-    let on = OracleId::ALL.iter().filter(|id| !subject.is_off(**id)).count();
-    let checks = sums.checks.iter().sum();
-    line!(text, "  {:<10} {on} rules after every event, {} times", "Checked", grouped(checks));
+    coverage(text, sums);
+    // A rule is checked only when something relevant happens, so some are never checked in a run.
+    let checked = sums.checks.iter().filter(|checks| **checks > 0).count();
+    let (rules, checks) = (OracleId::ALL.len(), grouped(sums.checks.iter().sum()));
+    line!(
+        text,
+        "  {:<10} {checked} of {rules} rules at least once, {checks} checks in total",
+        "Checked"
+    );
     if sums.excused + sums.inconclusive > 0 {
         line!(
             text,
-            "  {:<10} {} runs, for which some goal was out of reach; {} ended undecided",
+            "  {:<10} {} runs in which the faults made a liveness goal unreachable; {} runs were \
+             inconclusive",
             "Excused",
             grouped(sums.excused),
             grouped(sums.inconclusive),
@@ -232,7 +243,7 @@ fn tried(text: &mut String, account: &Account<'_>) {
     }
     line!(
         text,
-        "  {:<10} {} seeds run twice, {} differed",
+        "  {:<10} {} of the runs to check determinism, {} differed",
         "Repeated",
         sums.rechecked,
         sums.diverged
@@ -240,7 +251,8 @@ fn tried(text: &mut String, account: &Account<'_>) {
     if let Some(corpus) = account.corpus {
         line!(
             text,
-            "  {:<10} {} schedules still reach {} of {} situations; {} were added",
+            "  {:<10} {} schedules replayed, which still hit {} of their {} coverage points; {} \
+             added",
             "Corpus",
             grouped(corpus.replayed),
             grouped(corpus.reached),
@@ -251,7 +263,7 @@ fn tried(text: &mut String, account: &Account<'_>) {
 }
 
 /// Rare situations: how many were met, and which were not.
-fn reached(text: &mut String, sums: &Summary) {
+fn coverage(text: &mut String, sums: &Summary) {
     let at = |list: &[u64], i: usize| list.get(i).copied().unwrap_or(0);
     let armed = |i: &usize| at(&sums.marks.armed, *i) > 0;
     let possible: Vec<usize> = (0..Mark::ALL.len()).filter(armed).collect();
@@ -261,16 +273,21 @@ fn reached(text: &mut String, sums: &Summary) {
         .filter_map(|&i| Mark::ALL.get(i).map(|mark| mark.name()))
         .collect();
     let met = possible.len() - missed.len();
-    line!(text, "  {:<10} {met} of {} rare situations", "Reached", possible.len());
+    line!(text, "  {:<10} {met} of {} reachable coverage points hit", "Coverage", possible.len());
     if !missed.is_empty() {
         let more = missed.len().saturating_sub(MISSED_SHOWN);
         let names = missed[..missed.len().min(MISSED_SHOWN)].join(", ");
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        line!(text, "  {:<10} {names}{more}", "Not met");
+        line!(text, "  {:<10} {names}{more}", "Not hit");
     }
     let out_of_reach = Mark::ALL.len() - possible.len();
     if out_of_reach > 0 {
-        line!(text, "  {:<10} {out_of_reach} more that these plans or this system rule out", "");
+        line!(
+            text,
+            "  {:<10} {out_of_reach} other coverage points are unreachable with these faults or \
+             this system",
+            ""
+        );
     }
 }
 

@@ -20,16 +20,24 @@ pub fn annotations(account: &Account<'_>) -> String {
     let findings = result.findings.groups();
     let mut errors: Vec<String> = findings.iter().map(|one| annotation(account, one)).collect();
     for (seed, place) in result.divergences.iter().take(1) {
-        errors.push(error("", "not deterministic", &format!("seed {seed} run twice: {place}")));
+        errors.push(error(
+            "",
+            "not deterministic",
+            &format!("two runs of seed {seed} differ at {place}"),
+        ));
     }
     if let Some(why) = &result.summary.first_internal {
-        errors.push(error("", "the simulator itself failed", why));
+        errors.push(error("", "internal error in the simulator", why));
     }
-    errors.extend(account.lacks().map(|lack| error("", "too little shown", &lack)));
+    errors.extend(account.lacks().map(|lack| error("", "insufficient coverage", &lack)));
     let more = errors.len().saturating_sub(ANNOTATIONS_MAX);
     if more > 0 {
         errors.truncate(ANNOTATIONS_MAX - 1);
-        errors.push(error("", "and more", &format!("{} more: see the report", more + 1)));
+        errors.push(error(
+            "",
+            "more errors",
+            &format!("{} more errors are listed in the report", more + 1),
+        ));
     }
     errors.join("\n")
 }
@@ -39,37 +47,37 @@ fn annotation(account: &Account<'_>, group: &Group<'_>) -> String {
     // A panic is shown beside its line if the file is one of the repository.
     let place = match &finding.cause {
         Cause::Panic(crash) if crash.line > 0 && crash.file.is_relative() => {
-            format!("file={},line={},", property(&crash.file.to_string_lossy()), crash.line)
+            format!("file={},line={},", escape_property(&crash.file.to_string_lossy()), crash.line)
         }
         _ => String::new(),
     };
     let title = format!("{} [{}]", finding.cause.name(), finding.fingerprint);
     let mut message = brief::headline(group, account.result.summary.runs);
     message.push('\n');
-    message.push_str(&short(&finding.reason));
+    message.push_str(&truncated(&finding.reason));
     if let Some(also) = group.told() {
         message.push_str(&format!("\n{also}"));
     }
     let when = account.result.findings.rates().told(finding.fingerprint);
     if !when.is_empty() {
-        message.push_str(&format!("\ncomes {}", when.join("; ")));
+        message.push_str(&format!("\noccurs {}", when.join("; ")));
     }
     let command = account.result.findings.command(finding, account.program);
-    error(&place, &title, &format!("{message}\ngo on with: {command}"))
+    error(&place, &title, &format!("{message}\nreproduce with: {command}"))
 }
 
 fn error(place: &str, title: &str, message: &str) -> String {
-    format!("::error {place}title=raft-sim%3A {}::{}", property(title), data(message))
+    format!("::error {place}title=raft-sim%3A {}::{}", escape_property(title), escape_data(message))
 }
 
 /// Text behind the second `::` of a command.
-fn data(text: &str) -> String {
+fn escape_data(text: &str) -> String {
     text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A")
 }
 
 /// Text of a command's property.
-fn property(text: &str) -> String {
-    data(text).replace(':', "%3A").replace(',', "%2C")
+fn escape_property(text: &str) -> String {
+    escape_data(text).replace(':', "%3A").replace(',', "%2C")
 }
 
 /// `text` as it may stand in a log that is read for commands: they are no commands any more, and look
@@ -93,12 +101,12 @@ pub fn summary(account: &Account<'_>, text: &str) -> String {
     let (result, subject) = (account.result, account.subject);
     let runs = result.summary.runs;
     let mut page = format!(
-        "### {}: {}\n\n{} simulated clusters of {} {}{}\n",
-        markdown(&subject.system),
+        "### {}: {}\n\nSimulated {} runs of {} {}{}\n",
+        escape_markdown(&subject.system),
         account.exit().name(),
         brief::grouped(runs),
-        markdown(&subject.system),
-        markdown(&subject.system_version),
+        escape_markdown(&subject.system),
+        escape_markdown(&subject.system_version),
         account.ending(),
     );
     let mut line = |text: core::fmt::Arguments<'_>| {
@@ -106,7 +114,7 @@ pub fn summary(account: &Account<'_>, text: &str) -> String {
         debug_assert!(written.is_ok(), "a string takes everything");
     };
     if !result.findings.list().is_empty() {
-        line(format_args!("\n| broken rule | clusters | seed | comes | see it again |\n"));
+        line(format_args!("\n| broken rule | runs | seed | occurs | reproduce with |\n"));
         line(format_args!("|---|---|---|---|---|\n"));
     }
     for group in result.findings.groups() {
@@ -117,27 +125,27 @@ pub fn summary(account: &Account<'_>, text: &str) -> String {
         };
         line(format_args!(
             "| {} [{}]: {} | {} | {} | {} | <code>{}</code> |\n",
-            markdown(finding.cause.name()),
+            escape_markdown(finding.cause.name()),
             finding.fingerprint,
-            markdown(&short(&finding.reason)),
+            escape_markdown(&truncated(&finding.reason)),
             brief::grouped(group.count_of_rule()),
-            markdown(&seed),
-            markdown(&result.findings.rates().told(finding.fingerprint).join("; ")),
-            markdown(&result.findings.command(finding, account.program)),
+            escape_markdown(&seed),
+            escape_markdown(&result.findings.rates().told(finding.fingerprint).join("; ")),
+            escape_markdown(&result.findings.command(finding, account.program)),
         ));
     }
     for lack in account.lacks() {
-        line(format_args!("\nToo little shown: {}\n", markdown(&short(&lack))));
+        line(format_args!("\nInsufficient coverage: {}\n", escape_markdown(&truncated(&lack))));
     }
     line(format_args!(
-        "\n<details><summary>What was tried</summary>\n\n<pre>{}</pre>\n",
-        html(text)
+        "\n<details><summary>Faults and coverage</summary>\n\n<pre>{}</pre>\n",
+        escape_html(text)
     ));
     line(format_args!("</details>\n\n"));
     page
 }
 
-fn short(text: &str) -> String {
+fn truncated(text: &str) -> String {
     match text.char_indices().nth(TEXT_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
@@ -145,7 +153,7 @@ fn short(text: &str) -> String {
 }
 
 /// Text in a paragraph or a cell: punctuation as references, which are never markup.
-fn markdown(text: &str) -> String {
+fn escape_markdown(text: &str) -> String {
     let mut page = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
@@ -158,17 +166,17 @@ fn markdown(text: &str) -> String {
     page
 }
 
-fn html(text: &str) -> String {
+fn escape_html(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{harmless, html, markdown, property};
+    use super::{escape_html, escape_markdown, escape_property, harmless};
 
     #[test]
     fn text_of_others_is_no_command() {
-        assert_eq!(property("a:b,c%\nd"), "a%3Ab%2Cc%25%0Ad");
+        assert_eq!(escape_property("a:b,c%\nd"), "a%3Ab%2Cc%25%0Ad");
         let sly = "fine\n  ::error::no\r::add-mask::x\n##[group]y\na::b";
         let told = harmless(sly);
         assert!(told.split(['\n', '\r']).all(|line| !line.trim_start().starts_with("::")));
@@ -179,7 +187,7 @@ mod tests {
 
     #[test]
     fn text_of_others_is_no_markup() {
-        assert_eq!(markdown("a|b *c* <d>\n"), "a&#124;b &#42;c&#42; &#60;d&#62; ");
-        assert_eq!(html("</pre>&"), "&lt;/pre&gt;&amp;");
+        assert_eq!(escape_markdown("a|b *c* <d>\n"), "a&#124;b &#42;c&#42; &#60;d&#62; ");
+        assert_eq!(escape_html("</pre>&"), "&lt;/pre&gt;&amp;");
     }
 }

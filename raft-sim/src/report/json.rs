@@ -33,7 +33,7 @@ pub(super) const NS_PER_S: u128 = 1_000_000_000;
 /// The report of a campaign that has taken `wall_ms` so far.
 #[must_use]
 pub fn report(campaign: &Campaign, result: &CampaignResult, wall_ms: u64, program: &str) -> Value {
-    account::tell_whole(campaign, result, wall_ms, program, of)
+    account::render_campaign(campaign, result, wall_ms, program, of)
 }
 
 /// The report of what an account tells.

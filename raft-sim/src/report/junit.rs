@@ -15,7 +15,7 @@ use super::{account::Account, brief, rate::seconds};
 use crate::oracle::OracleId;
 
 /// How a test case ended.
-enum Ended {
+enum Outcome {
     Passed,
     Skipped(String),
     /// Kind, one line, and all there is to say.
@@ -26,7 +26,7 @@ enum Ended {
 
 struct Case {
     name: String,
-    ended: Ended,
+    outcome: Outcome,
 }
 
 /// The file's text.
@@ -35,16 +35,16 @@ struct Case {
 /// None that a text could bring about.
 pub fn of(account: &Account<'_>) -> io::Result<String> {
     let cases = cases(account);
-    let count = |wanted: fn(&Ended) -> bool| {
-        cases.iter().filter(|case| wanted(&case.ended)).count().to_string()
+    let count = |wanted: fn(&Outcome) -> bool| {
+        cases.iter().filter(|case| wanted(&case.outcome)).count().to_string()
     };
     let time = seconds(account.wall_ms);
-    let (tests, skipped) = (cases.len().to_string(), count(|e| matches!(e, Ended::Skipped(_))));
-    let failures = count(|ended| matches!(ended, Ended::Failed(..)));
-    let errors = count(|ended| matches!(ended, Ended::Error(_)));
+    let (tests, skipped) = (cases.len().to_string(), count(|e| matches!(e, Outcome::Skipped(_))));
+    let failures = count(|outcome| matches!(outcome, Outcome::Failed(..)));
+    let errors = count(|outcome| matches!(outcome, Outcome::Error(_)));
     let sums =
         [("tests", &*tests), ("failures", &*failures), ("errors", &*errors), ("time", &*time)];
-    let suite = clean(&format!("raft-sim {}", account.subject.system));
+    let suite = xml_safe(&format!("raft-sim {}", account.subject.system));
 
     let mut xml = Writer::new_with_indent(Vec::new(), b' ', 2);
     xml.write_event(Event::Decl(BytesDecl::new("1.0", Some("UTF-8"), None)))?;
@@ -61,16 +61,16 @@ pub fn of(account: &Account<'_>) -> io::Result<String> {
 }
 
 fn write(xml: &mut Writer<Vec<u8>>, suite: &str, case: &Case) -> io::Result<()> {
-    let name = clean(&case.name);
+    let name = xml_safe(&case.name);
     let element = xml.create_element("testcase").with_attribute(("classname", suite));
     let element = element.with_attribute(("name", &*name));
-    let (part, kind, message, text) = match &case.ended {
-        Ended::Passed => return element.write_empty().map(drop),
-        Ended::Skipped(why) => ("skipped", "", why, ""),
-        Ended::Failed(kind, message, text) => ("failure", *kind, message, &**text),
-        Ended::Error(why) => ("error", "too little shown", why, ""),
+    let (part, kind, message, text) = match &case.outcome {
+        Outcome::Passed => return element.write_empty().map(drop),
+        Outcome::Skipped(why) => ("skipped", "", why, ""),
+        Outcome::Failed(kind, message, text) => ("failure", *kind, message, &**text),
+        Outcome::Error(why) => ("error", "insufficient coverage", why, ""),
     };
-    let (message, text) = (clean(message), clean(text));
+    let (message, text) = (xml_safe(message), xml_safe(text));
     let content = element.write_inner_content(|xml| {
         let part = xml.create_element(part).with_attribute(("message", &*message));
         let part = if kind.is_empty() { part } else { part.with_attribute(("type", kind)) };
@@ -87,7 +87,7 @@ fn cases(account: &Account<'_>) -> Vec<Case> {
     let result = account.result;
     let (sums, findings) = (&result.summary, &result.findings);
     let mut cases = Vec::new();
-    let mut add = |name: String, ended| cases.push(Case { name, ended });
+    let mut add = |name: String, outcome| cases.push(Case { name, outcome });
     for group in findings.groups() {
         let finding = group.first;
         let mut text = format!("\n{}\n", finding.told(account.program));
@@ -96,55 +96,58 @@ fn cases(account: &Account<'_>) -> Vec<Case> {
         }
         let when = findings.rates().told(finding.fingerprint);
         if !when.is_empty() {
-            text.push_str(&format!("comes {}\n", when.join("; ")));
+            text.push_str(&format!("occurs {}\n", when.join("; ")));
         }
         if findings.unwritten(finding).is_some() {
             let command = findings.command(finding, account.program);
-            text.push_str(&format!("its files were not written; see it again with: {command}\n"));
+            text.push_str(&format!(
+                "the files of this finding could not be saved; reproduce with: {command}\n"
+            ));
         }
         let message = format!("{}: {}", brief::headline(&group, sums.runs), finding.reason);
         let name = format!("{} [{}]", finding.cause.name(), finding.fingerprint);
-        add(name, Ended::Failed(finding.cause.name(), message, text));
+        add(name, Outcome::Failed(finding.cause.name(), message, text));
     }
     for muted in findings.muted().iter().filter(|muted| muted.count > 0) {
-        let why = format!("known, in {} runs: {}", muted.count, muted.why);
-        add(format!("known [{}]", muted.fingerprint), Ended::Skipped(why));
+        let why = format!("known finding, seen in {} runs: {}", muted.count, muted.why);
+        add(format!("known [{}]", muted.fingerprint), Outcome::Skipped(why));
     }
     for (oracle, checks) in OracleId::ALL.iter().zip(&sums.checks) {
         let name = oracle.name().to_owned();
         if findings.list().iter().any(|finding| finding.cause.name() == name) {
             continue;
         }
-        let ended = if account.subject.is_off(*oracle) {
-            Ended::Skipped("it was off".to_owned())
+        let outcome = if account.subject.is_off(*oracle) {
+            Outcome::Skipped("disabled with --without-oracle".to_owned())
         } else if *checks == 0 {
-            Ended::Skipped("nothing came up that it judges".to_owned())
+            Outcome::Skipped("no event occurred to which this rule applies".to_owned())
         } else {
-            Ended::Passed
+            Outcome::Passed
         };
-        add(name, ended);
+        add(name, outcome);
     }
-    let twice = match result.divergences.first() {
+    let determinism = match result.divergences.first() {
         Some((seed, place)) => {
-            let message = format!("seed {seed} run twice: {place}");
-            Ended::Failed("nondeterminism", message, String::new())
+            let message = format!("two runs of seed {seed} differ at {place}");
+            Outcome::Failed("nondeterminism", message, String::new())
         }
-        None if sums.rechecked == 0 => Ended::Skipped("no seed was run twice".to_owned()),
-        None => Ended::Passed,
+        None if sums.rechecked == 0 => Outcome::Skipped("no seed was run twice".to_owned()),
+        None => Outcome::Passed,
     };
-    add("determinism".to_owned(), twice);
+    add("determinism".to_owned(), determinism);
     let mut lacks: Vec<String> = account.lacks().collect();
     lacks.extend(sums.first_internal.as_ref().map(|why| format!("the simulator failed: {why}")));
     if sums.inconclusive > 0 {
-        lacks.push(format!("{} runs ended undecided", sums.inconclusive));
+        lacks.push(format!("{} runs were inconclusive", sums.inconclusive));
     }
-    let reach = if lacks.is_empty() { Ended::Passed } else { Ended::Error(lacks.join("; ")) };
-    add("enough was shown".to_owned(), reach);
+    let coverage =
+        if lacks.is_empty() { Outcome::Passed } else { Outcome::Error(lacks.join("; ")) };
+    add("sufficient coverage".to_owned(), coverage);
     cases
 }
 
 /// Without what XML 1.0 cannot hold in any form.
-fn clean(text: &str) -> String {
+fn xml_safe(text: &str) -> String {
     let fits = |c: char| !matches!(c, '\0'..='\u{8}' | '\u{b}' | '\u{c}' | '\u{e}'..='\u{1f}' | '\u{fffe}' | '\u{ffff}');
     text.chars().map(|c| if fits(c) { c } else { char::REPLACEMENT_CHARACTER }).collect()
 }

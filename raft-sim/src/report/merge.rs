@@ -71,8 +71,8 @@ pub fn merge(mut parts: Vec<Part>) -> Result<Option<Whole>, Apart> {
     for part in &parts {
         if let Some((what, own, theirs)) = part.report.subject.difference(&subject) {
             let why = format!(
-                "its {what} is {own}, that of `{name}` is {theirs}: only reports of one campaign \
-                 can be merged"
+                "{what} is {own} in this report but {theirs} in `{name}`; only reports \
+                    from the same fuzz campaign can be merged"
             );
             return Err(Apart { name: part.name.clone(), why });
         }
@@ -85,7 +85,7 @@ pub fn merge(mut parts: Vec<Part>) -> Result<Option<Whole>, Apart> {
     for (at, part) in parts.iter().enumerate() {
         if repeated.contains(&at) { rest.push(part) } else { counted.push(part) }
     }
-    check_apart(&counted)?;
+    check_disjoint(&counted)?;
 
     let mut whole = Whole {
         asked: asked(&counted, &rest),
@@ -146,7 +146,7 @@ fn repeated(parts: &[Part]) -> Vec<usize> {
 }
 
 /// No run may count twice.
-fn check_apart(counted: &[&Part]) -> Result<(), Apart> {
+fn check_disjoint(counted: &[&Part]) -> Result<(), Apart> {
     let sum: u64 = counted.iter().map(|part| seeds(part).count()).sum();
     if sum == union(counted.iter().copied()).count() {
         return Ok(());
@@ -155,8 +155,9 @@ fn check_apart(counted: &[&Part]) -> Result<(), Apart> {
         for other in &counted[at + 1..] {
             if let Some(seed) = seeds(part).first_common(seeds(other)) {
                 let why = format!(
-                    "it shares seed {seed} with `{}`, and each has seeds that the other lacks: give \
-                     the reports of single shards, all of one campaign",
+                    "this report partly overlaps `{}` (both contain seed {seed}), so some runs \
+                     would be counted twice; pass the reports of the individual shards of one \
+                     fuzz campaign",
                     other.name
                 );
                 return Err(Apart { name: part.name.clone(), why });
@@ -211,8 +212,8 @@ fn join(whole: &mut CampaignResult, part: &CampaignResult, counted: bool) {
 /// Says whether all is there, and judges it.
 fn finish(whole: &mut Whole, counted: &[&Part]) {
     let Whole { asked, result, missing, .. } = whole;
-    let unsure = |finding: &&Finding| !finding.confirmed && !finding.cause.hangs();
-    result.unconfirmed = result.findings.list().iter().filter(unsure).count() as u64;
+    let unconfirmed = |finding: &&Finding| !finding.confirmed && !finding.cause.hangs();
+    result.unconfirmed = result.findings.list().iter().filter(unconfirmed).count() as u64;
     let absent: Vec<u32> = asked.parts.as_ref().map_or_else(Vec::new, |parts| {
         (1..=parts.of).filter(|number| parts.numbers.binary_search(number).is_err()).collect()
     });
@@ -227,7 +228,7 @@ fn finish(whole: &mut Whole, counted: &[&Part]) {
         return;
     }
     if let (Some(parts), [_, ..]) = (&asked.parts, &absent[..]) {
-        missing.push(shards(&absent, parts.of));
+        missing.push(missing_shards(&absent, parts.of));
     }
     // One that was merged before has said already what it lacks.
     let single =
@@ -239,17 +240,17 @@ fn finish(whole: &mut Whole, counted: &[&Part]) {
                 result.stopped.get_or_insert(stop);
             }
             Some(Stop::Signal(_)) | None => missing.push(format!(
-                "`{}` ended early, after {} runs: make that part again",
+                "`{}` was interrupted after {} runs; run that shard again",
                 part.name, theirs.summary.runs
             )),
         }
     }
 }
 
-fn shards(numbers: &[u32], of: u32) -> String {
+fn missing_shards(numbers: &[u32], of: u32) -> String {
     let shown: Vec<String> = numbers.iter().take(10).map(ToString::to_string).collect();
     let more = numbers.len() - shown.len();
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-    let (word, are) = if numbers.len() == 1 { ("shard", "is") } else { ("shards", "are") };
-    format!("{word} {}{more} of {of} {are} not there", shown.join(", "))
+    let word = if numbers.len() == 1 { "shard" } else { "shards" };
+    format!("no report for {word} {}{more} of {of}", shown.join(", "))
 }

@@ -57,26 +57,32 @@ pub struct Report {
 /// # Errors
 /// Says what is wrong and what to do about it.
 pub fn read(text: &str) -> Result<Report, String> {
-    let root: Value = serde_json::from_str(text).map_err(|error| format!("no JSON: {error}"))?;
+    let root: Value =
+        serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))?;
     let root = Field { name: String::new(), value: &root };
     if root.value.get("format").and_then(Value::as_str) != Some(FORMAT) {
-        return Err("this is no report of a campaign; those are named report.json".to_owned());
+        return Err("not a fuzz report: expected a report.json written by `fuzz --out`".to_owned());
     }
     let version = root.at("version")?.count()?;
     if version != u64::from(VERSION) {
-        return Err(format!("this is version {version} of the format; version {VERSION} is known"));
+        return Err(format!(
+            "the report has format version {version}, but this release reads version {VERSION}; \
+             merge it with the release that wrote it"
+        ));
     }
     if root.value.get("asked").is_none() {
         return Err(
-            "its program was too old to count for merging: run it again with this one".into()
+            "the report was written by an older release and lacks the field `asked`, which \
+             merging needs; run `fuzz` again with this release"
+                .into(),
         );
     }
     let subject = subject(&root)?;
     if subject.generator != GENERATOR {
         let (theirs, simulator) = (subject.generator, &subject.simulator);
         return Err(format!(
-            "its plans are of generator {theirs}, this program's of {GENERATOR}: merge it with \
-             raft-sim {simulator}, which wrote it"
+            "the report uses seed generator {theirs}, but this release uses generator \
+             {GENERATOR}; merge it with raft-sim {simulator}, which wrote it"
         ));
     }
     let summary = summary(&root)?;
@@ -94,7 +100,8 @@ pub fn read(text: &str) -> Result<Report, String> {
     let wall = root.at("wall_s")?.value.to_string();
     let (seconds, thousandths) = wall.split_once('.').unwrap_or((&wall, ""));
     let wall_ms = format!("{seconds}{thousandths:0<3.3}").parse().ok();
-    let wall_ms = wall_ms.filter(|ms| *ms < COUNT_MAX).ok_or("`wall_s` is no time in seconds")?;
+    let wall_ms =
+        wall_ms.filter(|ms| *ms < COUNT_MAX).ok_or("`wall_s` is not a number of seconds")?;
     Ok(Report { subject, asked: asked(&root.at("asked")?)?, result, wall_ms })
 }
 
@@ -107,7 +114,7 @@ struct Field<'a> {
 impl<'a> Field<'a> {
     fn bad(&self, expected: &str) -> String {
         let name = if self.name.is_empty() { "the report" } else { &self.name };
-        format!("`{name}` is not {expected}")
+        format!("`{name}` is not {expected}: found {:.60}", self.value.to_string())
     }
 
     fn at(&self, name: &str) -> Result<Self, String> {
@@ -123,7 +130,7 @@ impl<'a> Field<'a> {
 
     fn count(&self) -> Result<u64, String> {
         let count = self.value.as_u64().filter(|count| *count <= COUNT_MAX);
-        count.ok_or_else(|| self.bad("a whole number of a campaign's size"))
+        count.ok_or_else(|| self.bad("a whole number from 0 to 2^46"))
     }
 
     fn seed(&self) -> Result<u64, String> {
@@ -135,7 +142,7 @@ impl<'a> Field<'a> {
     }
 
     fn text(&self) -> Result<String, String> {
-        self.value.as_str().map(str::to_owned).ok_or_else(|| self.bad("a text"))
+        self.value.as_str().map(str::to_owned).ok_or_else(|| self.bad("a string"))
     }
 
     fn object(&self) -> Result<&'a Map<String, Value>, String> {
@@ -178,7 +185,8 @@ impl<'a> Field<'a> {
         let known = |key: &&String| all.iter().any(|one| name(*one) == key.as_str());
         if let Some(other) = self.object()?.keys().find(|key| !known(key)) {
             return Err(format!(
-                "`{}.{other}` is unknown here: merge it with the program that wrote it",
+                "`{}.{other}` is unknown to this release; merge the report with the release that \
+                 wrote it",
                 self.name
             ));
         }
@@ -190,7 +198,7 @@ fn subject(root: &Field<'_>) -> Result<Subject, String> {
     let (versions, plan) = (root.at("versions")?, root.at("plan")?);
     Ok(Subject {
         simulator: versions.at("simulator")?.text()?,
-        generator: small(&versions.at("generator")?)?,
+        generator: read_u32(&versions.at("generator")?)?,
         system: versions.at("system")?.text()?,
         system_version: versions.at("system_version")?.text()?,
         profile: plan.at("profile")?.text()?,
@@ -201,8 +209,8 @@ fn subject(root: &Field<'_>) -> Result<Subject, String> {
     })
 }
 
-fn small(field: &Field<'_>) -> Result<u32, String> {
-    u32::try_from(field.count()?).map_err(|_| field.bad("a small number"))
+fn read_u32(field: &Field<'_>) -> Result<u32, String> {
+    u32::try_from(field.count()?).map_err(|_| field.bad("a 32-bit number"))
 }
 
 fn asked(field: &Field<'_>) -> Result<Asked, String> {
@@ -210,7 +218,10 @@ fn asked(field: &Field<'_>) -> Result<Asked, String> {
         seeds: seeds(&field.at("seeds")?)?,
         open: field.at("open")?.optional(Field::seed)?,
         parts: field.at("parts")?.optional(|parts| {
-            Ok(Parts { numbers: parts.at("numbers")?.each(small)?, of: small(&parts.at("of")?)? })
+            Ok(Parts {
+                numbers: parts.at("numbers")?.each(read_u32)?,
+                of: read_u32(&parts.at("of")?)?,
+            })
         })?,
         gate: field.at("gate")?.bool()?,
     })
@@ -221,7 +232,7 @@ fn seeds(field: &Field<'_>) -> Result<SeedSet, String> {
     for interval in field.each(|interval| interval.each(Field::seed))? {
         match interval[..] {
             [start, end] if start < end => set.add_range(start..end),
-            _ => return Err(field.bad("a list of intervals")),
+            _ => return Err(field.bad("a list of [start, end] seed ranges")),
         }
     }
     Ok(set)
@@ -233,7 +244,7 @@ fn stopped(field: &Field<'_>) -> Result<Option<Stop>, String> {
         "findings" => Ok(Stop::Findings),
         "sigint" => Ok(Stop::Signal(Exit::Interrupted)),
         "sigterm" => Ok(Stop::Signal(Exit::Terminated)),
-        _ => Err(field.bad("a known reason")),
+        _ => Err(field.bad("one of time, findings, sigint and sigterm")),
     })
 }
 
@@ -242,7 +253,11 @@ fn summary(root: &Field<'_>) -> Result<Summary, String> {
     sums.runs = root.at("runs")?.count()?;
     let part = |name: &str| {
         let count = root.at(name)?.count()?;
-        if count > sums.runs { Err(format!("`{name}` is more than `runs`")) } else { Ok(count) }
+        if count > sums.runs {
+            Err(format!("`{name}` ({count}) exceeds `runs` ({})", sums.runs))
+        } else {
+            Ok(count)
+        }
     };
     let (failed, excused) = (part("failed")?, part("excused")?);
     let (inconclusive, internal) = (part("inconclusive")?, part("internal")?);
@@ -261,7 +276,7 @@ fn summary(root: &Field<'_>) -> Result<Summary, String> {
     }
     sums.commits = sums.per_run.commits.sum();
     if sums.commits > COUNT_MAX {
-        return Err("`per_run.commits` is more than a campaign commits".to_owned());
+        return Err(format!("`per_run.commits` adds up to {}, which exceeds 2^46", sums.commits));
     }
     sums.axes = root.at("axes")?.named(Axis::ALL, Axis::name, |axis| {
         Ok(AxisSum {
@@ -295,7 +310,7 @@ fn summary(root: &Field<'_>) -> Result<Summary, String> {
 }
 
 fn histogram_of(field: &Field<'_>) -> Result<Histogram, String> {
-    let bad = || field.bad("a list such as `3 5*2 7` of what was counted");
+    let bad = || field.bad("a histogram such as `3 5*2 7`");
     let mut histogram = Histogram::default();
     for part in field.text()?.split_whitespace() {
         let (value, times) = part.split_once('*').unwrap_or((part, "1"));
@@ -365,7 +380,7 @@ fn findings(root: &Field<'_>, subject: &Subject) -> Result<Findings, String> {
 }
 
 fn fingerprint(field: &Field<'_>) -> Result<Fingerprint, String> {
-    Fingerprint::named(&field.text()?).ok_or_else(|| field.bad("a fingerprint"))
+    Fingerprint::named(&field.text()?).ok_or_else(|| field.bad("a finding ID of eight hex digits"))
 }
 
 fn finding(
@@ -379,7 +394,7 @@ fn finding(
     let panic = field.at("panic")?.optional(|panic| {
         Ok(Crash {
             file: PathBuf::from(panic.at("file")?.text()?),
-            line: small(&panic.at("line")?)?,
+            line: read_u32(&panic.at("line")?)?,
             message: reason.clone(),
             node: node.unwrap_or(0),
             event,
@@ -393,7 +408,7 @@ fn finding(
         cause: match (panic, rule) {
             (Some(crash), _) => Cause::Panic(crash),
             (None, Some(id)) => Cause::Oracle(*id),
-            (None, None) => return Err(oracle.bad("a rule that this program knows")),
+            (None, None) => return Err(oracle.bad("a rule ID known to this release")),
         },
         reason,
         event,
@@ -416,5 +431,5 @@ fn seed_token(field: &Field<'_>) -> Result<SeedToken, String> {
 }
 
 fn shrunk(field: &Field<'_>) -> Result<Shrunk, String> {
-    Shrunk::of_json(field.value).ok_or_else(|| field.bad("what shrinking tells"))
+    Shrunk::of_json(field.value).ok_or_else(|| field.bad("a valid shrink result"))
 }

@@ -21,7 +21,7 @@ const FINDINGS_SHOWN: usize = 5;
 pub fn progress(sums: &Summary, findings: usize, wall_ms: u64) -> String {
     let virtual_ms = u64::try_from(sums.virtual_ns / 1_000_000).unwrap_or(u64::MAX);
     format!(
-        "{} runs ({}/s), {} commits, {} virtual seconds a second, {}, {} excused",
+        "{} runs ({}/s), {} commits, {} simulated seconds per second, {}, {} excused",
         sums.runs,
         per_second(sums.runs, wall_ms),
         sums.commits,
@@ -34,7 +34,7 @@ pub fn progress(sums: &Summary, findings: usize, wall_ms: u64) -> String {
 /// The final block.
 #[must_use]
 pub fn block(campaign: &Campaign, result: &CampaignResult, wall_ms: u64, program: &str) -> String {
-    account::tell_whole(campaign, result, wall_ms, program, of)
+    account::render_campaign(campaign, result, wall_ms, program, of)
 }
 
 /// All tables of what an account tells.
@@ -42,12 +42,12 @@ pub fn block(campaign: &Campaign, result: &CampaignResult, wall_ms: u64, program
 pub fn of(account: &Account<'_>) -> String {
     let sums = &account.result.summary;
     let mut text = String::new();
-    head(&mut text, account);
+    header(&mut text, account);
     injected(&mut text, sums);
-    committed(&mut text, sums);
-    reached(&mut text, sums);
+    percentiles(&mut text, sums);
+    coverage(&mut text, sums);
     checked(&mut text, account.subject, sums);
-    ending(&mut text, account);
+    findings_and_result(&mut text, account);
     text
 }
 
@@ -60,7 +60,7 @@ macro_rules! line {
     }};
 }
 
-fn head(text: &mut String, account: &Account<'_>) {
+fn header(text: &mut String, account: &Account<'_>) {
     let Account { subject, wall_ms, .. } = *account;
     let sums = &account.result.summary;
     line!(
@@ -77,19 +77,19 @@ fn head(text: &mut String, account: &Account<'_>) {
     );
     let strata: Vec<String> = sums.strata.iter().map(|(name, n)| format!("{name} {n}")).collect();
     if !strata.is_empty() {
-        line!(text, "  strata: {}", strata.join(", "));
+        line!(text, "  runs by fault mix: {}", strata.join(", "));
     }
 }
 
 fn injected(text: &mut String, sums: &Summary) {
-    line!(text, "\nInjected{:>25} {:>12} {:>9}", "runs with it", "faults", "refused");
+    line!(text, "\nInjected{:>25} {:>12} {:>9}", "runs enabled", "faults", "skipped");
     for (axis, sum) in Axis::ALL.iter().zip(&sums.axes) {
         line!(text, "  {:<20} {:>10} {:>12} {:>9}", axis.name(), sum.on, sum.injected, sum.refused);
     }
 }
 
-fn committed(text: &mut String, sums: &Summary) {
-    line!(text, "\nIn one run{:>17} {:>9} {:>9} {:>9}", "p10", "p50", "p90", "max");
+fn percentiles(text: &mut String, sums: &Summary) {
+    line!(text, "\nPer run{:>20} {:>9} {:>9} {:>9}", "p10", "p50", "p90", "max");
     for (name, h) in sums.per_run.named() {
         line!(
             text,
@@ -103,8 +103,8 @@ fn committed(text: &mut String, sums: &Summary) {
     }
 }
 
-fn reached(text: &mut String, sums: &Summary) {
-    line!(text, "\nReached{:>29} {:>12}", "in runs", "of possible");
+fn coverage(text: &mut String, sums: &Summary) {
+    line!(text, "\nCoverage point{:>30} {:>12}", "runs hit", "reachable in");
     let at = |list: &[u64], i: usize| list.get(i).copied().unwrap_or(0);
     let mut rows: Vec<(u64, u64, &Mark)> = Mark::ALL
         .iter()
@@ -115,8 +115,8 @@ fn reached(text: &mut String, sums: &Summary) {
     rows.sort_by_key(|&(hit, armed, _)| (hit > 0 || armed == 0, armed == 0));
     for (hit, armed, mark) in rows {
         let note = match (hit, armed) {
-            (_, 0) => "  (out of reach)",
-            (0, _) => "  MISSING",
+            (_, 0) => "  (unreachable)",
+            (0, _) => "  NOT HIT",
             _ => "",
         };
         line!(text, "  {:<34} {hit:>7} {armed:>12}{note}", mark.name());
@@ -124,31 +124,41 @@ fn reached(text: &mut String, sums: &Summary) {
 }
 
 fn checked(text: &mut String, subject: &Subject, sums: &Summary) {
-    line!(text, "\nChecked{:>33}", "times");
+    line!(text, "\nRule{:>36}", "checks");
     for (id, checks) in OracleId::ALL.iter().zip(&sums.checks) {
-        let off = if subject.is_off(*id) { "  (off)" } else { "" };
+        let off = if subject.is_off(*id) { "  (disabled)" } else { "" };
         line!(text, "  {:<28} {checks:>9}{off}", id.name());
     }
     let lin = &sums.lin;
     line!(
         text,
-        "  linearizability of {} runs: {} by witness, {} by search, {} unknown, {} not reached",
+        "  linearizability of {} runs: {} verified by log order, {} decided by search, {} \
+         unknown, {} not checked",
         lin.witness + lin.search + lin.unknown + lin.skipped,
         lin.witness,
         lin.search,
         lin.unknown,
         lin.skipped
     );
-    line!(text, "  determinism: {} seeds run twice, {} differed", sums.rechecked, sums.diverged);
+    line!(
+        text,
+        "  determinism: {} of the runs were repeated, {} differed",
+        sums.rechecked,
+        sums.diverged
+    );
     if sums.excused > 0 {
-        line!(text, "\nExcused: {} runs", sums.excused);
+        line!(
+            text,
+            "\nExcused: {} runs in which the faults made a liveness goal unreachable",
+            sums.excused
+        );
         for (why, count) in &sums.excuses {
             line!(text, "  {count:>6}  {why}");
         }
     }
 }
 
-fn ending(text: &mut String, account: &Account<'_>) {
+fn findings_and_result(text: &mut String, account: &Account<'_>) {
     let Account { result, program, .. } = *account;
     let mut findings = result.findings.groups();
     if !findings.is_empty() {
@@ -171,25 +181,29 @@ fn ending(text: &mut String, account: &Account<'_>) {
             }
             let when = result.findings.rates().told(finding.fingerprint);
             if !when.is_empty() {
-                line!(text, "    comes {}", when.join("; "));
+                line!(text, "    occurs {}", when.join("; "));
             }
         }
     }
     let muted = result.findings.muted();
     if !muted.is_empty() {
-        line!(text, "\nKnown: {} ({} runs)", muted.len(), result.findings.muted_runs());
+        line!(text, "\nKnown findings: {} ({} runs)", muted.len(), result.findings.muted_runs());
         for known in muted {
             line!(text, "  {} {:>6} runs  {}", known.fingerprint, known.count, known.why);
         }
     }
     for (seed, divergence) in &result.divergences {
-        line!(text, "\nNOT DETERMINISTIC: seed {seed}: {divergence}");
+        line!(text, "\nNOT DETERMINISTIC: two runs of seed {seed} differ at {divergence}");
     }
     if let Some(why) = &result.summary.first_internal {
-        line!(text, "\nThe simulator failed in {} runs, first: {why}", result.summary.internal);
+        line!(
+            text,
+            "\nThe simulator failed in {} runs; the first error was: {why}",
+            result.summary.internal
+        );
     }
     for lack in account.lacks() {
-        line!(text, "\nVACUOUS: {lack}");
+        line!(text, "\nINSUFFICIENT COVERAGE: {lack}");
     }
     line!(text, "\nResult: {}{}", account.exit().name(), account.ending());
 }

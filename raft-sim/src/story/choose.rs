@@ -4,7 +4,7 @@
 //! most, then who led and why, then what was done to the cluster; the ordinary course of things
 //! counts nothing.
 
-use super::deeds::{Deed, Kind};
+use super::actions::{Action, Kind};
 use crate::oracle::OracleId;
 
 /// Why a run failed, as far as a story needs it.
@@ -20,7 +20,7 @@ pub struct Failure {
 
 /// What the evidence is about.
 #[derive(Debug, Default)]
-pub(super) struct Concern {
+pub(super) struct Relevance {
     nodes: Vec<u64>,
     terms: Vec<u64>,
     entries: Vec<u64>,
@@ -33,11 +33,11 @@ pub(super) struct Concern {
 /// A run with more faults than this was not shrunk: most of them have nothing to do with it.
 const FEW_FAULTS: usize = 12;
 
-impl Concern {
+impl Relevance {
     /// Reads the evidence: `n3`, `term 4`, `4/17`, `operation 7`, `read 7`, and bare numbers, which
     /// are indexes.
     pub(super) fn of(failure: &Failure) -> Self {
-        let mut concern = Self { oracle: failure.oracle, ..Self::default() };
+        let mut relevance = Self { oracle: failure.oracle, ..Self::default() };
         let mut before = "";
         let split = |c: char| !c.is_ascii_alphanumeric() && c != '/';
         // What a panic says may be anything; only who panicked is sure.
@@ -45,80 +45,83 @@ impl Concern {
         for word in failure.reason.split(split).filter(|word| !word.is_empty()).take(words) {
             let number = word.parse::<u64>().ok();
             if let Some(node) = word.strip_prefix('n').and_then(|n| n.parse().ok()) {
-                concern.nodes.push(node);
+                relevance.nodes.push(node);
             } else if let Some((term, index)) = word.split_once('/') {
-                concern.terms.extend(term.parse::<u64>());
-                concern.entries.extend(index.parse::<u64>());
+                relevance.terms.extend(term.parse::<u64>());
+                relevance.entries.extend(index.parse::<u64>());
             } else if let Some(number) = number {
                 match before {
-                    "term" => concern.terms.push(number),
-                    "operation" | "read" | "ticket" => concern.operations.push(number),
-                    "key" => concern.keys.push(number),
+                    "term" => relevance.terms.push(number),
+                    "operation" | "read" | "ticket" => relevance.operations.push(number),
+                    "key" => relevance.keys.push(number),
                     // It counts operations.
                     _ if failure.oracle == Some(OracleId::Linearizable) => {}
                     "boot" | "reign" | "of" | "only" => {}
-                    _ => concern.entries.push(number),
+                    _ => relevance.entries.push(number),
                 }
             }
             before = word;
         }
-        concern
+        relevance
     }
 
     /// The term in which an entry was written that the evidence is about counts as well.
-    pub(super) fn learn(&mut self, deeds: &[Deed]) {
-        let written = deeds.iter().filter(|deed| deed.kind == Kind::Write && self.has_entry(deed));
-        let terms: Vec<u64> = written.map(|deed| deed.term).collect();
+    pub(super) fn learn(&mut self, actions: &[Action]) {
+        let written =
+            actions.iter().filter(|action| action.kind == Kind::Write && self.has_entry(action));
+        let terms: Vec<u64> = written.map(|action| action.term).collect();
         self.terms.extend(terms);
-        self.faults = deeds.iter().filter(|deed| deed.kind == Kind::Fault).count();
+        self.faults = actions.iter().filter(|action| action.kind == Kind::Fault).count();
     }
 
     pub(super) fn names_operation(&self, op: u64) -> bool {
         self.operations.contains(&op)
     }
 
-    fn has_entry(&self, deed: &Deed) -> bool {
-        let (first, last) = deed.entries;
+    fn has_entry(&self, action: &Action) -> bool {
+        let (first, last) = action.entries;
         first > 0 && self.entries.iter().any(|entry| (first..=last).contains(entry))
     }
 
     /// How much a reader needs `deed`, 0 for not at all.
-    pub(super) fn weight(&self, deed: &Deed) -> u32 {
-        let node = self.nodes.contains(&deed.node);
-        let term = self.terms.contains(&deed.term);
-        let entry = self.has_entry(deed) && self.is_about_logs();
+    pub(super) fn weight(&self, action: &Action) -> u32 {
+        let node = self.nodes.contains(&action.node);
+        let term = self.terms.contains(&action.term);
+        let entry = self.has_entry(action) && self.is_about_logs();
         let either = |matters: bool, yes: u32, no: u32| if matters { yes } else { no };
-        match deed.kind {
-            Kind::Wrong => 95,
-            Kind::Promise => either(self.oracle == Some(OracleId::PersistBeforeSend), 95, 0),
+        match action.kind {
+            Kind::Illegal => 95,
+            Kind::UnpersistedClaim => {
+                either(self.oracle == Some(OracleId::PersistBeforeSend), 95, 0)
+            }
             Kind::Win => either(term, 90, 50),
             Kind::Client => {
-                let named = deed.operation.is_some_and(|op| self.names_operation(op));
+                let named = action.operation.is_some_and(|op| self.names_operation(op));
                 let answer = self.oracle == Some(OracleId::ReadFreshness) && entry;
-                let key = |key: &u64| deed.text.contains(&format!("key {key} "));
+                let key = |key: &u64| action.text.contains(&format!("key {key} "));
                 either(named || answer || self.keys.iter().any(key), 85, 15)
             }
             Kind::Fault | Kind::Restart => either(self.faults <= FEW_FAULTS, 75, 44),
-            Kind::Cut => either(entry, 80, 55),
+            Kind::Truncate => either(entry, 80, 55),
             Kind::Write => either(entry, 78, 20),
-            Kind::Late => either(node && (entry || self.has_entry(deed)), 70, 12),
-            Kind::Mend => either(self.faults > 0, 65, 7),
+            Kind::DelayedMessage => either(node && (entry || self.has_entry(action)), 70, 12),
+            Kind::Heal => either(self.faults > 0, 65, 7),
             Kind::StepDown => either(node || term, 60, 45),
             Kind::Vote => either(self.is_about_votes() && node && term, 72, 10),
             Kind::Commit => either(entry, 58, 10),
-            Kind::HandOut => either(entry && node && self.is_about_machines(), 59, 6),
+            Kind::ApplyRequest => either(entry && node && self.is_about_machines(), 59, 6),
             Kind::Apply => either(entry && node && self.is_about_machines(), 57, 8),
             Kind::Store => either(entry, 54, 9),
             Kind::Disk => either(entry && self.oracle == Some(OracleId::CommittedDurable), 53, 5),
             Kind::Start => 7,
-            Kind::Stand => either(node && term && self.is_about_votes(), 52, 11),
+            Kind::Campaign => either(node && term && self.is_about_votes(), 52, 11),
             Kind::Follow => 10,
             Kind::Cause => 0,
         }
     }
 
     /// The rule is judged when all is over: the last event did not break it.
-    pub(super) fn is_late(&self) -> bool {
+    pub(super) fn is_checked_at_end(&self) -> bool {
         matches!(
             self.oracle,
             Some(
@@ -172,8 +175,13 @@ pub(super) const LONG_FROM: u32 = 8;
 
 /// Places in `deeds` of the `most` that weigh most, in the order of the run; of equals the later
 /// ones, which are nearer to the failure.
-pub(super) fn heaviest(deeds: &[Deed], concern: &Concern, from: u32, most: usize) -> Vec<usize> {
-    let weighed = deeds.iter().map(|deed| concern.weight(deed)).enumerate();
+pub(super) fn most_relevant(
+    actions: &[Action],
+    relevance: &Relevance,
+    from: u32,
+    most: usize,
+) -> Vec<usize> {
+    let weighed = actions.iter().map(|action| relevance.weight(action)).enumerate();
     let mut chosen: Vec<(u32, usize)> =
         weighed.filter(|(_, weight)| *weight >= from).map(|(at, weight)| (weight, at)).collect();
     chosen.sort_by(|one, other| other.cmp(one));

@@ -50,7 +50,7 @@ impl<'a> Clients<'a> {
         let fresh = |op: &&ClientOp| op.call.is_read() && op.how.level != Level::Local;
         match self.before.get(&op) {
             Some(before) if *before > index && self.planned(op).as_ref().is_some_and(fresh) => {
-                format!(" (older than entry {before}, of which a client knew before)")
+                format!(" (stale: a client had already seen index {before})")
             }
             _ => String::new(),
         }
@@ -106,8 +106,8 @@ impl<'a> Clients<'a> {
                 format!("operation {op} of client {client}")
             }
             None => {
-                let what = probe.map_or_else(|| "probes the cluster".to_owned(), words::call);
-                format!("the simulator itself {what} (operation {op})")
+                let what = probe.map_or_else(|| "sends a request".to_owned(), words::call);
+                format!("the simulator's probe client {what} (operation {op})")
             }
         }
     }

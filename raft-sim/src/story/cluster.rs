@@ -213,10 +213,10 @@ impl core::fmt::Display for Cluster {
         for (n, node) in &self.nodes {
             let vote =
                 if node.vote == 0 { "no vote".to_owned() } else { format!("vote n{}", node.vote) };
-            let saved = if node.disk == (node.term, node.vote) { "" } else { " (not on disk)" };
+            let saved = if node.disk == (node.term, node.vote) { "" } else { " (not persisted)" };
             writeln!(
                 f,
-                "  n{n}  {:<12}  term {}, {vote}{saved}; log {}; on disk to {}, committed {}, \
+                "  n{n}  {:<12}  term {}, {vote}{saved}; log {}; persisted {}, committed {}, \
                  applied {}",
                 node.role,
                 node.term,

@@ -16,11 +16,11 @@ use crate::{
 };
 
 /// What the signs mean. Only those that occur are explained.
-const SIGNS: &[(char, &str)] = &[
-    ('L', "L1 leads term 1"),
-    ('?', "? stands for election"),
-    ('x', "x is down"),
-    ('┆', "┆ is cut off from most"),
+const SYMBOLS: &[(char, &str)] = &[
+    ('L', "L1: leader of term 1"),
+    ('?', "?: candidate"),
+    ('x', "x: down"),
+    ('┆', "┆: partitioned from the majority"),
 ];
 
 /// Letters of a time and the gap behind it.
@@ -40,7 +40,7 @@ pub(super) struct Columns {
 }
 
 struct Row {
-    signs: Vec<String>,
+    symbols: Vec<String>,
     /// Columns of sender and receiver.
     arrow: Option<(usize, usize)>,
 }
@@ -57,17 +57,17 @@ impl Columns {
         nodes.sort();
         nodes.dedup();
         let column = |node: u64| nodes.iter().position(|n| *n == node);
-        let (mut cluster, mut cuts) = (Cluster::default(), Cuts::default());
+        let (mut cluster, mut partitions) = (Cluster::default(), Partitions::default());
         let mut rows = BTreeMap::new();
         for (place, line) in lines.iter().enumerate() {
             cluster.take(place, line);
-            cuts.take(line, &cluster, schedule);
+            partitions.take(line, &cluster, schedule);
             if !places.contains(&place) {
                 continue;
             }
-            let sign = |node: &u64| {
+            let symbol = |node: &u64| {
                 let now = cluster.node(*node);
-                let cut = if cuts.has(*node, nodes.len()) { "┆" } else { "" };
+                let cut = if partitions.has(*node, nodes.len()) { "┆" } else { "" };
                 match now.role.as_str() {
                     _ if !now.up => "x".to_owned(),
                     "Leader" => format!("L{}{cut}", now.term),
@@ -79,10 +79,10 @@ impl Columns {
             let from =
                 line.rest.get("from").and_then(Value::as_u64).filter(|_| line.ev == "deliver");
             let arrow = from.and_then(column).zip(column(line.n));
-            rows.insert(place, Row { signs: nodes.iter().map(sign).collect(), arrow });
+            rows.insert(place, Row { symbols: nodes.iter().map(symbol).collect(), arrow });
         }
-        let signs = rows.values().flat_map(|row: &Row| &row.signs);
-        let width = signs.map(|sign| sign.chars().count() + 1).max().unwrap_or(0).max(4);
+        let symbols = rows.values().flat_map(|row: &Row| &row.symbols);
+        let width = symbols.map(|symbol| symbol.chars().count() + 1).max().unwrap_or(0).max(4);
         let room = line.checked_sub(TIME + nodes.len() * width);
         room.filter(|room| *room >= SENTENCE)?;
         Some(Self { nodes, width, line, rows })
@@ -97,11 +97,11 @@ impl Columns {
     /// The row of the event at `place`; with its message if `heard`.
     pub(super) fn row(&self, place: usize, heard: bool) -> String {
         let Some(row) = self.rows.get(&place) else { return self.gap() };
-        let plain = self.cells(&row.signs);
+        let plain = self.cells(&row.symbols);
         let Some((from, to)) = row.arrow.filter(|_| heard) else { return plain };
         let mut letters: Vec<char> = plain.chars().collect();
         let (left, right) = (from.min(to) * self.width, from.max(to) * self.width);
-        let begin = left + row.signs.get(from.min(to)).map_or(1, |sign| sign.chars().count());
+        let begin = left + row.symbols.get(from.min(to)).map_or(1, |symbol| symbol.chars().count());
         for letter in letters.iter_mut().take(right).skip(begin).filter(|c| **c == ' ') {
             *letter = '─';
         }
@@ -117,25 +117,26 @@ impl Columns {
         self.cells(&vec![String::new(); self.nodes.len()])
     }
 
-    fn cells(&self, signs: &[String]) -> String {
+    fn cells(&self, symbols: &[String]) -> String {
         let width = self.width;
-        signs.iter().map(|sign| format!("{sign:<width$}")).collect()
+        symbols.iter().map(|symbol| format!("{symbol:<width$}")).collect()
     }
 
     /// What its signs mean.
     pub(super) fn legend(&self) -> String {
-        let occurs =
-            |sign: char| self.rows.values().flat_map(|row| &row.signs).any(|s| s.contains(sign));
-        let all = SIGNS.iter().filter(|(sign, _)| occurs(*sign)).map(|(_, words)| *words);
+        let occurs = |symbol: char| {
+            self.rows.values().flat_map(|row| &row.symbols).any(|s| s.contains(symbol))
+        };
+        let all = SYMBOLS.iter().filter(|(symbol, _)| occurs(*symbol)).map(|(_, words)| *words);
         all.collect::<Vec<_>>().join("   ")
     }
 }
 
 /// Links that are cut, with when they carry again.
 #[derive(Default)]
-struct Cuts(Vec<(u64, u64, Ns)>);
+struct Partitions(Vec<(u64, u64, Ns)>);
 
-impl Cuts {
+impl Partitions {
     fn take(&mut self, line: &Line, cluster: &Cluster, schedule: &Schedule) {
         self.0.retain(|(.., until)| *until > line.t);
         if line.t >= schedule.heal_at_ns {

@@ -2,23 +2,23 @@
 //! node sees.
 
 use super::{
+    actions::Kind,
     cluster::{Cluster, NodeNow},
-    deeds::Kind,
     words,
 };
 use crate::schedule::Schedule;
 
 /// Whether `candidate` gets a vote that `voter` may not give: its log is behind.
-pub(super) fn behind(
+pub(super) fn stale_candidate(
     cluster: &Cluster,
     candidate: u64,
     term: u64,
     voter: &NodeNow,
 ) -> (Kind, String) {
     let end = |node: &NodeNow| (node.log.last().copied().unwrap_or(0), node.log.len());
-    let asks = cluster.node(candidate);
-    let (theirs, own) = (end(&asks), end(voter));
-    if theirs >= own || asks.term != term {
+    let requester = cluster.node(candidate);
+    let (theirs, own) = (end(&requester), end(voter));
+    if theirs >= own || requester.term != term {
         return (Kind::Vote, String::new());
     }
     let at = |(term, index)| match index {
@@ -26,11 +26,11 @@ pub(super) fn behind(
         index => format!("ends with entry {index} of term {term}"),
     };
     let text = format!(", whose log {}, while its own {}", at(theirs), at(own));
-    (Kind::Wrong, text)
+    (Kind::Illegal, text)
 }
 
 /// What a message to `to` promises although it is not on the disk of `n`.
-pub(super) fn promise(
+pub(super) fn unpersisted_claim(
     schedule: &Schedule,
     cluster: &Cluster,
     n: u64,
@@ -41,21 +41,26 @@ pub(super) fn promise(
     let vote = own.disk == (own.term, own.vote) || schedule.plan.disk.reorder;
     Some(match kind {
         "append-reply" if last > own.durable => format!(
-            "acknowledges {} to n{to} before it is on its disk",
+            "acknowledges {} to n{to} before the write is durable",
             words::entries(own.durable + 1, last)
         ),
         "vote-reply" if own.vote == to && !vote => {
-            format!("tells n{to} of its vote before that is on its disk")
+            format!("sends its vote to n{to} before the vote is durable")
         }
         "request-vote" if own.vote == n && !vote => {
-            "asks for votes before its own is on its disk".to_owned()
+            "requests votes before its own vote is durable".to_owned()
         }
         _ => return None,
     })
 }
 
 /// What is said of a leader's commit that too few disks hold.
-pub(super) fn loose(schedule: &Schedule, cluster: &Cluster, n: u64, index: u64) -> String {
+pub(super) fn undurable_commit(
+    schedule: &Schedule,
+    cluster: &Cluster,
+    n: u64,
+    index: u64,
+) -> String {
     let plan = &schedule.plan;
     let holds = |node: &NodeNow| node.durable >= index;
     let holders: Vec<u64> =
@@ -64,8 +69,8 @@ pub(super) fn loose(schedule: &Schedule, cluster: &Cluster, n: u64, index: u64) 
     let enough = holders.len() * 2 > plan.voters as usize || plan.operate.spares > 0;
     match holders.as_slice() {
         _ if enough || cluster.node(n).role != "Leader" => String::new(),
-        [] => ", which is on nobody's disk yet".to_owned(),
-        some => format!(", which is on no other disk than that of {}", words::nodes(some)),
+        [] => ", which no node has persisted yet".to_owned(),
+        some => format!(", persisted only by {}", words::nodes(some)),
     }
 }
 
@@ -84,7 +89,7 @@ pub(super) fn victory(
     }
     let unsure = |voter: &&u64| !cluster.is_vote_on_disk(**voter, n, term);
     // Writes that end out of order do not say which is done.
-    let loose: Vec<u64> = if schedule.plan.disk.reorder {
+    let unpersisted: Vec<u64> = if schedule.plan.disk.reorder {
         Vec::new()
     } else {
         voters.iter().filter(unsure).copied().collect()
@@ -98,30 +103,30 @@ pub(super) fn victory(
             format!("the votes of {}", words::listed(&names))
         }
     };
-    let loose = match loose.as_slice() {
+    let unpersisted = match unpersisted.as_slice() {
         [] => String::new(),
-        [one] if *one == n => ", which is not on disk yet".to_owned(),
+        [one] if *one == n => ", which is not yet durable".to_owned(),
         some => {
             let names: Vec<String> = some.iter().map(name).collect();
-            format!(", of which that of {} is not on disk yet", words::listed(&names))
+            format!("; not yet durable: the vote of {}", words::listed(&names))
         }
     };
-    format!("wins term {term} with {votes}{loose}")
+    format!("wins term {term} with {votes}{unpersisted}")
 }
 
 /// How a cluster stands in which nothing happens any more.
-pub(super) fn at_rest(cluster: &Cluster) -> String {
+pub(super) fn final_state(cluster: &Cluster) -> String {
     let leaders = cluster.nodes.iter().filter(|(_, node)| node.up && node.role == "Leader");
     let Some((_, leader)) = leaders.max_by_key(|(_, node)| node.term) else {
-        return "nobody comes to lead".to_owned();
+        return "no leader is elected".to_owned();
     };
     let last = leader.log.len();
     let behind = cluster.nodes.iter().filter(|(_, node)| node.up && node.log.len() < last);
     let behind: Vec<String> = behind
         .map(|(n, node)| {
             let missing = words::entries(node.log.len() as u64 + 1, last as u64);
-            format!("n{n} stays without {missing}")
+            format!("n{n} is still missing {missing}")
         })
         .collect();
-    if behind.is_empty() { "nothing that matters here".to_owned() } else { words::listed(&behind) }
+    if behind.is_empty() { "no relevant events".to_owned() } else { words::listed(&behind) }
 }

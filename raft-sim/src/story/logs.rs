@@ -92,7 +92,7 @@ pub(super) fn end_with(
 }
 
 /// The entries `first` to `last` of `log` with their terms: `entries 3 to 5 of term 2`.
-pub(super) fn told(log: &Log, first: u64, last: u64) -> String {
+pub(super) fn describe(log: &Log, first: u64, last: u64) -> String {
     let Entries { terms, .. } = sent(log, first, last);
     let mut runs = Vec::new();
     let mut begin = first;
@@ -138,9 +138,9 @@ mod tests {
     #[test]
     fn entries_are_told_with_their_terms() {
         let log = [1, 2, 2, 3, 4, 0, 5];
-        assert_eq!(told(&log, 2, 3), "entries 2 to 3 of term 2");
-        assert_eq!(told(&log, 1, 3), "entry 1 of term 1 and entries 2 to 3 of term 2");
-        assert_eq!(told(&log, 1, 5), "entries 1 to 5 of terms 1 to 4");
-        assert_eq!(told(&log, 5, 7), "entries 5 to 7");
+        assert_eq!(describe(&log, 2, 3), "entries 2 to 3 of term 2");
+        assert_eq!(describe(&log, 1, 3), "entry 1 of term 1 and entries 2 to 3 of term 2");
+        assert_eq!(describe(&log, 1, 5), "entries 1 to 5 of terms 1 to 4");
+        assert_eq!(describe(&log, 5, 7), "entries 5 to 7");
     }
 }

@@ -7,7 +7,7 @@
 //! | --- | --- |
 //! | `cluster` | every node's role, term, log and disk after each event |
 //! | `logs` | what a log holds, from messages and its end |
-//! | `deeds` | what an event means, in words |
+//! | `actions` | what an event means, in words |
 //! | `clients` | what clients ask for |
 //! | `flaws` | what is wrong with an event, seen from the whole cluster |
 //! | `choose` | which of them matter |
@@ -17,11 +17,11 @@
 //! | `rules` | the rules in plain words |
 //! | `words` | times, names and faults as people say them |
 
+mod actions;
 mod choose;
 mod clients;
 pub mod cluster;
 mod columns;
-mod deeds;
 mod flaws;
 pub mod lines;
 mod logs;
@@ -31,14 +31,14 @@ pub mod words;
 
 use serde_json::Value;
 
-pub use choose::Failure;
 use std::collections::BTreeMap;
 
-use choose::{Concern, LONG_FROM, SHORT_FROM, heaviest};
+use actions::{Action, Kind, Narrator};
+pub use choose::Failure;
+use choose::{LONG_FROM, Relevance, SHORT_FROM, most_relevant};
 use cluster::NodeNow;
 use columns::Columns;
-use deeds::{Deed, Kind, Teller};
-use sentences::{add, sentence, write_deeds, write_rule};
+use sentences::{add, sentence, write_actions, write_rule};
 
 use crate::{
     oracle::OracleId,
@@ -76,7 +76,7 @@ pub fn tell(schedule: &Schedule, outcome: &RunOutcome) -> String {
     add(
         &mut text,
         &format!(
-            "{} in {}: {} in {}, {} of {} operations of unknown outcome\n",
+            "{} in {}: {} in {}, {} of {} client operations with unknown outcome\n",
             words::count(stats.events, "event"),
             words::time(stats.virtual_ns),
             words::count(stats.commits, "commit"),
@@ -116,26 +116,26 @@ pub fn of_failure(schedule: &Schedule, outcome: &RunOutcome) -> Option<String> {
 /// Tells a trace, as it is written down. Nothing if it has no schedule.
 #[must_use]
 pub fn explain(trace: &Trace, detail: Detail) -> Option<String> {
-    told(trace, detail, None)
+    render_trace(trace, detail, None)
 }
 
 /// The same with a column for each node beside the sentences, in lines of `width` letters.
 #[must_use]
 pub fn explain_in_columns(trace: &Trace, detail: Detail, width: usize) -> Option<String> {
-    told(trace, detail, Some(width))
+    render_trace(trace, detail, Some(width))
 }
 
-fn told(trace: &Trace, detail: Detail, columns: Option<usize>) -> Option<String> {
+fn render_trace(trace: &Trace, detail: Detail, columns: Option<usize>) -> Option<String> {
     let schedule = trace.header.schedule.as_ref()?;
     let failure = failure_in(trace);
-    let mut told = format!("{}\n\n", setting(schedule));
-    told.push_str(&drawn(schedule, &trace.lines, failure.as_ref(), detail, columns));
+    let mut text = format!("{}\n\n", setting(schedule));
+    text.push_str(&render(schedule, &trace.lines, failure.as_ref(), detail, columns));
     if failure.is_none() {
         let why = trace.footer.why.as_ref().and_then(Value::as_str);
         let why = why.map(|why| format!(": {why}")).unwrap_or_default();
-        add(&mut told, &format!("No rule was broken ({}{why}).", trace.footer.verdict));
+        add(&mut text, &format!("No rule was broken ({}{why}).", trace.footer.verdict));
     }
-    Some(told)
+    Some(text)
 }
 
 /// Why the run of `trace` failed, if it did.
@@ -156,7 +156,7 @@ fn failure_in(trace: &Trace) -> Option<Failure> {
 fn panic_reason(message: &str, node: u64) -> String {
     match message.strip_prefix("it ").filter(|_| message.starts_with(HANGS)) {
         Some(hangs) => format!("n{node} {hangs}"),
-        None => format!("n{node} says: {}", words::printable(message)),
+        None => format!("n{node} panicked: {}", words::printable(message)),
     }
 }
 
@@ -170,9 +170,9 @@ fn setting(schedule: &Schedule) -> String {
     format!(
         "{}{spares}, {}, {}, {}; election timeout {}",
         count(plan.voters as usize, "voter"),
-        count(schedule.faults.len(), "fault"),
-        count(schedule.ops.len(), "operation"),
-        count(schedule.exceptions.len(), "exceptional fate"),
+        count(schedule.faults.len(), "scheduled fault"),
+        count(schedule.ops.len(), "client operation"),
+        count(schedule.exceptions.len(), "message or disk fault"),
         words::time(plan.knobs.election_ns),
     )
 }
@@ -185,11 +185,11 @@ pub fn story(
     failure: Option<&Failure>,
     detail: Detail,
 ) -> String {
-    drawn(schedule, lines, failure, detail, None)
+    render(schedule, lines, failure, detail, None)
 }
 
 /// The same, with nodes as columns beside the sentences if there is a width for both.
-fn drawn(
+fn render(
     schedule: &Schedule,
     lines: &[Line],
     failure: Option<&Failure>,
@@ -198,27 +198,27 @@ fn drawn(
 ) -> String {
     let end = failure.map_or(lines.len(), |f| lines.partition_point(|line| line.i <= f.event));
     let lines = lines.get(..end).unwrap_or(lines);
-    let mut teller = Teller::new(schedule);
-    let deeds: Vec<Deed> = lines.iter().flat_map(|line| teller.next(line)).collect();
-    let mut concern = failure.map(Concern::of).unwrap_or_default();
-    concern.learn(&deeds);
+    let mut narrator = Narrator::new(schedule);
+    let actions: Vec<Action> = lines.iter().flat_map(|line| narrator.next(line)).collect();
+    let mut relevance = failure.map(Relevance::of).unwrap_or_default();
+    relevance.learn(&actions);
     let (from, most) = detail.limits();
-    let mut chosen = heaviest(&deeds, &concern, from, most);
-    if failure.is_some() && !concern.is_late() {
+    let mut chosen = most_relevant(&actions, &relevance, from, most);
+    if failure.is_some() && !relevance.is_checked_at_end() {
         // The event itself is told in full, with what set it off.
-        let last = deeds.partition_point(|deed| deed.place + 1 < lines.len());
-        chosen.extend(answered(&deeds[..last], lines));
-        chosen.extend(last..deeds.len());
+        let last = actions.partition_point(|action| action.place + 1 < lines.len());
+        chosen.extend(request_of_last_reply(&actions[..last], lines));
+        chosen.extend(last..actions.len());
         chosen.sort();
         chosen.dedup();
     }
     let places: Vec<usize> =
-        chosen.iter().filter_map(|at| deeds.get(*at)).map(|deed| deed.place).collect();
+        chosen.iter().filter_map(|at| actions.get(*at)).map(|action| action.place).collect();
     let columns = width.and_then(|width| Columns::new(schedule, lines, &places, width));
     let mut text = String::new();
-    let end = lines.last().filter(|_| concern.is_late());
-    let end = end.map(|line| (line.t, flaws::at_rest(&teller.cluster)));
-    write_deeds(&mut text, &deeds, &chosen, end, columns.as_ref());
+    let end = lines.last().filter(|_| relevance.is_checked_at_end());
+    let end = end.map(|line| (line.t, flaws::final_state(&narrator.cluster)));
+    write_actions(&mut text, &actions, &chosen, end, columns.as_ref());
     if let Some(failure) = failure {
         write_rule(&mut text, failure);
     }
@@ -227,17 +227,17 @@ fn drawn(
 
 /// Place in `deeds` of the message that the last event answers, if the answer waited for the disk: the
 /// newest one of its receiver that led to a write.
-fn answered(deeds: &[Deed], lines: &[Line]) -> Option<usize> {
+fn request_of_last_reply(actions: &[Action], lines: &[Line]) -> Option<usize> {
     let last = lines.last().filter(|line| line.ev != "deliver")?;
     let reply = cluster::notes(last).find(|note| {
         note.starts_with("send append-reply ") || note.starts_with("send vote-reply ")
     })?;
     let to: u64 = reply.rsplit_once(" n")?.1.parse().ok()?;
-    deeds.iter().rposition(|deed| {
-        lines.get(deed.place).is_some_and(|line| {
+    actions.iter().rposition(|action| {
+        lines.get(action.place).is_some_and(|line| {
             let from = line.rest.get("from").and_then(Value::as_u64);
             let wrote = cluster::notes(line).any(|note| note.starts_with("persist "));
-            let hears = matches!(deed.kind, Kind::Cause | Kind::Late);
+            let hears = matches!(action.kind, Kind::Cause | Kind::DelayedMessage);
             hears && wrote && (line.n, from) == (last.n, Some(to))
         })
     })
@@ -246,21 +246,21 @@ fn answered(deeds: &[Deed], lines: &[Line]) -> Option<usize> {
 /// All that happened from `from` on, at one node or everywhere, and what every node is at the end.
 #[must_use]
 pub fn closely(schedule: &Schedule, lines: &[Line], node: Option<u64>, from: Ns) -> String {
-    let mut teller = Teller::new(schedule);
+    let mut narrator = Narrator::new(schedule);
     let mut text = String::new();
     for line in lines {
-        let deeds = teller.next(line);
+        let actions = narrator.next(line);
         if line.t < from || node.is_some_and(|node| line.n != 0 && line.n != node) {
             continue;
         }
-        for deed in &deeds {
-            add(&mut text, &format!("{:>7} {}", line.i, sentence(deed, &[deed.node])));
+        for action in &actions {
+            add(&mut text, &format!("{:>7} {}", line.i, sentence(action, &[action.node])));
         }
     }
     if let Some(last) = lines.last() {
         add(&mut text, &format!("\nAfter event {}, at {}:", last.i, words::time(last.t)));
     }
-    text.push_str(&teller.cluster.to_string());
+    text.push_str(&narrator.cluster.to_string());
     text
 }
 
@@ -277,20 +277,20 @@ pub struct Step {
 
 /// Gives every event to `take`, with its place.
 pub fn steps(schedule: &Schedule, lines: &[Line], take: &mut dyn FnMut(usize, Step)) {
-    let mut teller = Teller::new(schedule);
+    let mut narrator = Narrator::new(schedule);
     for (place, line) in lines.iter().enumerate() {
-        let before = teller.cluster.nodes.clone();
-        let deeds = teller.next(line);
+        let before = narrator.cluster.nodes.clone();
+        let actions = narrator.next(line);
         let mut text = String::new();
-        for deed in &deeds {
-            let subject = deed.node > 0 && text.is_empty();
+        for action in &actions {
+            let subject = action.node > 0 && text.is_empty();
             let joint = if text.is_empty() { "" } else { "; " };
-            let name = if subject { format!("n{} ", deed.node) } else { String::new() };
-            text.push_str(&format!("{joint}{name}{}", deed.text));
+            let name = if subject { format!("n{} ", action.node) } else { String::new() };
+            text.push_str(&format!("{joint}{name}{}", action.text));
         }
-        let changed = teller.cluster.nodes.iter().filter(|(n, now)| before.get(n) != Some(*now));
+        let changed = narrator.cluster.nodes.iter().filter(|(n, now)| before.get(n) != Some(*now));
         let changed = changed.map(|(n, now)| (*n, now.clone())).collect();
-        take(place, Step { text, sent: teller.sent, changed });
+        take(place, Step { text, sent: narrator.sent, changed });
     }
 }
 
@@ -309,18 +309,18 @@ pub struct Window {
 #[must_use]
 pub fn windows(schedule: &Schedule, trace: &Trace) -> Vec<Window> {
     let Some(failure) = failure_in(trace) else { return Vec::new() };
-    let concern = Concern::of(&failure);
-    let mut teller = Teller::new(schedule);
+    let relevance = Relevance::of(&failure);
+    let mut narrator = Narrator::new(schedule);
     let mut windows: BTreeMap<u64, Window> = BTreeMap::new();
     for line in &trace.lines {
-        for deed in teller.next(line) {
-            let Some(op) = deed.operation.filter(|op| concern.names_operation(*op)) else {
+        for action in narrator.next(line) {
+            let Some(op) = action.operation.filter(|op| relevance.names_operation(*op)) else {
                 continue;
             };
-            if deed.kind != Kind::Client {
+            if action.kind != Kind::Client {
                 continue;
             }
-            let (place, text) = (deed.place, deed.text);
+            let (place, text) = (action.place, action.text);
             match windows.get_mut(&op) {
                 Some(window) => (window.to, window.text) = (place + 1, text),
                 None => {
@@ -334,15 +334,18 @@ pub fn windows(schedule: &Schedule, trace: &Trace) -> Vec<Window> {
 
 /// What clients ask for, by the place of the event in which a node hears it. What is not sure is left
 /// out.
-pub(crate) fn asked<'a>(schedule: &'a Schedule, lines: &[Line]) -> BTreeMap<usize, &'a ClientOp> {
-    let mut teller = Teller::new(schedule);
+pub(crate) fn client_requests<'a>(
+    schedule: &'a Schedule,
+    lines: &[Line],
+) -> BTreeMap<usize, &'a ClientOp> {
+    let mut narrator = Narrator::new(schedule);
     let mut asked = BTreeMap::new();
     for (place, line) in lines.iter().enumerate() {
         let op = line.rest.get("op").and_then(Value::as_u64).filter(|_| line.ev == "request");
-        if let Some(planned) = op.and_then(|op| teller.planned(op)) {
+        if let Some(planned) = op.and_then(|op| narrator.planned(op)) {
             asked.insert(place, planned);
         }
-        teller.next(line);
+        narrator.next(line);
     }
     asked
 }
@@ -362,23 +365,24 @@ fn sends(line: &Line) -> Vec<String> {
             None => sends.push((what, vec![number(to)])),
         }
     }
-    let told = |(what, mut to): (String, Vec<u64>)| {
+    let text = |(what, mut to): (String, Vec<u64>)| {
         to.sort();
         to.dedup();
-        format!("and sends {}: {what}", words::nodes(&to))
+        format!("and sends to {}: {what}", words::nodes(&to))
     };
-    sends.into_iter().map(told).collect()
+    sends.into_iter().map(text).collect()
 }
 
 /// The event at `place` in words, with all that led to it taken into account.
 #[must_use]
 pub fn one_event(schedule: &Schedule, lines: &[Line], place: usize) -> String {
-    let mut teller = Teller::new(schedule);
-    let mut told = Vec::new();
+    let mut narrator = Narrator::new(schedule);
+    let mut text = Vec::new();
     for line in lines.iter().take(place + 1) {
-        told = teller.next(line);
+        text = narrator.next(line);
     }
-    let mut sentences: Vec<String> = told.iter().map(|deed| sentence(deed, &[deed.node])).collect();
+    let mut sentences: Vec<String> =
+        text.iter().map(|action| sentence(action, &[action.node])).collect();
     let sends = lines.get(place).map(sends).unwrap_or_default();
     sentences.extend(sends.iter().map(|what| format!("{:13}{what}", "")));
     sentences.join("\n")
@@ -415,7 +419,7 @@ fn plain(value: &Value) -> String {
 pub fn verdict(verdict: &Verdict) -> String {
     match verdict {
         Verdict::Clean => "Every check passed.".to_owned(),
-        Verdict::Excused(why) => format!("Excused: {why}"),
+        Verdict::Excused(why) => format!("Excused from a liveness check: {why}"),
         Verdict::Violation(v) => {
             let node = v.node.map(|node| format!(" at {node}")).unwrap_or_default();
             format!(

@@ -3,17 +3,17 @@
 use core::ops::Range;
 
 use super::{
+    actions::{Action, Kind},
     choose::Failure,
     columns::Columns,
-    deeds::{Deed, Kind},
     rules, words,
 };
 use crate::{system::HANGS, units::Ns};
 
 /// Quiet stretches from this long on are summed up.
-const STRETCH: Ns = 1_000_000_000;
+const GAP_MIN: Ns = 1_000_000_000;
 /// What is said of a stretch of which nothing is worth a word.
-const IDLE: &str = "nothing that matters here";
+const IDLE: &str = "no relevant events";
 
 /// Appends a line.
 pub(super) fn add(text: &mut String, line: &str) {
@@ -25,8 +25,8 @@ pub(super) fn add(text: &mut String, line: &str) {
 pub(super) fn write_rule(text: &mut String, failure: &Failure) {
     let Some(oracle) = failure.oracle else {
         // Behind the node's name.
-        let said = failure.reason.split_once(' ').map_or("", |(_, said)| said);
-        let hangs = HANGS.strip_prefix("it ").is_some_and(|hangs| said.starts_with(hangs));
+        let message = failure.reason.split_once(' ').map_or("", |(_, message)| message);
+        let hangs = HANGS.strip_prefix("it ").is_some_and(|hangs| message.starts_with(hangs));
         let what = if hangs { "hangs" } else { "panicked" };
         add(text, &format!("\nBROKEN: the system {what} in event {}.", failure.event));
         add(text, &format!("  Seen:  {}", failure.reason));
@@ -43,68 +43,68 @@ pub(super) fn write_rule(text: &mut String, failure: &Failure) {
 
 /// Sentences in the order of the run; equal ones in a row become one. With an `end`, what passes up to
 /// there is summed up as well, or how things stand.
-pub(super) fn write_deeds(
+pub(super) fn write_actions(
     text: &mut String,
-    deeds: &[Deed],
+    actions: &[Action],
     chosen: &[usize],
     end: Option<(Ns, String)>,
     columns: Option<&Columns>,
 ) {
-    let mut told = 0;
+    let mut next_unwritten = 0;
     let mut heard = None;
     if let Some(columns) = columns {
         add(text, format!("{:13}{}", "", columns.head()).trim_end());
     }
-    let chosen: Vec<(usize, &Deed)> =
-        chosen.iter().filter_map(|at| Some((*at, deeds.get(*at)?))).collect();
-    let alike = |(_, one): &(usize, &Deed), (_, next): &(usize, &Deed)| {
+    let chosen: Vec<(usize, &Action)> =
+        chosen.iter().filter_map(|at| Some((*at, actions.get(*at)?))).collect();
+    let alike = |(_, one): &(usize, &Action), (_, next): &(usize, &Action)| {
         one.text == next.text && (one.node > 0) == (next.node > 0) && !next.led
     };
     for group in chosen.chunk_by(alike) {
-        let (Some((first, deed)), Some((last, closing))) = (group.first(), group.last()) else {
+        let (Some((first, action)), Some((last, closing))) = (group.first(), group.last()) else {
             break;
         };
-        let mut nodes: Vec<u64> = group.iter().map(|(_, deed)| deed.node).collect();
+        let mut nodes: Vec<u64> = group.iter().map(|(_, action)| action.node).collect();
         nodes.sort();
         nodes.dedup();
-        write_pause(text, deeds, told..*first, (deed.at, IDLE), columns);
+        write_gap(text, actions, next_unwritten..*first, (action.at, IDLE), columns);
         // The message is drawn once, beside the first sentence of its event.
-        let new = heard.replace(deed.place) != Some(deed.place);
-        let new = new && group.len() == 1 && deed.node > 0;
+        let new = heard.replace(action.place) != Some(action.place);
+        let new = new && group.len() == 1 && action.node > 0;
         // Of several events the last one shows what all of them led to.
         let place = closing.place;
         let rows = columns.map(|c| (c.row(place, new), c.row(place, false)));
-        add(text, &beside(rows, &sentence(deed, &nodes), columns));
-        told = last + 1;
+        add(text, &with_columns(rows, &sentence(action, &nodes), columns));
+        next_unwritten = last + 1;
     }
     if let Some((end, idle)) = end {
-        write_pause(text, deeds, told..deeds.len(), (end, &idle), columns);
+        write_gap(text, actions, next_unwritten..actions.len(), (end, &idle), columns);
     }
     if let Some(columns) = columns {
         add(text, &format!("\n{:13}{}", "", columns.legend()));
     }
 }
 
-pub(super) fn sentence(deed: &Deed, nodes: &[u64]) -> String {
+pub(super) fn sentence(action: &Action, nodes: &[u64]) -> String {
     let sentence = match nodes {
-        [_] if deed.node == 0 => deed.text.clone(),
-        _ if deed.node == 0 => format!("{}, {} times", deed.text, nodes.len()),
-        [_] if deed.led => format!("leader n{} {}", deed.node, deed.text),
-        [_] => format!("n{} {}", deed.node, deed.text),
-        several => format!("{} {}", words::nodes(several), plural(&deed.text)),
+        [_] if action.node == 0 => action.text.clone(),
+        _ if action.node == 0 => format!("{}, {} times", action.text, nodes.len()),
+        [_] if action.led => format!("leader n{} {}", action.node, action.text),
+        [_] => format!("n{} {}", action.node, action.text),
+        several => format!("{} {}", words::nodes(several), plural(&action.text)),
     };
-    format!("{:>11}  {sentence}", words::time(deed.at))
+    format!("{:>11}  {sentence}", words::time(action.at))
 }
 
 /// What else changes in a sentence that is about several nodes.
 const PLURALS: &[(&str, &str)] = &[
     ("its log", "their logs"),
     ("its disk", "their disks"),
-    ("its machine", "their machines"),
-    ("asks who would elect it", "ask who would elect them"),
-    ("though it has", "though they have"),
+    ("its state machine", "their state machines"),
+    ("its commit index", "their commit index"),
+    ("its vote", "their votes"),
     ("and steps down", "and step down"),
-    ("and now has voted", "and now have voted"),
+    ("and now has", "and now have"),
 ];
 
 /// A sentence's end for several nodes: its first word is a verb.
@@ -123,7 +123,11 @@ fn plural(text: &str) -> String {
 }
 
 /// A sentence with columns behind its time: of the first line, and of those that it goes on to.
-fn beside(rows: Option<(String, String)>, sentence: &str, columns: Option<&Columns>) -> String {
+fn with_columns(
+    rows: Option<(String, String)>,
+    sentence: &str,
+    columns: Option<&Columns>,
+) -> String {
     let Some(((first, next), columns)) = rows.zip(columns) else { return sentence.to_owned() };
     let (time, words) = sentence.split_at(sentence.char_indices().nth(13).map_or(0, |(at, _)| at));
     let head = 13 + first.chars().count();
@@ -142,26 +146,28 @@ fn beside(rows: Option<(String, String)>, sentence: &str, columns: Option<&Colum
 }
 
 /// Sums up what is left out between two sentences, if it took long.
-fn write_pause(
+fn write_gap(
     text: &mut String,
-    deeds: &[Deed],
+    actions: &[Action],
     between: Range<usize>,
     (until, idle): (Ns, &str),
     columns: Option<&Columns>,
 ) {
     let from = between.start;
-    let Some(left_out) = deeds.get(between).filter(|deeds| !deeds.is_empty()) else { return };
-    let since = from.checked_sub(1).and_then(|at| deeds.get(at)).map_or(0, |deed| deed.at);
+    let Some(left_out) = actions.get(between).filter(|actions| !actions.is_empty()) else { return };
+    let since = from.checked_sub(1).and_then(|at| actions.get(at)).map_or(0, |action| action.at);
     let took = until.saturating_sub(since);
-    if took < STRETCH || from == 0 {
+    if took < GAP_MIN || from == 0 {
         return;
     }
-    let count = |kind: Kind| left_out.iter().filter(|deed| deed.kind == kind).count();
+    let count = |kind: Kind| left_out.iter().filter(|action| action.kind == kind).count();
     let wins = count(Kind::Win);
     let committed: u64 = {
-        let ends = left_out.iter().filter(|deed| deed.kind == Kind::Commit).map(|d| d.entries.1);
-        let before = deeds.get(..from).unwrap_or_default().iter();
-        let before = before.filter(|deed| deed.kind == Kind::Commit).map(|deed| deed.entries.1);
+        let ends =
+            left_out.iter().filter(|action| action.kind == Kind::Commit).map(|d| d.entries.1);
+        let before = actions.get(..from).unwrap_or_default().iter();
+        let before =
+            before.filter(|action| action.kind == Kind::Commit).map(|action| action.entries.1);
         ends.max().unwrap_or(0).saturating_sub(before.max().unwrap_or(0))
     };
     let mut parts = Vec::new();
@@ -169,11 +175,11 @@ fn write_pause(
         let entries = if committed == 1 { "entry is" } else { "entries are" };
         parts.push(format!("{committed} more {entries} committed"));
     }
-    match (count(Kind::Stand), wins) {
+    match (count(Kind::Campaign), wins) {
         (0, _) => {}
         (stands, 0) => {
             let times = words::count(stands as u64, "time");
-            parts.push(format!("nodes ask for an election {times}, and nobody wins"));
+            parts.push(format!("nodes campaign {times} without electing a leader"));
         }
         (_, 1) => parts.push("one more election is won".to_owned()),
         (_, wins) => parts.push(format!("{wins} more elections are won")),
@@ -183,7 +189,10 @@ fn write_pause(
     }
     let (took, parts) = (words::time(took), parts.join("; "));
     let rows = columns.map(|columns| (columns.gap(), columns.gap()));
-    add(text, &beside(rows, &format!("          …  {took} pass: {parts}"), columns));
+    add(
+        text,
+        &with_columns(rows, &format!("          …  during the next {took}, {parts}"), columns),
+    );
 }
 
 #[cfg(test)]
@@ -193,10 +202,10 @@ mod tests {
     #[test]
     fn what_one_does_several_do() {
         for (one, several) in [
-            ("drops entry 25 from its log", "drop entry 25 from their logs"),
+            ("truncates entry 25 from its log", "truncate entry 25 from their logs"),
             (
-                "hears no leader and asks who would elect it after term 1",
-                "hear no leader and ask who would elect them after term 1",
+                "sees term 2 and steps down as leader of term 1",
+                "see term 2 and step down as leader of term 1",
             ),
             ("has committed entry 2 of term 1", "have committed entry 2 of term 1"),
         ] {

@@ -13,9 +13,9 @@ use crate::{
     schedule::{Schedule, swarm},
 };
 
-struct Nobody;
+struct NoKeeper;
 
-impl Keeper for Nobody {
+impl Keeper for NoKeeper {
     fn keep(&mut self, _best: &Schedule) -> Result<(), crate::error::CliError> {
         Ok(())
     }
@@ -33,7 +33,8 @@ fn check(bug: Bug, seed: u64, expected: &Expect) {
     let same =
         SameFailure::new(&system, &options, failure.cause, failure.fingerprint, failure.event);
     let limits = Limits { jobs: 1, events: 1_000_000 };
-    let (small, _) = shrink(failure.schedule, &|one| same.tried(one), limits, &mut Nobody).unwrap();
+    let (small, _) =
+        shrink(failure.schedule, &|one| same.tried(one), limits, &mut NoKeeper).unwrap();
     let outcome = system.run(&small, &RunOptions { trace: true, ..options });
     expected.assert_eq(&lines::wrapped(&of_failure(&small, &outcome).unwrap(), lines::WIDTH));
 }
@@ -44,18 +45,18 @@ fn a_vote_that_is_forgotten() {
         Bug::VoteCleared,
         5,
         &expect![[r#"
-             369 ms  n1 stands for election in term 1
-             390 ms  n3 wins term 1 with the votes of n2 and itself
-             397 ms  n1 hears from n3 (term 1): entry 1
-             397 ms  n1 had voted for n1 in term 1, and now has voted for nobody
-             397 ms  n1 follows n3 in term 1
-             397 ms  n1 takes entry 1 of term 1 into its log
+                 369 ms  n1 starts an election in term 1
+                 390 ms  n3 wins term 1 with the votes of n2 and itself
+                 397 ms  n1 receives from n3 (term 1): entry 1
+                 397 ms  n1 had voted for n1 in term 1, and now has forgotten that vote
+                 397 ms  n1 follows n3 in term 1
+                 397 ms  n1 stores entry 1 of term 1 in its log
 
-        BROKEN: a node voted twice in one term.
-          Rule:  a node gives its vote to one candidate in a term and never forgets whom it gave it to
-                 (one-vote-per-term; thesis §3.4 and §3.8)
-          Seen:  n1 forgot its vote for n1 within term 1
-    "#]],
+            BROKEN: a node voted twice in one term.
+              Rule:  a node gives its vote to one candidate in a term and never forgets whom it gave it to
+                     (one-vote-per-term; thesis §3.4 and §3.8)
+              Seen:  n1 forgot its vote for n1 within term 1
+        "#]],
     );
 }
 
@@ -65,15 +66,15 @@ fn a_leader_that_counts_its_vote_too_early() {
         Bug::SelfVoteEarly,
         4,
         &expect![[r#"
-             233 ms  n1 comes to the end of a timeout
-             233 ms  n1 wins term 1 with its own vote alone, which is not on disk yet
-             233 ms  n1 writes entry 1 of term 1 to its log
+                 233 ms  n1 handles an expired timer
+                 233 ms  n1 wins term 1 with its own vote alone, which is not yet durable
+                 233 ms  n1 appends entry 1 of term 1 to its log
 
-        BROKEN: a node led without a majority of votes that are on disk.
-          Rule:  a leader needs the votes of a majority of the voters, and each of them on disk
-                 (leader-holds-durable-quorum; thesis §3.4 and §3.8)
-          Seen:  n1 leads term 1, but of 1 voter nobody ever held that vote durably
-    "#]],
+            BROKEN: a node led without a majority of votes that are on disk.
+              Rule:  a leader needs the votes of a majority of the voters, and each of them on disk
+                     (leader-holds-durable-quorum; thesis §3.4 and §3.8)
+              Seen:  n1 leads term 1, but of 1 voter nobody ever held that vote durably
+        "#]],
     );
 }
 
@@ -83,32 +84,30 @@ fn a_read_at_a_leader_that_was_deposed() {
         Bug::ReadWithoutRound,
         6,
         &expect![[r#"
-             391 ms  n2 wins term 1 with the votes of n1 and itself
-                  …  5.5 s pass: 11 more entries are committed
-              5.9 s  leader n2 writes entry 12 of term 1 to its log
-              5.9 s  leader n2 has committed entry 12 of term 1
-              6.0 s  client 3 writes 94 to key 3 (operation 15): answered by n2 as of entry 12
-              6.0 s  n1 and n3 have committed entry 12 of term 1
-              6.2 s  client 3 reads key 2 (operation 16): answered by n2 as of entry 12, where the key holds
-                     [76]
-              6.6 s  nothing passes between n1 and n2 and between n2 and n3 for 1.3 s
-              6.9 s  client 3 reads key 3 (operation 17): answered by n2 as of entry 12, where the key holds
-                     [94]
-              6.9 s  n1 wins term 2 with the votes of n3 and itself
-              7.4 s  leader n1 writes entry 21 of term 2 to its log
-              7.5 s  n3 takes entry 21 of term 2 into its log
-              7.5 s  n1 and n3 have committed entry 21 of term 2
-              7.5 s  client 3 deletes key 3 (operation 26): answered by n1 as of entry 21
-              7.5 s  client 3 reads key 2 (operation 27)
-              7.7 s  leader n1 comes to the end of a timeout
-              7.7 s  client 3 reads key 2 (operation 27): answered by n2 as of entry 12, where the key holds
-                     [76] (older than entry 21, of which a client knew before)
-              7.7 s  all faults end, and what is broken is mended
+                 391 ms  n2 wins term 1 with the votes of n1 and itself
+                      …  during the next 5.5 s, 11 more entries are committed
+                  5.9 s  leader n2 appends entry 12 of term 1 to its log
+                  5.9 s  leader n2 has committed entry 12 of term 1
+                  6.0 s  client 3 writes 94 to key 3 (operation 15): completed by n2 at log index 12
+                  6.0 s  n1 and n3 have committed entry 12 of term 1
+                  6.2 s  client 3 reads key 2 (operation 16): completed by n2 at log index 12, returning [76]
+                  6.6 s  the network drops all messages between n1 and n2 and between n2 and n3 for 1.3 s
+                  6.9 s  client 3 reads key 3 (operation 17): completed by n2 at log index 12, returning [94]
+                  6.9 s  n1 wins term 2 with the votes of n3 and itself
+                  7.4 s  leader n1 appends entry 21 of term 2 to its log
+                  7.5 s  n3 stores entry 21 of term 2 in its log
+                  7.5 s  n1 and n3 have committed entry 21 of term 2
+                  7.5 s  client 3 deletes key 3 (operation 26): completed by n1 at log index 21
+                  7.5 s  client 3 reads key 2 (operation 27)
+                  7.7 s  leader n1 handles an expired timer
+                  7.7 s  client 3 reads key 2 (operation 27): completed by n2 at log index 12, returning [76]
+                         (stale: a client had already seen index 21)
+                  7.7 s  fault injection stops and existing faults are healed
 
-        BROKEN: a read returned an old value.
-          Rule:  a read sees everything that was acknowledged to any client before it began
-                 (read-freshness; thesis §6.4)
-          Seen:  read 27 saw the state of index 12, but 21 was acknowledged before it began
-    "#]],
+            BROKEN: a read returned an old value.
+              Rule:  a read sees everything that was acknowledged to any client before it began
+                     (read-freshness; thesis §6.4)
+              Seen:  read 27 saw the state of index 12, but 21 was acknowledged before it began
+        "#]],
     );
 }

@@ -87,15 +87,15 @@ pub fn entries(first: u64, last: u64) -> String {
 #[must_use]
 pub fn message(kind: &str, first: u64, last: u64) -> String {
     match kind {
-        "pre-vote" => "question whether it could win an election".to_owned(),
-        "pre-vote-reply" => "answer whether it could win an election".to_owned(),
-        "request-vote" => "request for a vote".to_owned(),
-        "vote-reply" => "answer to its request for a vote".to_owned(),
+        "pre-vote" => "pre-vote request".to_owned(),
+        "pre-vote-reply" => "pre-vote response".to_owned(),
+        "request-vote" => "vote request".to_owned(),
+        "vote-reply" => "vote response".to_owned(),
         "append" if first > 0 => entries(first, last),
         "append" => "empty append".to_owned(),
         "append-reply" if last > 0 => format!("acknowledgement up to entry {last}"),
-        "append-reply" => "answer to an append".to_owned(),
-        "timeout-now" => "request to take over".to_owned(),
+        "append-reply" => "append response".to_owned(),
+        "timeout-now" => "TimeoutNow (leadership transfer)".to_owned(),
         other => other.replace('-', " "),
     }
 }
@@ -107,7 +107,7 @@ pub fn call(call: &Call) -> String {
         Call::Get { key } => format!("reads key {key}"),
         Call::Put { key, value } => format!("writes {value} to key {key}"),
         Call::Delete { key } => format!("deletes key {key}"),
-        Call::Cas { key, .. } => format!("compares and sets key {key}"),
+        Call::Cas { key, .. } => format!("runs compare-and-set on key {key}"),
         Call::Append { key, value } => format!("appends {value} to key {key}"),
     }
 }
@@ -116,19 +116,19 @@ pub fn call(call: &Call) -> String {
 #[must_use]
 pub fn reply(printed: &str) -> String {
     match printed {
-        "Value { value: None }" => ", where the key holds nothing".to_owned(),
-        "Swapped { ok: true }" => ", and set".to_owned(),
-        "Swapped { ok: false }" => ", which held another value".to_owned(),
+        "Value { value: None }" => ", returning no value".to_owned(),
+        "Swapped { ok: true }" => ", and the value was swapped".to_owned(),
+        "Swapped { ok: false }" => ", and the comparison failed".to_owned(),
         other => {
             match other.strip_prefix("Value { value: Some(").and_then(|v| v.strip_suffix(") }")) {
-                Some(value) => format!(", where the key holds {value}"),
+                Some(value) => format!(", returning {value}"),
                 None => String::new(),
             }
         }
     }
 }
 
-fn who(node: u64) -> String {
+fn node_or_leader(node: u64) -> String {
     if node == 0 { "the leader".to_owned() } else { format!("n{node}") }
 }
 
@@ -136,22 +136,23 @@ fn who(node: u64) -> String {
 #[must_use]
 pub fn fault(value: &Value) -> String {
     match Fault::deserialize(value) {
-        Ok(fault) => fault_in_words(&fault),
-        Err(_) => format!("something happens that this version does not know: {value}"),
+        Ok(fault) => describe_fault(&fault),
+        Err(_) => format!("a fault that this version cannot parse: {value}"),
     }
 }
 
-fn fault_in_words(fault: &Fault) -> String {
+fn describe_fault(fault: &Fault) -> String {
     match fault {
         Fault::Cut { links, for_ns, .. } if links.is_empty() => {
-            format!("whoever leads is cut off from all others for {}", time(*for_ns))
+            format!("the current leader is partitioned from all other nodes for {}", time(*for_ns))
         }
         Fault::Cut { links, for_ns, .. } => format!("{} for {}", cut(links), time(*for_ns)),
         Fault::Clog { from, to, for_ns, .. } => {
-            format!("messages from n{from} to n{to} are held back for {}", time(*for_ns))
+            format!("messages from n{from} to n{to} are delayed for up to {}", time(*for_ns))
         }
         Fault::Kill { node, down_ns, again_after_ns } => {
-            let again = if *again_after_ns > 0 { ", and once more after its start" } else { "" };
+            let again =
+                if *again_after_ns > 0 { ", and is killed again after it restarts" } else { "" };
             format!("n{node} is killed{}{again}", down(*down_ns))
         }
         Fault::PowerLoss { nodes: all, down_ns } => {
@@ -159,61 +160,79 @@ fn fault_in_words(fault: &Fault) -> String {
             let verb = if all.len() == 1 { "loses" } else { "lose" };
             format!("{} {verb} power{}", nodes(all), down(longest))
         }
-        Fault::Pause { node, for_ns } => format!("n{node} stands still for {}", time(*for_ns)),
+        Fault::Pause { node, for_ns } => format!("n{node} is paused for {}", time(*for_ns)),
         Fault::Operate { node, what } => {
-            format!("an operator asks {} to {}", who(*node), operation(what))
+            format!("an operator asks {} to {}", node_or_leader(*node), operation(what))
         }
         Fault::Relevel { node, level, .. } => {
             format!("n{node} is restarted with protocol level {level}")
         }
-        Fault::LoseDisk { node } => format!("the disk of n{node} is lost for good"),
+        Fault::LoseDisk { node } => format!("the disk of n{node} is permanently lost"),
         Fault::WipeRemoved { node } => {
             format!(
-                "if n{node} was removed, its disk is emptied, and it goes on under its old name"
+                "if n{node} has been removed from the cluster, its disk is wiped and it \
+                restarts with the same ID"
             )
         }
         Fault::LoseMajority { nodes: all, .. } => {
-            format!("{} are lost, and an operator has the others go on without them", nodes(all))
+            format!(
+                "the majority ({}) is lost, and an operator forces the survivors to continue \
+                 without it",
+                nodes(all)
+            )
         }
-        Fault::Poison {} => "the next command makes every machine fail".to_owned(),
+        Fault::Poison {} => "the next command makes every state machine fail".to_owned(),
         Fault::AtMoment { moment, node, strike, for_ns, .. } => {
             let node = if *node == 0 { "a node".to_owned() } else { format!("n{node}") };
-            format!("from now on, {}", armed(&node, *moment, *strike, *for_ns))
+            format!("from now on, {}", describe_trigger(&node, *moment, *strike, *for_ns))
         }
         Fault::Hang { node, what, for_ns } => {
             let what = match what {
                 Hanging::Disk => "disk",
                 Hanging::Machine => "state machine",
             };
-            let how_long =
-                if *for_ns == 0 { "for good".to_owned() } else { format!("for {}", time(*for_ns)) };
-            format!("the {what} of n{node} hangs without an error {how_long}")
+            let how_long = if *for_ns == 0 {
+                "permanently".to_owned()
+            } else {
+                format!("for {}", time(*for_ns))
+            };
+            format!("the {what} of n{node} hangs {how_long}, without reporting an error")
         }
         Fault::BreakMachine { node, .. } => {
             format!("the state machine of n{node} will fail at the next command")
         }
-        Fault::Unlike { node, how } => format!("n{node} is unlike the others: {}", oddity(how)),
+        Fault::Unlike { node, how } => {
+            format!("n{node} is configured differently: {}", describe_override(how))
+        }
         Fault::Upkeep { node, what } => {
-            format!("once all is mended, an operator asks {} to {}", who(*node), operation(what))
+            format!(
+                "after the faults are healed, an operator asks {} to {}",
+                node_or_leader(*node),
+                operation(what)
+            )
         }
-        Fault::SlowDisks { write_ns } => format!("every write takes {} or more", time(*write_ns)),
-        Fault::Chunks { bytes, .. } => format!("snapshots travel in chunks of {bytes} bytes"),
-        Fault::Strict { .. } => {
-            "once all is mended, the group is held to all it promises".to_owned()
+        Fault::SlowDisks { write_ns } => {
+            format!("every disk write takes at least {}", time(*write_ns))
         }
-        Fault::Unknown(value) => format!("something that this version does not know: {value}"),
+        Fault::Chunks { bytes, .. } => format!("snapshots are sent in chunks of {bytes} bytes"),
+        Fault::Strict { .. } => "strict checks are enabled for this run".to_owned(),
+        Fault::Unknown(value) => format!("a fault that this version does not support: {value}"),
     }
 }
 
 fn down(for_ns: Ns) -> String {
-    if for_ns == 0 { " and is back at once".to_owned() } else { format!(" for {}", time(for_ns)) }
+    if for_ns == 0 {
+        " and restarts immediately".to_owned()
+    } else {
+        format!(" for {}", time(for_ns))
+    }
 }
 
 /// Which links are cut; whole nodes are named if nothing passes between them.
 fn cut(links: &[(u64, u64)]) -> String {
     let one_way = |(from, to): &(u64, u64)| !links.contains(&(*to, *from));
     if links.len() > 8 {
-        return format!("the network is split ({} links are cut)", links.len());
+        return format!("the network is partitioned ({} links are down)", links.len());
     }
     let link = |&(from, to): &(u64, u64)| {
         if one_way(&(from, to)) {
@@ -222,46 +241,67 @@ fn cut(links: &[(u64, u64)]) -> String {
             (from < to).then(|| format!("between n{from} and n{to}"))
         }
     };
-    format!("nothing passes {}", listed(&links.iter().filter_map(link).collect::<Vec<_>>()))
+    format!(
+        "the network drops all messages {}",
+        listed(&links.iter().filter_map(link).collect::<Vec<_>>())
+    )
 }
 
-fn armed(node: &str, moment: Moment, strike: Strike, for_ns: Ns) -> String {
+fn describe_trigger(node: &str, moment: Moment, strike: Strike, for_ns: Ns) -> String {
     let moment = match moment {
         Moment::Elected => "is elected",
-        Moment::ChangeWritten => "writes a change of members",
+        Moment::ChangeWritten => "writes a membership change",
         Moment::OperationAccepted => "accepts an operator's request",
         Moment::ProposalAccepted => "accepts a command",
-        Moment::VoteWritten => "writes its vote for another",
-        Moment::TailCut => "cuts its log",
-        Moment::SnapshotWritten => "writes a snapshot in place of its log",
-        Moment::InstallBegun => "hands a snapshot to its machine",
+        Moment::VoteWritten => "writes its vote for another node",
+        Moment::TailCut => "truncates its log",
+        Moment::SnapshotWritten => "replaces its log with a snapshot",
+        Moment::InstallBegun => "starts to install a snapshot",
     };
-    let strike = match strike {
+    let duration = match strike {
+        Strike::Kill | Strike::PowerLoss | Strike::PowerLossOfAll => down(for_ns),
+        _ if for_ns == 0 => String::new(),
+        _ => format!(" for {}", time(for_ns)),
+    };
+    let outcome = match strike {
         Strike::Kill => "it is killed",
         Strike::PowerLoss => "it loses power",
         Strike::PowerLossOfAll => "all nodes lose power",
-        Strike::CutOff => "it is cut off",
-        Strike::OldMessages => "it hears old messages again",
-        Strike::Rush => "clients rush to it",
+        Strike::CutOff => "it is partitioned",
+        Strike::OldMessages => "it receives old messages again",
+        Strike::Rush => "all clients send it requests without pausing",
     };
-    format!("the first time {node} {moment} {strike}{}", down(for_ns))
+    format!("the first time {node} {moment}, {outcome}{duration}")
 }
 
-fn oddity(how: &Oddity) -> String {
+fn describe_override(how: &Oddity) -> String {
     match how {
-        Oddity::Smaller { by } => format!("its limits are {by} times smaller"),
-        Oddity::Timeouts { percent } => format!("its own options name timeouts of {percent} %"),
-        Oddity::DurableMachine => "its state machine outlives its process".to_owned(),
-        Oddity::KeepsAll => "its store never drops anything".to_owned(),
-        Oddity::SmallStore { bytes } => format!("its store has room for {bytes} bytes"),
-        Oddity::LogBytes(LogBytes { keep, retained, .. }) => format!(
-            "it keeps {keep} bytes of log below a snapshot, and {retained} for members that lag"
-        ),
-        Oddity::TellsNoLabel => "its driver does not tell the last entry's label".to_owned(),
-        Oddity::ForgetsMarks => "its driver forgets to look up the log markers".to_owned(),
-        Oddity::FailsInstalls => "it installs each snapshot at the second attempt".to_owned(),
-        Oddity::Tuned(_) => "it has options of its own".to_owned(),
-        Oddity::ComesUnannounced => "it starts with a new disk before anybody is told".to_owned(),
+        Oddity::Smaller { by } => format!("its size limits are {by} times smaller"),
+        Oddity::Timeouts { percent } => {
+            format!("its local timeouts are {percent} % of the cluster's")
+        }
+        Oddity::DurableMachine => "its state machine is durable and survives restarts".to_owned(),
+        Oddity::KeepsAll => "its storage never compacts the log".to_owned(),
+        Oddity::SmallStore { bytes } => format!("its storage holds at most {bytes} bytes"),
+        Oddity::LogBytes(LogBytes { keep, retained, .. }) => {
+            format!(
+                "it keeps {keep} bytes of log before a snapshot, and {retained} bytes for \
+                lagging members"
+            )
+        }
+        Oddity::TellsNoLabel => {
+            "its driver does not report the label of the last entry at startup".to_owned()
+        }
+        Oddity::ForgetsMarks => {
+            "its driver does not look up configuration and settings entries at startup".to_owned()
+        }
+        Oddity::FailsInstalls => "each snapshot installation fails on the first attempt".to_owned(),
+        Oddity::Tuned(_) => "it overrides some node options".to_owned(),
+        Oddity::ComesUnannounced => {
+            "if it loses its disk, it restarts with an empty disk before it is removed from the \
+             cluster"
+                .to_owned()
+        }
     }
 }
 
@@ -269,50 +309,60 @@ fn oddity(how: &Oddity) -> String {
 #[must_use]
 pub fn operation(what: &Operation) -> String {
     let on = |on: bool| if on { "on" } else { "off" };
-    let data = |witness: &bool| if *witness { " without data" } else { "" };
+    let data = |witness: &bool| if *witness { " (a witness, without data)" } else { "" };
     match what {
         Operation::AddLearner { member, witness } => {
-            format!("add n{member} as a member without a vote{}", data(witness))
+            format!("add n{member} as a learner{}", data(witness))
         }
         Operation::AddVoter { member, witness, .. } => {
             format!("add n{member} as a voter{}", data(witness))
         }
-        Operation::Promote { member } => format!("let n{member} vote once it has caught up"),
-        Operation::PromoteNow { member } => format!("let n{member} vote at once"),
-        Operation::Demote { member } => format!("take the vote of n{member} away"),
+        Operation::Promote { member } => {
+            format!("promote n{member} to voter once it has caught up")
+        }
+        Operation::PromoteNow { member } => format!("promote n{member} to voter immediately"),
+        Operation::Demote { member } => format!("demote n{member} to learner"),
         Operation::Remove { member } => format!("remove n{member}"),
-        Operation::ToWitness { member } => format!("make n{member} a voter without data"),
+        Operation::ToWitness { member } => {
+            format!("make n{member} a witness (a voter without data)")
+        }
         Operation::ReplaceVoters { voters, .. } => format!("make {} the voters", nodes(voters)),
         Operation::LeaveJoint => "leave the joint configuration".to_owned(),
-        Operation::Refresh => "write the configuration once more".to_owned(),
+        Operation::Refresh => "append the current configuration again".to_owned(),
         Operation::Settings { election_percent, lease } => {
-            format!("set election timeouts to {election_percent} %, and leases {}", on(*lease))
+            format!("set election timeouts to {election_percent} % and turn leases {}", on(*lease))
         }
-        Operation::Transfer { to: 0, .. } => "hand the lead to anybody".to_owned(),
-        Operation::Transfer { to, .. } => format!("hand the lead to n{to}"),
-        Operation::CancelTransfer => "keep the lead after all".to_owned(),
-        Operation::Campaign { .. } => "stand for election now".to_owned(),
+        Operation::Transfer { to: 0, .. } => "transfer leadership to any voter".to_owned(),
+        Operation::Transfer { to, .. } => format!("transfer leadership to n{to}"),
+        Operation::CancelTransfer => "cancel the leadership transfer".to_owned(),
+        Operation::Campaign { .. } => "start an election".to_owned(),
         Operation::StepDown => "step down".to_owned(),
-        Operation::ForgetLeader => "follow nobody".to_owned(),
+        Operation::ForgetLeader => "forget the current leader".to_owned(),
         Operation::Eligibility { priority, can_lead } => {
-            let may = if *can_lead { "may" } else { "may not" };
-            format!("take election priority {priority}; it {may} lead")
+            let eligible = if *can_lead { "eligible" } else { "ineligible" };
+            format!("set its election priority to {priority} and become {eligible} as leader")
         }
         Operation::Lease { on: lease } => format!("switch leases {}", on(*lease)),
-        Operation::Conditional { what, .. } => format!("{}, on a condition", operation(what)),
-        Operation::TakeSnapshot => "take a snapshot".to_owned(),
-        Operation::SkipEntry => "pass over the entry at which machines fail".to_owned(),
-        Operation::Capacity { level: 0 } => "take nothing more: its store is full".to_owned(),
-        Operation::Capacity { level: 1 } => {
-            "take changes of members only: its store is nearly full".to_owned()
+        Operation::Conditional { what, .. } => {
+            format!("{} (as a conditional change)", operation(what))
         }
-        Operation::Capacity { .. } => "take everything again: its store has room".to_owned(),
-        Operation::Unreachable { peer: 0 } => "give up peers that cannot be reached".to_owned(),
-        Operation::Unreachable { peer } => format!("take n{peer} for unreachable"),
-        Operation::FailWrite => "bear that its next write fails".to_owned(),
-        Operation::Disable { off: true } => "go out of service".to_owned(),
-        Operation::Disable { off: false } => "come back into service".to_owned(),
-        Operation::Shutdown => "shut down in good order".to_owned(),
+        Operation::TakeSnapshot => "take a snapshot".to_owned(),
+        Operation::SkipEntry => "skip the entry that makes state machines fail".to_owned(),
+        Operation::Capacity { level: 0 } => {
+            "reject all writes because its storage is full".to_owned()
+        }
+        Operation::Capacity { level: 1 } => {
+            "accept only membership changes because its storage is nearly full".to_owned()
+        }
+        Operation::Capacity { .. } => {
+            "accept all writes again because its storage has free space".to_owned()
+        }
+        Operation::Unreachable { peer: 0 } => "mark peers as unreachable".to_owned(),
+        Operation::Unreachable { peer } => format!("mark n{peer} as unreachable"),
+        Operation::FailWrite => "simulate a failure of its next disk write".to_owned(),
+        Operation::Disable { off: true } => "disable itself".to_owned(),
+        Operation::Disable { off: false } => "enable itself again".to_owned(),
+        Operation::Shutdown => "shut down gracefully".to_owned(),
     }
 }
 
@@ -331,7 +381,7 @@ mod tests {
     fn a_cut_says_which_way() {
         assert_eq!(
             cut(&[(1, 2), (2, 1), (1, 3)]),
-            "nothing passes between n1 and n2 and from n1 to n3"
+            "the network drops all messages between n1 and n2 and from n1 to n3"
         );
     }
 }

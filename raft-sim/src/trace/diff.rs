@@ -33,12 +33,17 @@ pub struct Divergence {
 impl fmt::Display for Divergence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { event, t, node, ev, field, left, right } = self;
-        let or_nothing = |text: &str| if text.is_empty() { "nothing" } else { text }.to_owned();
+        let or_absent = |text: &str| if text.is_empty() { "absent" } else { text }.to_owned();
         write!(f, "event {event} ({ev} at node {node}, {t} ns): ")?;
         if field == "d" {
-            write!(f, "visible state differs (digest {left} against {right})")
+            write!(f, "the state digest is {left} in the first run and {right} in the second")
+        } else if field == "end" {
+            let (ended, other) =
+                if left.is_empty() { ("first", "second") } else { ("second", "first") };
+            write!(f, "the {ended} run has ended, but the {other} continues")
         } else {
-            write!(f, "field {field} is {} against {}", or_nothing(left), or_nothing(right))
+            let (left, right) = (or_absent(left), or_absent(right));
+            write!(f, "field {field} is {left} in the first run and {right} in the second")
         }
     }
 }
@@ -145,34 +150,37 @@ mod tests {
         let base =
             vec![line(0, &json!({"term": 1}), 1), line(1, &json!({"view": {"log": [1, 2]}}), 2)];
         assert_eq!(lines_divergence(&base, &base), None);
-        let told = |change: &dyn Fn(&mut Vec<Line>)| {
+        let describe = |change: &dyn Fn(&mut Vec<Line>)| {
             let mut other = base.clone();
             change(&mut other);
             lines_divergence(&base, &other).unwrap().to_string()
         };
         assert_eq!(
-            told(&|l| l[0].t = 1),
-            "event 0 (deliver at node 1, 0 ns): field t is 0 against 1"
+            describe(&|l| l[0].t = 1),
+            "event 0 (deliver at node 1, 0 ns): field t is 0 in the first run and 1 in the second"
         );
         assert_eq!(
-            told(&|l| {
+            describe(&|l| {
                 l[1].rest.insert("view".to_owned(), json!({"log": [1, 3]}));
             }),
-            "event 1 (deliver at node 1, 10 ns): field view.log[1] is 2 against 3"
+            "event 1 (deliver at node 1, 10 ns): field view.log[1] is 2 in the first run and 3 \
+             in the second"
         );
         assert_eq!(
-            told(&|l| {
+            describe(&|l| {
                 l[1].rest.insert("x".to_owned(), json!(5));
             }),
-            "event 1 (deliver at node 1, 10 ns): field x is nothing against 5"
+            "event 1 (deliver at node 1, 10 ns): field x is absent in the first run and 5 in the \
+             second"
         );
         assert_eq!(
-            told(&|l| l[1].d = "00".to_owned()),
-            "event 1 (deliver at node 1, 10 ns): visible state differs (digest 0000000000000002 against 00)"
+            describe(&|l| l[1].d = "00".to_owned()),
+            "event 1 (deliver at node 1, 10 ns): the state digest is 0000000000000002 in the \
+             first run and 00 in the second"
         );
         assert_eq!(
-            told(&|l| drop(l.pop())),
-            "event 1 (deliver at node 1, 10 ns): field end is more events against nothing"
+            describe(&|l| drop(l.pop())),
+            "event 1 (deliver at node 1, 10 ns): the second run has ended, but the first continues"
         );
     }
 }

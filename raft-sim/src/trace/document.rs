@@ -31,7 +31,7 @@ pub const PLAN_VERSION: u32 = 1;
 /// Says what is wrong and where; nothing is repaired.
 pub fn read_plan(text: &[u8]) -> Result<PlanFile, ReadError> {
     let (plan, raw): (Plan, Value) = parse("plan", text, PLAN_VERSION)?;
-    plan.check().map_err(|error| impossible("plan", text, error))?;
+    plan.check().map_err(|error| locate_error("plan", text, error))?;
     let typed = plan_value(&plan);
     Ok(PlanFile { kept: Kept::between(&raw, &typed), plan })
 }
@@ -51,7 +51,7 @@ pub fn write_plan(file: &PlanFile) -> String {
 pub fn read_schedule(text: &[u8]) -> Result<Schedule, ReadError> {
     let (mut schedule, raw): (Schedule, Value) = parse("schedule", text, Schedule::VERSION)?;
     schedule.unknown.shift_remove("format");
-    schedule.check().map_err(|error| impossible("schedule", text, error))?;
+    schedule.check().map_err(|error| locate_error("schedule", text, error))?;
     schedule.kept = Kept::between(&raw, &bare_schedule_value(&schedule));
     Ok(schedule)
 }
@@ -97,7 +97,11 @@ pub fn schedule_value(schedule: &Schedule) -> Value {
 pub(crate) fn schedule_of_value(raw: &Value) -> Result<Schedule, String> {
     let mut schedule: Schedule = typed(raw)?;
     if schedule.version != Schedule::VERSION {
-        return Err(format!("schedule version {}", schedule.version));
+        return Err(format!(
+            "the schedule has version {}, but this release reads version {}",
+            schedule.version,
+            Schedule::VERSION
+        ));
     }
     schedule.unknown.shift_remove("format");
     schedule.check().map_err(|error| error.to_string())?;
@@ -106,15 +110,15 @@ pub(crate) fn schedule_of_value(raw: &Value) -> Result<Schedule, String> {
 }
 
 fn bare_schedule_value(schedule: &Schedule) -> Value {
-    headed("schedule", None, serde_json::to_value(schedule).unwrap_or_default())
+    with_header("schedule", None, serde_json::to_value(schedule).unwrap_or_default())
 }
 
 fn plan_value(plan: &Plan) -> Value {
-    headed("plan", Some(PLAN_VERSION), serde_json::to_value(plan).unwrap_or_default())
+    with_header("plan", Some(PLAN_VERSION), serde_json::to_value(plan).unwrap_or_default())
 }
 
 /// Puts the header fields first.
-fn headed(artefact: &str, version: Option<u32>, body: Value) -> Value {
+fn with_header(artefact: &str, version: Option<u32>, body: Value) -> Value {
     let mut fields = Map::new();
     fields.insert("format".to_owned(), format_name(artefact).into());
     if let Some(version) = version {
@@ -131,14 +135,14 @@ fn parse<T: DeserializeOwned>(
     text: &[u8],
     known: u32,
 ) -> Result<(T, Value), ReadError> {
-    let refuse = |line: usize, byte: u64, problem| ReadError {
+    let error_at = |line: usize, byte: u64, problem| ReadError {
         artefact,
         line: line.max(1) as u64,
         byte,
         problem,
     };
     if text.trim_ascii().is_empty() {
-        return Err(refuse(1, 0, Problem::Empty));
+        return Err(error_at(1, 0, Problem::Empty));
     }
     let raw: Value = serde_json::from_slice(text).map_err(|error| {
         let byte = offset(text, error.line(), error.column());
@@ -149,12 +153,12 @@ fn parse<T: DeserializeOwned>(
         } else {
             Problem::Syntax { message: error.to_string() }
         };
-        refuse(error.line(), byte, problem)
+        error_at(error.line(), byte, problem)
     })?;
-    check_header(&raw, artefact, known, text).map_err(|problem| refuse(1, 0, problem))?;
+    check_header(&raw, artefact, known, text).map_err(|problem| error_at(1, 0, problem))?;
     let typed = serde_json::from_slice(text).map_err(|error| {
         let byte = offset(text, error.line(), error.column());
-        refuse(error.line(), byte, Problem::Syntax { message: error.to_string() })
+        error_at(error.line(), byte, Problem::Syntax { message: error.to_string() })
     })?;
     Ok((typed, raw))
 }
@@ -181,7 +185,7 @@ pub(crate) fn check_header(
 }
 
 /// Where a field stands: its line is found by the last name of its path, best effort.
-fn impossible(artefact: &'static str, text: &[u8], error: Impossible) -> ReadError {
+fn locate_error(artefact: &'static str, text: &[u8], error: Impossible) -> ReadError {
     let name = error.field.rsplit('.').next().unwrap_or_default();
     let name = name.split('[').next().unwrap_or_default();
     let quoted = format!("\"{name}\"");
@@ -211,12 +215,12 @@ fn impossible(artefact: &'static str, text: &[u8], error: Impossible) -> ReadErr
 /// JSON text with one field a line down to two levels, and one list item a line.
 fn layout(value: &Value) -> String {
     let mut text = String::new();
-    lay(&mut text, value, 0);
+    write_value(&mut text, value, 0);
     text.push('\n');
     text
 }
 
-fn lay(text: &mut String, value: &Value, depth: usize) {
+fn write_value(text: &mut String, value: &Value, depth: usize) {
     let indent = |text: &mut String, depth: usize| {
         text.push('\n');
         text.extend(core::iter::repeat_n("  ", depth));
@@ -231,7 +235,7 @@ fn lay(text: &mut String, value: &Value, depth: usize) {
                 indent(text, depth + 1);
                 text.push_str(&Value::from(name.as_str()).to_string());
                 text.push_str(": ");
-                lay(text, value, depth + 1);
+                write_value(text, value, depth + 1);
             }
             indent(text, depth);
             text.push('}');
@@ -330,7 +334,7 @@ mod tests {
     fn what_is_wrong_is_said_with_its_place() {
         let good = write_schedule(&drawn());
         let say = |text: &str| read_schedule(text.as_bytes()).unwrap_err().to_string();
-        assert_eq!(say(""), "not a readable schedule: line 1, byte 0: the file is empty");
+        assert_eq!(say(""), "invalid schedule: line 1, byte 0: the file is empty");
         assert!(
             say("hello")
                 .contains("line 1, byte 0: no raft-sim header; the file begins with \"hello\"")
@@ -348,7 +352,7 @@ mod tests {
         let cut = &good[..good.len() / 2];
         let lines = cut.lines().count();
         assert!(say(cut).contains(&format!("line {lines}, byte")), "{}", say(cut));
-        assert!(say(cut).contains("cut short"), "{}", say(cut));
+        assert!(say(cut).contains("the file is truncated"), "{}", say(cut));
         let comment = good.replacen("\"system\"", "// no comments\n  \"system\"", 1);
         assert!(say(&comment).contains("line 4, byte"), "{}", say(&comment));
         let twice = good.replacen("\"system\"", "\"heal_at_ns\": 5,\n  \"system\"", 1);

@@ -69,7 +69,7 @@ pub enum Problem {
 
 impl fmt::Display for ReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "not a readable {}: line {}, byte {}: ", self.artefact, self.line, self.byte)?;
+        write!(f, "invalid {}: line {}, byte {}: ", self.artefact, self.line, self.byte)?;
         match &self.problem {
             Problem::Empty => write!(f, "the file is empty"),
             Problem::Foreign { found } => {
@@ -81,12 +81,16 @@ impl fmt::Display for ReadError {
             Problem::Version { found, known } => write!(
                 f,
                 "format version {found}, but this release reads version {known}; use the release \
-                 that wrote it, or make it again from its seed or schedule"
+                 that wrote it, or regenerate the file from its seed or schedule"
             ),
             Problem::Syntax { message } => f.write_str(message),
-            Problem::Truncated { missing } => write!(f, "cut short: {missing}"),
+            Problem::Truncated { missing } => write!(f, "the file is truncated: {missing}"),
             Problem::Checksum { stated, computed } => {
-                write!(f, "corrupted: the line states checksum {stated} but has {computed}")
+                write!(
+                    f,
+                    "the line is corrupt: its stored checksum is {stated}, but the computed \
+                     checksum is {computed}"
+                )
             }
             Problem::Value { field, message } => write!(f, "{field}: {message}"),
         }

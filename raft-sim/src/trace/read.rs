@@ -20,18 +20,18 @@ use crate::{
 
 /// Where the reader is.
 #[derive(Clone, Copy)]
-struct Place {
+struct Position {
     line: u64,
     byte: u64,
 }
 
-impl Place {
-    fn refuse(self, problem: Problem) -> ReadError {
+impl Position {
+    fn error_at(self, problem: Problem) -> ReadError {
         ReadError { artefact: "trace", line: self.line, byte: self.byte, problem }
     }
 
     fn value(self, field: &str, message: impl Into<String>) -> ReadError {
-        self.refuse(Problem::Value { field: field.to_owned(), message: message.into() })
+        self.error_at(Problem::Value { field: field.to_owned(), message: message.into() })
     }
 }
 
@@ -40,12 +40,12 @@ impl Place {
 /// # Errors
 /// Says what is wrong in which line and byte; nothing is repaired.
 pub fn read_trace(bytes: &[u8]) -> Result<Trace, ReadError> {
-    let start = Place { line: 1, byte: 0 };
+    let start = Position { line: 1, byte: 0 };
     if bytes.is_empty() {
-        return Err(start.refuse(Problem::Empty));
+        return Err(start.error_at(Problem::Empty));
     }
     if bytes.first() != Some(&b'{') {
-        return Err(start.refuse(Problem::Foreign { found: beginning(bytes) }));
+        return Err(start.error_at(Problem::Foreign { found: beginning(bytes) }));
     }
     let mut header = None;
     let mut lines: Vec<Line> = Vec::new();
@@ -58,7 +58,7 @@ pub fn read_trace(bytes: &[u8]) -> Result<Trace, ReadError> {
         }
         let text = core::str::from_utf8(raw).map_err(|error| {
             let byte = place.byte + error.valid_up_to() as u64;
-            Place { byte, ..place }.refuse(Problem::Syntax { message: "not UTF-8".to_owned() })
+            Position { byte, ..place }.error_at(Problem::Syntax { message: "not UTF-8".to_owned() })
         })?;
         let Some(text) = text.strip_suffix('\n') else {
             // Unless the whole is foreign, a line without an end was cut.
@@ -66,8 +66,8 @@ pub fn read_trace(bytes: &[u8]) -> Result<Trace, ReadError> {
                 read_header(text, place, bytes)?;
             }
             let byte = place.byte + text.len() as u64;
-            let missing = "the last line has no end".to_owned();
-            return Err(Place { byte, ..place }.refuse(Problem::Truncated { missing }));
+            let missing = "the last line does not end with a newline".to_owned();
+            return Err(Position { byte, ..place }.error_at(Problem::Truncated { missing }));
         };
         let read = if header.is_none() {
             header = Some(read_header(text, place, bytes)?);
@@ -83,9 +83,9 @@ pub fn read_trace(bytes: &[u8]) -> Result<Trace, ReadError> {
         let summed = split_checksum(text).is_some();
         if *all_summed.get_or_insert(summed) != summed {
             let bare = if summed { start } else { place };
-            return Err(bare.value("c", "this line has no checksum, others have"));
+            return Err(bare.value("c", "this line has no checksum, although other lines do"));
         }
-        place = Place { line: place.line + 1, byte: place.byte + raw.len() as u64 };
+        place = Position { line: place.line + 1, byte: place.byte + raw.len() as u64 };
     }
     match (header, footer) {
         (Some(header), Some(footer)) => Ok(Trace { header, lines, footer }),
@@ -94,7 +94,7 @@ pub fn read_trace(bytes: &[u8]) -> Result<Trace, ReadError> {
                 Some(line) => format!("no footer after event {}", line.i),
                 None => "no events and no footer".to_owned(),
             };
-            Err(place.refuse(Problem::Truncated { missing }))
+            Err(place.error_at(Problem::Truncated { missing }))
         }
     }
 }
@@ -104,13 +104,13 @@ fn is_footer(text: &str) -> bool {
     text.starts_with("{\"end\":")
 }
 
-fn read_header(text: &str, place: Place, bytes: &[u8]) -> Result<Header, ReadError> {
+fn read_header(text: &str, place: Position, bytes: &[u8]) -> Result<Header, ReadError> {
     // Version and format come before the checksum: another version may have another checksum.
     let raw: Value = json(text, place)?;
-    check_header(&raw, "trace", TRACE_VERSION, bytes).map_err(|problem| place.refuse(problem))?;
+    check_header(&raw, "trace", TRACE_VERSION, bytes).map_err(|problem| place.error_at(problem))?;
     verify(text, place)?;
     let Value::Object(mut fields) = raw else {
-        return Err(place.refuse(Problem::Foreign { found: beginning(bytes) }));
+        return Err(place.error_at(Problem::Foreign { found: beginning(bytes) }));
     };
     for known in ["format", "version", "c"] {
         fields.shift_remove(known);
@@ -123,27 +123,29 @@ fn read_header(text: &str, place: Place, bytes: &[u8]) -> Result<Header, ReadErr
     let stated: Option<String> = optional(&mut fields, "schedule_hash", place)?;
     let schedule = match fields.shift_remove("schedule") {
         None if scope == Scope::Cluster => {
-            return Err(place.value("schedule", "a trace of a cluster has none"));
+            return Err(place.value("schedule", "missing, but required in a trace of a cluster"));
         }
         None => None,
         Some(raw) => {
             let computed = crate::digest::hex(value_hash(&raw));
             if stated.as_ref() != Some(&computed) {
-                let message = format!("the schedule's hash is {computed}, not {stated:?}");
+                let stated = stated.as_deref().unwrap_or("no hash");
+                let message =
+                    format!("the schedule's hash is {computed}, but the header has {stated}");
                 return Err(place.value("schedule_hash", message));
             }
             Some(schedule_of_value(&raw).map_err(|message| place.value("schedule", message))?)
         }
     };
     if scope == Scope::Node && start.is_none() {
-        return Err(place.value("start", "a trace of a node has none"));
+        return Err(place.value("start", "missing, but required in a trace of a node"));
     }
     Ok(Header { scope, system, token, flags, schedule, start, unknown: fields })
 }
 
 fn read_line(
     text: &str,
-    place: Place,
+    place: Position,
     scope: Scope,
     before: Option<&Line>,
 ) -> Result<Line, ReadError> {
@@ -158,18 +160,20 @@ fn read_line(
             return Err(place.value("i", format!("event {} follows event {}", line.i, before.i)));
         }
         if scope == Scope::Cluster && line.t < before.t {
-            return Err(place.value("t", format!("time runs back from {} to {}", before.t, line.t)));
+            return Err(
+                place.value("t", format!("time goes backwards from {} to {} ns", before.t, line.t))
+            );
         }
     }
     Ok(line)
 }
 
-fn read_footer(text: &str, place: Place, lines: &[Line]) -> Result<Footer, ReadError> {
+fn read_footer(text: &str, place: Position, lines: &[Line]) -> Result<Footer, ReadError> {
     verify(text, place)?;
     let mut footer: Footer = json(text, place)?;
     footer.unknown.shift_remove("c");
     if footer.end != "trace" {
-        return Err(place.value("end", format!("{:?} instead of \"trace\"", footer.end)));
+        return Err(place.value("end", format!("found {:?}, expected \"trace\"", footer.end)));
     }
     for digest in footer.checkpoints.iter().chain([&footer.digest]) {
         if unhex(digest).is_none() {
@@ -179,13 +183,17 @@ fn read_footer(text: &str, place: Place, lines: &[Line]) -> Result<Footer, ReadE
         }
     }
     if footer.lines != lines.len() as u64 {
-        let message = format!("{} stated, {} found: lines are missing", footer.lines, lines.len());
+        let message =
+            format!("the footer counts {} lines, but the file has {}", footer.lines, lines.len());
         return Err(place.value("lines", message));
     }
     if let Some(last) = lines.last()
         && last.i >= footer.events
     {
-        let message = format!("{} stated, but the last line is event {}", footer.events, last.i);
+        let message = format!(
+            "the footer counts {} events, but the last line is event {}",
+            footer.events, last.i
+        );
         return Err(place.value("events", message));
     }
     Ok(footer)
@@ -199,7 +207,7 @@ fn split_checksum(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Compares a line with its checksum. A line without one, from another writer, passes.
-fn verify(text: &str, place: Place) -> Result<(), ReadError> {
+fn verify(text: &str, place: Position) -> Result<(), ReadError> {
     let Some((body, stated)) = split_checksum(text) else { return Ok(()) };
     let computed = checksum(&format!("{body}}}"));
     if computed == stated {
@@ -207,28 +215,28 @@ fn verify(text: &str, place: Place) -> Result<(), ReadError> {
     }
     // Broken JSON says more exactly where it broke.
     json::<Value>(text, place)?;
-    Err(place.refuse(Problem::Checksum { stated: stated.to_owned(), computed }))
+    Err(place.error_at(Problem::Checksum { stated: stated.to_owned(), computed }))
 }
 
-fn json<T: DeserializeOwned>(text: &str, place: Place) -> Result<T, ReadError> {
+fn json<T: DeserializeOwned>(text: &str, place: Position) -> Result<T, ReadError> {
     serde_json::from_slice(text.as_bytes()).map_err(|error| {
         let byte = place.byte + error.column().saturating_sub(1) as u64;
-        Place { byte, ..place }.refuse(Problem::Syntax { message: error.to_string() })
+        Position { byte, ..place }.error_at(Problem::Syntax { message: error.to_string() })
     })
 }
 
 fn field<T: DeserializeOwned>(
     fields: &mut Map<String, Value>,
     name: &str,
-    place: Place,
+    place: Position,
 ) -> Result<T, ReadError> {
-    optional(fields, name, place)?.ok_or_else(|| place.value(name, "the header has none"))
+    optional(fields, name, place)?.ok_or_else(|| place.value(name, "missing from the header"))
 }
 
 fn optional<T: DeserializeOwned>(
     fields: &mut Map<String, Value>,
     name: &str,
-    place: Place,
+    place: Position,
 ) -> Result<Option<T>, ReadError> {
     fields
         .shift_remove(name)

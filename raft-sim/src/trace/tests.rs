@@ -160,20 +160,21 @@ fn every_cut_is_noticed() {
     assert_eq!(
         refused(body.as_bytes()),
         format!(
-            "not a readable trace: line 14, byte {}: cut short: no footer after event 11",
+            "invalid trace: line 14, byte {}: the file is truncated: no footer after event 11",
             body.len()
         )
     );
     let without_one: String =
         text.lines().enumerate().filter(|(i, _)| *i != 5).map(|(_, l)| format!("{l}\n")).collect();
     assert!(
-        refused(without_one.as_bytes()).contains("lines: 12 stated, 11 found: lines are missing")
+        refused(without_one.as_bytes())
+            .contains("lines: the footer counts 12 lines, but the file has 11")
     );
 }
 
 #[test]
 fn foreign_and_newer_files_are_named() {
-    assert_eq!(refused(b""), "not a readable trace: line 1, byte 0: the file is empty");
+    assert_eq!(refused(b""), "invalid trace: line 1, byte 0: the file is empty");
     assert!(refused(b"PK\x03\x04").contains("no raft-sim header; the file begins with \"PK"));
     assert!(refused(b"{\"hello\":1}\n").contains("no raft-sim header"));
     assert!(

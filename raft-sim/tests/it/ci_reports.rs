@@ -37,7 +37,9 @@ fn github_actions_is_told_without_being_asked() {
     };
     let ran = tell("");
     let [error] = &commands(&ran.out)[..] else { panic!("{ran:?}") };
-    assert!(error.starts_with("::error title=raft-sim%3A ") && error.contains("%0Ago on with: "));
+    assert!(
+        error.starts_with("::error title=raft-sim%3A ") && error.contains("%0Areproduce with: ")
+    );
     assert_eq!(commands(&ran.err), [""; 0]);
     let summary = fs::read_to_string(folder.path().join("summary.md")).unwrap();
     assert!(summary.starts_with("of the step before\n### naive&#43;half-is-majority: violation"));

@@ -17,7 +17,19 @@ const BUGGY: &str = "naive+half-is-majority";
 fn what_a_system_may_not_take_is_told_as_asked_for() {
     let folder = tempfile::tempdir().unwrap();
     let ran = run(folder.path(), "fuzz --system naive --profile smoke --runs 3");
-    assert!(ran.out.contains("\n  Asked for  ") && !ran.out.contains("Operators"), "{ran:?}");
+    assert!(ran.out.contains("\n  Requested  ") && !ran.out.contains("Operators"), "{ran:?}");
+}
+
+#[test]
+fn the_summary_counts_only_the_rules_that_were_checked() {
+    let folder = tempfile::tempdir().unwrap();
+    let ran = run(folder.path(), "fuzz --system naive --profile smoke --runs 3 --json");
+    let report = ran.json();
+    let rules = at(&report, "/oracles").as_object().unwrap();
+    let checked = rules.values().filter(|rule| rule["checks"] != 0).count();
+    assert!(checked < rules.len(), "the naive Raft has no sessions or watches");
+    let expected = format!("{checked} of {} rules at least once", rules.len());
+    assert!(ran.err.contains(&expected), "{ran:?}");
 }
 
 #[test]

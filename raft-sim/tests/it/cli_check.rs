@@ -186,10 +186,10 @@ fn a_violation_is_explained_on_the_terminal_and_as_a_page() {
     assert_eq!(ran.code, Some(1), "{ran:?}");
     for said in [
         "NOT LINEARIZABLE",
-        "2 operations are enough (none can be left out)",
+        "2 operations show the violation (none can be removed)",
         "line      1 |",
-        "longest legal order: line 1",
-        "then line 3 is impossible: it held 1",
+        "longest valid order: line 1",
+        "as the next operation, line 3 is impossible: it held 1",
     ] {
         assert!(ran.out.contains(said), "{said}: {}", ran.out);
     }
@@ -280,7 +280,7 @@ fn a_budget_that_is_too_small_ends_in_unknown_and_code_3() {
     write(folder.path(), "hard.edn", &text);
     let ran = run(folder.path(), "check hard.edn --configurations 20");
     assert_eq!(ran.code, Some(3), "{ran:?}");
-    assert!(ran.out.contains("ran out of configurations; --configurations"), "{ran:?}");
+    assert!(ran.out.contains("reached the --configurations limit; raise it"), "{ran:?}");
     let ran = run(folder.path(), "check hard.edn --memory 0");
     assert_eq!(ran.code, Some(3), "{ran:?}");
     assert_eq!(run(folder.path(), "check hard.edn").code, Some(1));

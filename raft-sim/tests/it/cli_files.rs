@@ -49,12 +49,12 @@ fn a_folder_stands_for_its_only_finding() {
     assert!(one.code == Some(0) && one.out.contains("BROKEN: "), "{one:?}");
     // Nodes and times as that story names them.
     let closer = run(folder.path(), "replay findings/a/schedule.json --node n1 --from 0.1s");
-    assert!(closer.code == Some(0) && closer.out.contains("n1 says of itself"), "{closer:?}");
+    assert!(closer.code == Some(0) && closer.out.contains("Debug output of n1"), "{closer:?}");
 
     run(folder.path(), &format!("{kept}/b"));
     let several = run(folder.path(), "explain findings");
     assert_eq!(several.code, Some(2), "{several:?}");
-    let listed = "there are 2 findings in it, name one:\n  findings/a  a node voted twice";
+    let listed = "contains 2 findings; pass one of them:\n  findings/a  a node voted twice";
     assert!(several.err.contains(listed), "{several:?}");
 }
 
@@ -77,7 +77,7 @@ fn a_trace_of_another_run_is_told_apart_and_strict_fails() {
     let words = "replay kept/trace.jsonl --system naive+commit-regress";
     let strict = run(folder.path(), &format!("{words} --strict"));
     assert_eq!(strict.code, Some(1), "{strict:?}");
-    assert!(strict.out.contains("NOT the run of the trace"), "{strict:?}");
+    assert!(strict.out.contains("DIFFERS from the trace"), "{strict:?}");
     assert!(strict.out.contains("event"), "{strict:?}");
 }
 
@@ -88,7 +88,7 @@ fn damaged_traces_are_refused_with_the_place() {
     let trace = fs::read_to_string(folder.path().join("kept/trace.jsonl")).unwrap();
     let lines: Vec<&str> = trace.lines().collect();
     let damaged = [
-        ("cut.jsonl", lines[..lines.len() - 1].join("\n"), "cut short"),
+        ("cut.jsonl", lines[..lines.len() - 1].join("\n"), "the file is truncated"),
         ("bits.jsonl", trace.replacen("\"n\":1", "\"n\":2", 1), "line"),
         ("version.jsonl", trace.replacen("\"version\":1", "\"version\":99", 1), "99"),
     ];

@@ -60,79 +60,79 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
     expect![[r#"
         check answers_repeat_what_was_asked.edn
         ---- 0
-        answers_repeat_what_was_asked.edn: linearizable, by sorting (2 operations, 0 unknown, model set)
+        answers_repeat_what_was_asked.edn: linearizable, verified by sorting (2 operations, 0 with unknown outcome, model set)
 
         check array_of_json_dump.json
         ---- 0
-        array_of_json_dump.json: linearizable, by sorting (2 operations, 0 unknown, model cas-register)
+        array_of_json_dump.json: linearizable, verified by sorting (2 operations, 0 with unknown outcome, model cas-register)
 
         check array_of_own_lines.json
         ---- 0
-        array_of_own_lines.json: linearizable, by sorting (1 operations, 0 unknown, model kv)
+        array_of_own_lines.json: linearizable, verified by sorting (1 operation, 0 with unknown outcome, model kv)
 
         check array_pretty_printed.json
         ---- 1
-        array_pretty_printed.json: NOT LINEARIZABLE: read "b", which no operation wrote (2 operations, 0 unknown, model cas-register)
-          array_pretty_printed.json:14: client 0: read "b" (until line 19)
+        array_pretty_printed.json: NOT LINEARIZABLE: read "b", which no operation wrote (2 operations, 0 with unknown outcome, model cas-register)
+          array_pretty_printed.json:14: client 0: read "b" (completed on line 19)
 
         check bank_is_overdrawn.edn
         ---- 1
-        bank_is_overdrawn.edn: NOT LINEARIZABLE: read {7 -2, 8 12} when account 7 was below zero since line 1 (2 operations, 0 unknown, model bank)
-          bank_is_overdrawn.edn:1: client 0: transfer 5 from 7 to 8 (until line 2)
-          bank_is_overdrawn.edn:3: client 1: read {7 -2, 8 12} (until line 4) <- has no place
+        bank_is_overdrawn.edn: NOT LINEARIZABLE: read {7 -2, 8 12} when account 7 was below zero since line 1 (2 operations, 0 with unknown outcome, model bank)
+          bank_is_overdrawn.edn:1: client 0: transfer 5 from 7 to 8 (completed on line 2)
+          bank_is_overdrawn.edn:3: client 1: read {7 -2, 8 12} (completed on line 4) <- cannot be ordered
           hint: line 4: an account is below zero; if that may be, say --model bank-overdrawn
 
         check bank_loses_money.json
         ---- 1
-        bank_loses_money.json: NOT LINEARIZABLE: read {0 30, 1 50} (80 in all) when they held {0 30, 1 70} (100 in all) since line 3 (3 operations, 0 unknown, model bank)
-          bank_loses_money.json:3: client 0: transfer 20 from 0 to 1 (until line 4)
-          bank_loses_money.json:5: client 1: read {0 30, 1 50} (until line 6) <- has no place
+        bank_loses_money.json: NOT LINEARIZABLE: read {0 30, 1 50} (80 in all) when they held {0 30, 1 70} (100 in all) since line 3 (3 operations, 0 with unknown outcome, model bank)
+          bank_loses_money.json:3: client 0: transfer 20 from 0 to 1 (completed on line 4)
+          bank_loses_money.json:5: client 1: read {0 30, 1 50} (completed on line 6) <- cannot be ordered
 
         check client_goes_on_after_a_timeout.jsonl
         ---- 0
-        client_goes_on_after_a_timeout.jsonl: linearizable, by sorting (2 operations, 1 unknown, model cas-register)
+        client_goes_on_after_a_timeout.jsonl: linearizable, verified by sorting (2 operations, 1 with unknown outcome, model cas-register)
 
         check clients_have_names.jsonl
         ---- 1
-        clients_have_names.jsonl: NOT LINEARIZABLE: key "fruit": get nothing after "fig" was written (2 operations, 0 unknown, model cas-register)
-          clients_have_names.jsonl:1: client "alice": put "fig" (until line 2)
-          clients_have_names.jsonl:3: client "bob": get nothing (until line 4) <- has no place
+        clients_have_names.jsonl: NOT LINEARIZABLE: key "fruit": get nothing after "fig" was written (2 operations, 0 with unknown outcome, model cas-register)
+          clients_have_names.jsonl:1: client "alice": put "fig" (completed on line 2)
+          clients_have_names.jsonl:3: client "bob": get nothing (completed on line 4) <- cannot be ordered
 
         check counter_that_began_at_100.edn
         ---- 1
-        counter_that_began_at_100.edn: NOT LINEARIZABLE: read 102 when it was 2 since line 1 (2 operations, 0 unknown, model counter)
-          counter_that_began_at_100.edn:1: client 0: add 2 (until line 2)
-          counter_that_began_at_100.edn:3: client 0: read 102 (until line 4) <- has no place
+        counter_that_began_at_100.edn: NOT LINEARIZABLE: read 102 when it was 2 since line 1 (2 operations, 0 with unknown outcome, model counter)
+          counter_that_began_at_100.edn:1: client 0: add 2 (completed on line 2)
+          counter_that_began_at_100.edn:3: client 0: read 102 (completed on line 4) <- cannot be ordered
           hint: 100 came from no operation; if it was there before the first, say --initial 100
 
         check discarded_by_the_reader.edn
         ---- 1
-        discarded_by_the_reader.edn: NOT LINEARIZABLE: read 9, which no operation wrote (2 operations, 0 unknown, model cas-register)
-          discarded_by_the_reader.edn:5: client 1: read 9 (until line 6)
+        discarded_by_the_reader.edn: NOT LINEARIZABLE: read 9, which no operation wrote (2 operations, 0 with unknown outcome, model cas-register)
+          discarded_by_the_reader.edn:5: client 1: read 9 (completed on line 6)
 
         check elle_writes_no_name.edn
         ---- 1
-        elle_writes_no_name.edn: NOT LINEARIZABLE: read nothing of key 9, append 2 to key 9 when key 9 held [1] since line 1 (2 operations, 0 unknown, model list-append)
-          elle_writes_no_name.edn:1: the client: append 1 to key 9 (until line 2)
-          elle_writes_no_name.edn:3: the client: read nothing of key 9, append 2 to key 9 (until line 4) <- has no place
+        elle_writes_no_name.edn: NOT LINEARIZABLE: read nothing of key 9, append 2 to key 9 when key 9 held [1] since line 1 (2 operations, 0 with unknown outcome, model list-append)
+          elle_writes_no_name.edn:1: the client: append 1 to key 9 (completed on line 2)
+          elle_writes_no_name.edn:3: the client: read nothing of key 9, append 2 to key 9 (completed on line 4) <- cannot be ordered
 
         check entries_are_capitalised.jsonl
         ---- 0
-        entries_are_capitalised.jsonl: linearizable, by sorting (2 operations, 0 unknown, model cas-register)
+        entries_are_capitalised.jsonl: linearizable, verified by sorting (2 operations, 0 with unknown outcome, model cas-register)
 
         check history.txt
         ---- 0
-        history.txt: linearizable, by sorting (2 operations, 1 unknown, model cas-register)
+        history.txt: linearizable, verified by sorting (2 operations, 1 with unknown outcome, model cas-register)
 
         check jepsen_2018.log
         ---- 1
-        jepsen_2018.log: NOT LINEARIZABLE: read 1, which no operation wrote (1 operations, 0 unknown, model cas-register)
-          jepsen_2018.log:2: client 3: read 1 (until line 3)
+        jepsen_2018.log: NOT LINEARIZABLE: read 1, which no operation wrote (1 operation, 0 with unknown outcome, model cas-register)
+          jepsen_2018.log:2: client 3: read 1 (completed on line 3)
           hint: 1 came from no operation; if it was there before the first, say --initial 1
 
         check jepsen_2022.log
         ---- 0
-        jepsen_2022.log: linearizable, by sorting (1 operations, 0 unknown, model cas-register)
+        jepsen_2022.log: linearizable, verified by sorting (1 operation, 0 with unknown outcome, model cas-register)
 
         check keyed_lists_that_may_be_values.edn
         ---- 2
@@ -140,29 +140,29 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
 
         check keyed_locks.edn
         ---- 1
-        keyed_locks.edn: NOT LINEARIZABLE: key "b": acquire when it was held since line 3 (3 operations, 0 unknown, model lock)
-          keyed_locks.edn:3: client 1: acquire (until line 4)
-          keyed_locks.edn:5: client 2: acquire (until line 6) <- has no place
+        keyed_locks.edn: NOT LINEARIZABLE: key "b": acquire when it was held since line 3 (3 operations, 0 with unknown outcome, model lock)
+          keyed_locks.edn:3: client 1: acquire (completed on line 4)
+          keyed_locks.edn:5: client 2: acquire (completed on line 6) <- cannot be ordered
 
         check keyed_swaps_of_three.edn
         ---- 0
-        keyed_swaps_of_three.edn: linearizable, by search (2 operations, 0 unknown, model cas-register)
+        keyed_swaps_of_three.edn: linearizable, verified by search (2 operations, 0 with unknown outcome, model cas-register)
 
         check keyed_transactions.json
         ---- 0
-        keyed_transactions.json: linearizable, by sorting (2 operations, 0 unknown, model list-append)
+        keyed_transactions.json: linearizable, verified by sorting (2 operations, 0 with unknown outcome, model list-append)
 
         check keys_number_and_text.jsonl
         ---- 0
-        keys_number_and_text.jsonl: linearizable, by sorting (2 operations, 0 unknown, model cas-register)
+        keys_number_and_text.jsonl: linearizable, verified by sorting (2 operations, 0 with unknown outcome, model cas-register)
           hint: line 3: the key "12" is another one than 12; write both the same way
 
         check lists_under_names.jsonl
         ---- 1
-        lists_under_names.jsonl: NOT LINEARIZABLE: key "log": get ["y" "x"] when it held ["x" "y"] since line 3 (3 operations, 0 unknown, model kv)
-          lists_under_names.jsonl:1: client 0: append "x" (until line 2)
-          lists_under_names.jsonl:3: client 1: append "y" (until line 4)
-          lists_under_names.jsonl:5: client 0: get ["y" "x"] (until line 6) <- has no place
+        lists_under_names.jsonl: NOT LINEARIZABLE: key "log": get ["y" "x"] when it held ["x" "y"] since line 3 (3 operations, 0 with unknown outcome, model kv)
+          lists_under_names.jsonl:1: client 0: append "x" (completed on line 2)
+          lists_under_names.jsonl:3: client 1: append "y" (completed on line 4)
+          lists_under_names.jsonl:5: client 0: get ["y" "x"] (completed on line 6) <- cannot be ordered
 
         check logs_joined_behind_each_other.jsonl
         ---- 2
@@ -170,20 +170,20 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
 
         check long_fork.edn
         ---- 1
-        long_fork.edn: NOT LINEARIZABLE: read 1 of key 2, read nothing of key 1 when key 1 held 1 and key 2 held 1 since line 2 (4 operations, 0 unknown, model rw-register)
-          long_fork.edn:1: client 0: write 1 to key 1 (until line 7)
-          long_fork.edn:2: client 1: write 1 to key 2 (until line 8)
-          long_fork.edn:3: client 2: read 1 of key 1, read nothing of key 2 (until line 5)
-          long_fork.edn:4: client 3: read 1 of key 2, read nothing of key 1 (until line 6) <- has no place
+        long_fork.edn: NOT LINEARIZABLE: read 1 of key 2, read nothing of key 1 when key 1 held 1 and key 2 held 1 since line 2 (4 operations, 0 with unknown outcome, model rw-register)
+          long_fork.edn:1: client 0: write 1 to key 1 (completed on line 7)
+          long_fork.edn:2: client 1: write 1 to key 2 (completed on line 8)
+          long_fork.edn:3: client 2: read 1 of key 1, read nothing of key 2 (completed on line 5)
+          long_fork.edn:4: client 3: read 1 of key 2, read nothing of key 1 (completed on line 6) <- cannot be ordered
 
         check long_texts.edn
         ---- 1
-        long_texts.edn: NOT LINEARIZABLE: key "log": get …"the page even more; second; first; " when it held …"the page even more; first; second; " since line 7 (5 operations, 0 unknown, model kv-string)
-          long_texts.edn:1: client 0: append "a rather long line that nobody would want to read twice; " (until line 2)
-          long_texts.edn:3: client 0: append "and another one, which is there to fill the page even more; " (until line 4)
-          long_texts.edn:5: client 0: append "first; " (until line 6)
-          long_texts.edn:7: client 0: append "second; " (until line 8)
-          long_texts.edn:9: client 1: get "a rather long line that nobody would want to read twice; and another one, which is there to fill the page even more; se… (until line 10) <- has no place
+        long_texts.edn: NOT LINEARIZABLE: key "log": get …"the page even more; second; first; " when it held …"the page even more; first; second; " since line 7 (5 operations, 0 with unknown outcome, model kv-string)
+          long_texts.edn:1: client 0: append "a rather long line that nobody would want to read twice; " (completed on line 2)
+          long_texts.edn:3: client 0: append "and another one, which is there to fill the page even more; " (completed on line 4)
+          long_texts.edn:5: client 0: append "first; " (completed on line 6)
+          long_texts.edn:7: client 0: append "second; " (completed on line 8)
+          long_texts.edn:9: client 1: get "a rather long line that nobody would want to read twice; and another one, which is there to fill the page even more; se… (completed on line 10) <- cannot be ordered
 
         check nobody_knows_what_was_added.edn
         ---- 2
@@ -191,7 +191,7 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
 
         check nothing_took_effect.edn
         ---- 0
-        nothing_took_effect.edn: linearizable: 2 operations, none took effect (0 operations, 0 unknown, model cas-register)
+        nothing_took_effect.edn: linearizable: 2 operations, none of which took effect (0 operations, 0 with unknown outcome, model cas-register)
 
         check python_prints_dictionaries.txt
         ---- 2
@@ -199,7 +199,7 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
 
         check question_of_a_read_holds_its_answer.edn
         ---- 0
-        question_of_a_read_holds_its_answer.edn: linearizable, by sorting (2 operations, 0 unknown, model cas-register)
+        question_of_a_read_holds_its_answer.edn: linearizable, verified by sorting (2 operations, 0 with unknown outcome, model cas-register)
 
         check reads_show_all_writes.edn
         ---- 2
@@ -207,102 +207,102 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
 
         check records_in_a_vector.edn
         ---- 1
-        records_in_a_vector.edn: NOT LINEARIZABLE: dequeue 2, which no operation had put there (2 operations, 0 unknown, model queue)
-          records_in_a_vector.edn:3: client 2: dequeue 2 (until line 4)
+        records_in_a_vector.edn: NOT LINEARIZABLE: dequeue 2, which no operation had put there (2 operations, 0 with unknown outcome, model queue)
+          records_in_a_vector.edn:3: client 2: dequeue 2 (completed on line 4)
           hint: the model queue is first in, first out
 
         check register_that_began_with_0.edn
         ---- 1
-        register_that_began_with_0.edn: NOT LINEARIZABLE: cas from 0 to 4, though no operation wrote 0 (2 operations, 0 unknown, model cas-register)
-          register_that_began_with_0.edn:1: client 0: cas from 0 to 4 (until line 3)
+        register_that_began_with_0.edn: NOT LINEARIZABLE: cas from 0 to 4, though no operation wrote 0 (2 operations, 0 with unknown outcome, model cas-register)
+          register_that_began_with_0.edn:1: client 0: cas from 0 to 4 (completed on line 3)
           hint: 0 came from no operation; if it was there before the first, say --initial 0
 
         check registers_that_began_differently.jsonl
         ---- 1
-        registers_that_began_differently.jsonl: NOT LINEARIZABLE: key "a": read "old", which no operation wrote (2 operations, 0 unknown, model cas-register)
-          registers_that_began_differently.jsonl:1: client 0: read "old" (until line 2)
+        registers_that_began_differently.jsonl: NOT LINEARIZABLE: key "a": read "old", which no operation wrote (2 operations, 0 with unknown outcome, model cas-register)
+          registers_that_began_differently.jsonl:1: client 0: read "old" (completed on line 2)
           hint: "old" came from no operation; if it was there before the first, say --initial 'a="old"'
 
         check stale_read_of_a_key.jsonl
         ---- 1
-        stale_read_of_a_key.jsonl: NOT LINEARIZABLE: key "pet": read "cat" after "dog" was written (4 operations, 0 unknown, model cas-register)
-          stale_read_of_a_key.jsonl:1: client 0: write "cat" (until line 2)
-          stale_read_of_a_key.jsonl:5: client 0: write "dog" (until line 6)
-          stale_read_of_a_key.jsonl:7: client 1: read "cat" (until line 8) <- has no place
+        stale_read_of_a_key.jsonl: NOT LINEARIZABLE: key "pet": read "cat" after "dog" was written (4 operations, 0 with unknown outcome, model cas-register)
+          stale_read_of_a_key.jsonl:1: client 0: write "cat" (completed on line 2)
+          stale_read_of_a_key.jsonl:5: client 0: write "dog" (completed on line 6)
+          stale_read_of_a_key.jsonl:7: client 1: read "cat" (completed on line 8) <- cannot be ordered
 
         check text_keys_of_a_store.jsonl
         ---- 0
-        text_keys_of_a_store.jsonl: linearizable, by sorting (2 operations, 0 unknown, model cas-register)
+        text_keys_of_a_store.jsonl: linearizable, verified by sorting (2 operations, 0 with unknown outcome, model cas-register)
 
         check text_was_read_and_a_number_written.jsonl
         ---- 1
-        text_was_read_and_a_number_written.jsonl: NOT LINEARIZABLE: key "n": read "30", which no operation wrote (2 operations, 0 unknown, model cas-register)
-          text_was_read_and_a_number_written.jsonl:3: client 0: read "30" (until line 4)
+        text_was_read_and_a_number_written.jsonl: NOT LINEARIZABLE: key "n": read "30", which no operation wrote (2 operations, 0 with unknown outcome, model cas-register)
+          text_was_read_and_a_number_written.jsonl:3: client 0: read "30" (completed on line 4)
           hint: read the text "30"; only the number 30 was written
 
         check times_of_threads_cross.edn
         ---- 0
-        times_of_threads_cross.edn: linearizable, by sorting (2 operations, 0 unknown, model cas-register)
+        times_of_threads_cross.edn: linearizable, verified by sorting (2 operations, 0 with unknown outcome, model cas-register)
 
         check times_with_a_fraction.json
         ---- 0
-        times_with_a_fraction.json: linearizable, by sorting (1 operations, 0 unknown, model cas-register)
+        times_with_a_fraction.json: linearizable, verified by sorting (1 operation, 0 with unknown outcome, model cas-register)
 
         check transactions_on_registers.edn
         ---- 1
-        transactions_on_registers.edn: NOT LINEARIZABLE: read 1 of key :x, read nothing of key :y when key :x held 1 and key :y held 1 since line 1 (2 operations, 0 unknown, model rw-register)
-          transactions_on_registers.edn:1: client 0: write 1 to key :x, write 1 to key :y (until line 2)
-          transactions_on_registers.edn:3: client 1: read 1 of key :x, read nothing of key :y (until line 4) <- has no place
+        transactions_on_registers.edn: NOT LINEARIZABLE: read 1 of key :x, read nothing of key :y when key :x held 1 and key :y held 1 since line 1 (2 operations, 0 with unknown outcome, model rw-register)
+          transactions_on_registers.edn:1: client 0: write 1 to key :x, write 1 to key :y (completed on line 2)
+          transactions_on_registers.edn:3: client 1: read 1 of key :x, read nothing of key :y (completed on line 4) <- cannot be ordered
 
         check keyed_lists_that_may_be_values.edn --keyed
         ---- 0
-        keyed_lists_that_may_be_values.edn: linearizable, by sorting (3 operations, 0 unknown, model cas-register)
+        keyed_lists_that_may_be_values.edn: linearizable, verified by sorting (3 operations, 0 with unknown outcome, model cas-register)
 
         check keyed_lists_that_may_be_values.edn --whole
         ---- 1
-        keyed_lists_that_may_be_values.edn: NOT LINEARIZABLE: read [:a 1] after [:b 2] was written (3 operations, 0 unknown, model cas-register)
-          keyed_lists_that_may_be_values.edn:1: client 0: write [:a 1] (until line 2)
-          keyed_lists_that_may_be_values.edn:3: client 0: write [:b 2] (until line 4)
-          keyed_lists_that_may_be_values.edn:5: client 1: read [:a 1] (until line 6) <- has no place
+        keyed_lists_that_may_be_values.edn: NOT LINEARIZABLE: read [:a 1] after [:b 2] was written (3 operations, 0 with unknown outcome, model cas-register)
+          keyed_lists_that_may_be_values.edn:1: client 0: write [:a 1] (completed on line 2)
+          keyed_lists_that_may_be_values.edn:3: client 0: write [:b 2] (completed on line 4)
+          keyed_lists_that_may_be_values.edn:5: client 1: read [:a 1] (completed on line 6) <- cannot be ordered
 
         check nobody_knows_what_was_added.edn --model counter
         ---- 0
-        nobody_knows_what_was_added.edn: linearizable, by search (1 operations, 0 unknown, model counter)
+        nobody_knows_what_was_added.edn: linearizable, verified by search (1 operation, 0 with unknown outcome, model counter)
 
         check register_that_began_with_0.edn --initial 0
         ---- 0
-        register_that_began_with_0.edn: linearizable, by search (2 operations, 0 unknown, model cas-register)
+        register_that_began_with_0.edn: linearizable, verified by search (2 operations, 0 with unknown outcome, model cas-register)
 
         check registers_that_began_differently.jsonl --initial a=old
         ---- 0
-        registers_that_began_differently.jsonl: linearizable, by sorting (2 operations, 0 unknown, model cas-register)
+        registers_that_began_differently.jsonl: linearizable, verified by sorting (2 operations, 0 with unknown outcome, model cas-register)
 
         check counter_that_began_at_100.edn --initial 100
         ---- 0
-        counter_that_began_at_100.edn: linearizable, by search (2 operations, 0 unknown, model counter)
+        counter_that_began_at_100.edn: linearizable, verified by search (2 operations, 0 with unknown outcome, model counter)
 
         check bank_is_overdrawn.edn --model bank-overdrawn
         ---- 0
-        bank_is_overdrawn.edn: linearizable, by search (2 operations, 0 unknown, model bank-overdrawn)
+        bank_is_overdrawn.edn: linearizable, verified by search (2 operations, 0 with unknown outcome, model bank-overdrawn)
 
         check stale_read_of_a_key.jsonl --explain
         ---- 1
-        stale_read_of_a_key.jsonl: NOT LINEARIZABLE: key "pet": read "cat" after "dog" was written (4 operations, 0 unknown, model cas-register)
-          3 operations are enough (none can be left out):
+        stale_read_of_a_key.jsonl: NOT LINEARIZABLE: key "pet": read "cat" after "dog" was written (4 operations, 0 with unknown outcome, model cas-register)
+          3 operations show the violation (none can be removed):
             line      1 |------|                                  client 0: write "cat"
             line      5                |-------|                  client 0: write "dog"
             line      7                                |-------|  client 1: read "cat"
-          longest legal order: line 1, line 5
-          then line 7 is impossible: it held "dog"
+          longest valid order: line 1, line 5
+          as the next operation, line 7 is impossible: it held "dog"
 
         check keyed_locks.edn --explain
         ---- 1
-        keyed_locks.edn: NOT LINEARIZABLE: key "b": acquire when it was held since line 3 (3 operations, 0 unknown, model lock)
-          2 operations are enough (none can be left out):
+        keyed_locks.edn: NOT LINEARIZABLE: key "b": acquire when it was held since line 3 (3 operations, 0 with unknown outcome, model lock)
+          2 operations show the violation (none can be removed):
             line      3 |------------|                            client 1: acquire
             line      5                           |------------|  client 2: acquire
-          longest legal order: line 3
-          then line 5 is impossible: it was held
+          longest valid order: line 3
+          as the next operation, line 5 is impossible: it was held
 
     "#]].assert_eq(&told);
 }
@@ -366,10 +366,13 @@ fn a_folder_stands_for_the_histories_in_it() {
     }
     let ran = run(root.path(), "check store");
     assert_eq!(ran.code, Some(1), "{ran:?}");
-    assert!(ran.out.contains("2 files: 1 linearizable, 1 not, 0 unknown, 0 not read"), "{ran:?}");
+    assert!(
+        ran.out.contains("2 files: 1 linearizable, 1 with a violation, 0 unknown, 0 unreadable"),
+        "{ran:?}"
+    );
     let ran = run(root.path(), "check mine");
     assert!(ran.code == Some(0) && ran.out.starts_with("mine/one.edn: linearizable"), "{ran:?}");
     fs::create_dir(root.path().join("empty")).unwrap();
     let ran = run(root.path(), "check empty");
-    assert!(ran.code == Some(4) && ran.err.contains("no history in `empty`"), "{ran:?}");
+    assert!(ran.code == Some(4) && ran.err.contains("no history files in `empty`"), "{ran:?}");
 }

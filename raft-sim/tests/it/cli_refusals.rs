@@ -12,13 +12,14 @@ fn bad_arguments_are_usage_errors_that_say_what_to_give() {
         ("frobnicate", "frobnicate"),
         ("fuzz --seed lucky", "0x hex"),
         ("fuzz --seed rs999:default:00000001", "use the schedule"),
-        ("fuzz --seed rs1:default:00000001 --profile smoke", "as the seed token says"),
+        ("fuzz --seed rs1:default:00000001 --profile smoke", "the profile in the seed token"),
         ("fuzz --seeds 9..3", "A..B"),
         ("fuzz --seeds 0..3 --runs 4", "cannot be used with"),
         ("fuzz --time 10", "90s"),
         ("fuzz --runs many", "many"),
         ("fuzz --jobs 0", "1 or more"),
-        ("fuzz --profile nope", "default"),
+        ("fuzz --profile nope", "unknown profile `nope`: expected one of smoke, default"),
+        ("selftest --profile nope", "unknown profile `nope`"),
         ("fuzz --system nope", "naive"),
         ("fuzz --only rain", "partition"),
         ("fuzz --without rain", "partition"),
@@ -98,8 +99,11 @@ fn a_place_is_refused_with_the_flag_that_names_it() {
     fs::write(folder.path().join("file"), "").unwrap();
     let ran = run(folder.path(), "fuzz --runs 1 --corpus file");
     assert_eq!(ran.code, Some(2), "{ran:?}");
-    assert!(ran.err.contains("--corpus cannot be `file`: give another"), "{ran:?}");
-    assert!(ran.err.contains("is a file, not a folder") && !ran.err.contains("--out"), "{ran:?}");
+    assert!(ran.err.contains("invalid value `file` for --corpus: expected a path"), "{ran:?}");
+    assert!(
+        ran.err.contains("is a file, not a directory") && !ran.err.contains("--out"),
+        "{ran:?}"
+    );
 }
 
 /// A folder that nobody may write, not even root.

@@ -153,7 +153,7 @@ fn the_rust_test_fails_as_long_as_the_bug_is_there() {
 fn what_a_format_cannot_say_is_refused_with_the_reason() {
     let folder = tempfile::tempdir().unwrap();
     for (words, said) in [
-        ("--seed 1 --to pdf", "there is: perfetto, shiviz, edn, rust-test, script"),
+        ("--seed 1 --to pdf", "expected one of perfetto, shiviz, edn, rust-test, script"),
         ("--system naive --seed 1 --to script", "--system core"),
         ("--system naive+panics --seed 0 --to edn", "ended in a panic"),
         ("nowhere.json --to edn", "cannot read"),

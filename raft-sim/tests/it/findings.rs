@@ -98,10 +98,13 @@ fn faces_of_one_bug_are_told_with_their_ids_and_count_once() {
     let others = report["failed"].as_u64().unwrap() - own;
     assert!(others > 0, "all of them broke one rule");
     let headline = ran.out.lines().find(|line| line.starts_with("BROKEN")).unwrap();
-    assert!(headline.starts_with(&format!("BROKEN: in {own} of 60 clusters ")), "{headline}");
-    assert!(headline.ends_with(&format!("; {others} more broke other rules.")), "{headline}");
+    assert!(headline.starts_with(&format!("BROKEN: in {own} of 60 runs, ")), "{headline}");
+    assert!(
+        headline.ends_with(&format!("; the same cause broke other rules in {others} more.")),
+        "{headline}"
+    );
     let print = at(&report, "/findings/0/also/0/fingerprint").as_str().unwrap();
-    assert!(ran.out.contains("also shows as ") && ran.out.contains(&format!(" [{print}] (")));
+    assert!(ran.out.contains("also appears as ") && ran.out.contains(&format!(" [{print}] (")));
 }
 
 #[test]
@@ -140,7 +143,7 @@ fn a_known_finding_is_counted_and_mutes_no_other_of_its_oracle() {
     let words = words.replace(" --json --quiet", " --known all.toml");
     let ran = run(folder.path(), &words);
     assert_eq!(ran.code, Some(0), "{ran:?}");
-    let told = format!("KNOWN: {print} in {count} of 40 clusters: waits for its mending");
+    let told = format!("KNOWN: {print} in {count} of 40 runs: waits for its mending");
     assert!(ran.out.contains(&told) && !ran.out.contains("no rule was broken"), "{}", ran.out);
 }
 

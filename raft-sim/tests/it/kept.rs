@@ -25,7 +25,7 @@ fn a_finding_is_told_also_where_it_cannot_be_written() {
     assert!(told.is_some() && told < why && ran.err.contains("rs1:smoke:"), "{ran:?}");
     assert!(ran.err.contains("BROKEN: ") && ran.out.contains("BROKEN: "), "{ran:?}");
     // The command that is told needs no file.
-    let (_, again) = ran.out.split_once("go on with: ").unwrap();
+    let (_, again) = ran.out.split_once("reproduce with: ").unwrap();
     let (_, again) = again.lines().next().unwrap().split_once(' ').unwrap();
     assert!(again.starts_with("run --seed "), "{again}");
     assert_eq!(run(folder.path(), again).code, Some(1), "{again}");
@@ -149,7 +149,7 @@ fn a_corpus_grows_replays_and_tells_its_score() {
     let worse = ran.json();
     assert!(at(&worse, "/corpus/reached").as_u64() < at(&worse, "/corpus/kept_for").as_u64());
     assert!(at(&worse, "/corpus/failed").as_u64() > Some(0));
-    assert!(ran.err.contains("a schedule of the corpus"), "{ran:?}");
+    assert!(ran.err.contains("a schedule from the corpus"), "{ran:?}");
     let all = run(folder.path(), "replay corpus --system naive --json").json();
     assert_eq!(at(&all, "/files").as_array().unwrap().len() as u64, added);
 

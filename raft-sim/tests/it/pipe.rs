@@ -63,7 +63,10 @@ fn a_process_that_misbehaves_is_a_finding_with_node_and_line() {
 #[test]
 fn a_command_that_cannot_be_one_is_refused() {
     let refused = |command: &str| pipe::system(command).unwrap_err();
-    assert_eq!(refused("a 'b"), "a quotation mark is left open");
+    assert_eq!(refused("a 'b"), "the command has an unclosed quotation mark");
     assert_eq!(refused(""), "the command is empty");
-    assert!(refused("./there-is-no-such-program").starts_with("./there-is-no-such-program: "));
+    assert!(
+        refused("./there-is-no-such-program")
+            .starts_with("cannot start ./there-is-no-such-program: ")
+    );
 }

@@ -88,7 +88,10 @@ fn a_number_out_of_range_is_refused_with_its_limits_and_one_that_fits() {
                 assert_eq!((path, given.as_str()), (&field, value));
                 assert!(low <= example && example <= high, "{error}");
                 let told = error.to_string();
-                assert!(told.contains(&format!("give {low} to {high}")), "{told}");
+                assert!(
+                    told.contains(&format!("expected a number from {low} to {high}")),
+                    "{told}"
+                );
                 let fits = recipe(&field, &example.to_string()).plan(seed);
                 assert!(fits.is_ok(), "{told}: {fits:?}");
                 refused += 1;

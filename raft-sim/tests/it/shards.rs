@@ -57,7 +57,7 @@ fn sixteen_parts_are_the_whole_also_if_some_were_interrupted_or_made_twice() {
     }
     let merged = run(many.path(), "merge again/9 parts again/5/report.json --out out --json");
     assert_eq!(merged.code, Some(1), "{merged:?}");
-    assert!(merged.err.contains("18 reports, 2 of them without a run of its own"), "{merged:?}");
+    assert!(merged.err.contains("18 reports, of which 2 added no new seeds"), "{merged:?}");
     let (left, right) = (files(&one.path().join("out")), files(&many.path().join("out")));
     assert!(left.len() > 6, "there are findings: {left:?}");
     assert_eq!(left.len(), right.len());
@@ -95,7 +95,7 @@ fn a_missing_part_is_named_and_no_pass() {
     }
     let merged = run(folder.path(), "merge parts --out whole");
     assert_eq!(merged.code, Some(4), "{merged:?}");
-    assert!(merged.out.contains("MISSING: shard 3 of 4 is not there"), "{merged:?}");
+    assert!(merged.out.contains("MISSING: no report for shard 3 of 4"), "{merged:?}");
     let report = fs::read(folder.path().join("whole/report.json")).unwrap();
     let report: Value = serde_json::from_slice(&report).unwrap();
     assert_eq!(at(&report, "/complete"), false);
@@ -117,7 +117,7 @@ fn a_merged_finding_without_its_files_is_shown_by_its_seed() {
     fs::remove_dir_all(folder.path().join("part/findings")).unwrap();
     let merged = run(folder.path(), "merge part");
     assert_eq!(merged.code, Some(1), "{merged:?}");
-    let (_, again) = merged.out.split_once("go on with: ").unwrap();
+    let (_, again) = merged.out.split_once("reproduce with: ").unwrap();
     let (_, again) = again.lines().next().unwrap().split_once(' ').unwrap();
     assert!(again.starts_with("run --seed ") && again.contains("--profile smoke"), "{again}");
     assert_eq!(run(folder.path(), again).code, Some(1), "{again}");
@@ -149,13 +149,16 @@ fn reports_that_are_no_parts_of_one_campaign_are_refused_by_name() {
     let edited = report.replacen("\"runs\": 4", "\"runs\": -4", 1);
     fs::write(folder.path().join("edited.json"), edited).unwrap();
     for (words, said) in [
-        ("merge a system", "its system is naive+commit-regress, that of `a/report.json` is naive"),
-        ("merge a plan", "its --only is loss, that of `a/report.json` is nothing"),
-        ("merge a overlap", "shares seed 2 with"),
+        (
+            "merge a system",
+            "system is naive+commit-regress in this report but naive in `a/report.json`",
+        ),
+        ("merge a plan", "--only is loss in this report but not set in `a/report.json`"),
+        ("merge a overlap", "(both contain seed 2)"),
         ("merge a empty", "no report.json"),
         ("merge a gone", "gone"),
-        ("merge a cut.json", "no JSON"),
-        ("merge other.json", "no report of a campaign"),
+        ("merge a cut.json", "invalid JSON"),
+        ("merge other.json", "not a fuzz report"),
         ("merge edited.json", "`runs` is not a whole number"),
         ("merge", "REPORT"),
         ("fuzz --shard 5/4", "such as 3/16"),

@@ -58,7 +58,7 @@ fn what_is_written_once_more_is_not_told_as_lost() {
     };
     let (schedule, lines) = trace_of_n3(&[("boot", view(3)), ("deliver", view(2))]);
     let told = story::one_event(&schedule, &lines, 1);
-    assert!(told.contains("n3 writes entry 3 to its disk once more"), "{told}");
+    assert!(told.contains("n3 rewrites entry 3 on its disk"), "{told}");
     assert!(!told.contains("now only"), "{told}");
 }
 
@@ -71,7 +71,7 @@ fn an_answer_that_waited_for_the_disk_is_told_with_its_question() {
     let reason = "n3 acknowledges up to 1 to n2".to_owned();
     let failure = Failure { oracle: Some(OracleId::PersistBeforeSend), event: 2, reason };
     let told = story::story(&schedule, &lines, Some(&failure), Detail::Short);
-    assert!(told.contains("n3 hears from n2 (term 2): heartbeat"), "{told}");
+    assert!(told.contains("n3 receives from n2 (term 2): heartbeat"), "{told}");
     assert!(told.contains("not on its sender's disk"), "{told}");
 }
 
@@ -93,10 +93,10 @@ fn a_closer_look_shows_every_node_at_a_moment() {
     assert_eq!(ran.code, Some(0), "{ran:?}");
     assert!(ran.out.contains("After event 20"), "{}", ran.out);
     assert!(ran.out.contains("  n3  ") && ran.out.contains("; log empty;"), "{}", ran.out);
-    assert!(ran.out.contains("n1 says of itself:\nNaive {"), "{}", ran.out);
+    assert!(ran.out.contains("Debug output of n1:\nNaive {"), "{}", ran.out);
     let all = run(folder.path(), "replay one/schedule.json --until 20");
     for node in ["n1", "n2", "n3"] {
-        assert!(all.out.contains(&format!("{node} says of itself:\nNaive {{")), "{}", all.out);
+        assert!(all.out.contains(&format!("Debug output of {node}:\nNaive {{")), "{}", all.out);
     }
     for (words, said) in [
         ("replay one/schedule.json --node 9", "1 to 3"),
@@ -115,15 +115,15 @@ fn two_systems_part_where_the_bug_shows() {
     let folder = small();
     let ran = run(folder.path(), "diff one/schedule.json --system naive");
     assert_eq!(ran.code, Some(1), "{ran:?}");
-    assert!(ran.out.contains("The runs are equal for"), "{}", ran.out);
-    assert!(ran.out.contains("now has voted for nobody"), "{}", ran.out);
+    assert!(ran.out.contains("The runs match for"), "{}", ran.out);
+    assert!(ran.out.contains("now has forgotten that vote"), "{}", ran.out);
     // Another implementation has other digests and writes otherwise: that is no difference yet.
     let other = run(folder.path(), "diff one/schedule.json --system core");
     let (_, told) = other.out.split_once("The first run (naive+vote-cleared):\n").unwrap();
     let (first, second) = told.split_once("The second run (core):\n").unwrap();
-    let event = |told: &str| told.split("\n  and it ends").next().unwrap().to_owned();
+    let event = |told: &str| told.split("\n  final result").next().unwrap().to_owned();
     assert_ne!(event(first), event(second), "{}", other.out);
-    assert!(!other.out.contains("are equal for 0 events"), "{}", other.out);
+    assert!(!other.out.contains("match for 0 events"), "{}", other.out);
     let same = run(folder.path(), "diff one/schedule.json one/trace.jsonl");
     assert_eq!(same.code, Some(0), "{same:?}");
     assert_eq!(run(folder.path(), "diff one/schedule.json").code, Some(2));
@@ -152,7 +152,7 @@ fn the_page_shows_how_long_the_failing_operation_took() {
     let data = page.split_once("id=\"run\">").unwrap().1.split_once("</script>").unwrap().0;
     let data: serde_json::Value = serde_json::from_str(data).unwrap();
     let operation = &data["operations"][0];
-    assert!(operation["text"].as_str().unwrap().contains("answered by"), "{operation}");
+    assert!(operation["text"].as_str().unwrap().contains("completed by"), "{operation}");
     assert!(operation["from"].as_u64() < operation["to"].as_u64(), "{operation}");
 }
 
@@ -161,8 +161,8 @@ fn the_rest_of_a_run_is_drawn_anew_to_find_where_it_was_doomed() {
     let folder = small();
     let ran = run(folder.path(), "replay one/schedule.json --branch 0");
     assert_eq!(ran.code, Some(0), "{ran:?}");
-    assert!(ran.out.contains("With the rest drawn anew after this event (0), "), "{ran:?}");
-    assert!(ran.out.contains("\nDoomed from event "), "{}", ran.out);
+    assert!(ran.out.contains("With random continuations after event 0, "), "{ran:?}");
+    assert!(ran.out.contains("\nPoint of no return: after event "), "{}", ran.out);
     for (words, said) in [
         ("replay one/schedule.json --branch 99999", "the last event of this run"),
         ("replay one one --branch 1", "one file"),
@@ -198,7 +198,7 @@ fn every_log_is_told_as_it_was() {
         }
         let long =
             story::explain(&Trace::of_run(&core, &schedule, &options, &outcome), Detail::Long);
-        assert!(!long.unwrap().contains("has committed up to"), "seed {seed}");
+        assert!(!long.unwrap().contains("although its commit index is"), "seed {seed}");
     }
 }
 
@@ -207,7 +207,7 @@ fn stories_name_what_was_missing_and_who_answered() {
     let folder = tempfile::tempdir().unwrap();
     for (words, said) in [
         ("naive+half-is-majority --seed 0", "BROKEN: a majority was counted that was not there."),
-        ("naive+read-without-round --seed 6", "answered by n"),
+        ("naive+read-without-round --seed 6", "completed by n"),
         ("naive+commit-by-last --seed 6", "committed entry 149 of term 4"),
         ("naive+snapshot-misdated --seed 0", "takes a snapshot that says it ends with entry"),
     ] {

@@ -67,7 +67,7 @@ fn a_store_that_lies_about_its_syncs_is_named() {
         panic!("{:?}", imported.outcome.verdict);
     };
     assert_eq!(broken.oracle, OracleId::PersistBeforeSend, "{}", broken.reason);
-    assert!(broken.reason.contains("as its disk said"), "{}", broken.reason);
+    assert!(broken.reason.contains("its disk acknowledged"), "{}", broken.reason);
     let told = explain(&imported.trace(), Detail::Short).unwrap();
     assert!(told.contains("BROKEN"), "{told}");
 }

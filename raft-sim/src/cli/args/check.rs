@@ -6,60 +6,70 @@ use clap::{Args, builder::FalseyValueParser};
 
 use super::OutputArgs;
 
-/// `check`.
+/// Arguments of `raft-sim check`.
 #[derive(Clone, Debug, Args)]
 pub struct CheckArgs {
-    /// Histories of Jepsen, Knossos, Elle, Porcupine or your own test, packed with gzip or not;
-    /// folders of them, such as Jepsen's store; - for standard input.
+    /// History files from Jepsen, Knossos, Elle, Porcupine or your own test, optionally compressed
+    /// with gzip. A directory, such as Jepsen's store, is searched for histories. Use - to read
+    /// standard input.
     #[arg(required_unless_present_any = ["twin", "measure"], value_name = "FILE")]
     pub files: Vec<PathBuf>,
-    /// What the operations mean; recognised from their names if not given.
+    /// Data model to check against, such as cas-register or kv. By default the model is inferred
+    /// from the names of the operations.
     #[arg(long, env = "RAFT_SIM_MODEL", value_name = "NAME")]
     pub model: Option<String>,
-    /// How the history is written; recognised from the content if not given.
+    /// File format, such as edn or jsonl. By default the format is detected from the content.
     #[arg(long, env = "RAFT_SIM_FORMAT", value_name = "NAME")]
     pub format: Option<String>,
-    /// Values are [key value], as jepsen.independent writes them; found out if the file proves it.
+    /// Treat each value as a [key value] pair, as written by jepsen.independent. This is detected
+    /// automatically unless the file is ambiguous.
     #[arg(long, env = "RAFT_SIM_KEYED", value_parser = FalseyValueParser::new(), conflicts_with = "whole")]
     pub keyed: bool,
-    /// Values are lists that mean themselves, whatever they look like.
+    /// Treat a list as a single value, even if it looks like a [key value] pair.
     #[arg(long, env = "RAFT_SIM_WHOLE", value_parser = FalseyValueParser::new())]
     pub whole: bool,
-    /// What was there before the first operation; KEY=VALUE, as often as needed, if keys differ.
+    /// Value stored before the first operation. If keys start with different values, repeat the
+    /// flag with KEY=VALUE.
     #[arg(long, env = "RAFT_SIM_INITIAL", value_name = "VALUE", allow_hyphen_values = true)]
     pub initial: Vec<String>,
-    /// What is asked of it: linearizable, or a weaker level.
+    /// Consistency model to check: linearizable, or a weaker one such as sequential or session.
     #[arg(long, env = "RAFT_SIM_LEVEL", value_name = "NAME", default_value = "linearizable")]
     pub level: String,
-    /// Give a file up as unknown after this long, such as 90s or 10m.
+    /// Time limit for each file, such as 90s or 10m. The verdict is "unknown" if the limit is
+    /// reached.
     #[arg(long, env = "RAFT_SIM_TIME", value_name = "DURATION", default_value = "10s")]
     pub time: String,
-    /// Give a key up as unknown after this many situations; the default is 200 for each of its
-    /// operations, if that is more.
+    /// Maximum number of search states for each key. The verdict is "unknown" if the limit is
+    /// reached. For long histories the default limit grows to 200 states per operation.
     #[arg(long, env = "RAFT_SIM_CONFIGURATIONS", value_name = "N", default_value_t = 5_000_000)]
     pub configurations: u64,
-    /// Give a key up as unknown after this many MiB as counted by the search.
+    /// Memory limit in MiB for the search of each key. The verdict is "unknown" if the limit is
+    /// reached.
     #[arg(long, env = "RAFT_SIM_MEMORY", value_name = "MIB", default_value_t = 512)]
     pub memory: u64,
-    /// Show a few operations that are enough for a violation, and why nothing works.
+    /// Print a small set of operations that demonstrates the violation, and the reason why they
+    /// cannot be ordered.
     #[arg(long, env = "RAFT_SIM_EXPLAIN", value_parser = FalseyValueParser::new())]
     pub explain: bool,
-    /// Write the explanation of the first violation as a page into this file.
+    /// Write an HTML page that explains the first violation to this file.
     #[arg(long, env = "RAFT_SIM_HTML", value_name = "FILE")]
     pub html: Option<PathBuf>,
-    /// Check nothing; print the one history in another format.
+    /// Convert one history to this format and print it, instead of checking it.
     #[arg(long, env = "RAFT_SIM_CONVERT", value_name = "FORMAT", conflicts_with_all = ["html", "explain", "json", "twin", "measure"])]
     pub convert: Option<String>,
-    /// Compare the checker with brute force on this many random small histories.
+    /// Test the checker itself: compare its verdicts with a brute-force reference implementation on
+    /// N small random histories.
     #[arg(long, env = "RAFT_SIM_TWIN", value_name = "N", conflicts_with_all = ["files", "measure"])]
     pub twin: Option<u64>,
-    /// Worker threads of the comparison; all cores if not given. Results do not depend on it.
+    /// Number of worker threads for --twin (default: one per CPU core). The results do not depend
+    /// on this number.
     #[arg(long, short, env = "RAFT_SIM_JOBS", value_name = "N")]
     pub jobs: Option<usize>,
-    /// Measure the checker on generated histories of up to this many operations.
+    /// Benchmark the checker on generated histories of up to N operations.
     #[arg(long, env = "RAFT_SIM_MEASURE", value_name = "N", conflicts_with = "files")]
     pub measure: Option<u64>,
-    /// Write the measured table into this document, between its markers.
+    /// Write the table from --measure into this Markdown file, replacing the text between the
+    /// marker comments.
     #[arg(long, env = "RAFT_SIM_WRITE", value_name = "FILE", requires = "measure")]
     pub write: Option<PathBuf>,
     #[command(flatten)]

@@ -6,17 +6,18 @@ use clap::Args;
 
 use super::{PlanArgs, SubjectArgs};
 
-/// `export`.
+/// Arguments of `raft-sim export`.
 #[derive(Clone, Debug, Args)]
 #[non_exhaustive]
 pub struct ExportArgs {
     #[command(flatten)]
     #[allow(missing_docs, reason = "a flattened struct's text would become help text")]
     pub subject: SubjectArgs,
-    /// Format: perfetto, shiviz, edn, rust-test or script.
+    /// Output format: perfetto (trace viewer), shiviz (log with vector clocks), edn (Jepsen
+    /// history), rust-test (regression test) or script (raft-proptest scenario).
     #[arg(long, env = "RAFT_SIM_TO", value_name = "FORMAT")]
     pub to: String,
-    /// Write into this file, or a file in this folder, instead of stdout.
+    /// Write to this file instead of stdout. If the path is a directory, a file is created in it.
     #[arg(long, env = "RAFT_SIM_OUT", value_name = "FILE")]
     pub out: Option<PathBuf>,
     #[command(flatten)]

@@ -6,17 +6,17 @@ use clap::Args;
 
 use super::OutputArgs;
 
-/// `import`.
+/// Arguments of `raft-sim import`.
 #[derive(Clone, Debug, Args)]
 #[non_exhaustive]
 pub struct ImportArgs {
-    /// Recordings of servers of one cluster, or folders of them.
+    /// Recordings from the servers of one cluster, or directories that contain them.
     #[arg(required = true, value_name = "DIR")]
     pub recordings: Vec<PathBuf>,
-    /// Write the trace into this file.
+    /// Write the combined trace to this file.
     #[arg(long, env = "RAFT_SIM_OUT", value_name = "FILE", default_value = "trace.jsonl")]
     pub out: PathBuf,
-    /// These oracles are off.
+    /// Do not check these rules (comma-separated rule IDs, such as election-safety).
     #[arg(long, env = "RAFT_SIM_WITHOUT_ORACLE", value_name = "ID", value_delimiter = ',')]
     pub without_oracle: Vec<String>,
     #[command(flatten)]

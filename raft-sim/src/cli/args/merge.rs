@@ -6,20 +6,20 @@ use clap::{Args, builder::FalseyValueParser};
 
 use super::OutputArgs;
 
-/// `merge`.
+/// Arguments of `raft-sim merge`.
 #[derive(Clone, Debug, Args)]
 #[non_exhaustive]
 pub struct MergeArgs {
-    /// Reports of the parts, or folders with such reports, in any order.
+    /// The report.json files of the shards, or directories that contain them, in any order.
     #[arg(required = true, value_name = "REPORT or DIR")]
     pub reports: Vec<PathBuf>,
-    /// Write report.json and findings/ of the whole into this folder.
+    /// Write the merged report.json and findings/ to this directory.
     #[arg(long, env = "RAFT_SIM_OUT", value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// Write the result as JUnit XML into this file.
+    /// Write a JUnit XML report to this file.
     #[arg(long, env = "RAFT_SIM_JUNIT", value_name = "FILE")]
     pub junit: Option<PathBuf>,
-    /// Print all tables: what was injected, committed, reached and checked.
+    /// Print full statistics: injected faults, per-run percentiles, coverage and rule checks.
     #[arg(long, env = "RAFT_SIM_DETAILS", value_parser = FalseyValueParser::new())]
     pub details: bool,
     #[command(flatten)]

@@ -24,109 +24,115 @@ pub use import::ImportArgs;
 pub use merge::MergeArgs;
 pub use replay::{ReplayArgs, ReplayMore};
 
-/// Runs clusters of a Raft under faults from seeds, checks invariants after every event and
-/// linearizability of what clients saw.
+/// A deterministic fault simulator for Raft. It runs simulated clusters under network, disk and
+/// process faults generated from a seed, and checks safety, liveness and linearizability.
 #[derive(Debug, Parser)]
 #[command(name = "raft-sim", version, about, max_term_width = 100, arg_required_else_help = true)]
 pub struct Arguments {
-    /// What to do.
+    /// The subcommand to run.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// The commands.
+/// The subcommands of `raft-sim`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// One run, told as a story.
+    /// Simulate one seed and print its key events and its result.
     Run(RunArgs),
-    /// Many seeds; failures are deduplicated, confirmed and written as schedule, trace and story.
+    /// Simulate many seeds, and save a shrunk reproducer for each distinct failure.
     Fuzz(FuzzArgs),
-    /// Re-run schedules or traces and compare, event by event.
+    /// Rerun saved schedules (the inputs of a run) or traces (its events), and report the result.
     Replay(ReplayArgs),
-    /// Make a failing run as small as it can be.
+    /// Minimize a failing run by removing faults, client operations and nodes.
     Shrink(ShrinkArgs),
-    /// Tell how a run came to break a rule, in sentences.
+    /// Print the events that led to a failure, and the rule that was violated.
     Explain(ExplainArgs),
-    /// Where two runs part.
+    /// Show the first event at which two runs differ.
     Diff(DiffArgs),
-    /// Draw a run as a page to step through.
+    /// Write an interactive HTML timeline of a run.
     View(ViewArgs),
-    /// Write a run for other tools.
+    /// Convert a run to the format of another tool, or to a regression test.
     Export(ExportArgs),
-    /// Join the recordings of servers into one trace.
+    /// Combine recordings from real servers into one trace, and check the safety rules on it.
     Import(ImportArgs),
-    /// Join the reports of a campaign that ran in parts.
+    /// Combine the reports of several `fuzz --shard` jobs into one.
     Merge(MergeArgs),
-    /// Check histories for linearizability.
+    /// Check histories of client operations for linearizability.
     Check(CheckArgs),
-    /// Determinism and environment.
+    /// Verify that runs are deterministic on this host, and print version information.
     Doctor(DoctorArgs),
-    /// Show that each oracle catches the bug planted for it.
+    /// Verify that the simulator detects the bugs planted in its built-in naive Raft.
     Selftest(SelftestArgs),
-    /// Events per second with oracles none, safety and all.
+    /// Measure simulation speed with no rules, the safety rules, and all rules checked.
     Bench(BenchArgs),
-    /// Apply bug patches to a copy of the tree, build it, and fuzz until each is found.
+    /// Patch known bugs into a copy of the source, and verify that fuzzing finds each bug.
     Zoo(ZooArgs),
-    /// Digests of seeds, one a line; `doctor --fresh` reads them from a process of its own.
+    /// Print the digest of each seed's run, one per line. `doctor --fresh` runs this command in a
+    /// child process.
     #[command(hide = true)]
     Digest(DigestArgs),
 }
 
-/// What is tested, and under which plans.
+/// Flags that select the system under test and the faults to inject.
 #[derive(Clone, Debug, Args)]
 pub struct PlanArgs {
-    /// System under test; the first one if not given.
+    /// Raft implementation to test (default: the system named in the input file, or else the first
+    /// system built into this program).
     #[arg(long, env = "RAFT_SIM_SYSTEM", value_name = "NAME")]
     pub system: Option<String>,
-    /// Profile of the plans; if not given, `harsh` for the core and `default` for other systems.
+    /// Fault profile, which determines the length of runs and the mix of faults: smoke, calm,
+    /// default, harsh, deep or soak (default: `harsh` for raft-core, `default` for other systems).
     #[arg(long, env = "RAFT_SIM_PROFILE", value_name = "NAME")]
     pub profile: Option<String>,
-    /// Set one field of every plan, such as axis.loss=0.1 or knobs.pre_vote=false.
+    /// Override a parameter that is otherwise generated from the seed, such as voters=5,
+    /// axis.loss=0.1 or knobs.pre_vote=false. May be repeated.
     #[arg(long = "set", env = "RAFT_SIM_SET", value_name = "FIELD=VALUE", value_delimiter = ',')]
     pub settings: Vec<String>,
-    /// Exactly these fault axes are on.
+    /// Enable exactly these kinds of fault (comma-separated, such as loss,crash).
     #[arg(long, env = "RAFT_SIM_ONLY", value_name = "AXIS", value_delimiter = ',')]
     pub only: Vec<String>,
-    /// These fault axes are off.
+    /// Disable these kinds of fault (comma-separated, such as loss,crash).
     #[arg(long, env = "RAFT_SIM_WITHOUT", value_name = "AXIS", value_delimiter = ',')]
     pub without: Vec<String>,
-    /// These oracles are off.
+    /// Do not check these rules (comma-separated rule IDs, such as election-safety).
     #[arg(long, env = "RAFT_SIM_WITHOUT_ORACLE", value_name = "ID", value_delimiter = ',')]
     pub without_oracle: Vec<String>,
 }
 
-/// Which seeds.
+/// Flags that select the seeds to run.
 #[derive(Clone, Debug, Args)]
 pub struct SeedArgs {
-    /// First seed: decimal, 0x hex, a seed token, a 40-digit git hash, or `random`.
+    /// First seed to run (default: 0): a decimal or 0x hex number, a token such as
+    /// rs1:default:00c0ffee, a 40-digit git hash, or `random`.
     #[arg(long, env = "RAFT_SIM_SEED", value_name = "SEED", conflicts_with = "seeds")]
     pub seed: Option<String>,
-    /// Seeds from A up to, not including, B.
+    /// Run the seeds from A (inclusive) to B (exclusive).
     #[arg(long, env = "RAFT_SIM_SEEDS", value_name = "A..B", conflicts_with = "runs")]
     pub seeds: Option<String>,
-    /// How many seeds; 1000 if neither this nor a time or range is given.
+    /// Number of seeds to run (default: 1000, or no limit if --time is given).
     #[arg(long, env = "RAFT_SIM_RUNS", value_name = "N")]
     pub runs: Option<u64>,
-    /// Stop after this long, such as 90s, 10m or 2h.
+    /// Stop after this much wall-clock time, such as 90s, 10m or 2h.
     #[arg(long, env = "RAFT_SIM_TIME", value_name = "DURATION")]
     pub time: Option<String>,
 }
 
-/// How results are told.
+/// Flags that control how results are printed.
 #[derive(Clone, Debug, Args)]
 pub struct OutputArgs {
-    /// Print the report as JSON on stdout; everything for people goes to stderr.
+    /// Print the report as JSON on stdout. Human-readable output goes to stderr.
     #[arg(long, env = "RAFT_SIM_JSON", value_parser = FalseyValueParser::new())]
     pub json: bool,
-    /// No progress and no summary; failures are still told.
+    /// Print failures only, without progress or a summary.
     #[arg(long, short, env = "RAFT_SIM_QUIET", value_parser = FalseyValueParser::new())]
     pub quiet: bool,
 }
 
-/// `run`.
+/// Arguments of `raft-sim run`.
 #[derive(Clone, Debug, Args)]
 pub struct RunArgs {
-    /// Seed: decimal, 0x hex, a seed token, a 40-digit git hash, or `random`.
+    /// Seed to run (default: 0): a decimal or 0x hex number, a token such as rs1:default:00c0ffee,
+    /// a 40-digit git hash, or `random`.
     #[arg(long, env = "RAFT_SIM_SEED", value_name = "SEED")]
     pub seed: Option<String>,
     #[command(flatten)]
@@ -135,7 +141,7 @@ pub struct RunArgs {
     /// Print every event of the trace.
     #[arg(long, short, env = "RAFT_SIM_VERBOSE", value_parser = FalseyValueParser::new())]
     pub verbose: bool,
-    /// Write schedule.json, trace.jsonl, history.jsonl and story.txt into this folder.
+    /// Write schedule.json, trace.jsonl, history.jsonl and story.txt to this directory.
     #[arg(long, env = "RAFT_SIM_OUT", value_name = "DIR")]
     pub out: Option<PathBuf>,
     #[command(flatten)]
@@ -143,19 +149,19 @@ pub struct RunArgs {
     pub output: OutputArgs,
 }
 
-/// Which run.
+/// Arguments that select one run, either from a file or from a seed.
 #[derive(Clone, Debug, Args)]
 #[group(required = true)]
 pub struct SubjectArgs {
-    /// A schedule, a trace, or the folder of a finding.
+    /// A schedule file, a trace file, or the directory of a finding.
     #[arg(value_name = "FILE")]
     pub file: Option<PathBuf>,
-    /// The run of this seed instead of a file.
+    /// Generate the run from this seed instead of reading a file.
     #[arg(long, env = "RAFT_SIM_SEED", value_name = "SEED", conflicts_with = "file")]
     pub seed: Option<String>,
 }
 
-/// `shrink`.
+/// Arguments of `raft-sim shrink`.
 #[derive(Clone, Debug, Args)]
 #[non_exhaustive]
 pub struct ShrinkArgs {
@@ -165,13 +171,15 @@ pub struct ShrinkArgs {
     #[command(flatten)]
     #[allow(missing_docs, reason = "a flattened struct's text would become help text")]
     pub plan: PlanArgs,
-    /// Events that may be run to make a failing schedule smaller.
+    /// Maximum number of simulated events to spend on shrinking.
     #[arg(long, env = "RAFT_SIM_SHRINK_EVENTS", value_name = "N", default_value_t = 100_000_000)]
     pub shrink_events: u64,
-    /// Worker threads; all cores if not given. Results do not depend on it.
+    /// Number of worker threads (default: one per CPU core). The results do not depend on this
+    /// number.
     #[arg(long, short, env = "RAFT_SIM_JOBS", value_name = "N")]
     pub jobs: Option<usize>,
-    /// Write schedule, trace, history and story into this folder; shrunk/ID if not given.
+    /// Write the shrunk schedule, its trace, history and explanation to this directory (default:
+    /// shrunk/ID, where ID identifies the failure).
     #[arg(long, env = "RAFT_SIM_OUT", value_name = "DIR")]
     pub out: Option<PathBuf>,
     #[command(flatten)]
@@ -179,7 +187,7 @@ pub struct ShrinkArgs {
     pub output: OutputArgs,
 }
 
-/// `explain`.
+/// Arguments of `raft-sim explain`.
 #[derive(Clone, Debug, Args)]
 #[non_exhaustive]
 pub struct ExplainArgs {
@@ -189,12 +197,12 @@ pub struct ExplainArgs {
     #[command(flatten)]
     #[allow(missing_docs, reason = "a flattened struct's text would become help text")]
     pub plan: PlanArgs,
-    /// Tell more than what matters for the failure.
+    /// Also print events that are less relevant to the failure.
     #[arg(long, short, env = "RAFT_SIM_VERBOSE", value_parser = FalseyValueParser::new())]
     pub verbose: bool,
 }
 
-/// `view`.
+/// Arguments of `raft-sim view`.
 #[derive(Clone, Debug, Args)]
 #[non_exhaustive]
 pub struct ViewArgs {
@@ -204,36 +212,38 @@ pub struct ViewArgs {
     #[command(flatten)]
     #[allow(missing_docs, reason = "a flattened struct's text would become help text")]
     pub plan: PlanArgs,
-    /// Write the page into this file; view.html beside the run's file if not given.
+    /// Write the page to this file (default: view.html in the directory of the input file).
     #[arg(long, env = "RAFT_SIM_HTML", value_name = "FILE")]
     pub html: Option<PathBuf>,
 }
 
-/// `diff`.
+/// Arguments of `raft-sim diff`.
 #[derive(Clone, Debug, Args)]
 #[non_exhaustive]
 pub struct DiffArgs {
-    /// Two schedules or traces; or one, to be run on the system it names and on that of --system.
+    /// Two schedule or trace files to compare. With a single file, the run on the system named in
+    /// the file is compared with the run on --system.
     #[arg(required = true, num_args = 1..=2, value_name = "FILE")]
     pub files: Vec<PathBuf>,
-    /// System for the second run; the one the file names if not given.
+    /// Raft implementation for the second run (default: the system named in the file).
     #[arg(long, env = "RAFT_SIM_SYSTEM", value_name = "NAME")]
     pub system: Option<String>,
-    /// These oracles are off.
+    /// Do not check these rules (comma-separated rule IDs, such as election-safety).
     #[arg(long, env = "RAFT_SIM_WITHOUT_ORACLE", value_name = "ID", value_delimiter = ',')]
     pub without_oracle: Vec<String>,
 }
 
-/// `doctor`.
+/// Arguments of `raft-sim doctor`.
 #[derive(Clone, Debug, Args)]
 pub struct DoctorArgs {
     #[command(flatten)]
     #[allow(missing_docs, reason = "a flattened struct's text would become help text")]
     pub plan: PlanArgs,
-    /// Compare with a process of its own as well: catches address and hash-seed leaks.
+    /// Also repeat the runs in a new process. This detects behavior that depends on memory
+    /// addresses or on random hash seeds.
     #[arg(long, env = "RAFT_SIM_FRESH", value_parser = FalseyValueParser::new())]
     pub fresh: bool,
-    /// How many seeds.
+    /// Number of seeds to run.
     #[arg(long, env = "RAFT_SIM_RUNS", value_name = "N", default_value_t = 20)]
     pub runs: u64,
     #[command(flatten)]
@@ -241,19 +251,19 @@ pub struct DoctorArgs {
     pub output: OutputArgs,
 }
 
-/// `selftest`.
+/// Arguments of `raft-sim selftest`.
 #[derive(Clone, Debug, Args)]
 pub struct SelftestArgs {
-    /// Only bugs whose name contains this.
+    /// Test only the bugs whose name contains this text.
     #[arg(value_name = "BUG")]
     pub bugs: Vec<String>,
-    /// Give up on a bug after this many seeds.
+    /// Maximum number of seeds to try for each bug.
     #[arg(long, env = "RAFT_SIM_RUNS", value_name = "N", default_value_t = 2_000)]
     pub runs: u64,
-    /// Profile of the plans.
+    /// Fault profile, which determines the length of runs and the mix of faults.
     #[arg(long, env = "RAFT_SIM_PROFILE", value_name = "NAME", default_value = "default")]
     pub profile: String,
-    /// Worker threads; all cores if not given.
+    /// Number of worker threads (default: one per CPU core).
     #[arg(long, short, env = "RAFT_SIM_JOBS", value_name = "N")]
     pub jobs: Option<usize>,
     #[command(flatten)]
@@ -261,13 +271,13 @@ pub struct SelftestArgs {
     pub output: OutputArgs,
 }
 
-/// `bench`.
+/// Arguments of `raft-sim bench`.
 #[derive(Clone, Debug, Args)]
 pub struct BenchArgs {
     #[command(flatten)]
     #[allow(missing_docs, reason = "a flattened struct's text would become help text")]
     pub plan: PlanArgs,
-    /// How many seeds, from 0.
+    /// Number of seeds to run, starting at 0.
     #[arg(long, env = "RAFT_SIM_RUNS", value_name = "N", default_value_t = 200)]
     pub runs: u64,
     #[command(flatten)]
@@ -275,25 +285,26 @@ pub struct BenchArgs {
     pub output: OutputArgs,
 }
 
-/// `zoo`.
+/// Arguments of `raft-sim zoo`.
 #[derive(Clone, Debug, Args)]
 pub struct ZooArgs {
-    /// Only patches whose id contains this.
+    /// Test only the patches whose ID contains this text.
     #[arg(value_name = "PATCH")]
     pub patches: Vec<String>,
-    /// The workspace to copy.
+    /// Root of the source checkout to copy and patch.
     #[arg(long, env = "RAFT_SIM_TREE", value_name = "DIR", default_value = ".")]
     pub tree: PathBuf,
-    /// Folder of the patches; the tree's own if not given.
+    /// Directory that contains the patches (default: the zoo directory of the checkout).
     #[arg(long, env = "RAFT_SIM_ZOO", value_name = "DIR")]
     pub zoo: Option<PathBuf>,
-    /// Folder for copy, build and logs, kept between calls.
+    /// Working directory for the copy of the source, its build and the logs. Later invocations
+    /// reuse it.
     #[arg(long, env = "RAFT_SIM_WORK", value_name = "DIR")]
     pub work: Option<PathBuf>,
-    /// Apply the patches and stop: shows that every anchor still matches.
+    /// Only verify that every patch still applies, without building or fuzzing.
     #[arg(long, env = "RAFT_SIM_DRY_RUN", value_parser = FalseyValueParser::new())]
     pub dry_run: bool,
-    /// Worker threads of each campaign; all cores if not given.
+    /// Number of worker threads for fuzzing each patch (default: one per CPU core).
     #[arg(long, short, env = "RAFT_SIM_JOBS", value_name = "N")]
     pub jobs: Option<usize>,
     #[command(flatten)]
@@ -301,13 +312,13 @@ pub struct ZooArgs {
     pub output: OutputArgs,
 }
 
-/// `digest`.
+/// Arguments of the hidden command `raft-sim digest`.
 #[derive(Clone, Debug, Args)]
 pub struct DigestArgs {
     #[command(flatten)]
     #[allow(missing_docs, reason = "a flattened struct's text would become help text")]
     pub plan: PlanArgs,
-    /// How many seeds, from 0.
+    /// Number of seeds to run, starting at 0.
     #[arg(long, default_value_t = 20)]
     pub runs: u64,
 }
@@ -315,14 +326,16 @@ pub struct DigestArgs {
 /// The whole command line: [`Arguments`] and the flags beside it.
 #[must_use]
 pub fn command() -> clap::Command {
-    let command = Arguments::command().mut_subcommand("fuzz", augmented::<FuzzMore>);
-    let command = command.mut_subcommand("replay", augmented::<ReplayMore>);
+    let command = Arguments::command().mut_subcommand("fuzz", with_extra_args::<FuzzMore>);
+    let command = command.mut_subcommand("replay", with_extra_args::<ReplayMore>);
     command.mut_subcommands(|command| {
         if !takes_system(&command) {
             return command;
         }
         let program = Arg::new(PROGRAM).long("command").env("RAFT_SIM_COMMAND");
-        let help = "Test the process that this command line starts, whatever it is written in";
+        let help =
+            "Test an external Raft implementation: start this command and exchange JSON lines \
+             with it over stdin and stdout";
         command.arg(program.value_name("COMMAND").conflicts_with("system").help(help))
     })
 }
@@ -335,7 +348,7 @@ fn takes_system(command: &clap::Command) -> bool {
 }
 
 /// The same where `system` is meant unless another is named.
-pub(super) fn command_on(system: &'static str) -> clap::Command {
+pub(super) fn command_with_default_system(system: &'static str) -> clap::Command {
     command().mut_subcommands(|command| match takes_system(&command) {
         true => command.mut_arg("system", |argument| argument.default_value(system)),
         false => command,
@@ -347,7 +360,7 @@ pub(super) fn command_line(matches: &ArgMatches) -> Option<String> {
     matches.subcommand()?.1.try_get_one::<String>(PROGRAM).ok().flatten().cloned()
 }
 
-fn augmented<T: Args>(command: clap::Command) -> clap::Command {
+fn with_extra_args<T: Args>(command: clap::Command) -> clap::Command {
     // What is written above the further flags is for programs.
     let (about, long) = (command.get_about().cloned(), command.get_long_about().cloned());
     T::augment_args(command).about(Resettable::from(about)).long_about(Resettable::from(long))

@@ -9,12 +9,13 @@ use std::{
 use crate::{cli::error::CliError, lin::formats::text::read_all};
 
 /// What Jepsen writes of one run, the most telling first. They all say the same.
-const OF_A_RUN: [&str; 5] =
+const JEPSEN_FILES: [&str; 5] =
     ["history.edn", "history.jsonl", "history.json", "history.txt", "jepsen.log"];
 /// How histories are named elsewhere.
-const ENDINGS: [&str; 6] = ["edn", "json", "jsonl", "ndjson", "log", "txt"];
+const EXTENSIONS: [&str; 6] = ["edn", "json", "jsonl", "ndjson", "log", "txt"];
 /// What lies beside histories under the same endings.
-const NO_HISTORY: [&str; 7] = ["results", "test", "schedule", "plan", "trace", "report", "readme"];
+const IGNORED_STEMS: [&str; 7] =
+    ["results", "test", "schedule", "plan", "trace", "report", "readme"];
 /// Folders below folders; more is a circle.
 const DEPTH_MAX: usize = 32;
 
@@ -49,20 +50,21 @@ fn walk(folder: &Path, depth: usize, found: &mut Vec<PathBuf>) -> Result<(), Cli
     }
     files.sort();
     folders.sort();
-    let of_a_run = OF_A_RUN.iter().find_map(|name| {
+    let jepsen_history = JEPSEN_FILES.iter().find_map(|name| {
         // A run that was cut short leaves empty files.
         let full = |path: &&PathBuf| fs::metadata(path).is_ok_and(|file| file.len() > 0);
-        files.iter().filter(|path| plain_name(path) == *name).find(full)
+        files.iter().filter(|path| uncompressed_name(path) == *name).find(full)
     });
-    if let Some(history) = of_a_run {
+    if let Some(history) = jepsen_history {
         // What lies below tells of parts of the same run, or of its servers.
         found.push(history.clone());
         return Ok(());
     }
     found.extend(files.into_iter().filter(|path| {
-        let name = plain_name(path);
-        name.rsplit_once('.')
-            .is_some_and(|(stem, ending)| ENDINGS.contains(&ending) && !NO_HISTORY.contains(&stem))
+        let name = uncompressed_name(path);
+        name.rsplit_once('.').is_some_and(|(stem, ending)| {
+            EXTENSIONS.contains(&ending) && !IGNORED_STEMS.contains(&stem)
+        })
     }));
     if depth < DEPTH_MAX {
         for folder in folders {
@@ -73,7 +75,7 @@ fn walk(folder: &Path, depth: usize, found: &mut Vec<PathBuf>) -> Result<(), Cli
 }
 
 /// The name without what packing added.
-fn plain_name(path: &Path) -> String {
+fn uncompressed_name(path: &Path) -> String {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let name = name.to_lowercase();
     name.strip_suffix(".gz").unwrap_or(&name).to_owned()

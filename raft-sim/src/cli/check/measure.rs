@@ -69,7 +69,11 @@ pub(super) fn run(
                 .split_once(BEGIN)
                 .and_then(|(before, rest)| rest.split_once(END).map(|(_, after)| (before, after)));
             let Some((before, after)) = marked else {
-                let why = format!("no lines {:?} and {:?}", BEGIN.trim_end(), END.trim_end());
+                let why = format!(
+                    "cannot find where to insert the table: add the marker lines {:?} and {:?}",
+                    BEGIN.trim_end(),
+                    END.trim_end()
+                );
                 return Err(CliError::Malformed { path: path.clone(), why });
             };
             super::write_file(path, &format!("{before}{BEGIN}\n{table}\n{END}{after}"))?;
@@ -115,7 +119,7 @@ fn measure(shape: Shape, budget: &Budget, time_ms: u64) -> Result<Row, CliError>
     let report = check(&history, budget).map_err(|error| internal(&error.to_string()))?;
     let witness_ms = watch.millis();
     if !matches!(report.verdict, Verdict::Ok { .. }) {
-        return Err(internal("a good witness was not verified"));
+        return Err(internal("the checker rejected a valid linearization order"));
     }
     for operation in &mut history {
         operation.index = None;
@@ -127,7 +131,9 @@ fn measure(shape: Shape, budget: &Budget, time_ms: u64) -> Result<Row, CliError>
     let without_ms = watch.millis();
     let by = match report.verdict {
         Verdict::Ok { how } => how.name().to_owned(),
-        Verdict::Illegal(_) => return Err(internal("a good history was called illegal")),
+        Verdict::Illegal(_) => {
+            return Err(internal("the checker reported a violation in a linearizable history"));
+        }
         Verdict::Unknown { exhausted, .. } => format!("**unknown**: {exhausted}"),
     };
     // A read's list of one value is 8 bytes on the heap.

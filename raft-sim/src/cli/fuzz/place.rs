@@ -26,13 +26,13 @@ pub(in crate::cli) fn claim(folder: &Path, report: &Value) -> Result<PathBuf, Cl
     let newest = folder.join("report.json");
     let mut place = newest.clone();
     for number in 2..OTHERS_MAX {
-        if is_new(&place)? {
+        if create_if_absent(&place)? {
             files::write(&place, text.as_bytes())?;
             return Ok(place);
         }
         let found = fs::read(&place).ok().and_then(|text| serde_json::from_slice(&text).ok());
         let found: Value = found.unwrap_or_default();
-        if is_same(&found, report) {
+        if is_same_campaign(&found, report) {
             files::write(&place, text.as_bytes())?;
             return Ok(place);
         }
@@ -49,7 +49,7 @@ pub(in crate::cli) fn claim(folder: &Path, report: &Value) -> Result<PathBuf, Cl
 }
 
 /// Makes the file unless it is there; whoever does has it.
-fn is_new(path: &Path) -> Result<bool, CliError> {
+fn create_if_absent(path: &Path) -> Result<bool, CliError> {
     if let Some(folder) = path.parent() {
         files::prepare(folder)?;
     }
@@ -63,14 +63,14 @@ fn is_new(path: &Path) -> Result<bool, CliError> {
 }
 
 /// Whether both are of one campaign, which was begun again.
-fn is_same(found: &Value, report: &Value) -> bool {
+fn is_same_campaign(found: &Value, report: &Value) -> bool {
     let parts = ["versions", "plan", "asked"];
     parts.iter().all(|part| found.get(part).is_some_and(|found| Some(found) == report.get(part)))
 }
 
 fn has_ended(report: &Value) -> bool {
-    let said = |name| report.get(name).unwrap_or(&Value::Null);
-    said("complete") == &Value::Bool(true) || said("stopped").is_string()
+    let field = |name| report.get(name).unwrap_or(&Value::Null);
+    field("complete") == &Value::Bool(true) || field("stopped").is_string()
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use crate::{
 
 /// Who is told.
 #[derive(Debug)]
-pub(in crate::cli) struct Publish<'a> {
+pub(in crate::cli) struct CiReporter<'a> {
     junit: Option<&'a Path>,
     /// The log is read for commands.
     github: bool,
@@ -25,7 +25,7 @@ pub(in crate::cli) struct Publish<'a> {
     summary: Option<PathBuf>,
 }
 
-impl<'a> Publish<'a> {
+impl<'a> CiReporter<'a> {
     /// `junit` is the file that was asked for; the environment says the rest.
     pub(in crate::cli) fn new(junit: Option<&'a Path>) -> Self {
         let github = env::var_os("GITHUB_ACTIONS").is_some_and(|value| value == "true");
@@ -34,31 +34,31 @@ impl<'a> Publish<'a> {
     }
 
     /// `text` as it may be printed here.
-    pub(in crate::cli) fn harmless(&self, text: &str) -> String {
+    pub(in crate::cli) fn escape(&self, text: &str) -> String {
         if self.github { github::harmless(text) } else { text.to_owned() }
     }
 
     /// Tells what `account` says; `text` is the same for people. With `json` stdout is taken.
-    pub(in crate::cli) fn tell(
+    pub(in crate::cli) fn write_reports(
         &self,
         account: &Account<'_>,
         text: &str,
         json: bool,
-        troubles: &mut Troubles,
+        output_errors: &mut OutputErrors,
     ) {
         if let Some(path) = self.junit {
             let xml = junit::of(account).map_err(|why| CliError::Internal(why.to_string()));
             let written = xml.and_then(|xml| files::write(path, xml.as_bytes()));
-            troubles.note(written.map_err(|error| error.for_flag("--junit")));
+            output_errors.record(written.map_err(|error| error.for_flag("--junit")));
         }
         if self.github {
-            let told = github::annotations(account);
-            if json || told.is_empty() {
-                if !told.is_empty() {
-                    print::note(&told);
+            let annotations = github::annotations(account);
+            if json || annotations.is_empty() {
+                if !annotations.is_empty() {
+                    print::note(&annotations);
                 }
             } else {
-                troubles.note(print::result(&told));
+                output_errors.record(print::result(&annotations));
             }
         }
         if let Some(path) = &self.summary {
@@ -66,7 +66,7 @@ impl<'a> Publish<'a> {
             let page = github::summary(account, text);
             let file = OpenOptions::new().create(true).append(true).open(path);
             let written = file.and_then(|mut file| file.write_all(page.as_bytes()));
-            troubles.note(written.map_err(|error| CliError::Unwritable {
+            output_errors.record(written.map_err(|error| CliError::Unwritable {
                 path: path.clone(),
                 why: error.to_string(),
             }));
@@ -76,13 +76,13 @@ impl<'a> Publish<'a> {
 
 /// What could not be written or printed. None of it hides a finding.
 #[derive(Debug, Default)]
-pub(in crate::cli) struct Troubles {
+pub(in crate::cli) struct OutputErrors {
     first: Option<Exit>,
 }
 
-impl Troubles {
+impl OutputErrors {
     /// Tells what went wrong, if anything did.
-    pub(in crate::cli) fn note(&mut self, done: Result<(), CliError>) {
+    pub(in crate::cli) fn record(&mut self, done: Result<(), CliError>) {
         if let Err(error) = done {
             print::note(&format!("raft-sim: {error}"));
             self.first.get_or_insert(error.exit());
@@ -97,7 +97,7 @@ impl Troubles {
     /// The exit code of a command that came to `exit`: a finding's stays.
     pub(in crate::cli) fn exit(&self, exit: Exit) -> Exit {
         match self.first {
-            Some(trouble) if exit != Exit::Violation => exit.worse(trouble),
+            Some(error_exit) if exit != Exit::Violation => exit.worse(error_exit),
             _ => exit,
         }
     }

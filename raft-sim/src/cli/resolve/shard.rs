@@ -3,7 +3,7 @@
 use crate::{error::CliError, fuzz::shard::Shard};
 
 /// How an engine tells its parallel jobs apart, as its documentation has it.
-struct Engine {
+struct CiSystem {
     name: &'static str,
     /// The variable with the number of the job.
     number: &'static str,
@@ -13,26 +13,26 @@ struct Engine {
     total: Option<&'static str>,
 }
 
-const fn engine(
+const fn ci_system(
     name: &'static str,
     number: &'static str,
     first: u32,
     total: Option<&'static str>,
-) -> Engine {
-    Engine { name, number, first, total }
+) -> CiSystem {
+    CiSystem { name, number, first, total }
 }
 
 /// Batch systems first: a job of theirs may have been sent off by a job of a CI service.
-const ENGINES: &[Engine] = &[
-    engine("AWS Batch", "AWS_BATCH_JOB_ARRAY_INDEX", 0, Some("AWS_BATCH_JOB_ARRAY_SIZE")),
-    engine("Cloud Run", "CLOUD_RUN_TASK_INDEX", 0, Some("CLOUD_RUN_TASK_COUNT")),
-    engine("Kubernetes", "JOB_COMPLETION_INDEX", 0, None),
-    engine("CircleCI", "CIRCLE_NODE_INDEX", 0, Some("CIRCLE_NODE_TOTAL")),
-    engine("Buildkite", "BUILDKITE_PARALLEL_JOB", 0, Some("BUILDKITE_PARALLEL_JOB_COUNT")),
-    engine("Bitbucket", "BITBUCKET_PARALLEL_STEP", 0, Some("BITBUCKET_PARALLEL_STEP_COUNT")),
-    engine("Semaphore", "SEMAPHORE_JOB_INDEX", 1, Some("SEMAPHORE_JOB_COUNT")),
-    engine("Azure Pipelines", "SYSTEM_JOBPOSITIONINPHASE", 1, Some("SYSTEM_TOTALJOBSINPHASE")),
-    engine("GitLab", "CI_NODE_INDEX", 1, Some("CI_NODE_TOTAL")),
+const CI_SYSTEMS: &[CiSystem] = &[
+    ci_system("AWS Batch", "AWS_BATCH_JOB_ARRAY_INDEX", 0, Some("AWS_BATCH_JOB_ARRAY_SIZE")),
+    ci_system("Cloud Run", "CLOUD_RUN_TASK_INDEX", 0, Some("CLOUD_RUN_TASK_COUNT")),
+    ci_system("Kubernetes", "JOB_COMPLETION_INDEX", 0, None),
+    ci_system("CircleCI", "CIRCLE_NODE_INDEX", 0, Some("CIRCLE_NODE_TOTAL")),
+    ci_system("Buildkite", "BUILDKITE_PARALLEL_JOB", 0, Some("BUILDKITE_PARALLEL_JOB_COUNT")),
+    ci_system("Bitbucket", "BITBUCKET_PARALLEL_STEP", 0, Some("BITBUCKET_PARALLEL_STEP_COUNT")),
+    ci_system("Semaphore", "SEMAPHORE_JOB_INDEX", 1, Some("SEMAPHORE_JOB_COUNT")),
+    ci_system("Azure Pipelines", "SYSTEM_JOBPOSITIONINPHASE", 1, Some("SYSTEM_TOTALJOBSINPHASE")),
+    ci_system("GitLab", "CI_NODE_INDEX", 1, Some("CI_NODE_TOTAL")),
 ];
 
 /// A variable of the environment.
@@ -59,15 +59,15 @@ pub fn shard(text: &str, variable: Variable<'_>) -> Result<Shard, CliError> {
         let shard = number.parse().ok().zip(of).and_then(|(number, of)| Shard::new(number, of));
         return shard.ok_or_else(form);
     }
-    told(of, variable).map_err(bad)
+    from_environment(of, variable).map_err(bad)
 }
 
 /// What the engine tells; the error is what to give instead.
-fn told(of: Option<u32>, variable: Variable<'_>) -> Result<Shard, String> {
+fn from_environment(of: Option<u32>, variable: Variable<'_>) -> Result<Shard, String> {
     if let Some(id) = variable("SLURM_ARRAY_TASK_ID") {
         return slurm(&id, of, variable);
     }
-    for Engine { name, number, first, total } in ENGINES {
+    for CiSystem { name, number, first, total } in CI_SYSTEMS {
         let (index, count) = (variable(number), total.and_then(variable));
         let Some(index) = index else {
             // A job that is not parallel may still be told that there is one.
@@ -78,35 +78,44 @@ fn told(of: Option<u32>, variable: Variable<'_>) -> Result<Shard, String> {
         };
         let Some(count) = count.and_then(|count| count.parse().ok()).or(of) else {
             return Err(format!(
-                "auto/N: {name} says which shard this is ({number}={index}), but not of how many"
+                "auto/N, because {name} provides the shard index ({number}={index}) but not the \
+                 number of shards"
             ));
         };
         if let Some(of) = of.filter(|of| *of != count) {
-            return Err(format!("auto: {name} runs {count} shards, not {of}"));
+            return Err(format!("auto, because {name} runs {count} shards, not {of}"));
         }
         let position = index.parse::<u32>().ok().and_then(|index| index.checked_sub(*first));
         let shard = position.and_then(|at| Shard::new(at.checked_add(1)?, count));
         return shard.ok_or_else(|| {
-            format!("K/N: {name} says {number}={index}, which is none of {count} shards")
+            format!(
+                "K/N, because {name} set {number}={index}, which is out of range for {count} \
+                shards"
+            )
         });
     }
     if variable("GITHUB_ACTIONS").is_some() {
-        return Err("K/N, such as ${{ matrix.shard }}/4: GitHub Actions does not tell jobs of a \
-                    matrix which they are"
-            .to_owned());
+        return Err(
+            "K/N, such as ${{ matrix.shard }}/4, because GitHub Actions does not put the matrix \
+             index in the environment"
+                .to_owned(),
+        );
     }
-    let names: Vec<&str> = ENGINES.iter().map(|engine| engine.name).collect();
-    Err(format!("K/N: nothing says which shard this is; auto knows Slurm, {}", names.join(", ")))
+    let names: Vec<&str> = CI_SYSTEMS.iter().map(|ci_system| ci_system.name).collect();
+    Err(format!(
+        "K/N, because no environment variable identifies the shard; auto supports Slurm, {}",
+        names.join(", ")
+    ))
 }
 
 /// An array may begin anywhere and have a step.
 fn slurm(id: &str, of: Option<u32>, variable: Variable<'_>) -> Result<Shard, String> {
     let number = |name: &str| variable(name).and_then(|text| text.parse::<u32>().ok());
     let Some(count) = number("SLURM_ARRAY_TASK_COUNT").or(of) else {
-        return Err("auto/N: Slurm does not say how many tasks the array has".to_owned());
+        return Err("auto/N, because Slurm did not set SLURM_ARRAY_TASK_COUNT".to_owned());
     };
     if let Some(of) = of.filter(|of| *of != count) {
-        return Err(format!("K/N: this array has {count} tasks, not {of}"));
+        return Err(format!("K/N, because this Slurm array has {count} tasks, not {of}"));
     }
     let first = number("SLURM_ARRAY_TASK_MIN").unwrap_or(0);
     let step = number("SLURM_ARRAY_TASK_STEP").unwrap_or(1).max(1);
@@ -119,15 +128,15 @@ fn slurm(id: &str, of: Option<u32>, variable: Variable<'_>) -> Result<Shard, Str
         last.is_none_or(|last| position(last).is_some_and(|at| at.checked_add(1) == Some(count)));
     let at = id.parse().ok().and_then(position).filter(|_| whole);
     at.and_then(|at| Shard::new(at.checked_add(1)?, count)).ok_or_else(|| {
-        "K/N, such as $SLURM_ARRAY_TASK_ID/16: this array leaves numbers out, so its tasks do not say \
-         which shards they are"
+        "K/N, such as $SLURM_ARRAY_TASK_ID/16, because the task IDs of this Slurm array have \
+         gaps and cannot be mapped to shards"
             .to_owned()
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ENGINES, shard};
+    use super::{CI_SYSTEMS, shard};
 
     fn read(text: &str, variables: &[(&str, &str)]) -> Result<String, String> {
         let variable = |name: &str| {
@@ -149,21 +158,21 @@ mod tests {
 
     #[test]
     fn every_engine_is_read_as_it_counts() {
-        for engine in ENGINES {
-            let (first, last) = (engine.first.to_string(), (engine.first + 3).to_string());
-            let total = engine.total.unwrap_or("OTHER");
-            let text = if engine.total.is_some() { "auto" } else { "auto/4" };
-            assert_eq!(read(text, &[(engine.number, &first), (total, "4")]).unwrap(), "1/4");
-            assert_eq!(read(text, &[(engine.number, &last), (total, "4")]).unwrap(), "4/4");
-            let beyond = (engine.first + 4).to_string();
-            let refused = read(text, &[(engine.number, &beyond), (total, "4")]).unwrap_err();
-            assert!(refused.contains(engine.name), "{refused}");
-            let refused = read("auto", &[(engine.number, &first)]).unwrap_err();
-            assert!(refused.contains("not of how many"), "{refused}");
+        for ci_system in CI_SYSTEMS {
+            let (first, last) = (ci_system.first.to_string(), (ci_system.first + 3).to_string());
+            let total = ci_system.total.unwrap_or("OTHER");
+            let text = if ci_system.total.is_some() { "auto" } else { "auto/4" };
+            assert_eq!(read(text, &[(ci_system.number, &first), (total, "4")]).unwrap(), "1/4");
+            assert_eq!(read(text, &[(ci_system.number, &last), (total, "4")]).unwrap(), "4/4");
+            let beyond = (ci_system.first + 4).to_string();
+            let refused = read(text, &[(ci_system.number, &beyond), (total, "4")]).unwrap_err();
+            assert!(refused.contains(ci_system.name), "{refused}");
+            let refused = read("auto", &[(ci_system.number, &first)]).unwrap_err();
+            assert!(refused.contains("not the number of shards"), "{refused}");
         }
         let gitlab = [("CI_NODE_INDEX", "2"), ("CI_NODE_TOTAL", "4")];
         assert!(read("auto/5", &gitlab).unwrap_err().contains("runs 4 shards, not 5"));
-        assert!(read("auto", &gitlab[1..]).unwrap_err().contains("nothing says"));
+        assert!(read("auto", &gitlab[1..]).unwrap_err().contains("no environment variable"));
         assert_eq!(read("auto", &[("CI_NODE_TOTAL", "1")]).unwrap(), "1/1");
         assert!(read("auto", &[("GITHUB_ACTIONS", "true")]).unwrap_err().contains("matrix.shard"));
         assert!(read("auto", &[]).unwrap_err().contains("Slurm"));
@@ -187,7 +196,7 @@ mod tests {
         assert_eq!(array("16", "1", "16", "1", "16").unwrap(), "16/16");
         assert_eq!(array("5", "1", "7", "2", "4").unwrap(), "3/4");
         // sbatch --array=1,5,7
-        assert!(array("5", "1", "7", "1", "3").unwrap_err().contains("leaves numbers out"));
+        assert!(array("5", "1", "7", "1", "3").unwrap_err().contains("have gaps"));
         assert!(read("auto", &[("SLURM_ARRAY_TASK_ID", "1")]).unwrap_err().contains("auto/N"));
     }
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 
 pub(super) fn faults(search: &mut Search<'_>) -> Result<(), CliError> {
-    search.thin_out(|schedule| schedule.faults.len(), &without_faults)
+    search.remove_chunks(|schedule| schedule.faults.len(), &without_faults)
 }
 
 fn without_faults(best: &Schedule, part: Range<usize>) -> Schedule {
@@ -19,7 +19,7 @@ fn without_faults(best: &Schedule, part: Range<usize>) -> Schedule {
 }
 
 pub(super) fn operations(search: &mut Search<'_>) -> Result<(), CliError> {
-    search.thin_out(|schedule| schedule.ops.len(), &without_operations)
+    search.remove_chunks(|schedule| schedule.ops.len(), &without_operations)
 }
 
 /// A client that has less to do waits as long before the rest, which so keeps its time.
@@ -58,7 +58,7 @@ pub(super) fn fates(search: &mut Search<'_>) -> Result<(), CliError> {
     })? {
         next += at + 1;
     }
-    search.thin_out(|schedule| schedule.exceptions.len(), &without_fates)
+    search.remove_chunks(|schedule| schedule.exceptions.len(), &without_fates)
 }
 
 fn without_fates(best: &Schedule, part: Range<usize>) -> Schedule {

@@ -83,9 +83,9 @@ impl core::fmt::Display for Size {
             f,
             "{}, {}, {}, {}",
             count(self.nodes, "node"),
-            count(self.faults, "fault"),
-            count(self.operations, "operation"),
-            count(self.fates, "fate"),
+            count(self.faults, "scheduled fault"),
+            count(self.operations, "client operation"),
+            count(self.fates, "message or disk fault"),
         )
     }
 }
@@ -133,12 +133,14 @@ impl Shrunk {
     #[must_use]
     pub fn told(&self) -> String {
         let end = match self.ended {
-            Ended::Minimal => "nothing more can go",
-            Ended::Budget => "its events were used up, so more may go",
-            Ended::Stopped => "it was stopped, so more may go",
+            Ended::Minimal => "nothing more can be removed",
+            Ended::Budget => {
+                "the --shrink-events limit was reached, so the result may not be minimal"
+            }
+            Ended::Stopped => "shrinking was interrupted, so the result may not be minimal",
         };
         let Self { before, after, replays, .. } = self;
-        format!("shrunk from {before} to {after} in {replays} replays: {end}")
+        format!("shrunk in {replays} replays; {end}\n  before: {before}\n  after:  {after}")
     }
 
     /// For tools.
@@ -325,7 +327,7 @@ impl Search<'_> {
 
     /// Takes parts out of a list of `len` things, from the end, since what came later had less to
     /// do with the failure: all of them, halves, quarters, and at last one by one.
-    fn thin_out(
+    fn remove_chunks(
         &mut self,
         len: fn(&Schedule) -> usize,
         without: &(dyn Fn(&Schedule, Range<usize>) -> Schedule + Sync),

@@ -34,7 +34,7 @@ fn without(best: &Schedule, gone: u64) -> Option<Schedule> {
     if place < smaller.drift_ppb.len() {
         smaller.drift_ppb.remove(place);
     }
-    let names = Names { gone };
+    let names = Renumbering { gone };
     names.list(&mut smaller.core);
     names.list(&mut plan.versions.old);
     if !names.one(&mut plan.disk.slow_node) {
@@ -47,11 +47,11 @@ fn without(best: &Schedule, gone: u64) -> Option<Schedule> {
 
 /// Gives nodes their new names. Each answers whether what it was given still means something.
 #[derive(Clone, Copy)]
-struct Names {
+struct Renumbering {
     gone: u64,
 }
 
-impl Names {
+impl Renumbering {
     /// Clients have names far above those of nodes, and keep them.
     fn one(self, node: &mut u64) -> bool {
         let stays = *node != self.gone;

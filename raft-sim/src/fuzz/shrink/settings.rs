@@ -4,7 +4,7 @@ use super::Search;
 use crate::{error::CliError, schedule::plan::Plan};
 
 /// Each makes one thing ordinary.
-const ORDINARY: &[fn(&mut Plan)] = &[
+const SIMPLIFICATIONS: &[fn(&mut Plan)] = &[
     |plan| plan.axes.clear(),
     |plan| plan.snapshots = Default::default(),
     |plan| plan.policy = Default::default(),
@@ -20,9 +20,9 @@ const ORDINARY: &[fn(&mut Plan)] = &[
 
 pub(super) fn simplify(search: &mut Search<'_>) -> Result<(), CliError> {
     let mut next = 0;
-    while let Some(at) = search.first(ORDINARY.len() - next, &|best, at| {
+    while let Some(at) = search.first(SIMPLIFICATIONS.len() - next, &|best, at| {
         let mut smaller = best.clone();
-        ORDINARY[next + at](&mut smaller.plan);
+        SIMPLIFICATIONS[next + at](&mut smaller.plan);
         Some(smaller)
     })? {
         next += at + 1;

@@ -7,20 +7,20 @@ use crate::{
 };
 
 /// Keeps nothing, and stops after so many questions.
-struct Nobody {
+struct CountingKeeper {
     kept: usize,
-    patience: u64,
+    polls_left: u64,
 }
 
-impl Keeper for Nobody {
+impl Keeper for CountingKeeper {
     fn keep(&mut self, _best: &Schedule) -> Result<(), CliError> {
         self.kept += 1;
         Ok(())
     }
 
     fn stop(&mut self) -> bool {
-        self.patience -= 1;
-        self.patience == 0
+        self.polls_left -= 1;
+        self.polls_left == 0
     }
 }
 
@@ -35,7 +35,7 @@ fn run(
     fails: &(dyn Fn(&Schedule) -> bool + Sync),
 ) -> (Schedule, Shrunk) {
     let tried = |one: &Schedule| Tried { fails: fails(one), events: 10 };
-    let mut nobody = Nobody { kept: 0, patience: u64::MAX };
+    let mut nobody = CountingKeeper { kept: 0, polls_left: u64::MAX };
     let (small, shrunk) = shrink(schedule.clone(), &tried, limits, &mut nobody).unwrap();
     assert!(fails(&small) && small.check().is_ok());
     (small, shrunk)
@@ -86,7 +86,7 @@ fn whoever_ends_it_is_named_and_the_best_is_kept() {
     assert!(small.faults.is_empty());
 
     let tried = |one: &Schedule| Tried { fails: fails(one), events: 10 };
-    let mut impatient = Nobody { kept: 0, patience: 9 };
+    let mut impatient = CountingKeeper { kept: 0, polls_left: 9 };
     let (_, shrunk) = shrink(schedule, &tried, PLENTY, &mut impatient).unwrap();
     assert_eq!((shrunk.ended, shrunk.replays), (Ended::Stopped, 9));
     assert!(impatient.kept > 0);

@@ -111,7 +111,7 @@ fn faults(lines: &[Line], nodes: &[u64]) -> (Vec<Value>, usize) {
     for (place, line) in lines.iter().enumerate() {
         let Some(value) = line.rest.get("fault") else { continue };
         let (about, lasts) =
-            Fault::deserialize(value).map_or((Vec::new(), 0), |fault| reach(&fault));
+            Fault::deserialize(value).map_or((Vec::new(), 0), |fault| fault_extent(&fault));
         let until = line.t.saturating_add(lasts);
         let to = place + lines[place..].partition_point(|line| line.t <= until);
         let row = free.iter().position(|free| *free <= place).unwrap_or(ROWS - 1);
@@ -125,7 +125,7 @@ fn faults(lines: &[Line], nodes: &[u64]) -> (Vec<Value>, usize) {
 }
 
 /// Which nodes a fault is about, and how long it lasts.
-pub(crate) fn reach(fault: &Fault) -> (Vec<u64>, Ns) {
+pub(crate) fn fault_extent(fault: &Fault) -> (Vec<u64>, Ns) {
     match fault {
         Fault::Cut { links, for_ns, .. } => {
             let mut about: Vec<u64> = links.iter().flat_map(|(from, to)| [*from, *to]).collect();

@@ -218,8 +218,8 @@ function drawCursor() {
     pen.fillText(text, place, 12);
     pen.textAlign = 'left';
   };
-  if (run.failed >= 0) line(run.failed, colours.mark, cursor === run.failed ? '' : 'broken here');
-  line(cursor, colours.text, `${clock(events[cursor][0])}${cursor === run.failed ? ': broken here' : ''}`);
+  if (run.failed >= 0) line(run.failed, colours.mark, cursor === run.failed ? '' : 'rule violated here');
+  line(cursor, colours.text, `${clock(events[cursor][0])}${cursor === run.failed ? ': rule violated here' : ''}`);
   const [, node, , sent] = events[cursor];
   if (sent >= 0) {
     pen.lineWidth = 3;
@@ -238,7 +238,7 @@ function cell(row, text) {
 }
 
 // What every node is after the event at the cursor.
-function tell() {
+function showState() {
   if (!events.length) return;
   const [time, , text] = events[cursor];
   const place = document.getElementById('event');
@@ -249,7 +249,7 @@ function tell() {
   const table = document.getElementById('nodes');
   table.replaceChildren();
   const head = table.insertRow();
-  for (const name of ['', 'role', 'term', 'vote', 'log by terms: filled is committed, dotted is not on disk yet']) {
+  for (const name of ['', 'role', 'term', 'vote', 'log (each box shows the term of an entry; filled: committed, dotted: not yet persisted)']) {
     head.appendChild(document.createElement('th')).textContent = name;
   }
   for (const node of run.nodes) {
@@ -259,7 +259,7 @@ function tell() {
     if (!now) { cell(row, 'not started'); continue; }
     cell(row, now.role);
     cell(row, now.term);
-    cell(row, now.vote ? `n${now.vote}${now.saved ? '' : ' (not on disk)'}` : '');
+    cell(row, now.vote ? `n${now.vote}${now.saved ? '' : ' (not persisted)'}` : '');
     const log = cell(row, '');
     drawLog(log, now);
   }
@@ -268,7 +268,7 @@ function tell() {
 function drawLog(place, now) {
   const all = now.log.flatMap(([term, count]) => Array(count).fill(term));
   const hidden = Math.max(0, all.length - 40);
-  if (hidden) place.append(`${hidden} earlier `);
+  if (hidden) place.append(`${hidden} earlier entries `);
   for (let index = hidden + 1; index <= all.length; index++) {
     const entry = place.appendChild(document.createElement('i'));
     const term = all[index - 1];
@@ -293,7 +293,7 @@ function move(to) {
   cursor = Math.min(events.length - 1, Math.max(0, to));
   const share = events.length ? part(cursor) : 0;
   if (share < from || share > from + 1 / zoom) scroll(share - 0.5 / zoom);
-  tell();
+  showState();
   show();
 }
 
@@ -350,7 +350,7 @@ function colour() {
   for (const name of ['text', 'line', 'append', 'vote', 'other', 'fault', 'asked', 'mark', 'light']) {
     colours[name] = style.getPropertyValue(`--${name}`).trim();
   }
-  tell();
+  showState();
   show();
 }
 matchMedia('(prefers-color-scheme: dark)').addEventListener('change', colour);

@@ -25,9 +25,9 @@ pub(super) enum Kind {
     /// Something is done to the cluster.
     Fault,
     /// All faults end.
-    Mend,
+    Heal,
     /// A node asks for an election.
-    Stand,
+    Campaign,
     /// A node votes for another.
     Vote,
     /// A node comes to lead.
@@ -37,34 +37,34 @@ pub(super) enum Kind {
     /// A node follows another.
     Follow,
     /// What must never happen, whatever the rule that is broken in the end.
-    Wrong,
+    Illegal,
     /// A message says what is not on disk yet.
-    Promise,
+    UnpersistedClaim,
     /// A leader writes an entry.
     Write,
     /// A follower takes an entry.
     Store,
     /// A log loses its end.
-    Cut,
+    Truncate,
     /// Entries are on disk.
     Disk,
     /// Entries are committed.
     Commit,
     /// Entries go to the state machine.
-    HandOut,
+    ApplyRequest,
     /// Entries are applied.
     Apply,
     /// A client begins or ends an operation.
     Client,
     /// A message that is much older than others, or a copy.
-    Late,
+    DelayedMessage,
     /// What set the event off.
     Cause,
 }
 
 /// One thing that happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Deed {
+pub(super) struct Action {
     /// Place of its event among the trace's lines.
     pub(super) place: usize,
     pub(super) at: Ns,
@@ -84,7 +84,7 @@ pub(super) struct Deed {
 }
 
 /// Reads a trace from its begin.
-pub(super) struct Teller<'a> {
+pub(super) struct Narrator<'a> {
     schedule: &'a Schedule,
     /// The cluster after the last event that was told.
     pub(super) cluster: Cluster,
@@ -95,11 +95,11 @@ pub(super) struct Teller<'a> {
     /// The node of this event led before it.
     led: bool,
     /// What each machine was given, up to which entry.
-    handed: BTreeMap<u64, u64>,
-    deeds: Vec<Deed>,
+    apply_requested: BTreeMap<u64, u64>,
+    actions: Vec<Action>,
 }
 
-impl<'a> Teller<'a> {
+impl<'a> Narrator<'a> {
     pub(super) fn new(schedule: &'a Schedule) -> Self {
         Self {
             schedule,
@@ -108,21 +108,21 @@ impl<'a> Teller<'a> {
             clients: Clients::new(schedule),
             place: 0,
             led: false,
-            handed: BTreeMap::new(),
-            deeds: Vec::new(),
+            apply_requested: BTreeMap::new(),
+            actions: Vec::new(),
         }
     }
 
     /// Everything that the next event of the trace meant.
-    pub(super) fn next(&mut self, line: &Line) -> Vec<Deed> {
+    pub(super) fn next(&mut self, line: &Line) -> Vec<Action> {
         let before = self.cluster.node(line.n);
         let origin = self.cluster.take(self.place, line);
         self.sent = origin.map(|origin| origin.line);
         self.led = before.role == "Leader" && line.ev != "boot";
         // Without a word of it, a machine may also begin anew or from a snapshot.
         let applied = self.cluster.node(line.n).applied;
-        let handed = self.handed.entry(line.n).or_default();
-        *handed = if line.ev == "boot" { applied } else { applied.max(*handed) };
+        let apply_requested = self.apply_requested.entry(line.n).or_default();
+        *apply_requested = if line.ev == "boot" { applied } else { applied.max(*apply_requested) };
         self.event(line, &before, origin);
         if line.n > 0 {
             let now = self.cluster.node(line.n);
@@ -133,7 +133,7 @@ impl<'a> Teller<'a> {
             self.note(line, note);
         }
         self.place += 1;
-        core::mem::take(&mut self.deeds)
+        core::mem::take(&mut self.actions)
     }
 
     /// What the schedule has for operation `op`, if that is sure.
@@ -141,8 +141,8 @@ impl<'a> Teller<'a> {
         self.clients.planned(op)
     }
 
-    fn add(&mut self, line: &Line, kind: Kind, text: String) -> &mut Deed {
-        self.deeds.push(Deed {
+    fn add(&mut self, line: &Line, kind: Kind, text: String) -> &mut Action {
+        self.actions.push(Action {
             place: self.place,
             at: line.t,
             node: line.n,
@@ -153,11 +153,11 @@ impl<'a> Teller<'a> {
             operation: None,
             text,
         });
-        let last = self.deeds.len() - 1;
-        &mut self.deeds[last]
+        let last = self.actions.len() - 1;
+        &mut self.actions[last]
     }
 
-    fn say(&mut self, line: &Line, kind: Kind, text: String) {
+    fn add_sentence(&mut self, line: &Line, kind: Kind, text: String) {
         self.add(line, kind, text).node = 0;
     }
 
@@ -174,25 +174,25 @@ impl<'a> Teller<'a> {
                 let took = origin.map_or(0, |origin| origin.took);
                 let late = copy || took > self.schedule.plan.knobs.election_ns / 2;
                 let age = match (copy, late) {
-                    (true, _) => format!(", once more, {} after it was sent", words::time(took)),
+                    (true, _) => format!(", a duplicate, {} after it was sent", words::time(took)),
                     (_, true) => format!(", {} after it was sent", words::time(took)),
                     _ => String::new(),
                 };
                 let sender =
                     if term > 0 { format!("n{from} (term {term})") } else { format!("n{from}") };
-                let kind = if late { Kind::Late } else { Kind::Cause };
-                let deed = self.add(line, kind, format!("hears from {sender}: {what}{age}"));
-                (deed.entries, deed.term) = ((first, last), term);
+                let kind = if late { Kind::DelayedMessage } else { Kind::Cause };
+                let action = self.add(line, kind, format!("receives from {sender}: {what}{age}"));
+                (action.entries, action.term) = ((first, last), term);
             }
-            "timer" => self.cause(line, "comes to the end of a timeout"),
-            "write-done" | "write-told" => self.cause(line, "learns that a write is on its disk"),
-            "apply-done" => self.cause(line, "learns that its machine is done"),
-            "read-done" => self.cause(line, "gets entries from its disk"),
+            "timer" => self.cause(line, "handles an expired timer"),
+            "write-done" | "write-told" => self.cause(line, "completes a disk write"),
+            "apply-done" => self.cause(line, "finishes applying entries to its state machine"),
+            "read-done" => self.cause(line, "finishes reading entries from its disk"),
             "request" => {
                 let op = word("op");
                 let what = self.clients.named(op);
-                self.add(line, Kind::Cause, format!("is asked by a client: {what}")).operation =
-                    Some(op);
+                self.add(line, Kind::Cause, format!("receives a client request: {what}"))
+                    .operation = Some(op);
             }
             "boot" if before.boots == 0 => {
                 self.add(line, Kind::Start, "starts".to_owned());
@@ -200,18 +200,17 @@ impl<'a> Teller<'a> {
             "boot" => {
                 let now = self.cluster.node(line.n);
                 let (term, last) = (now.term, now.log.len());
-                let text = format!(
-                    "starts again from its disk, in term {term} and with a log up to {last}"
-                );
+                let text =
+                    format!("restarts from its disk in term {term}, with last log index {last}");
                 self.add(line, Kind::Restart, text);
             }
             "fault" => {
                 let text = words::fault(line.rest.get("fault").unwrap_or(&Value::Null));
-                self.say(line, Kind::Fault, text);
+                self.add_sentence(line, Kind::Fault, text);
             }
-            "snapshot-arrives" => self.cause(line, "is brought a snapshot"),
+            "snapshot-arrives" => self.cause(line, "receives a snapshot"),
             "look" | "operator" | "given-up" => {}
-            other => self.cause(line, &format!("comes to: {}", other.replace('-', " "))),
+            other => self.cause(line, &format!("handles the event: {}", other.replace('-', " "))),
         }
     }
 
@@ -223,14 +222,15 @@ impl<'a> Teller<'a> {
         let (n, term) = (line.n, now.term);
         let led = self.led;
         if now.vote != before.vote && before.vote > 0 && before.term == term && before.boots > 0 {
-            let then = if now.vote == 0 { "nobody".to_owned() } else { format!("n{}", now.vote) };
-            let text = format!(
-                "had voted for n{} in term {term}, and now has voted for {then}",
-                before.vote
-            );
-            self.add(line, Kind::Wrong, text).term = term;
+            let then = if now.vote == 0 {
+                "has forgotten that vote".to_owned()
+            } else {
+                format!("has voted for n{}", now.vote)
+            };
+            let text = format!("had voted for n{} in term {term}, and now {then}", before.vote);
+            self.add(line, Kind::Illegal, text).term = term;
         } else if now.vote != before.vote && now.vote > 0 && now.vote != n {
-            let (kind, behind) = flaws::behind(&self.cluster, now.vote, term, before);
+            let (kind, behind) = flaws::stale_candidate(&self.cluster, now.vote, term, before);
             let text = format!("votes for n{} in term {term}{behind}", now.vote);
             self.add(line, kind, text).term = term;
         }
@@ -239,16 +239,13 @@ impl<'a> Teller<'a> {
         }
         let (kind, text) = match now.role.as_str() {
             "Leader" => (Kind::Win, flaws::victory(self.schedule, &self.cluster, n, before, term)),
-            "PreCandidate" if !led => (
-                Kind::Stand,
-                format!("hears no leader and asks who would elect it after term {term}"),
-            ),
-            "Candidate" if !led => (Kind::Stand, format!("stands for election in term {term}")),
+            "PreCandidate" if !led => (Kind::Campaign, format!("starts a pre-vote in term {term}")),
+            "Candidate" if !led => (Kind::Campaign, format!("starts an election in term {term}")),
             _ if led && term > before.term => (
                 Kind::StepDown,
-                format!("hears of term {term} and steps down from term {}", before.term),
+                format!("sees term {term} and steps down as leader of term {}", before.term),
             ),
-            _ if led => (Kind::StepDown, format!("gives up the lead of term {term}")),
+            _ if led => (Kind::StepDown, format!("steps down as leader of term {term}")),
             "Follower" if now.leader > 0 && now.leader != n => {
                 (Kind::Follow, format!("follows n{} in term {term}", now.leader))
             }
@@ -265,30 +262,28 @@ impl<'a> Teller<'a> {
         let same = logs::common(&before.log, &now.log) as u64;
         let (old, new) = (length(&before.log), length(&now.log));
         if same < old {
-            let mut text = format!("drops {} from its log", logs::told(&before.log, same + 1, old));
+            let mut text =
+                format!("truncates {} from its log", logs::describe(&before.log, same + 1, old));
             if before.commit > same {
-                text.push_str(&format!(", though it has committed up to {}", before.commit));
+                text.push_str(&format!(", although its commit index is {}", before.commit));
             }
-            self.add(line, Kind::Cut, text).entries = (same + 1, old);
+            self.add(line, Kind::Truncate, text).entries = (same + 1, old);
         }
         if same < new {
             let term = now.log.last().copied().unwrap_or(0);
-            let what = logs::told(&now.log, same + 1, new);
+            let what = logs::describe(&now.log, same + 1, new);
             let (kind, text) = if now.role == "Leader" {
-                (Kind::Write, format!("writes {what} to its log"))
+                (Kind::Write, format!("appends {what} to its log"))
             } else if is_snapshot(line) {
-                (
-                    Kind::Store,
-                    format!("takes a snapshot up to entry {new} in place of what is before"),
-                )
+                (Kind::Store, format!("replaces its log with a snapshot up to entry {new}"))
             } else {
-                (Kind::Store, format!("takes {what} into its log"))
+                (Kind::Store, format!("stores {what} in its log"))
             };
-            let deed = self.add(line, kind, text);
-            (deed.entries, deed.term) = ((same + 1, new), term);
+            let action = self.add(line, kind, text);
+            (action.entries, action.term) = ((same + 1, new), term);
         }
         let numbers = [
-            (Kind::Disk, before.durable, now.durable, "stored"),
+            (Kind::Disk, before.durable, now.durable, "persisted"),
             (Kind::Commit, before.commit, now.commit, "committed"),
             (Kind::Apply, before.applied, now.applied, "applied"),
         ];
@@ -296,22 +291,22 @@ impl<'a> Teller<'a> {
             if new > old {
                 let entries = words::entries(old + 1, new);
                 let text = match kind {
-                    Kind::Disk => format!("has {entries} on disk"),
                     Kind::Commit => format!(
                         "has {what} {}{}",
-                        logs::told(&now.log, old + 1, new),
-                        flaws::loose(self.schedule, &self.cluster, line.n, new)
+                        logs::describe(&now.log, old + 1, new),
+                        flaws::undurable_commit(self.schedule, &self.cluster, line.n, new)
                     ),
                     _ => format!("has {what} {entries}"),
                 };
                 self.add(line, kind, text).entries = (old + 1, new);
             } else if new < old && same >= old && kind == Kind::Disk {
                 // The log is the same: it is written over, and nothing is lost.
-                let text = format!("writes {} to its disk once more", words::entries(new + 1, old));
+                let text = format!("rewrites {} on its disk", words::entries(new + 1, old));
                 self.add(line, kind, text).entries = (new + 1, old);
             } else if new < old && same >= old {
-                let text = format!("had {what} entries up to {old}, and now only up to {new}");
-                self.add(line, Kind::Wrong, text).entries = (new + 1, old);
+                let text =
+                    format!("had {what} entries up to index {old}, but now only up to index {new}");
+                self.add(line, Kind::Illegal, text).entries = (new + 1, old);
             }
         }
     }
@@ -319,26 +314,27 @@ impl<'a> Teller<'a> {
     fn note(&mut self, line: &Line, note: &str) {
         let words: Vec<&str> = note.split(' ').collect();
         let number = |word: &str| word.trim_end_matches(':').parse::<u64>().ok();
-        let before = self.deeds.len();
+        let before = self.actions.len();
         match words.as_slice() {
             ["apply", first, "to", last] => {
                 let (Some(first), Some(last)) = (number(first), number(last)) else { return };
-                let before = self.handed.insert(line.n, last).unwrap_or(0);
+                let before = self.apply_requested.insert(line.n, last).unwrap_or(0);
                 let (kind, odd) = match first {
-                    again if again <= before => (Kind::Wrong, " once more"),
-                    next if next > before + 1 => (Kind::Wrong, ", and leaves out what is before"),
-                    _ => (Kind::HandOut, ""),
+                    again if again <= before => (Kind::Illegal, " for a second time"),
+                    next if next > before + 1 => (Kind::Illegal, ", skipping earlier entries"),
+                    _ => (Kind::ApplyRequest, ""),
                 };
-                let text = format!("hands {} to its machine{odd}", words::entries(first, last));
+                let text =
+                    format!("sends {} to its state machine{odd}", words::entries(first, last));
                 self.add(line, kind, text).entries = (first, last);
             }
             ["send", kind, _, "to", last, "to", to] => {
                 let to = number(to.trim_start_matches('n')).unwrap_or(0);
                 let last = number(last).unwrap_or(0);
                 if let Some(text) =
-                    flaws::promise(self.schedule, &self.cluster, line.n, kind, (last, to))
+                    flaws::unpersisted_claim(self.schedule, &self.cluster, line.n, kind, (last, to))
                 {
-                    self.add(line, Kind::Promise, text);
+                    self.add(line, Kind::UnpersistedClaim, text);
                 }
             }
             ["send" | "persist" | "compact", ..] => {}
@@ -346,7 +342,7 @@ impl<'a> Teller<'a> {
                 let (Some(client), Some(op)) = (number(client), number(op)) else { return };
                 self.clients.begin(client, op);
                 let text = self.clients.named(op);
-                self.say(line, Kind::Client, text);
+                self.add_sentence(line, Kind::Client, text);
             }
             ["operation", op, "returns", "at", index, ..] => {
                 let Some(op) = number(op) else { return };
@@ -354,24 +350,24 @@ impl<'a> Teller<'a> {
                 let (name, index) = (self.clients.named(op), number(index).unwrap_or(0));
                 let old = self.clients.answer(op, index);
                 let by = self.clients.by(op);
-                let text = format!("{name}: answered{by} as of entry {index}{reply}{old}");
-                self.say(line, Kind::Client, text);
-                if let Some(deed) = self.deeds.last_mut() {
-                    deed.entries = (index, index);
+                let text = format!("{name}: completed{by} at log index {index}{reply}{old}");
+                self.add_sentence(line, Kind::Client, text);
+                if let Some(action) = self.actions.last_mut() {
+                    action.entries = (index, index);
                 }
             }
             ["operation", op, "refused", "for", "certain"] => {
                 let Some(op) = number(op) else { return };
                 self.clients.refused(op);
-                let text = format!("{}: refused for certain", self.clients.named(op));
-                self.say(line, Kind::Client, text);
+                let text = format!("{}: rejected, with no effect", self.clients.named(op));
+                self.add_sentence(line, Kind::Client, text);
             }
             ["operation", op, "stays", "unknown"] => {
                 let Some(op) = number(op) else { return };
                 self.clients.unknown(op);
                 let text =
-                    format!("{}: its client hears nothing and gives up", self.clients.named(op));
-                self.say(line, Kind::Client, text);
+                    format!("{}: timed out, so its outcome is unknown", self.clients.named(op));
+                self.add_sentence(line, Kind::Client, text);
             }
             ["operation", op, "accepted"] => {
                 if let Some(op) = number(op) {
@@ -383,33 +379,33 @@ impl<'a> Teller<'a> {
                 if *lost != "0" {
                     let writes = if *lost == "1" { "write" } else { "writes" };
                     let text = format!("{who} loses {lost} {writes} that had not reached its disk");
-                    self.say(line, Kind::Fault, text);
+                    self.add_sentence(line, Kind::Fault, text);
                 }
             }
             ["Chaos", "ends;", ..] => {
-                let text = "all faults end, and what is broken is mended".to_owned();
-                self.say(line, Kind::Mend, text);
+                let text = "fault injection stops and existing faults are healed".to_owned();
+                self.add_sentence(line, Kind::Heal, text);
             }
             [_, "ends;", "goal", ..] => {}
             _ => {
-                let text = self.upkeep(note).unwrap_or_else(|| spaced(note));
-                self.say(line, Kind::Fault, text);
+                let text = self.operator_request(note).unwrap_or_else(|| describe_note(note));
+                self.add_sentence(line, Kind::Fault, text);
             }
         }
         let operation = match words.as_slice() {
             ["operation", op, ..] | ["client", _, "begins", "operation", op] => number(op),
             _ => None,
         };
-        if let (Some(op), Some(deed)) =
-            (operation, self.deeds.get_mut(before..).and_then(<[Deed]>::last_mut))
-            && deed.kind == Kind::Client
+        if let (Some(op), Some(action)) =
+            (operation, self.actions.get_mut(before..).and_then(<[Action]>::last_mut))
+            && action.kind == Kind::Client
         {
-            deed.operation = Some(op);
+            action.operation = Some(op);
         }
     }
 
     /// What an operator asks for when all is mended; the trace has it as the program prints it.
-    fn upkeep(&self, note: &str) -> Option<String> {
+    fn operator_request(&self, note: &str) -> Option<String> {
         let asked = note.strip_prefix("an operator asks for ")?;
         let (asked, accepted) = asked.rsplit_once(": ")?;
         let operations = self.schedule.faults.iter().filter_map(|timed| match &timed.fault {
@@ -417,7 +413,7 @@ impl<'a> Teller<'a> {
             _ => None,
         });
         let what = operations.into_iter().find(|what| format!("{what:?}") == asked)?;
-        let refused = if accepted == "true" { "" } else { " and is refused" };
+        let refused = if accepted == "true" { "" } else { ", and the request is rejected" };
         Some(format!("an operator asks to {}{refused}", words::operation(what)))
     }
 }
@@ -426,6 +422,40 @@ impl<'a> Teller<'a> {
 fn is_snapshot(line: &Line) -> bool {
     let kind = line.rest.get("kind").and_then(Value::as_str).unwrap_or("");
     line.ev == "snapshot-arrives" || matches!(kind, "snapshot" | "install-meta")
+}
+
+/// Rewrites a note of the trace as a sentence. The wording of notes is part of the trace
+/// format,
+/// so it is translated here and not changed where the notes are written.
+fn describe_note(note: &str) -> String {
+    let words: Vec<&str> = note.split(' ').collect();
+    match words.as_slice() {
+        [strike, "strikes", node, "at", "the", "moment", moment] => format!(
+            "a triggered fault hits {node}: {} (trigger: {})",
+            spaced(strike),
+            spaced(moment)
+        ),
+        [node, "has", "lost", "its", "disk;", .., incarnation] => {
+            format!("{node} has lost its disk and will rejoin as incarnation {incarnation}")
+        }
+        [node, "goes", "from", "level", old, "to", new] => {
+            format!("{node} changes from protocol level {old} to {new}")
+        }
+        [node, "goes", "on", "with", .., last] => {
+            format!("{node} is forced to continue without a majority, with its log up to {last}")
+        }
+        ["the", "machine", "fails", "at", index] => {
+            format!("the state machine fails to apply entry {index}")
+        }
+        ["the", "install", "of", index, "fails"] => {
+            format!("installing the snapshot at index {index} fails")
+        }
+        ["no", "plan:", why @ ..] => format!("no recovery plan is possible: {}", why.join(" ")),
+        ["nobody", "is", "left", ..] => {
+            "no survivor can recover the cluster, so the lost nodes are restored".to_owned()
+        }
+        _ => spaced(note),
+    }
 }
 
 /// `PowerLoss strikes n1` as `power loss strikes n1`.
@@ -442,4 +472,28 @@ fn spaced(note: &str) -> String {
         }
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::describe_note;
+
+    #[test]
+    fn notes_of_the_trace_become_sentences() {
+        for (note, sentence) in [
+            (
+                "PowerLoss strikes n1 at the moment VoteWritten",
+                "a triggered fault hits n1: power loss (trigger: vote written)",
+            ),
+            (
+                "n2 has lost its disk; its next life is 3",
+                "n2 has lost its disk and will rejoin as incarnation 3",
+            ),
+            ("n2 goes from level 1 to 2", "n2 changes from protocol level 1 to 2"),
+            ("the machine fails at 7", "the state machine fails to apply entry 7"),
+            ("the disk of n3 is emptied", "the disk of n3 is emptied"),
+        ] {
+            assert_eq!(describe_note(note), sentence);
+        }
+    }
 }

@@ -30,10 +30,10 @@ use crate::{
 /// Histories of one seed.
 const BATCH: u64 = 10_000;
 /// From this many histories on, all those of five operations are compared as well.
-const MANY: u64 = 1_000_000;
+const EXHAUSTIVE_FROM: u64 = 1_000_000;
 
 /// Tallies by subject, and the first difference.
-type Found = ([Tally; Subject::ALL.len()], Option<(Subject, Box<Disagreement>)>);
+type Results = ([Tally; Subject::ALL.len()], Option<(Subject, Box<Disagreement>)>);
 
 /// Runs the comparison.
 ///
@@ -44,17 +44,17 @@ pub(super) fn run(args: &CheckArgs, runs: u64) -> Result<Exit, CliError> {
     let interrupt = Interrupt::listen();
     let watch = Stopwatch::start();
     // With a campaign worth the name, all small histories first.
-    let ops_max = if runs >= MANY { 5 } else { 4 };
+    let ops_max = if runs >= EXHAUSTIVE_FROM { 5 } else { 4 };
     let every = every_register_history(ops_max);
     if !args.output.json
         && let Ok(tally) = &every
     {
         let small = format!("every register history of up to {ops_max} operations");
-        print::result(&format!("{small}: {}", in_words(tally)))?;
+        print::result(&format!("{small}: {}", describe_tally(tally)))?;
     }
     let next = AtomicU64::new(0);
     let batches = runs.div_ceil(BATCH);
-    let found: Mutex<Found> = Mutex::default();
+    let found: Mutex<Results> = Mutex::default();
     let mut progress = Progress::new(args.output.quiet, batches);
     thread::scope(|scope| {
         let work = || {
@@ -94,11 +94,15 @@ pub(super) fn run(args: &CheckArgs, runs: u64) -> Result<Exit, CliError> {
     tallies.iter().for_each(|tally| sum.add(*tally));
     if !args.output.json {
         for (subject, tally) in Subject::ALL.iter().zip(&tallies) {
-            print::result(&format!("{:<15} {}", subject.name(), in_words(tally)))?;
+            print::result(&format!("{:<15} {}", subject.name(), describe_tally(tally)))?;
         }
         let wall = seconds(watch.millis());
-        let end = if differs.is_none() { "all agree" } else { "STOPPED at a difference" };
-        print::result(&format!("{:<15} {}: {end}, in {wall} s", "all", in_words(&sum)))?;
+        let end = if differs.is_none() {
+            "the checker agrees with brute force"
+        } else {
+            "STOPPED because the checker disagrees with brute force"
+        };
+        print::result(&format!("{:<15} {}: {end}, in {wall} s", "all", describe_tally(&sum)))?;
     }
     if let Some((subject, differs)) = &differs {
         print::note(&format!("raft-sim: {}: {differs}", subject.name()));
@@ -128,11 +132,12 @@ pub(super) fn run(args: &CheckArgs, runs: u64) -> Result<Exit, CliError> {
     Ok(exit)
 }
 
-fn in_words(tally: &Tally) -> String {
+fn describe_tally(tally: &Tally) -> String {
     let Tally { histories, illegal, unknown } = *tally;
     let percent = |part: u64| part * 100 / histories.max(1);
     format!(
-        "{histories} histories, {illegal} illegal ({} %), {unknown} with an unknown outcome ({} %)",
+        "{histories} histories, {illegal} with a violation ({} %), {unknown} with an unknown \
+         outcome ({} %)",
         percent(illegal),
         percent(unknown)
     )

@@ -4,13 +4,16 @@ use core::{fmt::Write, time::Duration};
 use std::path::Path;
 
 use super::millis_us;
-use crate::lin::{
-    Explanation, Level, Verdict, Witness,
-    formats::{FileAnswer, Violation},
+use crate::{
+    lin::{
+        Explanation, How, Level, Verdict, Witness,
+        formats::{FileAnswer, Violation},
+    },
+    story::words,
 };
 
 /// One line, and below it what contradicts what.
-pub(super) fn answer(
+pub(super) fn describe(
     path: &Path,
     answer: &FileAnswer,
     level: Level,
@@ -21,46 +24,47 @@ pub(super) fn answer(
     let verdict = match (&report.verdict, &answer.violation) {
         (Verdict::Ok { .. }, _) if report.operations == 0 => {
             let (many, s) = (answer.asked, if answer.asked == 1 { "" } else { "s" });
-            format!("{}: {many} operation{s}, none took effect", level.name())
+            format!("{}: {many} operation{s}, none of which took effect", level.name())
         }
-        (Verdict::Ok { how }, _) => format!("{}, by {}", level.name(), how.name()),
+        (Verdict::Ok { how }, _) => format!("{}, verified by {}", level.name(), method(*how)),
         (Verdict::Illegal(illegal), violation) => {
-            let why = violation.as_ref().map_or_else(|| illegal.to_string(), in_short);
+            let why = violation.as_ref().map_or_else(|| illegal.to_string(), summary);
             format!("NOT {}: {why}", level.name().to_uppercase())
         }
         (Verdict::Unknown { key, exhausted }, _) => {
             // The flags are called after what runs out.
             format!(
-                "unknown: the search on key {key} ran out of {exhausted}; --{exhausted} allows more"
+                "unknown: the search on key {key} reached the --{exhausted} limit; raise it \
+                to get a verdict"
             )
         }
     };
     let doubt = match report.witness {
         Witness::AgainstRealTime { .. } | Witness::WrongReply { .. } => {
-            "; the claimed order contradicts the history"
+            "; the order given by the log indexes in the file contradicts the history"
         }
         _ => "",
     };
     let mut text = format!(
-        "{}: {verdict}{doubt} ({} operations, {} unknown, model {}, {} ms)",
+        "{}: {verdict}{doubt} ({}, {} with unknown outcome, model {}, {} ms)",
         path.display(),
-        report.operations,
+        words::count(report.operations as u64, "operation"),
         report.unknown_operations,
         answer.file.model,
         millis_us(took)
     );
     match (&answer.file.explanation, &answer.violation) {
         (Some(explanation), Some(violation)) if explain => {
-            explained(&mut text, explanation, violation);
+            write_explanation(&mut text, explanation, violation);
         }
         (_, Some(violation)) => {
             for operation in &violation.operations {
                 let until = match operation.answered {
-                    Some(line) if line != operation.asked => format!(" (until line {line})"),
+                    Some(line) if line != operation.asked => format!(" (completed on line {line})"),
                     _ => String::new(),
                 };
                 let here = violation.stuck == Some(operation.op) && violation.operations.len() > 1;
-                let mark = if here { " <- has no place" } else { "" };
+                let mark = if here { " <- cannot be ordered" } else { "" };
                 let _ = write!(
                     text,
                     "\n  {}:{}: {}: {}{until}{mark}",
@@ -79,7 +83,15 @@ pub(super) fn answer(
     text
 }
 
-fn in_short(violation: &Violation) -> String {
+/// Names the method by which the checker found a valid order.
+const fn method(how: How) -> &'static str {
+    match how {
+        How::Witness => "log order",
+        _ => how.name(),
+    }
+}
+
+fn summary(violation: &Violation) -> String {
     match &violation.key {
         Some(key) => format!("key {key}: {}", violation.sentence),
         None => violation.sentence.clone(),
@@ -89,16 +101,26 @@ fn in_short(violation: &Violation) -> String {
 /// Of a longer order the end is told: that is where it breaks.
 const ORDER_MAX: usize = 20;
 
-fn explained(text: &mut String, explanation: &Explanation, violation: &Violation) {
+fn write_explanation(text: &mut String, explanation: &Explanation, violation: &Violation) {
     let many = explanation.core.len();
-    let minimal =
-        if explanation.minimal { "none can be left out" } else { "budget hit: fewer may do" };
-    let line = |op: u64| {
-        let found = violation.operations.iter().chain(&violation.drawn).find(|told| told.op == op);
-        found.map_or_else(|| format!("operation {op}"), |told| format!("line {}", told.asked))
+    let minimal = if explanation.minimal {
+        "none can be removed"
+    } else {
+        "a search limit was reached, so fewer may suffice"
     };
-    let s = if many == 1 { " is" } else { "s are" };
-    let _ = write!(text, "\n  {many} operation{s} enough ({minimal}):");
+    let line = |op: u64| {
+        let found = violation
+            .operations
+            .iter()
+            .chain(&violation.drawn)
+            .find(|operation| operation.op == op);
+        found.map_or_else(
+            || format!("operation {op}"),
+            |operation| format!("line {}", operation.asked),
+        )
+    };
+    let show = if many == 1 { "operation shows" } else { "operations show" };
+    let _ = write!(text, "\n  {many} {show} the violation ({minimal}):");
     for line in explanation.timeline.lines() {
         let _ = write!(text, "\n    {line}");
     }
@@ -107,8 +129,8 @@ fn explained(text: &mut String, explanation: &Explanation, violation: &Violation
     let more = (last.len() < all.len()).then(|| format!("{} more", all.len() - last.len()));
     let order: Vec<String> = more.into_iter().chain(last.iter().map(|&op| line(op))).collect();
     let order = if order.is_empty() { "none".to_owned() } else { order.join(", ") };
-    let _ = write!(text, "\n  longest legal order: {order}");
+    let _ = write!(text, "\n  longest valid order: {order}");
     for (op, reason) in &explanation.candidates {
-        let _ = write!(text, "\n  then {} {reason}", line(*op));
+        let _ = write!(text, "\n  as the next operation, {} {reason}", line(*op));
     }
 }
