@@ -1,66 +1,44 @@
-//! docs/CLI.md against the parser: the flag tables are written from the definition.
+//! Checks `--help`, docs/CLI.md and docs/FUZZING.md against the definition of the command line.
 
-use std::{fmt::Write, fs, path::PathBuf};
+use std::{fs, path::PathBuf};
 
 use clap::Command;
-use raft_sim::cli::args;
+use raft_sim::{cli::args, schedule::swarm::PROFILES};
 
-const BEGIN: &str = "<!-- flags: written by the test cli_docs; UPDATE_EXPECT=1 rewrites -->\n";
-const END: &str = "<!-- end of flags -->\n";
-
-fn page() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/CLI.md")
+fn page(name: &str) -> String {
+    let docs = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    fs::read_to_string(docs.join(name)).unwrap()
 }
 
-fn table(command: &Command) -> String {
-    let mut text = String::new();
-    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-    writeln!(text, "### {}\n\n{about}\n", command.get_name()).unwrap();
-    writeln!(text, "| flag | environment | default | meaning |\n|---|---|---|---|").unwrap();
-    for arg in command.get_arguments() {
-        let value = arg.get_value_names().and_then(|names| names.first());
-        let takes = arg.get_action().takes_values();
-        let name = match (arg.get_long(), arg.get_short(), value) {
-            (Some("help" | "version"), ..) => continue,
-            (Some(long), short, value) => {
-                let value = value.filter(|_| takes).map(|v| format!(" {v}")).unwrap_or_default();
-                let short = short.map(|short| format!(", `-{short}`")).unwrap_or_default();
-                format!("`--{long}{value}`{short}")
-            }
-            (None, _, Some(value)) => format!("`{value}…`"),
-            (None, _, None) => continue,
-        };
-        let env = arg.get_env().map(|env| format!("`{}`", env.to_string_lossy()));
-        let defaults = arg.get_default_values();
-        let default =
-            defaults.first().filter(|_| takes).map(|d| format!("`{}`", d.to_string_lossy()));
-        let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
-        let (env, default) = (env.unwrap_or_default(), default.unwrap_or_default());
-        writeln!(text, "| {name} | {env} | {default} | {help} |").unwrap();
-    }
-    text
-}
-
+/// `--help` is the only reference for flags, so none may lack a description.
 #[test]
-fn the_page_lists_exactly_the_flags_there_are() {
-    let mut command = args::command();
-    command.build();
-    let visible = command.get_subcommands().filter(|c| !c.is_hide_set() && c.get_name() != "help");
-    let tables: Vec<String> = visible.map(table).collect();
-    let wanted = format!("{BEGIN}\n{}\n{END}", tables.join("\n"));
-    let page_text = fs::read_to_string(page()).unwrap();
-    let (before, rest) = page_text.split_once(BEGIN).expect("docs/CLI.md has the opening marker");
-    let (_, after) = rest.split_once(END).expect("docs/CLI.md has the closing marker");
-    let new = format!("{before}{wanted}{after}");
-    if std::env::var_os("UPDATE_EXPECT").is_some_and(|value| value == "1") {
-        fs::write(page(), &new).unwrap();
-    } else {
-        assert_eq!(page_text, new, "docs/CLI.md is behind the parser: run with UPDATE_EXPECT=1");
+fn every_command_is_in_the_manual_and_every_argument_has_help() {
+    let text = page("CLI.md");
+    for command in args::command().get_subcommands().filter(|command| !command.is_hide_set()) {
+        let name = command.get_name();
+        assert!(text.contains(&format!("`{name}`")), "docs/CLI.md does not mention `{name}`");
+        assert!(command.get_about().is_some(), "{name} has no description");
+        for arg in command.get_arguments() {
+            assert!(arg.get_help().is_some(), "{name}: {} has no description", arg.get_id());
+        }
     }
 }
 
 #[test]
-fn the_page_speaks_of_no_flag_or_command_that_is_not_there() {
+fn help_and_manual_list_every_profile() {
+    let command = args::command();
+    let mut flags = command.find_subcommand("fuzz").unwrap().get_arguments();
+    let help = flags.find(|arg| arg.get_id() == "profile").unwrap().get_help().unwrap().to_string();
+    let text = page("FUZZING.md");
+    for name in PROFILES.iter().map(|profile| profile.name) {
+        assert!(help.contains(name) && text.contains(&format!("`{name}`")), "{name}");
+    }
+}
+
+#[test]
+fn the_pages_mention_only_flags_and_commands_that_exist() {
+    /// Flags of `cargo`, which the pages also use.
+    const CARGO: [&str; 4] = ["--bin", "--locked", "--path", "--release"];
     let mut command = args::command();
     command.build();
     let commands: Vec<&str> = command.get_subcommands().map(Command::get_name).collect();
@@ -68,16 +46,17 @@ fn the_page_speaks_of_no_flag_or_command_that_is_not_there() {
         .get_subcommands()
         .flat_map(|c| c.get_arguments().filter_map(|a| a.get_long()))
         .map(|long| format!("--{long}"))
+        .chain(CARGO.map(str::to_owned))
         .collect();
-    let text = fs::read_to_string(page()).unwrap();
+    let text = page("CLI.md") + &page("FUZZING.md");
     for word in text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '-')) {
         if word.len() > 2 && word.starts_with("--") && word.chars().any(char::is_alphabetic) {
-            assert!(flags.iter().any(|flag| flag == word), "{word} is no flag");
+            assert!(flags.iter().any(|flag| flag == word), "{word} is not a flag");
         }
     }
     for line in text.lines().filter_map(|line| line.strip_prefix("raft-sim ")) {
         let word = line.split_whitespace().next().unwrap_or_default();
-        assert!(commands.contains(&word), "`{word}` is no command");
+        assert!(commands.contains(&word), "`{word}` is not a command");
     }
 }
 

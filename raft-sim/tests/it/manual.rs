@@ -1,11 +1,16 @@
-//! docs/FUZZING.md against the program: below each command stands what it prints.
+//! Checks that the sample output in docs/FUZZING.md is what the commands print.
 
 use std::{fs, path::PathBuf};
 
 use crate::cli_run::run;
 
-/// Takes minutes in a build for tests.
-const LONG: &str = "--runs 300";
+/// Replaces the wall-clock figures in the first line of a fuzz summary, which vary between runs.
+fn without_timings(line: &str) -> String {
+    match line.split_once(", in ").filter(|_| line.ends_with(" events/s)")) {
+        Some((start, _)) => format!("{start}, in … s (… events/s)"),
+        None => line.trim_end().to_owned(),
+    }
+}
 
 #[test]
 fn the_manual_shows_what_its_commands_print() {
@@ -17,15 +22,15 @@ fn the_manual_shows_what_its_commands_print() {
     // Every second part is inside a fence.
     let parts = page.split("```").enumerate().map(|(at, part)| {
         let block = part.strip_prefix("text\n$ raft-sim ").filter(|_| at % 2 == 1);
-        let command = block.and_then(|block| block.lines().next());
-        let Some(command) = command.filter(|command| !command.contains(LONG)) else {
+        let Some(command) = block.and_then(|block| block.lines().next()) else {
             return part.to_owned();
         };
         printed += 1;
         let ran = run(folder.path(), command);
-        let told = format!("{}{}", ran.err, ran.out);
-        let told = told.replace(env!("CARGO_BIN_EXE_raft-sim"), "raft-sim");
-        let lines: Vec<&str> = told.trim_end().lines().map(str::trim_end).collect();
+        assert!(matches!(ran.code, Some(0 | 1)), "{command}: {ran:?}");
+        let output = format!("{}{}", ran.err, ran.out);
+        let output = output.replace(env!("CARGO_BIN_EXE_raft-sim"), "raft-sim");
+        let lines: Vec<String> = output.trim_end().lines().map(without_timings).collect();
         let new = format!("text\n$ raft-sim {command}\n{}\n", lines.join("\n"));
         assert!(bless || new == part, "UPDATE_EXPECT=1 rewrites the page; it prints now:\n{new}");
         new

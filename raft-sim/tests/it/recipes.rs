@@ -1,4 +1,4 @@
-//! The recipes of docs/FUZZING.md, run as the engines would run them.
+//! Runs the CI recipes in docs/FUZZING.md and `examples/ci` as the CI systems would run them.
 
 use std::{fs, path::Path, process::Command};
 
@@ -9,15 +9,9 @@ use crate::cli_run::{Ran, at, program};
 /// Seeds instead of the many thousand of a recipe.
 const RUNS: u64 = 24;
 
-/// The fenced blocks below a heading, up to the next.
-fn blocks(heading: &str) -> Vec<String> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/FUZZING.md");
-    let page = fs::read_to_string(page).unwrap();
-    let (_, below) = page.split_once(&format!("\n{heading}\n")).expect(heading);
-    let end = below.find("\n## ").into_iter().chain(below.find("\n### ")).min();
-    let fenced = below[..end.unwrap_or(below.len())].split("\n```");
-    let blocks = fenced.skip(1).step_by(2);
-    blocks.map(|block| block.split_once('\n').unwrap().1.to_owned()).collect()
+/// Reads a file, given by its path relative to this package.
+fn read(path: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect(path)
 }
 
 /// The commands that a file of a CI service runs.
@@ -68,7 +62,8 @@ fn assert_whole(folder: &Path, first: u64) {
 #[test]
 fn a_matrix_of_github_actions() {
     let folder = tempfile::tempdir().unwrap();
-    let [block] = &blocks("### GitHub Actions")[..] else { panic!() };
+    let page = read("../docs/FUZZING.md");
+    let (block, _) = page.split_once("```yaml\n").unwrap().1.split_once("```").unwrap();
     let [fuzz, merge] = &steps(block)[..] else { panic!("{block}") };
     let summary = folder.path().join("summary.md");
     let variables = [
@@ -95,7 +90,7 @@ fn a_matrix_of_github_actions() {
 #[test]
 fn parallel_jobs_of_gitlab() {
     let folder = tempfile::tempdir().unwrap();
-    let [block] = &blocks("### GitLab")[..] else { panic!() };
+    let block = &read("examples/ci/gitlab-ci.yml");
     let [fuzz, merge] = &steps(block)[..] else { panic!("{block}") };
     let commit = ("CI_COMMIT_SHA", "00000000000003e8aaaaaaaaaaaaaaaaaaaaaaaa");
     assert!(block.contains("parallel: 4"));
@@ -111,7 +106,7 @@ fn parallel_jobs_of_gitlab() {
 #[test]
 fn several_processes_on_one_machine() {
     let folder = tempfile::tempdir().unwrap();
-    let [block] = &blocks("### One machine, several processes")[..] else { panic!() };
+    let block = &read("examples/ci/processes.sh");
     shell(folder.path(), block, &[]);
     assert_whole(folder.path(), 0);
 }
@@ -119,7 +114,7 @@ fn several_processes_on_one_machine() {
 #[test]
 fn an_array_of_slurm() {
     let folder = tempfile::tempdir().unwrap();
-    let [batch, submit] = &blocks("### Slurm")[..] else { panic!() };
+    let (batch, submit) = (&read("examples/ci/fuzz.sbatch"), read("examples/ci/slurm-submit.sh"));
     assert!(batch.contains("#SBATCH --array=1-16"));
     for task in 1..=16 {
         shell(
