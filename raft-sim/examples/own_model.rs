@@ -113,35 +113,37 @@ pub fn histories() -> [Vec<Operation<Call, Reply>>; 2] {
 /// # Panics
 /// If the histories are none: they are well formed.
 pub fn story() -> String {
-    let mut told = String::new();
+    let mut output = String::new();
     for history in histories() {
         let report = check_model(&Accounts, &history, &Budget::default(), &mut || false)
             .expect("well formed");
         match &report.verdict {
-            Verdict::Ok { .. } => told += "linearizable\n",
+            Verdict::Ok { .. } => output += "linearizable\n",
             Verdict::Illegal(illegal) => {
-                told += &format!("not linearizable: {illegal}\n");
+                output += &format!("not linearizable: {illegal}\n");
                 if let Some(why) = explain(&Accounts, &history, illegal, &mut || false) {
-                    told += &why.timeline;
+                    output += &why.timeline;
                 }
             }
-            Verdict::Unknown { exhausted, .. } => told += &format!("unknown: {exhausted}\n"),
+            Verdict::Unknown { exhausted, .. } => output += &format!("unknown: {exhausted}\n"),
         }
     }
     let mut stream = Stream::new(Accounts, Budget::default());
     for operation in &histories()[1][..3] {
         let client = operation.client;
-        stream.invoked(client, operation.op, operation.call).expect("one at a time");
-        let reply = operation.reply.expect("answered");
-        let progress = stream.returned(client, reply).expect("it is open");
+        stream
+            .invoked(client, operation.op, operation.call)
+            .expect("each client has at most one pending operation");
+        let reply = operation.reply.expect("the operation has a reply");
+        let progress = stream.returned(client, reply).expect("the client has a pending operation");
         if let Progress::Illegal { op, .. } = progress {
-            told += &format!("the stream stops at operation {op}\n");
+            output += &format!("the streaming checker reports a violation at operation {op}\n");
         }
     }
-    told
+    output
 }
 
-#[allow(dead_code, reason = "the test that runs the story has a main of its own")]
+#[allow(dead_code, reason = "the test that includes this file only calls `story`")]
 fn main() {
     print!("{}", story());
 }

@@ -9,11 +9,11 @@ use raft_sim::{host::*, system::System};
 
 /// What nodes say; the term stands in the label.
 #[derive(Debug)]
-enum Say {
-    Ask { last: LogPosition },
-    Vote { granted: bool },
+enum Rpc {
+    RequestVote { last: LogPosition },
+    VoteReply { granted: bool },
     Append { previous: LogPosition, entries: Vec<Entry>, commit: LogIndex },
-    Heard { matched: Option<LogIndex> },
+    AppendReply { matched: Option<LogIndex> },
 }
 
 /// What a leader knows of a voter.
@@ -57,11 +57,11 @@ impl Small {
         self.work.push(Work::Save(Save::hard(self.term, self.vote)));
     }
 
-    fn send(&mut self, to: NodeId, label: MessageLabel, say: Say) {
-        self.work.push(Work::Send { to, message: Message::new(label, say) });
+    fn send(&mut self, to: NodeId, label: MessageLabel, rpc: Rpc) {
+        self.work.push(Work::Send { to, message: Message::new(label, rpc) });
     }
 
-    fn follow(&mut self, term: Term) {
+    fn become_follower(&mut self, term: Term) {
         self.role = Role::Follower;
         if term > self.term {
             (self.term, self.vote, self.leader) = (term, None, None);
@@ -79,7 +79,7 @@ impl Small {
         for at in 0..self.peers.len() {
             self.peers[at].voted = false;
             let label = MessageLabel::request_vote(self.term, last);
-            self.send(self.peers[at].id, label, Say::Ask { last });
+            self.send(self.peers[at].id, label, Rpc::RequestVote { last });
         }
         self.count_votes();
     }
@@ -101,7 +101,7 @@ impl Small {
         let position = LogPosition::new(self.term, last.next());
         self.log.push(entry(position));
         self.work.push(Work::Save(Save::log(last, self.log[last.0 as usize..].to_vec())));
-        self.advance();
+        self.advance_commit();
         position
     }
 
@@ -114,10 +114,10 @@ impl Small {
         let (to, previous) = (self.peers[at].id, self.at(self.peers[at].next.prev()));
         let entries = self.log[previous.index.0 as usize..].to_vec();
         let label = MessageLabel::append(self.term, previous.index, self.last().index);
-        self.send(to, label, Say::Append { previous, entries, commit: self.commit });
+        self.send(to, label, Rpc::Append { previous, entries, commit: self.commit });
     }
 
-    fn advance(&mut self) {
+    fn advance_commit(&mut self) {
         let holds = |upto: LogIndex| self.is_majority(|peer| peer.matched >= upto);
         let newest = (self.commit.0 + 1..=self.last().index.0).rev().map(LogIndex);
         let mut newest = newest.filter(|index| self.at(*index).term == self.term);
@@ -125,7 +125,7 @@ impl Small {
     }
 
     /// Takes over a leader's entries; up to where the logs are equal now, if they fit.
-    fn take(&mut self, previous: LogPosition, entries: &[Entry]) -> Option<LogIndex> {
+    fn store_entries(&mut self, previous: LogPosition, entries: &[Entry]) -> Option<LogIndex> {
         if self.at(previous.index) != previous {
             return None;
         }
@@ -170,54 +170,54 @@ impl Raft for Small {
     }
 
     fn receive(&mut self, from: NodeId, message: &Message) {
-        let Some(say) = message.body::<Say>() else { return };
+        let Some(rpc) = message.body::<Rpc>() else { return };
         let term = message.label.term;
         if term > self.term {
-            self.follow(term);
+            self.become_follower(term);
         }
         let current = term == self.term;
         let Some(at) = self.peers.iter().position(|peer| peer.id == from) else { return };
-        match say {
-            Say::Ask { last } => {
+        match rpc {
+            Rpc::RequestVote { last } => {
                 let free = self.vote.is_none_or(|vote| vote == from);
-                let fits = *last >= self.last() || self.careless;
-                let granted = current && free && fits;
+                let up_to_date = *last >= self.last() || self.careless;
+                let granted = current && free && up_to_date;
                 if granted {
                     self.vote = Some(from);
                     self.save_vote();
                     self.work.push(Work::Wait(Wait::Election));
                 }
                 let label = MessageLabel::vote_reply(self.term, granted.then_some(from));
-                self.send(from, label, Say::Vote { granted });
+                self.send(from, label, Rpc::VoteReply { granted });
             }
-            Say::Vote { granted } if current => {
+            Rpc::VoteReply { granted } if current => {
                 self.peers[at].voted |= granted;
                 self.count_votes();
             }
-            Say::Append { previous, entries, commit } => {
+            Rpc::Append { previous, entries, commit } => {
                 let mut matched = None;
                 if current {
-                    self.follow(term);
+                    self.become_follower(term);
                     self.leader = Some(from);
                     self.work.push(Work::Wait(Wait::Election));
-                    matched = self.take(*previous, entries);
+                    matched = self.store_entries(*previous, entries);
                     self.commit = self.commit.max(matched.unwrap_or_default().min(*commit));
                 }
                 let label = MessageLabel::append_reply(self.term, matched);
-                self.send(from, label, Say::Heard { matched });
+                self.send(from, label, Rpc::AppendReply { matched });
             }
-            Say::Heard { matched } if current && self.role == Role::Leader => {
+            Rpc::AppendReply { matched } if current && self.role == Role::Leader => {
                 let peer = &mut self.peers[at];
                 if let Some(matched) = matched {
                     peer.matched = peer.matched.max(*matched);
                     peer.next = peer.matched.next();
-                    self.advance();
+                    self.advance_commit();
                 } else {
                     peer.next = peer.next.prev().max(peer.matched.next());
                     self.append_to(at);
                 }
             }
-            Say::Vote { .. } | Say::Heard { .. } => {}
+            Rpc::VoteReply { .. } | Rpc::AppendReply { .. } => {}
         }
     }
 
@@ -260,7 +260,7 @@ pub fn systems() -> [System; 2] {
     [System::hosted::<Small>("small", 0), System::hosted::<Small>("small-careless", 1)]
 }
 
-#[allow(dead_code, reason = "tests use the systems alone")]
+#[allow(dead_code, reason = "the tests that include this file only call `systems`")]
 fn main() -> std::process::ExitCode {
     raft_sim::cli::main(&systems())
 }

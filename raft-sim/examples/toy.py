@@ -13,11 +13,11 @@ CARELESS = "--careless" in sys.argv
 
 
 class Node:
-    def __init__(self, told):
-        self.id = told["node"]
-        self.others = [node for node in told["voters"] if node != self.id]
-        self.term, self.vote = int(told["term"]), told["vote"]
-        self.log = told["log"]  # entry i stands at i - 1
+    def __init__(self, request):
+        self.id = request["node"]
+        self.others = [node for node in request["voters"] if node != self.id]
+        self.term, self.vote = int(request["term"]), request["vote"]
+        self.log = request["log"]  # entry i stands at i - 1
         self.role, self.leader, self.commit = "Follower", 0, 0
         self.votes, self.matched, self.next = set(), {}, {}
         self.work = []
@@ -35,8 +35,8 @@ class Node:
         self.log[after:] = entries
         self.work.append({"do": "save", "after": after, "entries": entries})
 
-    def send(self, to, kind, said, **label):
-        body = json.dumps({"kind": kind, "term": self.term, **said})
+    def send(self, to, kind, message, **label):
+        body = json.dumps({"kind": kind, "term": self.term, **message})
         self.work.append({"do": "send", "to": to, "kind": kind, "term": self.term, "body": body, **label})
 
     # The log.
@@ -61,9 +61,9 @@ class Node:
 
     def append_to(self, peer):
         previous = self.next[peer] - 1
-        said = {"previous": previous, "previous_term": self.term_at(previous),
+        message = {"previous": previous, "previous_term": self.term_at(previous),
                 "entries": self.log[previous:], "commit": self.commit}
-        self.send(peer, "append", said, previous=previous, last=len(self.log))
+        self.send(peer, "append", message, previous=previous, last=len(self.log))
 
     def advance(self):
         held = sorted([len(self.log), *(self.matched[peer] for peer in self.others)])
@@ -99,59 +99,59 @@ class Node:
 
     # What happens.
 
-    def on_timeout(self, told):
+    def on_timeout(self, request):
         self.append_to_all() if self.role == "Leader" else self.campaign()
 
-    def on_propose(self, told):
-        return {"proposed": self.append(command=told["command"])} if self.role == "Leader" else {}
+    def on_propose(self, request):
+        return {"proposed": self.append(command=request["command"])} if self.role == "Leader" else {}
 
-    def on_read(self, told):
+    def on_read(self, request):
         # Before the first commit of its own term a leader does not know what is committed.
         if self.role != "Leader" or self.term_at(self.commit) != self.term:
             return {}
         self.append_to_all()
         return {"read": self.commit}
 
-    def on_receive(self, told):
-        sender, said = told["from"], json.loads(told["body"])
-        if said["term"] > self.term:
-            self.follow(said["term"])
-        current = said["term"] == self.term
-        if said["kind"] == "request-vote":
-            fits = tuple(said["last"]) >= self.last() or CARELESS
-            granted = current and self.vote in (0, sender) and fits
+    def on_receive(self, request):
+        sender, message = request["from"], json.loads(request["body"])
+        if message["term"] > self.term:
+            self.follow(message["term"])
+        current = message["term"] == self.term
+        if message["kind"] == "request-vote":
+            up_to_date = tuple(message["last"]) >= self.last() or CARELESS
+            granted = current and self.vote in (0, sender) and up_to_date
             if granted:
                 self.vote = sender
                 self.save_vote()
                 self.wait("election")
             self.send(sender, "vote-reply", {"granted": granted}, granted=granted)
-        elif said["kind"] == "vote-reply" and current and said["granted"]:
+        elif message["kind"] == "vote-reply" and current and message["granted"]:
             self.votes.add(sender)
             self.count_votes()
-        elif said["kind"] == "append":
-            matched = self.take(sender, said) if current else None
+        elif message["kind"] == "append":
+            matched = self.store_entries(sender, message) if current else None
             self.send(sender, "append-reply", {"matched": matched}, matched=matched)
-        elif said["kind"] == "append-reply" and current and self.role == "Leader":
-            if said["matched"] is None:
+        elif message["kind"] == "append-reply" and current and self.role == "Leader":
+            if message["matched"] is None:
                 self.next[sender] = max(self.next[sender] - 1, self.matched[sender] + 1)
                 self.append_to(sender)
             else:
-                self.matched[sender] = max(self.matched[sender], said["matched"])
+                self.matched[sender] = max(self.matched[sender], message["matched"])
                 self.next[sender] = self.matched[sender] + 1
                 self.advance()
 
-    def take(self, leader, said):
+    def store_entries(self, leader, message):
         """Up to where the log equals the leader's now; None if it does not fit."""
-        self.follow(said["term"], leader)
-        previous = said["previous"]
-        if previous > len(self.log) or self.term_at(previous) != said["previous_term"]:
+        self.follow(message["term"], leader)
+        previous = message["previous"]
+        if previous > len(self.log) or self.term_at(previous) != message["previous_term"]:
             return None
-        for at, entry in enumerate(said["entries"], previous):
+        for at, entry in enumerate(message["entries"], previous):
             if at >= len(self.log) or self.log[at]["term"] != entry["term"]:
-                self.save_log(at, said["entries"][at - previous:])
+                self.save_log(at, message["entries"][at - previous:])
                 break
-        matched = previous + len(said["entries"])
-        self.commit = max(self.commit, min(matched, said["commit"]))
+        matched = previous + len(message["entries"])
+        self.commit = max(self.commit, min(matched, message["commit"]))
         return matched
 
     def status(self):
@@ -166,13 +166,13 @@ nodes = {}
 print(json.dumps({"raft_sim": 1, "name": "toy-careless" if CARELESS else "toy", "liberties": ["whole-appends"],
                   "promises": ["persist-before-send", "linearizable-reads"]}), flush=True)
 for line in sys.stdin:
-    told = json.loads(line)
-    if told["do"] == "boot":
-        nodes[told["core"]], answer = Node(told), {}
+    request = json.loads(line)
+    if request["do"] == "boot":
+        nodes[request["core"]], response = Node(request), {}
     else:
-        act = getattr(nodes[told["core"]], "on_" + told["do"], lambda told: {})
-        answer = act(told) or {}
-    node = nodes[told["core"]]
-    answer.update(work=node.work, status=node.status())
+        act = getattr(nodes[request["core"]], "on_" + request["do"], lambda request: {})
+        response = act(request) or {}
+    node = nodes[request["core"]]
+    response.update(work=node.work, status=node.status())
     node.work = []
-    print(json.dumps(answer), flush=True)
+    print(json.dumps(response), flush=True)

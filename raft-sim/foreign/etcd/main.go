@@ -64,11 +64,11 @@ type told struct {
 }
 
 var (
-	parallel = flag.Bool("parallel", false, "a leader sends while it writes")
-	literal  = flag.Bool("literal", false, "everybody sends while writing entries, as step 2 in doc.go has it")
+	parallel = flag.Bool("parallel", false, "the leader sends entries in parallel with writing them to disk")
+	literal  = flag.Bool("literal", false, "every node sends messages while it writes entries, following step 2 of etcd/raft's doc.go literally")
 	lease    = flag.Bool("lease", false, "reads rely on the leader's lease (ReadOnlyLeaseBased)")
-	again    = flag.Bool("again", false, "reads are asked twice, as when a follower's question to the leader is doubled on its way")
-	change   = flag.Bool("members", false, "members change")
+	again    = flag.Bool("again", false, "submit each read twice, as if the network had duplicated a follower's ReadIndex request")
+	change   = flag.Bool("members", false, "enable membership changes")
 )
 
 func check(err error) {

@@ -34,7 +34,7 @@ func (n *node) send(messages []pb.Message) {
 		case pb.MsgSnap:
 			w["kind"] = "snapshot"
 		default:
-			panic("a message that nobody asked for: " + m.String())
+			panic("the adapter does not support this message type: " + m.String())
 		}
 		n.do(w)
 		if m.Type == pb.MsgSnap {

@@ -45,6 +45,6 @@ fn main() {
         .unwrap();
     execute(&mut node, &mut disk);
 
-    println!("in memory it ends with {:?}", node.log().last_position());
-    println!("on disk it ends with   {:?}", disk[disk.len() - 1]);
+    println!("the log in memory ends with {:?}", node.log().last_position());
+    println!("the log on disk ends with   {:?}", disk[disk.len() - 1]);
 }

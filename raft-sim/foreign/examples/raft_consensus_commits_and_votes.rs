@@ -49,7 +49,7 @@ impl Cluster {
     }
 
     fn stand(&mut self, id: u64) {
-        println!("n{id} stands for election");
+        println!("n{id} starts an election");
         self.node(id).apply_timeout(ConsensusTimeout::Election).expect("no leader");
     }
 
@@ -59,21 +59,22 @@ impl Cluster {
     }
 
     fn write(&mut self, id: u64, command: &str) {
-        println!("n{id} is asked to write {command}");
+        println!("a client proposes {command} at n{id}");
         let request = ClientRequest::Proposal(command.into());
         self.node(id).apply_client_message(ClientId::default(), request).expect("a leader");
     }
 
     /// All that `from` has said to `to` arrives. Whether there was anything.
     fn deliver(&mut self, from: u64, to: u64) -> bool {
-        let said = self.node(from).handler.peer_messages.remove(&ServerId(to)).unwrap_or_default();
-        for message in &said {
+        let messages =
+            self.node(from).handler.peer_messages.remove(&ServerId(to)).unwrap_or_default();
+        for message in &messages {
             println!("  n{from} to n{to}: {message:?}");
             if let Err(error) = self.node(to).apply_peer_message(ServerId(from), message.clone()) {
-                println!("  n{to} says: {error}");
+                println!("  n{to} returns an error: {error}");
             }
         }
-        !said.is_empty()
+        !messages.is_empty()
     }
 
     /// Two nodes talk until they have nothing more to say.
@@ -101,7 +102,7 @@ fn false_acknowledgement() {
     cluster.write(2, "B");
     cluster.lose(2);
     cluster.deliver(3, 2);
-    println!("nobody but n2 has B, and n2 is cut off");
+    println!("only n2 has B, and n2 is partitioned");
     cluster.lose(3);
     cluster.stand(3);
     cluster.deliver(3, 1);
@@ -150,7 +151,7 @@ fn forgotten_vote() {
     cluster.talk(2, 4);
     cluster.talk(2, 5);
     cluster.deliver(2, 1);
-    println!("n1 voted for itself in term 1, and is asked by n3");
+    println!("n1 voted for itself in term 1, and receives a vote request from n3");
     cluster.deliver(3, 1);
     cluster.deliver(1, 3);
 }
@@ -168,7 +169,7 @@ fn nobody_elected() {
     cluster.talk(1, 2);
     cluster.write(1, "C");
     cluster.lose(1);
-    println!("n2 is gone, and the other two are a majority");
+    println!("n2 is down, and the other two nodes are a majority");
     cluster.heartbeat(1, 3);
     cluster.deliver(1, 3);
     for candidate in [3, 1, 3, 1] {
@@ -193,7 +194,7 @@ fn main() {
         ("A is applied and replaced by B", old_entry_committed),
         ("n2 never applies A", silent_heartbeat),
         ("n1 votes twice in term 1", forgotten_vote),
-        ("nobody is elected", nobody_elected),
+        ("no leader is elected", nobody_elected),
         ("a second start panics", second_start),
     ] {
         println!("\n{what}");

@@ -32,7 +32,7 @@ fn ready(node: &mut RawNode<MemStorage>) -> Vec<Message> {
         let mut ready = node.ready();
         sent.extend(ready.take_messages());
         for read in ready.take_read_states() {
-            println!("n{} answers a read as of entry {}", node.raft.id, read.index);
+            println!("n{} serves a read at index {}", node.raft.id, read.index);
         }
         node.mut_store().wl().append(ready.entries()).unwrap();
         if let Some(hard) = ready.hs() {
@@ -69,7 +69,7 @@ fn main() {
     }
     talk(&mut nodes);
 
-    println!("n1 leads, and is cut off from now on");
+    println!("n1 is the leader, and is partitioned from now on");
     let mut ticks = 0;
     while nodes[1].raft.state != StateRole::Leader {
         ticks += 1;

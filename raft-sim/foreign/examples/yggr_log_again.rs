@@ -27,7 +27,7 @@ fn main() {
         n1.step(Event::ClientProposal("write"));
     }
     n1.step(heard(all_held));
-    println!("n2 has acknowledged 100 entries; a refusal from before that arrives");
+    println!("n2 has acknowledged 100 entries; a delayed rejection from before that arrives");
     n1.step(heard(refusal));
     for heartbeat in 1..=5 {
         n1.step(heard(all_held));

@@ -67,14 +67,14 @@ impl Storage<Vec<u8>> for Disk {
 }
 
 /// Messages travel through channels; those of the node that is cut off are lost.
-struct Wire {
+struct Link {
     own: NodeId,
     cut_off: Arc<AtomicU64>,
     inbox: mpsc::UnboundedReceiver<Incoming<Vec<u8>>>,
     inboxes: Vec<mpsc::UnboundedSender<Incoming<Vec<u8>>>>,
 }
 
-impl Transport<Vec<u8>> for Wire {
+impl Transport<Vec<u8>> for Link {
     type Error = Infallible;
 
     async fn send(&self, to: NodeId, message: Message<Vec<u8>>) -> Result<(), Infallible> {
@@ -116,15 +116,15 @@ async fn main() {
     for (own, inbox) in ids.iter().copied().zip(receivers) {
         let mut config = Config::new(own, ids.iter().copied().filter(|node| *node != own));
         config.tick_interval = Duration::from_millis(10);
-        let wire = Wire { own, cut_off: cut_off.clone(), inbox, inboxes: inboxes.clone() };
-        nodes.push(Node::start(config, Machine::default(), Disk, wire).await.expect("a node"));
+        let link = Link { own, cut_off: cut_off.clone(), inbox, inboxes: inboxes.clone() };
+        nodes.push(Node::start(config, Machine::default(), Disk, link).await.expect("a node"));
     }
 
     let old = leader(&nodes, 0).await;
     old.propose("first".to_owned()).await.expect("a majority");
     let old_id = old.status().await.expect("a running node").node_id.get();
     cut_off.store(old_id, SeqCst);
-    println!("n{old_id} is cut off, and is asked to write `lost 0` and `lost 1`");
+    println!("n{old_id} is partitioned, and clients propose `lost 0` and `lost 1`");
     let clients = ["lost 0", "lost 1"].map(|command| {
         let node = old.clone();
         (command, tokio::spawn(async move { node.propose(command.to_owned()).await }))
@@ -132,12 +132,12 @@ async fn main() {
 
     // Its first entry is its own: the second takes the place of `lost 1`.
     let new = leader(&nodes, old_id).await;
-    println!("the client of `kept` is told {:?}", new.propose("kept".to_owned()).await);
-    println!("n{old_id} is back");
+    println!("the client of `kept` receives {:?}", new.propose("kept".to_owned()).await);
+    println!("n{old_id} is reconnected");
     cut_off.store(0, SeqCst);
     for (command, answer) in clients {
-        println!("the client of `{command}` is told {:?}", answer.await.expect("a running node"));
+        println!("the client of `{command}` receives {:?}", answer.await.expect("a running node"));
     }
     let applied = new.read_linearizable(|machine: &Machine| machine.0.clone()).await;
-    println!("applied are {:?}", applied.expect("a leader"));
+    println!("applied commands: {:?}", applied.expect("a leader"));
 }

@@ -69,7 +69,7 @@ fn what_machines_see(actions: Vec<Action<String>>) {
         match action {
             Action::Apply(entries) => println!("  apply {:?}", entries[0].payload),
             Action::ApplySnapshot { bytes } => {
-                println!("  become {:?}", String::from_utf8_lossy(&bytes));
+                println!("  restore the snapshot {:?}", String::from_utf8_lossy(&bytes));
             }
             _ => {}
         }
@@ -78,7 +78,7 @@ fn what_machines_see(actions: Vec<Action<String>>) {
 
 /// A refusal that comes late has the leader send a snapshot to one who is beyond it.
 fn machine_is_set_back() {
-    println!("The machine loses write 2:");
+    println!("The state machine loses write 2:");
     let mut n2 = node(2);
     what_machines_see(n2.step(append(1, None, &[at(1, 1)], 1)));
     what_machines_see(n2.step(append(1, Some(at(1, 1)), &[at(2, 1)], 2)));
@@ -89,7 +89,8 @@ fn machine_is_set_back() {
 /// What stands behind a snapshot counts as committed, whoever wrote it.
 fn stale_entry_is_committed() {
     println!(
-        "Write 2 of term 1 reached n2 alone; n3 leads term 2 and has committed another there:"
+        "Write 2 of term 1 reached only n2; n3 leads term 2 and has committed a different \
+        entry at that index:"
     );
     let mut n2 = node(2);
     n2.step(append(1, None, &[at(1, 1), at(2, 1)], 1));
@@ -97,7 +98,7 @@ fn stale_entry_is_committed() {
     let commit = n2.commit_index();
     println!("  n2 has committed {:?}", n2.log().entry_at(commit).map(|entry| &entry.payload));
     println!(
-        "  and says to the right one: {:?}",
+        "  and responds to the correct entry with: {:?}",
         n2.step(append(2, Some(at(1, 1)), &[at(2, 2)], 2))
     );
 }
@@ -128,7 +129,7 @@ fn save(index: u64) -> Event<String> {
 
 /// The members in a snapshot are the peers of who made it, without itself.
 fn leader_is_forgotten() {
-    println!("n2 takes a snapshot of its leader n1:");
+    println!("n2 installs a snapshot from its leader n1:");
     let (mut n1, mut n2) = (leader(), node(2));
     n1.step(save(1));
     for action in n1.step(answer(2, None)) {
@@ -136,16 +137,16 @@ fn leader_is_forgotten() {
             n2.step(from(1, message));
         }
     }
-    println!("  its peers are {:?} now", n2.peers());
+    println!("  its peers are now {:?}", n2.peers());
     println!(
-        "  and it says to a heartbeat of n1: {:?}",
+        "  and it responds to a heartbeat from n1 with: {:?}",
         n2.step(append(1, Some(at(1, 1)), &[], 1))
     );
 }
 
 /// The members in a snapshot are the first ones, and what changed since the snapshot before.
 fn member_is_forgotten() {
-    println!("n1 takes in n4, and saves its machine twice:");
+    println!("n1 adds n4, and takes two snapshots:");
     let mut n1 = leader();
     n1.step(Event::ProposeConfigChange(ConfigChange::AddPeer(id(4))));
     for index in [2, 3] {

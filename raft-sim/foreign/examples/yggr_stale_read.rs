@@ -58,7 +58,7 @@ impl Cluster {
 }
 
 /// The message to `to` among these actions.
-fn said(actions: Vec<Action<String>>, to: usize) -> Option<Message<String>> {
+fn message_to(actions: Vec<Action<String>>, to: usize) -> Option<Message<String>> {
     actions.into_iter().find_map(|action| match action {
         Action::Send { to: node, message } if node == id(to) => Some(message),
         _ => None,
@@ -85,9 +85,9 @@ fn read_after_late_answer(lease: u64) {
     cluster.step(0, Event::ClientProposal("x = 1".to_owned()));
     println!("  n1 leads and has applied {:?}", cluster.applied[0]);
 
-    let heartbeat = said(cluster.nodes[0].step(Event::Tick), 1).expect("a heartbeat");
-    let answer = said(cluster.nodes[1].step(incoming(0, heartbeat)), 0).expect("an answer");
-    println!("  n2 answers a heartbeat of n1; the answer is slow");
+    let heartbeat = message_to(cluster.nodes[0].step(Event::Tick), 1).expect("a heartbeat");
+    let answer = message_to(cluster.nodes[1].step(incoming(0, heartbeat)), 0).expect("an answer");
+    println!("  n2 responds to a heartbeat from n1, but the response is delayed");
 
     cluster.split = true;
     while !cluster.leads(1) && !cluster.leads(2) {
@@ -95,15 +95,22 @@ fn read_after_late_answer(lease: u64) {
     }
     let new = if cluster.leads(1) { 1 } else { 2 };
     cluster.step(new, Event::ClientProposal("x = 2".to_owned()));
-    println!("  n1 is cut off; n{} leads and has applied {:?}", new + 1, cluster.applied[new]);
+    println!("  n1 is partitioned; n{} leads and has applied {:?}", new + 1, cluster.applied[new]);
 
     let (read, answer) = (Event::ProposeRead { id: 7 }, incoming(1, answer));
     let events = if lease == 0 { [read, answer] } else { [answer, read] };
     for event in events {
-        let what = if matches!(event, Event::ProposeRead { .. }) { "a read" } else { "the answer" };
-        let told = cluster.nodes[0].step(event);
-        let ready = told.contains(&Action::ReadReady { id: 7 });
-        println!("  n1 is given {what}{}", if ready { ", and the read may go on" } else { "" });
+        let what = if matches!(event, Event::ProposeRead { .. }) {
+            "a read request"
+        } else {
+            "the delayed response"
+        };
+        let actions = cluster.nodes[0].step(event);
+        let ready = actions.contains(&Action::ReadReady { id: 7 });
+        println!(
+            "  n1 receives {what}{}",
+            if ready { ", and allows the read to proceed" } else { "" }
+        );
     }
-    println!("  the read finds {:?}", cluster.applied[0]);
+    println!("  the read returns {:?}", cluster.applied[0]);
 }

@@ -9,16 +9,16 @@ use super::{Bug, Naive};
 use crate::process::{Answer, Effect, Ending, view::Loads};
 
 /// Open proposals.
-const OPEN_MAX: u64 = 64;
+const PENDING_MAX: u64 = 64;
 /// Proposals kept for the next leader, and their bytes.
-const KEPT_MAX: u64 = 1;
-const KEPT_BYTES_MAX: u64 = 40;
+const BUFFERED_MAX: u64 = 1;
+const BUFFERED_BYTES_MAX: u64 = 40;
 /// Open requests of operators.
-const ASKED_MAX: u64 = 2;
+const REQUESTS_MAX: u64 = 2;
 
 /// What piles up.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Accounts {
+pub(super) struct QueueCounters {
     /// Proposals accepted in this boot.
     accepted: u64,
     /// Tickets of proposals kept for the next leader.
@@ -43,10 +43,10 @@ impl Naive {
     }
 
     /// Between two leaders: a proposal of `bytes` is kept for the next one, if a bug wants it so.
-    pub(super) fn keep_proposal(&mut self, bytes: u64) -> Option<Answer> {
+    pub(super) fn buffer_proposal(&mut self, bytes: u64) -> Option<Answer> {
         let kept = self.accounts.kept.len() as u64;
-        let keeps =
-            self.has(Bug::KeptWithoutLimit) || (self.has(Bug::KeptBytesIgnored) && kept < KEPT_MAX);
+        let keeps = self.has(Bug::KeptWithoutLimit)
+            || (self.has(Bug::KeptBytesIgnored) && kept < BUFFERED_MAX);
         if self.leader.is_some() || !keeps {
             return None;
         }
@@ -57,7 +57,7 @@ impl Naive {
     }
 
     /// Somebody leads: what was kept is given back.
-    pub(super) fn give_back(&mut self) {
+    pub(super) fn release_buffered(&mut self) {
         if self.leader.is_none() {
             return;
         }
@@ -69,13 +69,13 @@ impl Naive {
     }
 
     /// Shows the queue that the planted bug is about.
-    pub(super) fn show_accounts(&self, loads: &mut Loads) {
-        let Accounts { accepted, kept, kept_bytes, asked } = &self.accounts;
+    pub(super) fn report_loads(&self, loads: &mut Loads) {
+        let QueueCounters { accepted, kept, kept_bytes, asked } = &self.accounts;
         match self.bug {
-            Bug::ProposalsStayOpen => loads.proposals = (*accepted, OPEN_MAX),
-            Bug::KeptWithoutLimit => loads.deferred = (kept.len() as u64, KEPT_MAX),
-            Bug::KeptBytesIgnored => loads.deferred_bytes = (*kept_bytes, KEPT_BYTES_MAX),
-            Bug::RequestsStayOpen => loads.operations = (*asked, ASKED_MAX),
+            Bug::ProposalsStayOpen => loads.proposals = (*accepted, PENDING_MAX),
+            Bug::KeptWithoutLimit => loads.deferred = (kept.len() as u64, BUFFERED_MAX),
+            Bug::KeptBytesIgnored => loads.deferred_bytes = (*kept_bytes, BUFFERED_BYTES_MAX),
+            Bug::RequestsStayOpen => loads.operations = (*asked, REQUESTS_MAX),
             _ => {}
         }
     }

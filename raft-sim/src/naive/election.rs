@@ -28,7 +28,7 @@ impl Naive {
     }
 
     pub(super) fn arm_election(&mut self) {
-        let mut jitter = self.draw();
+        let mut jitter = self.next_random();
         if self.has(Bug::HiddenCounter) {
             jitter = jitter.wrapping_add(HIDDEN.fetch_add(1, Ordering::Relaxed));
         }
@@ -68,7 +68,7 @@ impl Naive {
         self.granted = self.bit(self.id);
         self.arm_election();
         let last = self.last();
-        self.say_to_all(&Body::PreVote { round: self.round, last });
+        self.broadcast(&Body::PreVote { round: self.round, last });
     }
 
     fn become_candidate(&mut self) {
@@ -89,9 +89,9 @@ impl Naive {
                 continue;
             }
             if self.has(Bug::RequestBeforeFsync) {
-                self.say_at_once(to, message.clone());
+                self.send_immediately(to, message.clone());
             } else {
-                self.say(to, message.clone());
+                self.send_when_durable(to, message.clone());
             }
         }
     }
@@ -164,7 +164,7 @@ impl Naive {
         }
         self.mark(Changed::PEERS);
         self.term_start = next;
-        self.reign_at = self.now;
+        self.leader_since = self.now;
         self.append_own(Entry::NOOP, Bytes::new());
         self.heartbeat_at = self.now;
         self.outbox.push_back(Effect::RoleChanged { role: Role::Leader, term: self.term });
@@ -172,7 +172,7 @@ impl Naive {
 
     pub(super) fn on_pre_vote(&mut self, from: NodeId, term: Term, round: u64, last: LogPosition) {
         let granted = term >= self.term && last >= self.last() && !self.sticky();
-        self.say(from, self.message(Body::PreVoteReply { round, granted }));
+        self.send_when_durable(from, self.message(Body::PreVoteReply { round, granted }));
     }
 
     pub(super) fn on_pre_vote_reply(&mut self, from: NodeId, round: u64, granted: bool) {
@@ -201,9 +201,9 @@ impl Naive {
         }
         let message = self.message(Body::VoteReply { granted: granted.then_some(from) });
         if self.has(Bug::VoteBeforeFsync) {
-            self.say_at_once(from, message);
+            self.send_immediately(from, message);
         } else {
-            self.say(from, message);
+            self.send_when_durable(from, message);
         }
     }
 

@@ -16,11 +16,11 @@ mod store;
 
 use std::collections::VecDeque;
 
-use accounts::Accounts;
+use accounts::QueueCounters;
 pub use bug::{Bug, systems};
 pub use message::{Body, Message};
 use raft_core::{Configuration, LogIndex, LogPosition, NodeId, Role, SnapshotMeta, Term};
-use read::OpenRead;
+use read::PendingRead;
 use store::Store;
 
 use crate::{
@@ -74,7 +74,7 @@ impl Peer {
 
 /// A proposal whose end is not known yet.
 #[derive(Clone, Copy, Debug)]
-struct Waiting {
+struct PendingProposal {
     ticket: u64,
     index: LogIndex,
     term: Term,
@@ -107,7 +107,7 @@ pub struct Naive {
     election_at: Ns,
     heartbeat_at: Ns,
     /// When it last began to lead.
-    reign_at: Ns,
+    leader_since: Ns,
     heard_leader_at: Option<Ns>,
     /// What was promised before the restart may bind until then.
     bound_until: Ns,
@@ -119,14 +119,14 @@ pub struct Naive {
     /// First index of this leader's term.
     term_start: LogIndex,
     peers: Vec<Peer>,
-    tickets: Vec<Waiting>,
+    tickets: Vec<PendingProposal>,
     next_ticket: u64,
-    reads: Vec<OpenRead>,
+    reads: Vec<PendingRead>,
     next_read: u64,
     read_round: u64,
     round_due: bool,
     outbox: VecDeque<Effect<Self>>,
-    accounts: Accounts,
+    accounts: QueueCounters,
     halted: bool,
     changed: Changed,
     log_from: Option<LogIndex>,
@@ -154,7 +154,7 @@ impl Naive {
     }
 
     /// The next draw of this node's own generator (a Weyl sequence, mixed).
-    fn draw(&mut self) -> u64 {
+    fn next_random(&mut self) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut d = Digest::new();
         d.word(self.random);
@@ -201,11 +201,11 @@ impl Naive {
         Message { term: self.term, body }
     }
 
-    fn say_to_all(&mut self, body: &Body) {
+    fn broadcast(&mut self, body: &Body) {
         for at in 0..self.voters.len() {
             let to = self.voters[at];
             if to != self.id {
-                self.say(to, self.message(body.clone()));
+                self.send_when_durable(to, self.message(body.clone()));
             }
         }
     }
@@ -244,7 +244,7 @@ impl Naive {
                 }
                 _ => return,
             };
-            self.say(from, self.message(refusal));
+            self.send_when_durable(from, self.message(refusal));
             return;
         }
         match body {
@@ -320,7 +320,7 @@ impl Naive {
         self.release();
         self.apply();
         self.serve_reads();
-        self.give_back();
+        self.release_buffered();
     }
 }
 
@@ -372,7 +372,7 @@ impl Process for Naive {
             store: Store::at_boot(last),
             election_at: 0,
             heartbeat_at: 0,
-            reign_at: 0,
+            leader_since: 0,
             heard_leader_at: None,
             bound_until: 0,
             granted: 0,
@@ -387,7 +387,7 @@ impl Process for Naive {
             read_round: 0,
             round_due: false,
             outbox: VecDeque::new(),
-            accounts: Accounts::default(),
+            accounts: QueueCounters::default(),
             halted: false,
             changed: Changed::default(),
             log_from: None,
@@ -487,7 +487,8 @@ impl Process for Naive {
             });
         }
         let loads = &mut view.loads;
-        loads.persists = (self.store.open_writes(), u64::from(self.knobs.persist_inflight.max(1)));
+        loads.persists =
+            (self.store.pending_writes(), u64::from(self.knobs.persist_inflight.max(1)));
         loads.reads = (self.reads.len() as u64, read::READS_MAX as u64);
         loads.applying =
             (self.handed.since(self.applied), u64::from(self.knobs.apply_inflight.max(1)));
@@ -496,7 +497,7 @@ impl Process for Naive {
         loads.tail_entries = (0, u64::MAX);
         loads.tail_bytes = (0, u64::MAX);
         loads.outbox = (self.outbox.len() as u64 + self.store.held(), 4096);
-        self.show_accounts(loads);
+        self.report_loads(loads);
     }
 
     fn log_from(&self, from: LogIndex, out: &mut Vec<EntryId>) {

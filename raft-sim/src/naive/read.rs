@@ -13,7 +13,7 @@ use crate::{
 
 /// One read waiting for its round.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct OpenRead {
+pub(super) struct PendingRead {
     pub(super) ticket: u64,
     index: LogIndex,
     round: u64,
@@ -66,7 +66,7 @@ impl Naive {
         let index = self.commit.max(floor).max(least);
         // Round 0 was answered by everybody.
         let round = if lease { 0 } else { self.read_round };
-        self.reads.push(OpenRead { ticket: self.next_read, index, round });
+        self.reads.push(PendingRead { ticket: self.next_read, index, round });
         Answer::Accepted(self.next_read)
     }
 

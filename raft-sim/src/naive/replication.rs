@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use raft_core::{LogIndex, LogPosition, NodeId, Role};
 
-use super::{Body, Bug, Message, Naive, Waiting};
+use super::{Body, Bug, Message, Naive, PendingProposal};
 use crate::{
     process::{Answer, Effect, Ending, Entry, view::Changed},
     units::Ns,
@@ -30,7 +30,7 @@ impl Naive {
     pub(super) fn on_propose(&mut self, mut payload: Bytes) -> Answer {
         if self.role != Role::Leader {
             let refused = Answer::Refused { why: "not-leader", hint: self.leader };
-            return self.keep_proposal(payload.len() as u64).unwrap_or(refused);
+            return self.buffer_proposal(payload.len() as u64).unwrap_or(refused);
         }
         if self.last().index.since(self.commit) >= UNCOMMITTED_MAX {
             return Answer::Refused { why: "queue-full", hint: Some(self.id) };
@@ -45,13 +45,13 @@ impl Naive {
         let index = self.append_own(Entry::COMMAND, payload);
         self.count_proposal();
         self.next_ticket += 1;
-        self.tickets.push(Waiting { ticket: self.next_ticket, index, term: self.term });
+        self.tickets.push(PendingProposal { ticket: self.next_ticket, index, term: self.term });
         Answer::Accepted(self.next_ticket)
     }
 
     /// The last entry that is sent. [`Bug::OldTermCommit`] sends nothing of its own at first.
     fn sent_upto(&self) -> LogIndex {
-        let finishes = self.now < self.reign_at.saturating_add(4 * self.knobs.election_ns);
+        let finishes = self.now < self.leader_since.saturating_add(4 * self.knobs.election_ns);
         if self.has(Bug::OldTermCommit) && finishes {
             return self.term_start.prev();
         }
@@ -134,9 +134,9 @@ impl Naive {
         };
         let message = Message { term: self.term, body };
         if self.has(Bug::OwnMatchEarly) {
-            self.say_at_once(to, message);
+            self.send_immediately(to, message);
         } else {
-            self.say(to, message);
+            self.send_when_durable(to, message);
         }
     }
 
@@ -157,14 +157,14 @@ impl Naive {
         self.set_leader(Some(from));
         self.heard_leader_at = Some(self.now);
         self.arm_election();
-        if let Some(hint) = self.refusal_hint(prev) {
+        if let Some(hint) = self.rejection_hint(prev) {
             let promise = self.promise();
             let body = Body::AppendReply { accepted: false, upto: hint, round, heard, promise };
-            self.say(from, self.message(body));
+            self.send_when_durable(from, self.message(body));
             return;
         }
         let verified = prev.index.plus(entries.len() as u64);
-        if !self.take(prev, entries) {
+        if !self.store_entries(prev, entries) {
             return;
         }
         self.follow_commit(commit, verified);
@@ -172,14 +172,14 @@ impl Naive {
         let body = Body::AppendReply { accepted: true, upto, round, heard, promise };
         let message = self.message(body);
         if self.has(Bug::AckBeforeFsync) {
-            self.say_at_once(from, message);
+            self.send_immediately(from, message);
         } else {
-            self.say(from, message);
+            self.send_when_durable(from, message);
         }
     }
 
     /// `None` if `prev` matches our log; else where the leader may try next.
-    fn refusal_hint(&self, prev: LogPosition) -> Option<LogIndex> {
+    fn rejection_hint(&self, prev: LogPosition) -> Option<LogIndex> {
         let last = self.last().index;
         if prev.index > last {
             return Some(last);
@@ -196,12 +196,12 @@ impl Naive {
         Some(hint)
     }
 
-    fn take(&mut self, prev: LogPosition, entries: Vec<Entry>) -> bool {
+    fn store_entries(&mut self, prev: LogPosition, entries: Vec<Entry>) -> bool {
         if self.has(Bug::TruncateOnStale)
             && !entries.is_empty()
             && prev.index.plus(entries.len() as u64) < self.last().index
         {
-            self.cut(prev.index.plus(entries.len() as u64).next());
+            self.truncate_log(prev.index.plus(entries.len() as u64).next());
         }
         for entry in entries {
             let index = entry.position.index;
@@ -213,7 +213,7 @@ impl Naive {
                     self.halt(format!("the leader contradicts committed index {index}"));
                     return false;
                 }
-                self.cut(index);
+                self.truncate_log(index);
             }
             self.touched(index);
             self.log.push(entry);
@@ -221,9 +221,9 @@ impl Naive {
         true
     }
 
-    fn cut(&mut self, from: LogIndex) {
+    fn truncate_log(&mut self, from: LogIndex) {
         self.log.truncate(from.prev().0 as usize);
-        self.store.log_cut(from);
+        self.store.log_truncated(from);
         self.touched(from);
         self.mark(Changed::DURABLE);
     }
@@ -270,7 +270,7 @@ impl Naive {
             peer.probe_sent = false;
             peer.refused = true;
             if self.has(Bug::LeaderTruncates) && upto >= self.commit && upto < last {
-                self.cut(upto.next());
+                self.truncate_log(upto.next());
                 for peer in &mut self.peers {
                     peer.next = peer.next.min(upto.next());
                     peer.matched = peer.matched.min(upto);

@@ -13,7 +13,7 @@ use crate::process::{Effect, HardRecord, view::Changed};
 
 /// One write handed out.
 #[derive(Clone, Debug)]
-struct Open {
+struct PendingWrite {
     sequence: u64,
     /// Last index on disk once this write and all before it are durable, unless cut since.
     mark: LogIndex,
@@ -28,7 +28,7 @@ const HELD_MAX: usize = 1024;
 pub(super) struct Store {
     /// Highest index durable here.
     pub(super) durable: LogIndex,
-    open: VecDeque<Open>,
+    open: VecDeque<PendingWrite>,
     /// Writes handed out so far.
     handed: u64,
     /// Longest complete prefix of them.
@@ -46,7 +46,7 @@ impl Store {
     }
 
     /// Writes handed out and not yet known to be complete.
-    pub(super) fn open_writes(&self) -> u64 {
+    pub(super) fn pending_writes(&self) -> u64 {
         self.open.len() as u64
     }
 
@@ -59,7 +59,7 @@ impl Store {
     }
 
     /// The log was cut so that `from` is the first index gone.
-    pub(super) fn log_cut(&mut self, from: LogIndex) {
+    pub(super) fn log_truncated(&mut self, from: LogIndex) {
         let keep = from.prev();
         self.durable = self.durable.min(keep);
         for write in &mut self.open {
@@ -127,13 +127,13 @@ impl Naive {
     }
 
     /// Says `message` to `to` once everything dirty now is durable.
-    pub(super) fn say(&mut self, to: NodeId, message: Message) {
+    pub(super) fn send_when_durable(&mut self, to: NodeId, message: Message) {
         let gate = self.store.gate(self.last().index);
         self.hold(gate, to, message);
     }
 
     /// Says `message` to `to` without waiting for the disk: only the planted bugs do.
-    pub(super) fn say_at_once(&mut self, to: NodeId, message: Message) {
+    pub(super) fn send_immediately(&mut self, to: NodeId, message: Message) {
         self.hold(0, to, message);
     }
 
@@ -166,12 +166,12 @@ impl Naive {
         self.store.handed_last = last;
         if self.has(Bug::WritesSwapped) && entries.len() >= 2 && room >= 2 {
             let tail = entries.split_off(entries.len() - 1);
-            self.hand_out(last, None, None, tail);
+            self.emit_write(last, None, None, tail);
         }
-        self.hand_out(last, hard, truncate_from, entries);
+        self.emit_write(last, hard, truncate_from, entries);
     }
 
-    fn hand_out(
+    fn emit_write(
         &mut self,
         mark: LogIndex,
         hard: Option<HardRecord>,
@@ -180,7 +180,7 @@ impl Naive {
     ) {
         self.store.handed += 1;
         let sequence = self.store.handed;
-        self.store.open.push_back(Open { sequence, mark, done: false });
+        self.store.open.push_back(PendingWrite { sequence, mark, done: false });
         self.outbox.push_back(Effect::Persist {
             ack: sequence,
             hard,

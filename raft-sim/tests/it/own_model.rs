@@ -16,5 +16,5 @@ fn the_example_tells_the_good_history_from_the_bad() {
     assert_eq!(lines[0], "linearizable");
     assert!(lines[1].starts_with("not linearizable: key 7:"), "{story}");
     assert!(story.contains("Withdraw(7, 10) -> Done"), "{story}");
-    assert_eq!(lines[lines.len() - 1], "the stream stops at operation 2");
+    assert_eq!(lines[lines.len() - 1], "the streaming checker reports a violation at operation 2");
 }

@@ -3,7 +3,7 @@
 //! `noraft` follows its documentation to the letter. `noraft-careful` reads only after a commit of its
 //! own term. So does `noraft-merged`, which also takes in all that has come before it asks for actions.
 
-use noraft::{self as n, Action, LogEntries, LogEntry, Message as Said};
+use noraft::{self as n, Action, LogEntries, LogEntry, Message as NoraftMessage};
 use raft_sim::host::*;
 
 struct Noraft {
@@ -32,28 +32,28 @@ impl Noraft {
         of.iter_with_positions().map(|(at, _)| entry(ours(at))).collect()
     }
 
-    fn send(&self, to: n::NodeId, said: Said) -> Work {
-        let (term, to) = (Term(said.term().get()), NodeId(to.get()));
+    fn send(&self, to: n::NodeId, message_body: NoraftMessage) -> Work {
+        let (term, to) = (Term(message_body.term().get()), NodeId(to.get()));
         let mut carried = Vec::new();
-        let label = match &said {
-            Said::RequestVoteCall { last_position, .. } => {
+        let label = match &message_body {
+            NoraftMessage::RequestVoteCall { last_position, .. } => {
                 MessageLabel::request_vote(term, ours(*last_position))
             }
-            Said::RequestVoteReply { vote_granted, .. } => {
+            NoraftMessage::RequestVoteReply { vote_granted, .. } => {
                 MessageLabel::vote_reply(term, vote_granted.then_some(to))
             }
-            Said::AppendEntriesCall { entries, .. } => {
+            NoraftMessage::AppendEntriesCall { entries, .. } => {
                 carried = self.entries(entries);
                 let (previous, last) = (entries.prev_position(), entries.last_position());
                 MessageLabel::append(term, ours(previous).index, ours(last).index)
             }
             // It says where the log ends: in the leader's term that is the leader's log.
-            Said::AppendEntriesReply { last_position, .. } => {
+            NoraftMessage::AppendEntriesReply { last_position, .. } => {
                 let last = ours(*last_position);
                 MessageLabel::append_reply(term, (last.term == term).then_some(last.index))
             }
         };
-        Work::Send { to, message: Message::new(label, (said, carried)) }
+        Work::Send { to, message: Message::new(label, (message_body, carried)) }
     }
 }
 
@@ -82,9 +82,11 @@ impl Raft for Noraft {
     }
 
     fn receive(&mut self, _: NodeId, message: &Message) {
-        let (said, carried) = message.body::<(Said, Vec<Entry>)>().expect("all speak alike");
+        let (message_body, carried) = message
+            .body::<(NoraftMessage, Vec<Entry>)>()
+            .expect("all nodes use the same message type");
         self.known.extend(carried.iter().map(|entry| (entry.position, entry.clone())));
-        self.node.handle_message(said).expect("nothing was lost");
+        self.node.handle_message(message_body).expect("nothing was lost");
     }
 
     fn timeout(&mut self) {
@@ -123,10 +125,12 @@ impl Raft for Noraft {
                     let after = ours(entries.prev_position()).index;
                     work.push(Work::Save(Save::log(after, self.entries(&entries))));
                 }
-                Action::BroadcastMessage(said) => {
-                    work.extend(self.node.peers().map(|peer| self.send(peer, said.clone())));
+                Action::BroadcastMessage(message_body) => {
+                    work.extend(
+                        self.node.peers().map(|peer| self.send(peer, message_body.clone())),
+                    );
                 }
-                Action::SendMessage(to, said) => work.push(self.send(to, said)),
+                Action::SendMessage(to, message_body) => work.push(self.send(to, message_body)),
                 Action::InstallSnapshot(to) => work.push(Work::SendSnapshot(NodeId(to.get()))),
             }
         }

@@ -124,9 +124,9 @@ impl Log for Host {
 }
 
 impl ConsensusHandler for Host {
-    fn send_peer_message(&mut self, to: ServerId, said: PeerMessage) {
+    fn send_peer_message(&mut self, to: ServerId, message_body: PeerMessage) {
         let (mut disk, to) = (self.disk(), NodeId(to.0));
-        let label = match &said {
+        let label = match &message_body {
             PeerMessage::AppendEntriesRequest(it) => {
                 let previous = it.prev_log_index.0;
                 let last = LogIndex(previous + it.entries.len() as u64);
@@ -149,7 +149,7 @@ impl ConsensusHandler for Host {
                 MessageLabel::vote_reply(disk.term, granted.then_some(to))
             }
         };
-        disk.work.push(Work::Send { to, message: Message::new(label, said) });
+        disk.work.push(Work::Send { to, message: Message::new(label, message_body) });
     }
 
     fn send_client_response(&mut self, _: theirs::ClientId, _: ClientResponse) {}
@@ -236,9 +236,10 @@ impl Raft for Node {
     }
 
     fn receive(&mut self, from: NodeId, message: &Message) {
-        let said = message.body::<PeerMessage>().expect("all speak alike").clone();
+        let message_body =
+            message.body::<PeerMessage>().expect("all nodes use the same message type").clone();
         // A late message is an error too.
-        let _ = self.core.apply_peer_message(&mut self.host, from.0.into(), said);
+        let _ = self.core.apply_peer_message(&mut self.host, from.0.into(), message_body);
     }
 
     fn timeout(&mut self) {

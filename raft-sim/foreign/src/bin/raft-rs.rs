@@ -114,7 +114,7 @@ fn label(message: &pb::Message, own: Term) -> MessageLabel {
         MessageType::MsgHeartbeat => plain(MessageKind::HEARTBEAT),
         MessageType::MsgHeartbeatResponse => MessageLabel::append_reply(term, None),
         MessageType::MsgSnapshot => plain(MessageKind::SNAPSHOT),
-        other => panic!("nobody asked for a {other:?}"),
+        other => panic!("the adapter does not support messages of type {other:?}"),
     }
 }
 
@@ -167,9 +167,9 @@ impl Tikv {
         let own = Term(self.node.raft.term);
         let snapshots = messages.iter().filter(|it| it.get_msg_type() == MessageType::MsgSnapshot);
         self.snapshots_to.extend(snapshots.map(|it| it.to));
-        let send = |said: pb::Message| Work::Send {
-            to: NodeId(said.to),
-            message: Message::new(label(&said, own), said),
+        let send = |message_body: pb::Message| Work::Send {
+            to: NodeId(message_body.to),
+            message: Message::new(label(&message_body, own), message_body),
         };
         messages.into_iter().map(send).collect()
     }
@@ -239,7 +239,8 @@ impl Raft for Tikv {
     }
 
     fn receive(&mut self, _: NodeId, message: &Message) {
-        let message = message.body::<pb::Message>().expect("all speak alike").clone();
+        let message =
+            message.body::<pb::Message>().expect("all nodes use the same message type").clone();
         // It refuses what it does not want.
         let _ = self.node.step(message);
         self.called();

@@ -44,10 +44,10 @@ fn position(at: impl Into<Option<y::LogId>>) -> LogPosition {
 }
 
 impl Yggr {
-    fn label(&self, to: y::NodeId, said: &y::Message<Bytes>) -> MessageLabel {
+    fn label(&self, to: y::NodeId, message_body: &y::Message<Bytes>) -> MessageLabel {
         let term = Term(self.engine.current_term().get());
         let plain = |kind| MessageLabel::plain(kind, term);
-        match said {
+        match message_body {
             y::Message::VoteRequest(it) => {
                 MessageLabel::request_vote(term, position(it.last_log_id))
             }
@@ -79,10 +79,10 @@ impl Yggr {
 
     fn step(&mut self, event: Event<Bytes>) {
         let actions = self.engine.step(event);
-        self.carry_out(actions);
+        self.execute_actions(actions);
     }
 
-    fn carry_out(&mut self, actions: Vec<Action<Bytes>>) {
+    fn execute_actions(&mut self, actions: Vec<Action<Bytes>>) {
         for action in actions {
             let work = match action {
                 Action::PersistHardState { current_term: term, voted_for } => {
@@ -125,9 +125,12 @@ impl Yggr {
     fn answer(&mut self, applied: &[y::LogEntry<Bytes>]) -> Option<String> {
         let mut wrong = None;
         for entry in applied {
-            let (asked, entry) = (self.waiting.remove(&entry.id.index), position(entry.id));
-            if let Some(asked) = asked.filter(|asked| *asked != entry) {
-                wrong = Some(format!("who proposed {asked} is told Ok, for {entry} is applied"));
+            let (proposed, entry) = (self.waiting.remove(&entry.id.index), position(entry.id));
+            if let Some(proposed) = proposed.filter(|proposed| *proposed != entry) {
+                wrong = Some(format!(
+                    "the proposal at {proposed} was acknowledged, but entry {entry} was applied \
+                     instead"
+                ));
             }
         }
         if !matches!(self.engine.role(), RoleState::Leader(_)) {
@@ -180,14 +183,14 @@ impl Raft for Yggr {
     }
 
     fn receive(&mut self, from: NodeId, message: &Message) {
-        let Some(mut said) = message.body::<y::Message<Bytes>>().cloned() else { return };
+        let Some(mut message_body) = message.body::<y::Message<Bytes>>().cloned() else { return };
         // Its snapshots leave out who made them, and whoever takes one hears that node no more.
-        if let y::Message::InstallSnapshotRequest(it) = &mut said
+        if let y::Message::InstallSnapshotRequest(it) = &mut message_body
             && self.way >= CAREFUL
         {
             it.peers.insert(it.leader_id);
         }
-        self.step(Event::Incoming(y::Incoming { from: theirs(from), message: said }));
+        self.step(Event::Incoming(y::Incoming { from: theirs(from), message: message_body }));
     }
 
     fn timeout(&mut self) {
@@ -200,7 +203,7 @@ impl Raft for Yggr {
         let actions = self.engine.step(Event::ClientProposal(command));
         let at = self.engine.log().last_log_id().filter(|_| leads);
         self.waiting.extend(at.map(|at| (at.index, position(at))));
-        self.carry_out(actions);
+        self.execute_actions(actions);
         at.map(position)
     }
 
