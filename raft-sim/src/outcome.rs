@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 pub use crate::oracle::OracleLevel;
 use crate::{
     oracle::{OracleId, Violation, sometimes::Mark},
-    schedule::{Schedule, plan::Axis},
+    schedule::{Schedule, plan::AxisId},
     units::Ns,
 };
 
@@ -82,7 +82,7 @@ pub struct RunStats {
     pub unknown_ops: u64,
     /// World time at the end.
     pub virtual_ns: Ns,
-    /// By [`crate::schedule::plan::Axis::ALL`].
+    /// By [`crate::schedule::plan::AxisId::ALL`].
     pub axes: Vec<AxisCount>,
     /// Checks made, by [`OracleId::ALL`].
     pub checks: Vec<u64>,
@@ -105,7 +105,7 @@ impl RunStats {
             ops: 0,
             unknown_ops: 0,
             virtual_ns: 0,
-            axes: vec![AxisCount::default(); Axis::ALL.len()],
+            axes: vec![AxisCount::default(); AxisId::ALL.len()],
             checks: vec![0; OracleId::ALL.len()],
             marks: vec![0; Mark::ALL.len()],
             lin: LinHow::Skipped,

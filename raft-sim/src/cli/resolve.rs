@@ -21,7 +21,11 @@ use crate::{
     fuzz::recipe::{Recipe, RecipeError, Setting, nanoseconds},
     oracle::OracleId,
     random::token::{self, SeedArgument},
-    schedule::{axes::AxisChoice, plan::Axis, swarm},
+    schedule::{
+        axes::{AxisChoice, AxisFilter},
+        plan::AxisId,
+        swarm,
+    },
     system::System,
 };
 
@@ -215,15 +219,18 @@ pub fn recipe(
         (named, token) => named.or(token).unwrap_or(system.profile),
     };
     check_profile(profile)?;
-    let recipe = Recipe {
+    let only = names("fault kind", &args.only, AxisId::ALL, AxisId::name)?;
+    let without = names("fault kind", &args.without, AxisId::ALL, AxisId::name)?;
+    let mut recipe = Recipe {
         system,
         profile: profile.to_owned(),
-        axes: AxisChoice {
-            only: names("fault kind", &args.only, Axis::ALL, Axis::name)?,
-            without: names("fault kind", &args.without, Axis::ALL, Axis::name)?,
-        },
-        settings: args.settings.iter().map(|text| setting(text)).collect::<Result<_, _>>()?,
+        axes: AxisChoice::default(),
+        settings: Vec::new(),
     };
+    recipe.set_axes(&AxisFilter { only, without });
+    for text in &args.settings {
+        recipe.settings.push(setting(text)?);
+    }
     recipe.plan(first_seed).map_err(|error| refused(&error))?;
     Ok(recipe)
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::fingerprint::Fingerprint;
-use crate::schedule::plan::{Axis, Plan};
+use crate::schedule::plan::{Axis, AxisId, Plan};
 
 /// Sentences told of one finding.
 const SHOWN_MAX: usize = 3;
@@ -20,8 +20,11 @@ const RUNS_MIN: u64 = 8;
 /// their range.
 #[must_use]
 pub fn traits(plan: &Plan) -> Vec<String> {
-    let mut found: Vec<String> =
-        Axis::ALL.iter().filter(|&&axis| plan.has(axis)).map(|axis| axis.name().into()).collect();
+    let mut found: Vec<String> = AxisId::ALL
+        .iter()
+        .filter(|&&axis| plan.is_on(axis))
+        .map(|axis| axis.name().into())
+        .collect();
     found.push(format!("{VOTERS}{}", plan.voters));
     let knobs = &plan.knobs;
     let at_end = [

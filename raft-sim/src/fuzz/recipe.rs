@@ -10,9 +10,9 @@ use super::{finding::quoted, setting};
 use crate::{
     schedule::{
         Schedule,
-        axes::AxisChoice,
-        plan::{Axis, Plan},
-        swarm,
+        axes::{AxisChoice, AxisFilter},
+        plan::{Axis, AxisId, ExtendedPlan, Plan},
+        swarm::{self, ProfileId},
     },
     system::System,
 };
@@ -137,12 +137,25 @@ impl Recipe {
     /// # Errors
     /// When a wish cannot be granted; the same for every seed of the profile.
     pub fn plan(&self, seed: u64) -> Result<Plan, RecipeError> {
-        let plan = self.generate_plan(seed, &self.axes)?;
-        if self.settings.is_empty() {
+        self.extended_plan(seed).map(|plan| plan.base)
+    }
+
+    /// Returns all settings of the run of `seed`, including those that [`Plan`] has no field for.
+    ///
+    /// # Errors
+    /// As [`Recipe::plan`].
+    pub fn extended_plan(&self, seed: u64) -> Result<ExtendedPlan, RecipeError> {
+        let profile = self.profile.parse::<ProfileId>();
+        let profile = profile.map_err(|why| RecipeError::Profile(why.to_string()))?;
+        let (filter, settings) = self.filter_and_settings()?;
+        let mut plan = swarm::extended_plan(profile, seed, &filter);
+        if settings.is_empty() {
             return Ok(plan);
         }
-        let plan = self.with_axes_set(plan, seed)?;
-        setting::set_all(&plan, &self.settings)
+        if let Some(wider) = filter_for_settings(&plan.base, &filter, &settings)? {
+            plan = swarm::extended_plan(profile, seed, &wider);
+        }
+        setting::set_all(&plan, &settings)
     }
 
     /// The schedule of `seed`.
@@ -150,7 +163,8 @@ impl Recipe {
     /// # Errors
     /// As [`Recipe::plan`].
     pub fn schedule(&self, seed: u64) -> Result<Schedule, RecipeError> {
-        let mut schedule = swarm::schedule(self.plan(seed)?, seed, self.system.name);
+        let plan = self.extended_plan(seed)?;
+        let mut schedule = swarm::extended_schedule(plan, seed, self.system.name);
         if !self.is_plain() {
             // The token would name the run without the wishes.
             schedule.token = None;
@@ -158,26 +172,61 @@ impl Recipe {
         Ok(schedule)
     }
 
-    fn generate_plan(&self, seed: u64, axes: &AxisChoice) -> Result<Plan, RecipeError> {
-        swarm::plan_with(&self.profile, seed, axes)
-            .map_err(|why| RecipeError::Profile(why.to_string()))
+    /// Forces axes on or off, replacing any earlier choice.
+    ///
+    /// [`Recipe::axes`] cannot hold an axis that is newer than [`Axis`]. A filter with such an axis
+    /// is stored as the settings `only` and `without`, for example `only=loss+crash`.
+    pub fn set_axes(&mut self, filter: &AxisFilter) {
+        self.settings.retain(|setting| ![ONLY, WITHOUT].contains(&setting.path.as_str()));
+        self.axes = filter.as_choice().unwrap_or_else(|| {
+            for (path, axes) in [(ONLY, &filter.only), (WITHOUT, &filter.without)] {
+                let names: Vec<&str> = axes.iter().map(|axis| axis.name()).collect();
+                self.settings.push(Setting { path: path.to_owned(), value: names.join("+") });
+            }
+            AxisChoice::default()
+        });
     }
 
-    /// Draws once more with the axes that settings such as `axis.loss=5%` switch on.
-    fn with_axes_set(&self, plan: Plan, seed: u64) -> Result<Plan, RecipeError> {
-        let mut axes: Vec<Axis> = Axis::ALL.iter().copied().filter(|&a| plan.has(a)).collect();
-        let mut required = Vec::new();
+    /// Returns the axes that are forced on or off, and the settings of plan fields.
+    fn filter_and_settings(&self) -> Result<(AxisFilter, Vec<Setting>), RecipeError> {
+        let (mut filter, mut fields) = (AxisFilter::from(&self.axes), Vec::new());
         for setting in &self.settings {
-            required.extend(setting::axis_of(setting)?);
+            match setting.path.as_str() {
+                ONLY => filter.only.extend(setting::axes_in(setting)?),
+                WITHOUT => filter.without.extend(setting::axes_in(setting)?),
+                _ => fields.push(setting.clone()),
+            }
         }
-        if required.iter().all(|axis| axes.contains(axis)) {
-            return Ok(plan);
-        }
-        let stays = |axis: &Axis| required.contains(axis) || self.axes.only.contains(axis);
-        axes.retain(|axis| stays(axis) || !required.iter().any(|needed| needed.excludes(*axis)));
-        axes.extend(required);
-        self.generate_plan(seed, &AxisChoice { only: axes, without: Vec::new() })
+        Ok((filter, fields))
     }
+}
+
+/// The paths under which [`Recipe::set_axes`] stores a filter in the settings.
+const ONLY: &str = "only";
+const WITHOUT: &str = "without";
+
+/// Returns a filter that also switches on the axes of settings such as `axis.loss=5%`, or `None` if
+/// `plan` already has those axes.
+fn filter_for_settings(
+    plan: &Plan,
+    filter: &AxisFilter,
+    settings: &[Setting],
+) -> Result<Option<AxisFilter>, RecipeError> {
+    let mut needed = Vec::new();
+    for setting in settings {
+        needed.extend(setting::axis_of(setting)?);
+    }
+    if needed.iter().all(|axis| plan.is_on(*axis)) {
+        return Ok(None);
+    }
+    let excluded = |axis: &AxisId| {
+        let mut needed = needed.iter().filter_map(|id| id.as_axis());
+        axis.as_axis().is_some_and(|axis| needed.any(|other| other.excludes(axis)))
+    };
+    let stays =
+        |axis: &AxisId| plan.is_on(*axis) && (filter.only.contains(axis) || !excluded(axis));
+    let only = AxisId::ALL.iter().copied().filter(|axis| needed.contains(axis) || stays(axis));
+    Ok(Some(AxisFilter { only: only.collect(), without: Vec::new() }))
 }
 
 /// Flags as they are typed; those without a value are left out.

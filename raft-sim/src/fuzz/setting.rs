@@ -10,40 +10,42 @@ use super::recipe::{RecipeError, Setting, nanoseconds};
 use crate::{
     schedule::{
         check::Limit,
-        plan::{Axis, Plan},
+        plan::{AxisId, ExtendedPlan, Plan},
     },
     trace::document::typed,
 };
 
 /// Paths of the fields that hold a chance in 2^-32.
-const CHANCES: &[(&str, Axis)] = &[
-    ("net.loss", Axis::Loss),
-    ("net.duplicate", Axis::Duplicate),
-    ("net.hold", Axis::Hold),
-    ("net.tail", Axis::Delay),
-    ("disk.stall", Axis::DiskLatency),
+const CHANCES: &[(&str, AxisId)] = &[
+    ("net.loss", AxisId::Loss),
+    ("net.duplicate", AxisId::Duplicate),
+    ("net.hold", AxisId::Hold),
+    ("net.tail", AxisId::Delay),
+    ("disk.stall", AxisId::DiskLatency),
 ];
 
 /// Fields that mean nothing alone: the axis that draws what goes with them.
-const SECTIONS: &[(&str, Axis)] = &[
-    ("snapshots.", Axis::Snapshots),
-    ("operate.lead_gap_ns", Axis::Leadership),
-    ("operate.", Axis::Membership),
-    ("versions.", Axis::MixedVersions),
-    ("poison.", Axis::Poison),
-    ("replace.", Axis::Replace),
-    ("recovery.", Axis::Recovery),
-    ("admission.", Axis::Admission),
-    ("pressure.", Axis::StorePressure),
-    ("unreachable.", Axis::Unreachable),
-    ("disable.", Axis::Disable),
-    ("policy.", Axis::SnapshotPolicy),
-    ("conditions.", Axis::ConditionalChanges),
-    ("founding.", Axis::Founding),
+const SECTIONS: &[(&str, AxisId)] = &[
+    ("snapshots.", AxisId::Snapshots),
+    ("operate.lead_gap_ns", AxisId::Leadership),
+    ("operate.", AxisId::Membership),
+    ("versions.", AxisId::MixedVersions),
+    ("poison.", AxisId::Poison),
+    ("replace.", AxisId::Replace),
+    ("recovery.", AxisId::Recovery),
+    ("admission.", AxisId::Admission),
+    ("pressure.", AxisId::StorePressure),
+    ("unreachable.", AxisId::Unreachable),
+    ("disable.", AxisId::Disable),
+    ("policy.", AxisId::SnapshotPolicy),
+    ("conditions.", AxisId::ConditionalChanges),
+    ("founding.", AxisId::Founding),
+    #[cfg(test)]
+    ("example", AxisId::Example),
 ];
 
 /// The axis that `setting` switches on, if any: nothing is switched on by a 0.
-pub(super) fn axis_of(setting: &Setting) -> Result<Option<Axis>, RecipeError> {
+pub(super) fn axis_of(setting: &Setting) -> Result<Option<AxisId>, RecipeError> {
     if let Some(name) = setting.path.strip_prefix("axis.") {
         return chance_of_axis(name).map(|(axis, _)| Some(axis));
     }
@@ -53,7 +55,7 @@ pub(super) fn axis_of(setting: &Setting) -> Result<Option<Axis>, RecipeError> {
     Ok(section.map(|(_, axis)| *axis).filter(|_| !quiet))
 }
 
-fn chance_of_axis(name: &str) -> Result<(Axis, &'static str), RecipeError> {
+fn chance_of_axis(name: &str) -> Result<(AxisId, &'static str), RecipeError> {
     let found = CHANCES.iter().find(|(_, axis)| axis.name() == name);
     found.map(|&(path, axis)| (axis, path)).ok_or_else(|| RecipeError::Field {
         path: format!("axis.{name}"),
@@ -62,7 +64,10 @@ fn chance_of_axis(name: &str) -> Result<(Axis, &'static str), RecipeError> {
 }
 
 /// `plan` with all `settings`, in their order.
-pub(super) fn set_all(plan: &Plan, settings: &[Setting]) -> Result<Plan, RecipeError> {
+pub(super) fn set_all(
+    plan: &ExtendedPlan,
+    settings: &[Setting],
+) -> Result<ExtendedPlan, RecipeError> {
     let drawn = with_all_fields(plan);
     let mut tree = drawn.clone();
     let mut new = plan.clone();
@@ -79,7 +84,7 @@ pub(super) fn set_all(plan: &Plan, settings: &[Setting]) -> Result<Plan, RecipeE
         })?;
     }
     let is_set = |field: &str| settings.iter().any(|setting| setting.path == field);
-    adjust_dependent_fields(&mut new, &is_set);
+    adjust_dependent_fields(&mut new.base, &is_set);
     let Some(limit) = new.limits().into_iter().find(|limit| !limit.holds()) else {
         return Ok(new);
     };
@@ -91,8 +96,11 @@ pub(super) fn set_all(plan: &Plan, settings: &[Setting]) -> Result<Plan, RecipeE
 }
 
 /// Every field of the plan, also those that files leave out.
-fn with_all_fields(plan: &Plan) -> Value {
+fn with_all_fields(ExtendedPlan { base: plan, extension }: &ExtendedPlan) -> Value {
     let mut tree = json!(plan);
+    for (name, value) in extension.fields() {
+        tree[name] = value;
+    }
     let mut add = |name: &str, section: Value| {
         if let (Some(tree), Value::Object(fields)) = (tree.as_object_mut(), section) {
             let place = tree.entry(name).or_insert_with(|| Value::Object(Map::new()));
@@ -152,11 +160,7 @@ fn set(tree: &mut Value, setting: &Setting, field: &str) -> Result<(), RecipeErr
         }
         Value::String(_) => Value::from(value.as_str()),
         Value::Array(_) if field == "axes" => {
-            let names = items(value).map(|name| name.parse::<Axis>().map(|_| Value::from(name)));
-            let names: Result<Vec<_>, _> = names.collect();
-            Value::Array(
-                names.map_err(|error| bad(&format!("fault kinds such as loss+crash ({error})")))?,
-            )
+            axes_in(setting)?.into_iter().map(AxisId::name).collect()
         }
         Value::Array(_) => {
             let nodes = items(value).map(|node| node.parse::<u64>().map(Value::from));
@@ -168,6 +172,16 @@ fn set(tree: &mut Value, setting: &Setting, field: &str) -> Result<(), RecipeErr
         }
     };
     Ok(())
+}
+
+/// Reads the value of `setting` as a list of axes.
+pub(super) fn axes_in(setting: &Setting) -> Result<Vec<AxisId>, RecipeError> {
+    let axes: Result<Vec<AxisId>, _> = items(&setting.value).map(str::parse).collect();
+    axes.map_err(|error| RecipeError::Value {
+        path: setting.path.clone(),
+        value: setting.value.clone(),
+        expected: format!("fault kinds such as loss+crash ({error})"),
+    })
 }
 
 /// The items of a list as it is typed: a comma separates settings.

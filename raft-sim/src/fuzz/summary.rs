@@ -16,7 +16,7 @@ use crate::{
         sometimes::{Mark, Tally},
     },
     outcome::{LinHow, RunStats},
-    schedule::plan::Axis,
+    schedule::plan::{Axis, AxisId},
     system::System,
 };
 
@@ -132,7 +132,7 @@ pub struct Summary {
     pub commits: u64,
     /// World time of all runs in nanoseconds.
     pub virtual_ns: u128,
-    /// By [`Axis::ALL`].
+    /// By [`AxisId::ALL`].
     pub axes: Vec<AxisSum>,
     /// Checks by [`OracleId::ALL`].
     pub checks: Vec<u64>,
@@ -149,11 +149,17 @@ pub struct Summary {
 }
 
 impl Summary {
+    /// Returns the axes that a report lists, with their counts.
+    pub(crate) fn listed_axes(&self) -> impl Iterator<Item = (AxisId, &AxisSum)> {
+        let all = AxisId::ALL.iter().copied().zip(&self.axes);
+        all.filter(|(axis, sum)| axis.is_listed(**sum != AxisSum::default()))
+    }
+
     /// No runs yet.
     #[must_use]
     pub fn new() -> Self {
         Self {
-            axes: vec![AxisSum::default(); Axis::ALL.len()],
+            axes: vec![AxisSum::default(); AxisId::ALL.len()],
             checks: vec![0; OracleId::ALL.len()],
             mark_hits: vec![0; Mark::ALL.len()],
             ..Self::default()
@@ -258,10 +264,8 @@ impl Summary {
         for (sum, count) in self.mark_hits.iter_mut().zip(&stats.marks) {
             *sum += count;
         }
-        let on = |axis| {
-            let at = Axis::ALL.iter().position(|&other| other == axis);
-            at.and_then(|at| stats.axes.get(at)).is_some_and(|count| count.on)
-        };
+        let on =
+            |axis: Axis| stats.axes.get(AxisId::from(axis) as usize).is_some_and(|count| count.on);
         self.marks.add_free(on, voters, (system.promises, system.liberties), &stats.marks);
         match stats.lin {
             LinHow::Skipped => self.lin.skipped += 1,

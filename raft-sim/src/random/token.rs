@@ -6,7 +6,10 @@
 
 use core::fmt;
 
-/// The generator's version. Raised whenever any seed's plan or schedule changes.
+/// The generator number in seed tokens.
+///
+/// A token generates the same plan, operations and faults in every release. New kinds of fault go
+/// into a new profile, or into a new generator that exists in addition to this one.
 pub const GENERATOR: u32 = 1;
 
 /// A seed under a profile of the current generator.

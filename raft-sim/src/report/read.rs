@@ -31,7 +31,7 @@ use crate::{
         sometimes::{Mark, Tally},
     },
     random::token::{self, GENERATOR, SeedArgument, SeedToken},
-    schedule::plan::Axis,
+    schedule::plan::AxisId,
     trace::diff,
 };
 
@@ -278,13 +278,20 @@ fn summary(root: &Field<'_>) -> Result<Summary, String> {
     if sums.commits > COUNT_MAX {
         return Err(format!("`per_run.commits` adds up to {}, which exceeds 2^46", sums.commits));
     }
-    sums.axes = root.at("axes")?.named(Axis::ALL, Axis::name, |axis| {
+    let axes = root.at("axes")?;
+    let names = axes.object()?;
+    let mut listed = AxisId::ALL.to_vec();
+    listed.retain(|axis| axis.is_listed(names.contains_key(axis.name())));
+    let counts = axes.named(&listed, AxisId::name, |axis| {
         Ok(AxisSum {
             on: axis.at("on")?.count()?,
             injected: axis.at("injected")?.count()?,
             refused: axis.at("refused")?.count()?,
         })
     })?;
+    for (axis, count) in listed.into_iter().zip(counts) {
+        sums.axes[axis as usize] = count;
+    }
     sums.checks = root
         .at("oracles")?
         .named(OracleId::ALL, OracleId::name, |oracle| oracle.at("checks")?.count())?;

@@ -9,7 +9,6 @@ use crate::{
     fuzz::{Campaign, CampaignResult, summary::Summary},
     oracle::{OracleId, sometimes::Mark},
     report::rate::{per_second, seconds},
-    schedule::plan::Axis,
     story::words,
 };
 
@@ -83,7 +82,7 @@ fn header(text: &mut String, account: &Account<'_>) {
 
 fn injected(text: &mut String, sums: &Summary) {
     line!(text, "\nInjected{:>25} {:>12} {:>9}", "runs enabled", "faults", "skipped");
-    for (axis, sum) in Axis::ALL.iter().zip(&sums.axes) {
+    for (axis, sum) in sums.listed_axes() {
         line!(text, "  {:<20} {:>10} {:>12} {:>9}", axis.name(), sum.on, sum.injected, sum.refused);
     }
 }

@@ -10,9 +10,9 @@ use crate::{
     schedule::{
         check::CLOCK_ERROR_MAX_PPM,
         plan::{
-            AdmissionPlan, Axis, ConditionPlan, DisablePlan, FoundingPlan, Plan, PoisonPlan,
-            PolicyPlan, PressurePlan, RecoveryPlan, ReplacePlan, SnapshotPlan, UnreachablePlan,
-            VersionPlan,
+            AdmissionPlan, Axis, AxisId, ConditionPlan, DisablePlan, FoundingPlan, Plan,
+            PoisonPlan, PolicyPlan, PressurePlan, RecoveryPlan, ReplacePlan, SnapshotPlan,
+            UnreachablePlan, VersionPlan,
         },
     },
     units::Chance,
@@ -37,6 +37,43 @@ impl AxisChoice {
     }
 }
 
+/// The axes to force on or off: the successor of [`AxisChoice`] that accepts every [`AxisId`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AxisFilter {
+    /// If this list is not empty, its axes replace the axes that the seed selects.
+    pub only: Vec<AxisId>,
+    /// The axes to switch off, even if they are in `only`.
+    pub without: Vec<AxisId>,
+}
+
+impl AxisFilter {
+    /// Returns the axes that are on when the seed selects the axes in `selected`.
+    #[must_use]
+    pub fn apply(&self, selected: &[AxisId]) -> Vec<AxisId> {
+        let wanted = if self.only.is_empty() { selected } else { &self.only };
+        let is_on = |axis: &AxisId| wanted.contains(axis) && !self.without.contains(axis);
+        AxisId::ALL.iter().copied().filter(is_on).collect()
+    }
+
+    /// Returns this filter as an [`AxisChoice`], or `None` if it names an axis newer than [`Axis`].
+    #[must_use]
+    pub fn as_choice(&self) -> Option<AxisChoice> {
+        let view = |ids: &[AxisId]| ids.iter().map(|id| id.as_axis()).collect::<Option<_>>();
+        Some(AxisChoice { only: view(&self.only)?, without: view(&self.without)? })
+    }
+}
+
+impl From<&AxisChoice> for AxisFilter {
+    fn from(choice: &AxisChoice) -> Self {
+        Self { only: ids_of(&choice.only), without: ids_of(&choice.without) }
+    }
+}
+
+pub(super) fn ids_of(axes: &[Axis]) -> Vec<AxisId> {
+    axes.iter().copied().map(AxisId::from).collect()
+}
+
 impl Axis {
     /// Whether `other` cannot be drawn beside it. Whoever adds a node in place of a lost one must
     /// state which life of its disk is meant, and not add the dead; random changes know of neither.
@@ -58,17 +95,22 @@ pub struct UnknownAxis(pub String);
 
 impl fmt::Display for UnknownAxis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "unknown axis {:?}; known are", self.0)?;
-        for (i, axis) in Axis::ALL.iter().enumerate() {
-            write!(f, "{} {}", if i == 0 { "" } else { "," }, axis.name())?;
-        }
-        Ok(())
+        let known: Vec<&str> = AxisId::ALL.iter().map(|axis| axis.name()).collect();
+        write!(f, "unknown axis {:?}; use one of: {}", self.0, known.join(", "))
     }
 }
 
 impl core::error::Error for UnknownAxis {}
 
 impl core::str::FromStr for Axis {
+    type Err = UnknownAxis;
+
+    fn from_str(name: &str) -> Result<Self, UnknownAxis> {
+        name.parse::<AxisId>()?.as_axis().ok_or_else(|| UnknownAxis(name.to_owned()))
+    }
+}
+
+impl core::str::FromStr for AxisId {
     type Err = UnknownAxis;
 
     fn from_str(name: &str) -> Result<Self, UnknownAxis> {
@@ -86,12 +128,16 @@ impl Plan {
     /// An axis whose fields are already quiet stays quiet, whatever `on` says; it is listed all
     /// the same.
     pub fn keep_only(&mut self, on: &[Axis]) {
-        for axis in Axis::ALL {
-            if !on.contains(axis) {
-                self.quiet(*axis);
+        self.keep_only_ids(&ids_of(on));
+    }
+
+    pub(super) fn keep_only_ids(&mut self, on: &[AxisId]) {
+        for &axis in Axis::ALL {
+            if !on.contains(&axis.into()) {
+                self.switch_off(axis);
             }
         }
-        if !on.contains(&Axis::Crash) && !on.contains(&Axis::PowerLoss) {
+        if !on.contains(&AxisId::Crash) && !on.contains(&AxisId::PowerLoss) {
             self.timed.crash_gap_ns = 0;
             self.timed.down_max_ns = 0;
         }
@@ -103,13 +149,13 @@ impl Plan {
         self.bound_clocks();
         // Healing only a quorum is trouble too: what stays behind is cut off for good.
         let members_change =
-            [Axis::Membership, Axis::ConditionalChanges, Axis::Replace, Axis::Recovery]
+            [AxisId::Membership, AxisId::ConditionalChanges, AxisId::Replace, AxisId::Recovery]
                 .iter()
                 .any(|axis| on.contains(axis));
         self.heal_quorum_only &= !on.is_empty() && !members_change;
         let nodes = u64::from(self.nodes());
         self.versions.old.retain(|node| *node <= nodes);
-        self.axes = Axis::ALL
+        self.axes = AxisId::ALL
             .iter()
             .filter(|axis| on.contains(axis))
             .map(|axis| axis.name().to_owned())
@@ -134,15 +180,13 @@ impl Plan {
 
     /// Switches `axes` off and leaves the others as they are.
     pub fn without(&mut self, axes: &[Axis]) {
-        let on: Vec<Axis> = Axis::ALL
-            .iter()
-            .copied()
-            .filter(|axis| self.has(*axis) && !axes.contains(axis))
-            .collect();
-        self.keep_only(&on);
+        let off = ids_of(axes);
+        let stays_on = |axis: &AxisId| self.is_on(*axis) && !off.contains(axis);
+        let on: Vec<AxisId> = AxisId::ALL.iter().copied().filter(stays_on).collect();
+        self.keep_only_ids(&on);
     }
 
-    fn quiet(&mut self, axis: Axis) {
+    fn switch_off(&mut self, axis: Axis) {
         let e = self.knobs.election_ns;
         match axis {
             Axis::Snapshots => self.snapshots = SnapshotPlan::default(),
@@ -231,9 +275,13 @@ mod tests {
     fn axes_have_their_names() {
         for axis in Axis::ALL {
             assert_eq!(axis.name().parse(), Ok(*axis));
+            assert_eq!(AxisId::from(*axis).as_axis(), Some(*axis));
         }
         let error = "losss".parse::<Axis>().unwrap_err().to_string();
-        assert!(error.starts_with("unknown axis \"losss\"; known are loss, duplicate"), "{error}");
+        assert!(
+            error.starts_with("unknown axis \"losss\"; use one of: loss, duplicate"),
+            "{error}"
+        );
     }
 
     #[test]

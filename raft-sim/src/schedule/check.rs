@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use raft_core::Options;
 
 use crate::{
-    schedule::{Exception, Fault, Schedule, plan::Plan},
+    schedule::{Exception, Fault, Schedule, extension::SCHEDULE_KEY, plan::Plan},
     units::Ns,
     workload::kv::Call,
 };
@@ -194,6 +194,9 @@ impl Schedule {
     /// Names the first field that cannot be.
     pub fn check(&self) -> Checked {
         self.plan.check().map_err(|e| Impossible { field: format!("plan.{}", e.field), ..e })?;
+        for Limit { field, value, low, high } in self.plan_extension()?.limits() {
+            in_range(value, low, high, format_args!("{SCHEDULE_KEY}.{field}"))?;
+        }
         time(self.heal_at_ns, "heal_at_ns")?;
         let voters = u64::from(self.plan.voters);
         let nodes = u64::from(self.plan.nodes());

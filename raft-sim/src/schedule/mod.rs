@@ -5,8 +5,10 @@
 //! drawn by key from `key`. It can be edited by hand: no line depends on another's position.
 
 pub mod axes;
+mod axis;
 pub mod check;
 mod exception;
+mod extension;
 mod fault;
 mod generate;
 pub mod keep;

@@ -7,105 +7,12 @@
 use serde::{Deserialize, Serialize};
 
 use super::is_default;
+pub use super::{
+    axis::{Axis, AxisId},
+    extension::{ExtendedPlan, PlanExtension},
+};
 pub use crate::units::Chance;
 use crate::units::Ns;
-
-macro_rules! axes {
-    ($($(#[$doc:meta])* $variant:ident => $name:literal),+ $(,)?) => {
-        /// The axes of trouble a plan can switch on.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum Axis { $($(#[$doc])* $variant),+ }
-        impl Axis {
-            /// All axes, in the order of reports.
-            pub const ALL: &'static [Self] = &[$(Self::$variant),+];
-            /// Name in flags and reports.
-            #[must_use]
-            pub const fn name(self) -> &'static str { match self { $(Self::$variant => $name),+ } }
-        }
-    };
-}
-
-axes! {
-    /// Messages are lost.
-    Loss => "loss",
-    /// Messages are delivered more than once, some copies late.
-    Duplicate => "duplicate",
-    /// One-way delays beyond the base.
-    Delay => "delay",
-    /// Single messages are held for a long time.
-    Hold => "hold",
-    /// A link stops and later delivers what it kept.
-    Clog => "clog",
-    /// The network splits.
-    Partition => "partition",
-    /// A process is killed; its disk keeps all that was written.
-    Crash => "crash",
-    /// Power loss: what was not synced may be gone.
-    PowerLoss => "power-loss",
-    /// All nodes lose power at once.
-    ClusterPowerLoss => "cluster-power-loss",
-    /// A process stands still and then catches up.
-    Pause => "pause",
-    /// Clocks run fast or slow.
-    Drift => "drift",
-    /// Disks take time, and stall.
-    DiskLatency => "disk-latency",
-    /// Writes complete out of order.
-    DiskReorder => "disk-reorder",
-    /// One node's disk and apply are slow throughout.
-    SlowNode => "slow-node",
-    /// Snapshots are taken often; taking and sending one may fail.
-    Snapshots => "snapshots",
-    /// Members are added, removed, promoted and demoted; settings change.
-    Membership => "membership",
-    /// Leadership is handed over, given up, and asked for.
-    Leadership => "leadership",
-    /// Nodes are of different protocol levels, and change them one by one.
-    MixedVersions => "mixed-versions",
-    /// A command makes every machine fail, and the cluster must agree to pass over it.
-    Poison => "poison",
-    /// A disk is lost for good, and its node replaced by a new life.
-    Replace => "replace",
-    /// A majority is lost, and an operator has the survivors go on without it.
-    Recovery => "recovery",
-    /// Writes come with priorities, deadlines and labels, and meet narrow limits.
-    Admission => "admission",
-    /// Snapshots are taken on request and by the growth of the log, and sent one by one.
-    SnapshotPolicy => "snapshot-policy",
-    /// Stores fill up and take no new requests for a while, and writes fail.
-    StorePressure => "store-pressure",
-    /// Transports say that a peer cannot be reached, rightly or wrongly.
-    Unreachable => "unreachable",
-    /// Operators take single nodes out of service and put them back, or shut them down.
-    Disable => "disable",
-    /// Changes of membership state what they expect, or are forced; witnesses wait for data.
-    ConditionalChanges => "conditional-changes",
-    /// A group is founded on empty disks, one after the other, and forked from each in the end.
-    Founding => "founding",
-}
-
-impl Axis {
-    /// Once in how many plans it is drawn by itself, if not in every second one: it changes what a
-    /// run is about.
-    #[must_use]
-    pub const fn rare(self) -> Option<u64> {
-        match self {
-            Self::MixedVersions | Self::Poison => Some(16),
-            Self::Replace | Self::Recovery => Some(32),
-            Self::Admission | Self::StorePressure => Some(8),
-            Self::Unreachable | Self::Disable => Some(12),
-            Self::SnapshotPolicy | Self::ConditionalChanges | Self::Founding => Some(16),
-            _ => None,
-        }
-    }
-
-    /// The axes of [`Axis::ALL`] that are not rare; they come first.
-    #[must_use]
-    pub fn common() -> &'static [Self] {
-        let count = Self::ALL.iter().take_while(|axis| axis.rare().is_none()).count();
-        &Self::ALL[..count]
-    }
-}
 
 /// Tunables given to the processes; the system maps them to its own options.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -409,6 +316,8 @@ pub struct WorkPlan {
 }
 
 /// One plan.
+///
+/// This struct never gains a field. Newer settings are in [`ExtendedPlan`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// Profile it was drawn from.
@@ -417,7 +326,7 @@ pub struct Plan {
     pub voters: u32,
     /// Which stratum: `calm`, `single-axis`, `everything` or `swarm`.
     pub stratum: String,
-    /// Axes that are on, by name, in the order of [`Axis::ALL`].
+    /// Axes that are on, by name, in the order of [`AxisId::ALL`].
     pub axes: Vec<String>,
     /// Chaos ends after this much world time at the latest.
     pub chaos_ns: Ns,
@@ -500,6 +409,12 @@ impl Plan {
     /// Whether `axis` is on.
     #[must_use]
     pub fn has(&self, axis: Axis) -> bool {
+        self.is_on(axis.into())
+    }
+
+    /// Returns whether `axis` is switched on. Unlike [`Plan::has`], this accepts newer axes too.
+    #[must_use]
+    pub fn is_on(&self, axis: AxisId) -> bool {
         self.axes.iter().any(|name| name == axis.name())
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     digest::{Digest, hex},
     oracle::{OracleId, OracleLevel, sometimes::Mark},
     outcome::{LinHow, Line, RunOptions, RunOutcome, RunStats, Verdict},
-    schedule::{Schedule, plan::Axis},
+    schedule::{Schedule, plan::AxisId},
     system::System,
     trace::{
         document::{schedule_value, value_hash},
@@ -170,9 +170,10 @@ fn counts(stats: &RunStats) -> Map<String, Value> {
         LinHow::Search => "search",
         LinHow::Unknown => "unknown",
     };
-    let axes: Map<String, Value> = Axis::ALL
+    let axes: Map<String, Value> = AxisId::ALL
         .iter()
         .zip(&stats.axes)
+        .filter(|(axis, count)| axis.is_listed(count.on || count.injected + count.refused > 0))
         .map(|(axis, count)| {
             let value =
                 json!({"on": count.on, "injected": count.injected, "refused": count.refused});

@@ -46,12 +46,11 @@ use crate::{
     },
     schedule::{
         Fault, Schedule,
-        plan::{Axis, VersionPlan},
+        plan::{AxisId, VersionPlan},
         strike::{Demand, Hanging, Strike},
     },
     units::Ns,
-    world::clients::client::Client,
-    world::clients::history::History,
+    world::clients::{client::Client, history::History},
 };
 
 /// Domain of keyed choices: does a node have a shadow?
@@ -229,7 +228,7 @@ impl<'s> World<'s> {
             campaigns: kind::Campaigns::default(),
             excused: None,
             progress: false,
-            axes: vec![AxisCount::default(); Axis::ALL.len()],
+            axes: vec![AxisCount::default(); AxisId::ALL.len()],
             reordered: 0,
             effects: Vec::with_capacity(64),
             compared: node::shadow::Compared::default(),

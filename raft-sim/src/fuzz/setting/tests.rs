@@ -1,7 +1,19 @@
 //! What single settings make of a plan.
 
 use super::*;
-use crate::{fuzz::recipe::Recipe, naive::Bug, schedule::axes::AxisChoice};
+use crate::{
+    fuzz::recipe::Recipe,
+    naive::Bug,
+    outcome::RunOptions,
+    schedule::{
+        Schedule,
+        axes::{AxisChoice, AxisFilter},
+    },
+    trace::{
+        document::{read_schedule, write_schedule},
+        record::Trace,
+    },
+};
 
 fn plan(seed: u64, settings: &[(&str, &str)]) -> Result<Plan, RecipeError> {
     let settings = settings
@@ -60,11 +72,47 @@ fn what_was_drawn_follows_what_was_set() {
 fn a_field_brings_along_the_axis_that_gives_it_a_meaning() {
     for seed in 0..40 {
         let often = plan(seed, &[("snapshots.every_entries", "10")]).unwrap();
-        assert!(often.has(Axis::Snapshots) && often.snapshots.keep_entries > 0, "seed {seed}");
+        assert!(often.is_on(AxisId::Snapshots) && often.snapshots.keep_entries > 0, "seed {seed}");
         let drawn = plan(seed, &[]).unwrap();
         let never = plan(seed, &[("pressure.gap_ns", "0")]).unwrap();
         assert_eq!(never.axes, drawn.axes, "seed {seed}");
         let lost = plan(seed, &[("replace.gap_ns", "1s")]).unwrap();
-        assert!(lost.has(Axis::Replace) && !lost.members_change(), "seed {seed}");
+        assert!(lost.is_on(AxisId::Replace) && !lost.members_change(), "seed {seed}");
     }
+}
+
+/// `AxisId::Example` stands for an axis of a later release.
+#[test]
+fn a_new_axis_and_its_setting_reach_the_schedule_and_the_trace() {
+    let system = Bug::None.as_system();
+    let (profile, axes) = ("smoke".to_owned(), AxisChoice::default());
+    let mut recipe = Recipe { system, profile, axes, settings: Vec::new() };
+    let trace_lists_it = |schedule: &Schedule| {
+        let options = RunOptions::default();
+        let trace = Trace::of_run(&system, schedule, &options, &system.run(schedule, &options));
+        trace.footer.counts["axes"].get("example").is_some()
+    };
+    let plain = recipe.schedule(3).unwrap();
+    assert!(plain.unknown.is_empty() && !trace_lists_it(&plain));
+
+    recipe.set_axes(&AxisFilter { only: vec![AxisId::Example], without: Vec::new() });
+    let forced = recipe.schedule(3).unwrap();
+    assert_eq!(forced.plan.axes, ["example"]);
+    assert_ne!(forced.plan_extension().unwrap().example, 0);
+    assert!(trace_lists_it(&forced));
+
+    recipe.settings = vec![Setting { path: "example".to_owned(), value: "7".to_owned() }];
+    let file = write_schedule(&recipe.schedule(3).unwrap());
+    let read = read_schedule(file.as_bytes()).unwrap();
+    assert!(read.plan.is_on(AxisId::Example));
+    assert_eq!(read.plan_extension().unwrap().example, 7);
+
+    for (bad, field) in [("10", "plan_extension.example: 10"), ("true", "plan_extension: invalid")]
+    {
+        let file = file.replace("\"example\": 7", &format!("\"example\": {bad}"));
+        let error = read_schedule(file.as_bytes()).unwrap_err().to_string();
+        assert!(error.contains(field), "{error}");
+    }
+    recipe.settings[0].value = "10".to_owned();
+    assert!(matches!(recipe.schedule(3), Err(RecipeError::Range { high: 9, .. })));
 }

@@ -1,7 +1,10 @@
 //! Simpler settings: whatever a plan has beyond a plain group of voters.
 
 use super::Search;
-use crate::{error::CliError, schedule::plan::Plan};
+use crate::{
+    error::CliError,
+    schedule::plan::{Plan, PlanExtension},
+};
 
 /// Each makes one thing ordinary.
 const SIMPLIFICATIONS: &[fn(&mut Plan)] = &[
@@ -26,6 +29,13 @@ pub(super) fn simplify(search: &mut Search<'_>) -> Result<(), CliError> {
         Some(smaller)
     })? {
         next += at + 1;
+    }
+    if search.best.plan_extension().is_ok_and(|extension| extension != PlanExtension::default()) {
+        search.first(1, &|best, _| {
+            let mut smaller = best.clone();
+            smaller.set_plan_extension(&PlanExtension::default());
+            Some(smaller)
+        })?;
     }
     // Every key is read once all is mended, and a client that does nothing is not missed.
     search.first(1, &|best, _| {

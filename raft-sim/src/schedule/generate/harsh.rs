@@ -15,13 +15,11 @@ use crate::{
         },
         plan::{Axis, Plan},
         strike::{Demand, Hanging, LogBytes, Moment, Oddity, Strike},
+        swarm::ProfileId,
     },
     units::Ns,
     workload::kv::Command,
 };
-
-/// Its name.
-pub(crate) const HARSH: &str = "harsh";
 
 /// Weights of one to seven voters.
 pub(super) const VOTERS: [u32; 7] = [16, 20, 36, 8, 15, 1, 4];
@@ -46,7 +44,7 @@ impl Plan {
     /// Whether the run is drawn by the harsh profile.
     #[must_use]
     pub(crate) fn is_harsh(&self) -> bool {
-        self.profile == HARSH
+        self.profile == ProfileId::Harsh.name()
     }
 
     /// What the run of `seed` is about, if it is about one matter.

@@ -5,8 +5,7 @@
 //! moves nothing else. Swarm testing (Groce et al., ISSTA 2012).
 //! The ranges are in `docs/FORMATS.md`.
 
-use core::fmt;
-
+pub use super::profile::{PROFILES, Profile, ProfileId, UnknownProfile, profile};
 use crate::{
     random::{
         sample,
@@ -15,17 +14,17 @@ use crate::{
     },
     schedule::{
         Schedule,
-        axes::AxisChoice,
+        axes::{AxisChoice, AxisFilter, ids_of},
         generate::{
             admission, driver,
             focus::Focus,
-            harsh::{self, HARSH},
+            harsh,
             leanings::{self, Leanings},
             operate, ops, timed,
         },
         plan::{
-            Axis, DiskPlan, Knobs, NetPlan, OperatePlan, Plan, PoisonPlan, RecoveryPlan,
-            ReplacePlan, SnapshotPlan, TimedPlan, VersionPlan, WorkPlan,
+            Axis, DiskPlan, ExtendedPlan, Knobs, NetPlan, OperatePlan, Plan, PlanExtension,
+            PoisonPlan, RecoveryPlan, ReplacePlan, SnapshotPlan, TimedPlan, VersionPlan, WorkPlan,
         },
     },
     units::{Chance, Ns},
@@ -33,99 +32,6 @@ use crate::{
 
 const US: Ns = 1_000;
 const MS: Ns = 1_000_000;
-
-/// A profile: how long runs are, and from which strata.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Profile {
-    /// Name for `--profile` and tokens.
-    pub name: &'static str,
-    /// One line for people.
-    pub about: &'static str,
-    /// Client operations of a run.
-    pub ops: u32,
-    /// Chaos lasts at most this many election timeouts.
-    pub chaos_elections: u64,
-    /// Events after which a run is given up as inconclusive.
-    pub events_max: u64,
-    /// Whether only the calm stratum is drawn.
-    pub calm: bool,
-}
-
-/// All profiles.
-pub const PROFILES: &[Profile] = &[
-    Profile {
-        name: "smoke",
-        about: "short runs for tests",
-        ops: 60,
-        chaos_elections: 60,
-        events_max: 100_000,
-        calm: false,
-    },
-    Profile {
-        name: "default",
-        about: "400 operations under a swarm of faults",
-        ops: 400,
-        chaos_elections: 250,
-        events_max: 300_000,
-        calm: false,
-    },
-    Profile {
-        name: "deep",
-        about: "5,000 operations a run",
-        ops: 5_000,
-        chaos_elections: 3_000,
-        events_max: 4_000_000,
-        calm: false,
-    },
-    Profile {
-        name: "soak",
-        about: "50,000 operations a run, for nights",
-        ops: 50_000,
-        chaos_elections: 30_000,
-        events_max: 40_000_000,
-        calm: false,
-    },
-    Profile {
-        name: "calm",
-        about: "no faults at all: every operation must succeed",
-        ops: 400,
-        chaos_elections: 250,
-        events_max: 300_000,
-        calm: true,
-    },
-    Profile {
-        name: HARSH,
-        about: "trouble at the worst moments, and everything promised is demanded",
-        ops: 200,
-        chaos_elections: 200,
-        events_max: 300_000,
-        calm: false,
-    },
-];
-
-/// There is no profile of this name.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UnknownProfile(pub String);
-
-impl fmt::Display for UnknownProfile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "unknown profile {:?}; known are", self.0)?;
-        for (i, profile) in PROFILES.iter().enumerate() {
-            write!(f, "{} {}", if i == 0 { "" } else { "," }, profile.name)?;
-        }
-        Ok(())
-    }
-}
-
-impl core::error::Error for UnknownProfile {}
-
-/// The profile of this name.
-///
-/// # Errors
-/// Names the known ones.
-pub fn profile(name: &str) -> Result<&'static Profile, UnknownProfile> {
-    PROFILES.iter().find(|p| p.name == name).ok_or_else(|| UnknownProfile(name.to_owned()))
-}
 
 /// Draws the plan of `seed` under `profile`.
 ///
@@ -141,10 +47,35 @@ pub fn plan(profile: &str, seed: u64) -> Result<Plan, UnknownProfile> {
 /// # Errors
 /// Names the known profiles if there is none of that name.
 pub fn plan_with(name: &str, seed: u64, choice: &AxisChoice) -> Result<Plan, UnknownProfile> {
-    let profile = profile(name)?;
+    Ok(extended_plan(name.parse()?, seed, &choice.into()).base)
+}
+
+/// Generates all settings of the run of `seed` under the profile `id`, with the axes in `filter`
+/// forced on or off.
+#[must_use]
+pub fn extended_plan(id: ProfileId, seed: u64, filter: &AxisFilter) -> ExtendedPlan {
+    let (base, axes) = draw_base(id, seed);
+    let selected = [&ids_of(&axes), id.added_axes()].concat();
+    let mut plan = ExtendedPlan { base, extension: draw_extension(seed) };
+    plan.keep_only(&filter.apply(&selected));
+    plan
+}
+
+/// Generates the newer settings as if all their axes were on. Each uses a stream of its own.
+#[cfg_attr(not(test), expect(unused_variables, reason = "only the tests have such a setting yet"))]
+fn draw_extension(seed: u64) -> PlanExtension {
+    PlanExtension {
+        #[cfg(test)]
+        example: Stream::new(seed, Purpose(u64::MAX)).between(1, 9),
+    }
+}
+
+/// Generates a plan as if all its axes were on, and the axes that `seed` selects.
+fn draw_base(id: ProfileId, seed: u64) -> (Plan, Vec<Axis>) {
+    let (profile, is_harsh) = (id.profile(), id == ProfileId::Harsh);
     let mut s = Stream::new(seed, Purpose::PLAN);
     let (stratum, mut drawn_axes) = stratum(&mut s, profile.calm);
-    let voters = draw_voters(&mut s, name);
+    let voters = draw_voters(&mut s, is_harsh);
     let election_ns = s.log_uniform(100 * MS, 300 * MS);
     let mut knobs = draw_knobs(&mut s, election_ns);
     // A lease stands on promises that only check-quorum makes anybody give.
@@ -178,20 +109,20 @@ pub fn plan_with(name: &str, seed: u64, choice: &AxisChoice) -> Result<Plan, Unk
         "single-axis" => drawn_axes = rare.first().map_or(drawn_axes, |axis| vec![*axis]),
         _ => drawn_axes.extend(rare),
     }
-    if name == HARSH && matches!(stratum, "swarm" | "everything") {
+    if is_harsh && matches!(stratum, "swarm" | "everything") {
         drawn_axes.extend(Leanings::of(seed).0.axes());
     }
-    let mut focus = Focus::of(stratum, seed).filter(|_| name == HARSH);
+    let mut focus = Focus::of(stratum, seed).filter(|_| is_harsh);
     if let Some((focus, s)) = &mut focus {
         focus.narrow(&mut drawn_axes, s);
     }
     // Operators of the harsh profile replace disks while members come and go.
     let drawn = drawn_axes.clone();
-    let excluding = |other: &&Axis| **other != Axis::Replace || name != HARSH;
+    let excluding = |other: &&Axis| **other != Axis::Replace || !is_harsh;
     drawn_axes.retain(|axis| !drawn.iter().filter(excluding).any(|other| other.excludes(*axis)));
 
     let mut plan = Plan {
-        profile: name.to_owned(),
+        profile: profile.name.to_owned(),
         voters,
         stratum: stratum.to_owned(),
         axes: Vec::new(),
@@ -225,15 +156,19 @@ pub fn plan_with(name: &str, seed: u64, choice: &AxisChoice) -> Result<Plan, Unk
     if let Some((focus, s)) = &mut focus {
         focus.shape(&mut plan, s);
     }
-    let on: Vec<Axis> =
-        Axis::ALL.iter().copied().filter(|axis| choice.is_on(*axis, &drawn_axes)).collect();
-    plan.keep_only(&on);
-    Ok(plan)
+    (plan, drawn_axes)
 }
 
 /// Draws the schedule of `plan` under `seed` for `system`.
 #[must_use]
 pub fn schedule(plan: Plan, seed: u64, system: &str) -> Schedule {
+    extended_schedule(plan.into(), seed, system)
+}
+
+/// Generates the client operations and faults of `plan` from `seed`, for the system named `system`.
+#[must_use]
+pub fn extended_schedule(plan: ExtendedPlan, seed: u64, system: &str) -> Schedule {
+    let ExtendedPlan { base: plan, extension } = plan;
     let key = Stream::new(seed, Purpose::KEY).run_key();
     let core = timed::draw_core(&plan, &mut Stream::new(seed, Purpose::HEAL));
     let drift_ppb = timed::draw_drift(&plan, &mut Stream::new(seed, Purpose::DRIFT));
@@ -244,7 +179,7 @@ pub fn schedule(plan: Plan, seed: u64, system: &str) -> Schedule {
     if let Some(focus) = plan.focus(seed) {
         focus.set_terms(&plan, &mut ops);
     }
-    Schedule {
+    let mut schedule = Schedule {
         version: Schedule::VERSION,
         system: system.to_owned(),
         token: Some(SeedToken { profile: plan.profile.clone(), seed }.to_string()),
@@ -259,7 +194,9 @@ pub fn schedule(plan: Plan, seed: u64, system: &str) -> Schedule {
         unknown: serde_json::Map::new(),
         kept: crate::schedule::keep::Kept::default(),
         plan,
-    }
+    };
+    schedule.set_plan_extension(&extension);
+    schedule
 }
 
 /// Which stratum, and the axes it has on. Draws the same number of words in every case.
@@ -310,8 +247,8 @@ fn draw_versions(s: &mut Stream, e: Ns, voters: u32) -> VersionPlan {
     }
 }
 
-fn draw_voters(s: &mut Stream, profile: &str) -> u32 {
-    let weights = if profile == HARSH { harsh::VOTERS } else { [4, 4, 42, 8, 30, 3, 9] };
+fn draw_voters(s: &mut Stream, is_harsh: bool) -> u32 {
+    let weights = if is_harsh { harsh::VOTERS } else { [4, 4, 42, 8, 30, 3, 9] };
     1 + s.weighted(&weights) as u32
 }
 
@@ -443,7 +380,7 @@ mod tests {
     fn unknown_profile_names_the_known_ones() {
         assert_eq!(
             plan("defualt", 1).unwrap_err().to_string(),
-            "unknown profile \"defualt\"; known are smoke, default, deep, soak, calm, harsh"
+            "unknown profile \"defualt\"; use one of: smoke, default, deep, soak, calm, harsh"
         );
     }
 

@@ -10,7 +10,10 @@ use crate::{
     net::partition::all_links_of,
     oracle::Observation,
     process::Input,
-    schedule::{Fault, Operation, plan::Axis},
+    schedule::{
+        Fault, Operation,
+        plan::{Axis, AxisId},
+    },
     units::Ns,
     world::{
         Event, World, faults::triggered::Armed, node::driver::Halts, phases::Stage, queue::Class,
@@ -18,8 +21,8 @@ use crate::{
 };
 
 impl World<'_> {
-    pub(crate) fn made(&mut self, axis: Axis, applied: bool) {
-        let count = &mut self.axes[axis as usize];
+    pub(crate) fn made(&mut self, axis: impl Into<AxisId>, applied: bool) {
+        let count = &mut self.axes[axis.into() as usize];
         if applied {
             count.injected += 1;
         } else {
@@ -293,8 +296,8 @@ impl World<'_> {
 
     /// Fills in the counts of axes that are no single events.
     pub(crate) fn count_static_axes(&mut self) {
-        for (at, axis) in Axis::ALL.iter().enumerate() {
-            self.axes[at].on = self.schedule.plan.has(*axis);
+        for (at, axis) in AxisId::ALL.iter().enumerate() {
+            self.axes[at].on = self.schedule.plan.is_on(*axis);
         }
         self.axes[Axis::DiskReorder as usize].injected += self.reordered;
         let drifting = self.schedule.drift_ppb.iter().filter(|ppb| **ppb != 0).count() as u64;

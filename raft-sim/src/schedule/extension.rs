@@ -1,0 +1,116 @@
+//! Plan settings that are newer than [`Plan`].
+//!
+//! Programs build [`Plan`] and [`Schedule`] with struct literals, so neither can gain a field. A
+//! schedule therefore stores newer settings in [`Schedule::unknown`], which every release preserves
+//! when it edits, shrinks or rewrites the schedule.
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::{
+    Schedule,
+    check::{Impossible, Limit},
+    is_default,
+    plan::{AxisId, Plan},
+};
+
+/// The key of the [`PlanExtension`] in `schedule.json`.
+pub(super) const SCHEDULE_KEY: &str = "plan_extension";
+
+/// The settings of a run that [`Plan`] has no field for.
+///
+/// Later releases add fields. The default value of each field switches its feature off.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct PlanExtension {
+    /// A setting without any effect, so that tests can follow a new setting.
+    #[cfg(test)]
+    #[serde(skip_serializing_if = "is_default")]
+    pub example: u64,
+}
+
+impl PlanExtension {
+    /// Returns every field with its value, including the fields that files omit.
+    pub(crate) fn fields(&self) -> Vec<(&'static str, serde_json::Value)> {
+        vec![
+            #[cfg(test)]
+            ("example", json!(self.example)),
+        ]
+    }
+
+    /// Returns the valid range of every number.
+    pub(super) fn limits(&self) -> Vec<Limit> {
+        vec![
+            #[cfg(test)]
+            Limit { field: "example", value: self.example, low: 0, high: 9 },
+        ]
+    }
+
+    /// Resets the fields of `axis` to their defaults.
+    fn switch_off(&mut self, axis: AxisId) {
+        match axis {
+            #[cfg(test)]
+            AxisId::Example => self.example = 0,
+            _ => debug_assert!(axis.as_axis().is_some(), "{axis:?} needs an arm here"),
+        }
+    }
+}
+
+/// All settings of a run: the successor of [`Plan`] that can grow.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ExtendedPlan {
+    /// The settings that [`Plan`] has a field for. Its list `axes` names newer axes too.
+    #[serde(flatten)]
+    pub base: Plan,
+    /// The newer settings.
+    #[serde(flatten)]
+    pub extension: PlanExtension,
+}
+
+impl From<Plan> for ExtendedPlan {
+    fn from(base: Plan) -> Self {
+        Self { base, extension: PlanExtension::default() }
+    }
+}
+
+impl ExtendedPlan {
+    /// Switches off every axis that is not in `on`, like [`Plan::keep_only`].
+    pub fn keep_only(&mut self, on: &[AxisId]) {
+        self.base.keep_only_ids(on);
+        for axis in AxisId::ALL.iter().filter(|axis| !on.contains(axis)) {
+            self.extension.switch_off(*axis);
+        }
+    }
+
+    /// Returns the valid range of every number.
+    pub(crate) fn limits(&self) -> Vec<Limit> {
+        [self.base.limits(), self.extension.limits()].concat()
+    }
+}
+
+impl Schedule {
+    /// Returns the settings of this schedule that [`Schedule::plan`] has no field for.
+    ///
+    /// # Errors
+    /// The stored settings are malformed. A schedule that passed [`Schedule::check`] has no error.
+    pub fn plan_extension(&self) -> Result<PlanExtension, Impossible> {
+        let Some(stored) = self.unknown.get(SCHEDULE_KEY) else {
+            return Ok(PlanExtension::default());
+        };
+        PlanExtension::deserialize(stored).map_err(|error| Impossible {
+            field: SCHEDULE_KEY.to_owned(),
+            message: format!("{error}; correct the value, or remove the field to use the defaults"),
+        })
+    }
+
+    /// Replaces the settings that [`Schedule::plan_extension`] returns.
+    pub fn set_plan_extension(&mut self, extension: &PlanExtension) {
+        if is_default(extension) {
+            self.unknown.shift_remove(SCHEDULE_KEY);
+        } else {
+            self.unknown.insert(SCHEDULE_KEY.to_owned(), json!(extension));
+        }
+    }
+}

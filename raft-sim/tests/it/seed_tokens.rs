@@ -1,0 +1,60 @@
+//! A seed token generates the same plan, operations and faults in every release.
+//!
+//! Each line of `testdata/tokens.txt` holds a token, a number of consecutive seeds that start at
+//! that token, and four digests of those seeds' schedules. Never change a line: if this test fails,
+//! undo the change to the generator. A new profile adds lines.
+
+use raft_sim::{
+    digest::Digest,
+    random::token::{self, SeedArgument, SeedToken},
+    schedule::swarm::{self, PROFILES},
+};
+use serde_json::json;
+
+const PINNED: &str = include_str!("../../testdata/tokens.txt");
+
+/// Returns the line of `testdata/tokens.txt` for `count` seeds from `first` on.
+fn line(first: &str, count: u64) -> String {
+    let Ok(SeedArgument::Token(SeedToken { profile, seed })) = token::parse(first) else {
+        panic!("{first} is not a seed token");
+    };
+    let mut digests = [(); 4].map(|()| Digest::new());
+    for seed in seed..=seed + (count - 1) {
+        let schedule = swarm::schedule(swarm::plan(&profile, seed).unwrap(), seed, "core");
+        let rest = json!({
+            "token": schedule.token,
+            "key": schedule.key,
+            "heal_at_ns": schedule.heal_at_ns,
+            "core": schedule.core,
+            "drift_ppb": schedule.drift_ppb,
+            "unknown": schedule.unknown,
+        });
+        let parts = [
+            serde_json::to_vec(&schedule.plan),
+            serde_json::to_vec(&schedule.ops),
+            serde_json::to_vec(&schedule.faults),
+            serde_json::to_vec(&rest),
+        ];
+        for (digest, part) in digests.iter_mut().zip(parts) {
+            digest.bytes(&part.unwrap());
+        }
+    }
+    let [plan, ops, faults, rest] = digests.map(|digest| digest.value());
+    format!("{first} {count} plan={plan:016x} ops={ops:016x} faults={faults:016x} rest={rest:016x}")
+}
+
+#[test]
+fn tokens_generate_what_they_always_did() {
+    for pinned in PINNED.lines() {
+        let words: Vec<&str> = pinned.split(' ').collect();
+        assert_eq!(line(words[0], words[1].parse().unwrap()), pinned);
+    }
+}
+
+#[test]
+fn every_profile_is_pinned() {
+    for profile in PROFILES {
+        let first = SeedToken { profile: profile.name.to_owned(), seed: 0 }.to_string();
+        assert!(PINNED.contains(&first), "add to testdata/tokens.txt: {}", line(&first, 100));
+    }
+}
