@@ -43,7 +43,7 @@ pub fn check(system: &System, plan: &Plan, seeds: Range<u64>) {
 pub fn replay(system: &System, schedule: &str, without: &[OracleId]) {
     let schedule = match read_schedule(schedule.as_bytes()) {
         Ok(schedule) => schedule,
-        Err(error) => panic!("this is no schedule: {error}"),
+        Err(error) => panic!("cannot read the schedule: {error}"),
     };
     let options = RunOptions { trace: true, without: without.to_vec(), ..RunOptions::default() };
     let outcome = watched::ran(system, &schedule, &options).outcome;

@@ -31,7 +31,7 @@ struct Measurement {
     commits: u64,
     wall_ms: u64,
     per_run_us: Histogram,
-    unclean: u64,
+    failed: u64,
 }
 
 /// Runs the command.
@@ -73,7 +73,7 @@ pub(super) fn run(systems: &[System], args: &BenchArgs) -> Result<Exit, CliError
                 seconds(m.wall_ms),
                 seconds(m.per_run_us.percentile(50)),
                 seconds(m.per_run_us.percentile(90)),
-                m.unclean,
+                m.failed,
             ));
         }
         if args.output.json { print::note(&table) } else { print::result(table.trim_end())? }
@@ -105,7 +105,7 @@ fn measure(
         commits: 0,
         wall_ms: 0,
         per_run_us: Histogram::default(),
-        unclean: 0,
+        failed: 0,
     };
     let watch = Stopwatch::start();
     for seed in 0..runs {
@@ -114,7 +114,7 @@ fn measure(
         let outcome = recipe.system.run(&schedule, options);
         sum.events += outcome.stats.events;
         sum.commits += outcome.stats.commits;
-        sum.unclean += u64::from(!matches!(outcome.verdict, Verdict::Clean | Verdict::Excused(_)));
+        sum.failed += u64::from(!matches!(outcome.verdict, Verdict::Clean | Verdict::Excused(_)));
         sum.per_run_us.add(u64::try_from(own.elapsed().as_micros()).unwrap_or(u64::MAX));
     }
     sum.wall_ms = watch.millis();
@@ -134,6 +134,6 @@ fn to_json(m: &Measurement) -> serde_json::Value {
             "p90": m.per_run_us.percentile(90),
             "max": m.per_run_us.max(),
         },
-        "unclean": m.unclean,
+        "unclean": m.failed,
     })
 }

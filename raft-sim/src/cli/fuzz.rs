@@ -149,6 +149,12 @@ pub(super) fn print_reports(
     if !output.quiet {
         let block = publish.escape(&text);
         if output.json { print::note(&block) } else { output_errors.record(print::result(&block)) }
+    } else {
+        // Findings were printed when they occurred, but these failures appear only in the summary.
+        let problems = brief::campaign_problems(account);
+        if !problems.is_empty() {
+            print::note(&publish.escape(problems.trim_end()));
+        }
     }
     publish.write_reports(account, &text, output.json, output_errors);
     if output.json {

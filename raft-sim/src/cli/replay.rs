@@ -25,7 +25,7 @@ use crate::{
         divergence, fingerprint,
         guard::Crash,
         trial,
-        watched::{self, Ran},
+        watched::{self, WatchedRun},
     },
     oracle::OracleId,
     outcome::{RunOptions, RunOutcome, Verdict},
@@ -209,7 +209,7 @@ impl<'a> Replay<'a> {
         Ok(Self { system, schedule, options: RunOptions { trace: true, ..options }, args })
     }
 
-    fn run(&self) -> Ran {
+    fn run(&self) -> WatchedRun {
         watched::ran(&self.system, &self.schedule, &self.options)
     }
 
@@ -243,13 +243,13 @@ impl<'a> Replay<'a> {
     }
 
     fn trace(&self, path: &Path, trace: &Trace) -> Result<ReplayResult, CliError> {
-        let Ran { outcome, crash } = self.run();
+        let WatchedRun { outcome, crash } = self.run();
         let again = compare(trace, *outcome).map_err(|error| CliError::Malformed {
             path: path.to_path_buf(),
             why: error.to_string(),
         })?;
         let (mut replayed, left) =
-            self.summarize(path, Ran { outcome: Box::new(again.outcome), crash });
+            self.summarize(path, WatchedRun { outcome: Box::new(again.outcome), crash });
         replayed.exact = Some(again.exact);
         if again.exact {
             replayed.message =
@@ -286,7 +286,7 @@ impl<'a> Replay<'a> {
             // Each time takes ten seconds and a thread that cannot be ended.
             return;
         }
-        let right = self.run().judged();
+        let right = self.run().into_result();
         if !trial::same(left, &right) {
             let place =
                 divergence::locate(&self.system, &self.schedule, &self.options, left, &right);
@@ -296,7 +296,11 @@ impl<'a> Replay<'a> {
     }
 
     /// What is told of `ran`, and how it ended.
-    fn summarize(&self, path: &Path, ran: Ran) -> (ReplayResult, Result<Box<RunOutcome>, Crash>) {
+    fn summarize(
+        &self,
+        path: &Path,
+        ran: WatchedRun,
+    ) -> (ReplayResult, Result<Box<RunOutcome>, Crash>) {
         let mut replayed = ReplayResult {
             path: path.to_path_buf(),
             exit: super::run::exit_of(&ran.outcome.verdict),
@@ -306,8 +310,8 @@ impl<'a> Replay<'a> {
             fingerprint: None,
             story: story::of_failure(&self.schedule, &ran.outcome),
         };
-        let judged = ran.judged();
-        match &judged {
+        let result = ran.into_result();
+        match &result {
             Ok(outcome) => {
                 replayed.digest = Some(outcome.digest);
                 if let Verdict::Violation(violation) = &outcome.verdict {
@@ -331,7 +335,7 @@ impl<'a> Replay<'a> {
         if let Some(print) = &replayed.fingerprint {
             replayed.message.push_str(&format!(" [{print}]"));
         }
-        (replayed, judged)
+        (replayed, result)
     }
 }
 

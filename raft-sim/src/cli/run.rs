@@ -14,7 +14,7 @@ use crate::{
     files,
     fuzz::{
         finding,
-        watched::{self, Ran},
+        watched::{self, WatchedRun},
     },
     outcome::{RunOptions, RunOutcome, Verdict},
     random::token::SeedToken,
@@ -42,7 +42,7 @@ pub(super) fn run(systems: &[System], args: &RunArgs) -> Result<Exit, CliError> 
         ..RunOptions::default()
     };
     let schedule = recipe.schedule(seed.number).map_err(|error| resolve::refused(&error))?;
-    let Ran { outcome, crash } = watched::ran(&recipe.system, &schedule, &options);
+    let WatchedRun { outcome, crash } = watched::ran(&recipe.system, &schedule, &options);
     if let Some(crash) = &crash {
         let place = format!("{}:{}", crash.file.display(), crash.line);
         if crash.is_ours() {

@@ -39,14 +39,14 @@ struct Detection {
     /// Oracles that fired first in earlier seeds, with counts.
     before: BTreeMap<&'static str, u64>,
     /// Who catches it with the oracle off, and in which seed.
-    other: Option<(&'static str, u64)>,
+    fallback_rule: Option<(&'static str, u64)>,
     /// What the same seeds show without the bug; nothing is right.
-    unclean: Option<String>,
+    clean_run_failure: Option<String>,
 }
 
 impl Detection {
     fn passed(&self) -> bool {
-        self.seed.is_some() && self.unclean.is_none()
+        self.seed.is_some() && self.clean_run_failure.is_none()
     }
 }
 
@@ -71,14 +71,14 @@ pub(super) fn run(args: &SelftestArgs) -> Result<Exit, CliError> {
             return Ok(exit);
         }
         progress.tick(all.len() as u64, |_| format!("{}: looking for {oracle}", bug.system()));
-        let caught = search.catch(bug, system, oracle, args.runs);
+        let detection = search.detect(bug, system, oracle, args.runs);
         if !args.output.quiet && !args.output.json {
-            print::result(&describe(&caught))?;
+            print::result(&describe(&detection))?;
         }
-        all.push(caught);
+        all.push(detection);
     }
     progress.finish();
-    let failed = all.iter().filter(|caught| !caught.passed()).count();
+    let failed = all.iter().filter(|detection| !detection.passed()).count();
     let never_violated: Vec<&str> = OracleId::ALL
         .iter()
         // Some ask for more than the naive Raft promises; the zoo breaks those.
@@ -95,7 +95,7 @@ pub(super) fn run(args: &SelftestArgs) -> Result<Exit, CliError> {
     };
     let wall = seconds(watch.millis());
     let summary = format!(
-        "{} planted bugs: {} detected by the expected rule, {failed} failed, in {wall} s{}",
+        "planted bugs: {} tested, {} detected by the expected rule, {failed} failed, in {wall} s{}",
         all.len(),
         all.len() - failed,
         if never_violated.is_empty() {
@@ -140,59 +140,63 @@ struct BugSearch {
 }
 
 impl BugSearch {
-    fn catch(&mut self, bug: Bug, system: &System, oracle: OracleId, seeds: u64) -> Detection {
-        let mut caught = Detection {
+    fn detect(&mut self, bug: Bug, system: &System, oracle: OracleId, seeds: u64) -> Detection {
+        let mut detection = Detection {
             bug,
             oracle,
             seed: None,
             before: BTreeMap::new(),
-            other: None,
-            unclean: None,
+            fallback_rule: None,
+            clean_run_failure: None,
         };
-        self.each(system, &[], 0..seeds, |seed, fired| match fired {
+        self.for_each_seed(system, &[], 0..seeds, |seed, first_violation| match first_violation {
             Some(name) if name == oracle.name() => {
-                caught.seed = Some(seed);
+                detection.seed = Some(seed);
                 ControlFlow::Break(())
             }
             Some(name) => {
-                *caught.before.entry(name).or_default() += 1;
+                *detection.before.entry(name).or_default() += 1;
                 ControlFlow::Continue(())
             }
             None => ControlFlow::Continue(()),
         });
-        if let Some(seed) = caught.seed {
+        if let Some(seed) = detection.seed {
             // The seed that showed it first, then others.
             let range = seed..seeds.min(seed + OTHER_RULE_SEEDS);
-            self.each(system, &[oracle], range, |seed, fired| match fired {
-                Some(name) => {
-                    caught.other = Some((name, seed));
-                    ControlFlow::Break(())
+            self.for_each_seed(system, &[oracle], range, |seed, first_violation| {
+                match first_violation {
+                    Some(name) => {
+                        detection.fallback_rule = Some((name, seed));
+                        ControlFlow::Break(())
+                    }
+                    None => ControlFlow::Continue(()),
                 }
-                None => ControlFlow::Continue(()),
             });
-            caught.unclean = self.failure_without_bug(seed + 1);
+            detection.clean_run_failure = self.failure_without_bug(seed + 1);
         }
-        caught
+        detection
     }
 
     /// Runs the bug-free system on all seeds below `end` that were not run yet.
     fn failure_without_bug(&mut self, end: u64) -> Option<String> {
-        let mut unclean = None;
+        let mut clean_run_failure = None;
         let system = self.recipe.system;
-        self.each(&system, &[], self.clean_below..end, |seed, fired| match fired {
-            Some(name) => {
-                unclean = Some(format!("{name} in seed {seed}"));
-                ControlFlow::Break(())
+        self.for_each_seed(&system, &[], self.clean_below..end, |seed, first_violation| {
+            match first_violation {
+                Some(name) => {
+                    clean_run_failure = Some(format!("{name} in seed {seed}"));
+                    ControlFlow::Break(())
+                }
+                None => ControlFlow::Continue(()),
             }
-            None => ControlFlow::Continue(()),
         });
-        if unclean.is_none() {
+        if clean_run_failure.is_none() {
             self.clean_below = self.clean_below.max(end);
         }
-        unclean
+        clean_run_failure
     }
 
-    fn each(
+    fn for_each_seed(
         &self,
         system: &System,
         without: &[OracleId],
@@ -205,14 +209,14 @@ impl BugSearch {
         pool::in_order(
             self.jobs,
             Some(count),
-            |number| fired(&recipe, &options, seeds.start + number),
-            |number, fired| take(seeds.start + number, fired),
+            |number| first_violation(&recipe, &options, seeds.start + number),
+            |number, first_violation| take(seeds.start + number, first_violation),
         );
     }
 }
 
 /// Name of what went wrong in `seed`.
-fn fired(recipe: &Recipe, options: &RunOptions, seed: u64) -> Option<&'static str> {
+fn first_violation(recipe: &Recipe, options: &RunOptions, seed: u64) -> Option<&'static str> {
     let Ok(schedule) = recipe.schedule(seed) else { return Some("no schedule") };
     match guard::run(&recipe.system, &schedule, options) {
         Ok(outcome) => match outcome.verdict {
@@ -225,42 +229,45 @@ fn fired(recipe: &Recipe, options: &RunOptions, seed: u64) -> Option<&'static st
     }
 }
 
-fn describe(caught: &Detection) -> String {
-    let name = caught.bug.system();
-    let found = match caught.seed {
+fn describe(detection: &Detection) -> String {
+    let name = detection.bug.system();
+    let found = match detection.seed {
         Some(seed) => format!("found with seed {seed}"),
         None => "NOT FOUND".to_owned(),
     };
     let before: Vec<String> =
-        caught.before.iter().map(|(name, count)| format!("{name} ×{count}")).collect();
+        detection.before.iter().map(|(name, count)| format!("{name} ×{count}")).collect();
     let earlier = if before.is_empty() {
         String::new()
     } else {
         format!("; rules broken by earlier seeds: {}", before.join(", "))
     };
-    let other = match (caught.seed, caught.other) {
+    let fallback_rule = match (detection.seed, detection.fallback_rule) {
         (None, _) => String::new(),
         (_, Some((name, seed))) => {
             format!("; with this rule disabled, found by {name} (seed {seed})")
         }
         (_, None) => format!("; with this rule disabled, not found in {OTHER_RULE_SEEDS} seeds"),
     };
-    let unclean = match &caught.unclean {
+    let clean_run_failure = match &detection.clean_run_failure {
         Some(what) => format!("; ALSO FAILS WITHOUT THE BUG: {what}"),
         None => String::new(),
     };
-    format!("{name:<32} {:<28} {found}{earlier}{other}{unclean}", caught.oracle.name())
+    format!(
+        "{name:<32} {:<28} {found}{earlier}{fallback_rule}{clean_run_failure}",
+        detection.oracle.name()
+    )
 }
 
-fn to_json(caught: &Detection) -> Value {
+fn to_json(detection: &Detection) -> Value {
     json!({
-        "bug": caught.bug.system(),
-        "oracle": caught.oracle.name(),
-        "seed": caught.seed,
-        "seeds_needed": caught.seed.map(|seed| seed + 1),
-        "before": caught.before.iter().map(|(name, runs)| (*name, *runs)).collect::<Value>(),
-        "other": caught.other.map(|(name, seed)| json!({ "oracle": name, "seed": seed })),
-        "unclean_without_bug": caught.unclean,
-        "passed": caught.passed(),
+        "bug": detection.bug.system(),
+        "oracle": detection.oracle.name(),
+        "seed": detection.seed,
+        "seeds_needed": detection.seed.map(|seed| seed + 1),
+        "before": detection.before.iter().map(|(name, runs)| (*name, *runs)).collect::<Value>(),
+        "other": detection.fallback_rule.map(|(name, seed)| json!({ "oracle": name, "seed": seed })),
+        "unclean_without_bug": detection.clean_run_failure,
+        "passed": detection.passed(),
     })
 }

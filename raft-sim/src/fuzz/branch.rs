@@ -72,7 +72,7 @@ impl<'a> Branches<'a> {
     pub fn schedule(&self, place: usize, number: u64) -> Schedule {
         let Some(line) = self.lines.get(place) else { return self.schedule.clone() };
         let other = swarm::schedule(self.schedule.plan.clone(), number, self.system.name);
-        let later = |timed: &TimedFault| timed.at_ns > line.t && strikes(&timed.fault);
+        let later = |timed: &TimedFault| timed.at_ns > line.t && is_timed(&timed.fault);
         let mut faults = self.schedule.faults.clone();
         faults.retain(|timed| !later(timed));
         let next = faults.iter().map(|timed| timed.id + 1).max().unwrap_or(0);
@@ -83,7 +83,7 @@ impl<'a> Branches<'a> {
         Schedule { token: None, faults, exceptions, ..self.schedule.clone() }
     }
 
-    fn breaks(&self, place: usize, number: u64) -> bool {
+    fn fails_again(&self, place: usize, number: u64) -> bool {
         let ran = watched::run(self.system, &self.schedule(place, number), &self.options);
         match (&ran, self.broken) {
             (Ok(outcome), Some(id)) => {
@@ -97,12 +97,12 @@ impl<'a> Branches<'a> {
     /// How runs end that part after the event at `place`.
     #[must_use]
     pub fn tally(&self, place: usize) -> Tally {
-        let broken = (0..RUNS).filter(|number| self.breaks(place, *number)).count() as u64;
+        let broken = (0..RUNS).filter(|number| self.fails_again(place, *number)).count() as u64;
         Tally { broken, runs: RUNS }
     }
 
-    fn is_doomed(&self, place: usize) -> bool {
-        (0..RUNS).all(|number| self.breaks(place, number))
+    fn always_fails(&self, place: usize) -> bool {
+        (0..RUNS).all(|number| self.fails_again(place, number))
     }
 
     /// The first event after which every run breaks the rule. Nothing if there is none, as after a
@@ -111,12 +111,12 @@ impl<'a> Branches<'a> {
     pub fn doomed(&self) -> Option<Doomed> {
         // Some runs that part before `low` go well, none that part after `high`.
         let (mut low, mut high) = (0, self.lines.len().checked_sub(1)?);
-        if !self.is_doomed(high) {
+        if !self.always_fails(high) {
             return None;
         }
         while low < high {
             let middle = low + (high - low) / 2;
-            if self.is_doomed(middle) { high = middle } else { low = middle + 1 }
+            if self.always_fails(middle) { high = middle } else { low = middle + 1 }
         }
         let before = high.checked_sub(1).map(|place| self.tally(place));
         Some(Doomed { place: high, before })
@@ -124,7 +124,7 @@ impl<'a> Branches<'a> {
 }
 
 /// Whether a fault strikes at its time, rather than say from the start what the run is like.
-const fn strikes(fault: &Fault) -> bool {
+const fn is_timed(fault: &Fault) -> bool {
     !matches!(
         fault,
         Fault::Unlike { .. }

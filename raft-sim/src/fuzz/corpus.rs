@@ -55,7 +55,7 @@ pub struct Score {
 }
 
 /// A failure with the file of its schedule; nothing while there is none.
-type Failed<'a> = Option<(&'a Path, &'a Failure)>;
+type CorpusFailure<'a> = Option<(&'a Path, &'a Failure)>;
 
 /// A folder of schedules.
 #[derive(Debug)]
@@ -129,7 +129,7 @@ impl Corpus {
     pub(super) fn replay(
         &mut self,
         campaign: &Campaign,
-        failed: &mut dyn FnMut(Failed<'_>) -> ControlFlow<StopReason>,
+        failed: &mut dyn FnMut(CorpusFailure<'_>) -> ControlFlow<StopReason>,
     ) {
         let stored = Arc::new(core::mem::take(&mut self.stored));
         let (all, system) = (stored.clone(), campaign.recipe.system);

@@ -84,6 +84,8 @@ impl fmt::Display for Fingerprint {
 /// The fingerprint of a broken property; `trace` may be empty or end early.
 #[must_use]
 pub fn of_violation(violation: &Violation, trace: &[Line]) -> Fingerprint {
+    let reason = crate::pipe::frozen_wording(&violation.reason);
+    let violation = &Violation { reason, ..violation.clone() };
     let mut words = vec![violation.oracle.name()];
     let at = trace.partition_point(|line| line.i < violation.event);
     if let Some(line) = trace.get(at).filter(|line| line.i == violation.event) {

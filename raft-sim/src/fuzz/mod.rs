@@ -278,14 +278,15 @@ impl Runner<'_> {
             corpus.replay(self.campaign, &mut |failed| {
                 if let Some((file, failure)) = failed {
                     let again = format!("replay {}", finding::quoted(&file.to_string_lossy()));
-                    error = error.take().or(self.fail(failure, &Source::Corpus(again)).err());
+                    error =
+                        error.take().or(self.record_failure(failure, &Source::Corpus(again)).err());
                     hung |= failure.cause.hangs();
                 }
-                self.flow(error.is_some())
+                self.next_step(error.is_some())
             });
         }
         self.corpus = Some(corpus);
-        self.end_if(hung);
+        self.stop_if_hung(hung);
         error.map_or(Ok(()), Err)
     }
 
@@ -308,25 +309,25 @@ impl Runner<'_> {
                     let seed = first.saturating_add(number);
                     (trial::hung(&campaign.recipe, seed, crash), traits(&campaign.recipe, seed))
                 }
-                RunStatus::Pending => return self.flow(false),
+                RunStatus::Pending => return self.next_step(false),
             };
-            error = error.take().or(self.take(&trial, &traits).err());
-            self.flow(error.is_some())
+            error = error.take().or(self.record_trial(&trial, &traits).err());
+            self.next_step(error.is_some())
         };
         pool::in_order_watched(campaign.jobs, campaign.count, Arc::new(work), &mut see);
-        self.end_if(hung);
+        self.stop_if_hung(hung);
         error.map_or(Ok(()), Err)
     }
 
     /// A campaign ends where a run hangs: see [`pool::in_order_watched`].
-    fn end_if(&mut self, hung: bool) {
+    fn stop_if_hung(&mut self, hung: bool) {
         if hung {
             self.result.stopped.get_or_insert(Stop::Findings);
         }
     }
 
     /// Whether to go on.
-    fn flow(&mut self, over: bool) -> ControlFlow<StopReason> {
+    fn next_step(&mut self, over: bool) -> ControlFlow<StopReason> {
         let enough = self.result.findings.groups().len() as u64 >= self.campaign.max_findings;
         let stopped = if enough { Some(Stop::Findings) } else { self.watch.stop() };
         self.result.stopped = self.result.stopped.or(stopped);
@@ -339,7 +340,7 @@ impl Runner<'_> {
     }
 
     /// Counts a run.
-    fn take(&mut self, trial: &Trial, traits: &[String]) -> Result<(), CliError> {
+    fn record_trial(&mut self, trial: &Trial, traits: &[String]) -> Result<(), CliError> {
         let recipe = &self.campaign.recipe;
         let result = &mut self.result;
         result.summary.add(trial, &recipe.system);
@@ -355,7 +356,7 @@ impl Runner<'_> {
         };
         result.findings.rates_mut().add(traits, failure.map(|failure| failure.fingerprint));
         if let Some(failure) = failure {
-            self.fail(failure, &Source::Seed(trial))?;
+            self.record_failure(failure, &Source::Seed(trial))?;
         } else if let (Some(corpus), Some(stats)) = (&mut self.corpus, &trial.stats) {
             corpus.offer(&stats.marks, &|| recipe.schedule(trial.seed).ok());
         }
@@ -363,7 +364,7 @@ impl Runner<'_> {
     }
 
     /// Counts a failure, and takes it in if it is the first of its kind.
-    fn fail(&mut self, failure: &Failure, source: &Source<'_>) -> Result<(), CliError> {
+    fn record_failure(&mut self, failure: &Failure, source: &Source<'_>) -> Result<(), CliError> {
         let print = failure.fingerprint;
         let known = match source {
             Source::Seed(trial) => self.result.findings.count(print, trial.seed),

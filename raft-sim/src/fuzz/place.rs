@@ -28,7 +28,7 @@ pub(super) fn claim(findings: &Path, print: Fingerprint, schedule: &Schedule) ->
         match fs::create_dir(&folder) {
             Ok(()) => return folder,
             Err(_) if !folder.is_dir() => return plain,
-            Err(_) if is_of(&folder, schedule) => return folder,
+            Err(_) if contains_run(&folder, schedule) => return folder,
             Err(_) => folder = findings.join(format!("{print}-{number}")),
         }
     }
@@ -45,7 +45,7 @@ pub(super) fn copy(
     findings: &Path,
     print: Fingerprint,
 ) -> Result<Option<PathBuf>, CliError> {
-    let Some(schedule) = kept(from) else { return Ok(None) };
+    let Some(schedule) = saved_schedule(from) else { return Ok(None) };
     let to = claim(findings, print, &schedule);
     let unreadable = |error: std::io::Error| CliError::Unreadable {
         path: from.to_path_buf(),
@@ -69,14 +69,15 @@ pub(super) fn release(folder: &Path) {
 
 /// Whether the files in `folder` are about the run that `schedule` describes. What the fates were says
 /// nothing: they follow from the rest, and from the system's version.
-fn is_of(folder: &Path, schedule: &Schedule) -> bool {
-    kept(folder).is_some_and(|kept| {
-        (&kept.system, &kept.key, &kept.plan) == (&schedule.system, &schedule.key, &schedule.plan)
+fn contains_run(folder: &Path, schedule: &Schedule) -> bool {
+    saved_schedule(folder).is_some_and(|saved_schedule| {
+        (&saved_schedule.system, &saved_schedule.key, &saved_schedule.plan)
+            == (&schedule.system, &schedule.key, &schedule.plan)
     })
 }
 
 /// The schedule in `folder` as it was drawn.
-fn kept(folder: &Path) -> Option<Schedule> {
+fn saved_schedule(folder: &Path) -> Option<Schedule> {
     let read = |name| fs::read(folder.join(name)).ok().and_then(|text| read_schedule(&text).ok());
     read("drawn.json").or_else(|| read("schedule.json"))
 }

@@ -183,8 +183,8 @@ impl Rates {
                     },
                 )?;
                 // "Not with 3 voters" says only that it is another number.
-                let says = !name.starts_with(VOTERS) || correlation.is_with();
-                says.then_some((correlation, name))
+                let is_informative = !name.starts_with(VOTERS) || correlation.is_with();
+                is_informative.then_some((correlation, name))
             })
             .collect();
         correlations.sort_by_key(|(correlation, name)| (correlation.rank(), *name));

@@ -82,7 +82,7 @@ impl RecipeError {
         match self {
             Self::Profile(_) => "the name of a profile".to_owned(),
             Self::Field { known, .. } if known.is_empty() => {
-                "a field name without this suffix".to_owned()
+                "a shorter path, because the parent field has no subfields".to_owned()
             }
             Self::Field { known, .. } => format!("one of the fields {}", known.join(", ")),
             Self::Value { expected, .. } => expected.clone(),

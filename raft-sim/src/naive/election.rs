@@ -42,7 +42,7 @@ impl Naive {
         if self.now < self.bound_until {
             return true;
         }
-        let Some(heard) = self.heard_leader_at else { return self.role == Role::Leader };
+        let Some(heard) = self.leader_contact_at else { return self.role == Role::Leader };
         if self.has(Bug::StickyForEver) {
             return true;
         }
@@ -127,8 +127,8 @@ impl Naive {
                     });
                 }
             }
-            if self.has(Bug::ApplyAgain) && self.handed.0 > 0 && self.handed == self.applied {
-                self.handed = self.handed.prev();
+            if self.has(Bug::ApplyAgain) && self.emitted.0 > 0 && self.emitted == self.applied {
+                self.emitted = self.emitted.prev();
             }
             self.arm_election();
         }
@@ -218,7 +218,7 @@ impl Naive {
         let alive = self
             .peers
             .iter()
-            .filter(|peer| self.now.saturating_sub(peer.heard_at) < self.knobs.election_ns)
+            .filter(|peer| self.now.saturating_sub(peer.last_reply_at) < self.knobs.election_ns)
             .count();
         if self.knobs.check_quorum && alive + 1 < self.quorum() {
             self.become_follower(self.term, None);

@@ -41,7 +41,7 @@ impl Naive {
     /// How long ago this node surely was in touch with a working leader.
     pub(super) fn staleness(&self) -> Option<Ns> {
         if self.role != Role::Leader {
-            return self.heard_leader_at.map(|at| self.now.saturating_sub(at));
+            return self.leader_contact_at.map(|at| self.now.saturating_sub(at));
         }
         let mut answered: Vec<Ns> = self.peers.iter().map(|peer| peer.answered).collect();
         answered.push(self.now);

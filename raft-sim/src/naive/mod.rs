@@ -45,7 +45,7 @@ struct Peer {
     probing: bool,
     probe_sent: bool,
     refused: bool,
-    heard_at: Ns,
+    last_reply_at: Ns,
     /// Latest round it has acknowledged.
     round: u64,
     /// The newest of our sendings it has answered, by our clock, and until when it surely elects
@@ -64,7 +64,7 @@ impl Peer {
             probing: true,
             probe_sent: false,
             refused: false,
-            heard_at: now,
+            last_reply_at: now,
             round: 0,
             answered: 0,
             promised_until: 0,
@@ -101,14 +101,14 @@ pub struct Naive {
     log: Vec<Entry>,
     commit: LogIndex,
     /// Last index handed out for apply.
-    handed: LogIndex,
+    emitted: LogIndex,
     applied: LogIndex,
     store: Store,
     election_at: Ns,
     heartbeat_at: Ns,
     /// When it last began to lead.
     leader_since: Ns,
-    heard_leader_at: Option<Ns>,
+    leader_contact_at: Option<Ns>,
     /// What was promised before the restart may bind until then.
     bound_until: Ns,
     /// Votes or pre-votes, one bit a voter.
@@ -367,13 +367,13 @@ impl Process for Naive {
             leader: None,
             log: entries.clone(),
             commit: LogIndex::ZERO,
-            handed: LogIndex::ZERO,
+            emitted: LogIndex::ZERO,
             applied: LogIndex::ZERO,
             store: Store::at_boot(last),
             election_at: 0,
             heartbeat_at: 0,
             leader_since: 0,
-            heard_leader_at: None,
+            leader_contact_at: None,
             bound_until: 0,
             granted: 0,
             round: 0,
@@ -491,7 +491,7 @@ impl Process for Naive {
             (self.store.pending_writes(), u64::from(self.knobs.persist_inflight.max(1)));
         loads.reads = (self.reads.len() as u64, read::READS_MAX as u64);
         loads.applying =
-            (self.handed.since(self.applied), u64::from(self.knobs.apply_inflight.max(1)));
+            (self.emitted.since(self.applied), u64::from(self.knobs.apply_inflight.max(1)));
         loads.inflight = (inflight, u64::from(self.knobs.inflight_messages.max(1)));
         // The whole log stays in memory and is not counted as a tail; both are without limit.
         loads.tail_entries = (0, u64::MAX);

@@ -155,7 +155,7 @@ impl Naive {
             self.become_follower(self.term, Some(from));
         }
         self.set_leader(Some(from));
-        self.heard_leader_at = Some(self.now);
+        self.leader_contact_at = Some(self.now);
         self.arm_election();
         if let Some(hint) = self.rejection_hint(prev) {
             let promise = self.promise();
@@ -251,7 +251,7 @@ impl Naive {
         let Some(at) = self.peers.iter().position(|peer| peer.peer == from) else { return };
         let assigned = self.has(Bug::MatchAssigned);
         let peer = &mut self.peers[at];
-        peer.heard_at = self.now;
+        peer.last_reply_at = self.now;
         peer.round = peer.round.max(round);
         if accepted {
             let upto = upto.min(last);
@@ -310,14 +310,14 @@ impl Naive {
         if self.has(Bug::ApplyEarly) && self.role == Role::Leader {
             ready = self.store.durable;
         }
-        while self.handed < ready {
+        while self.emitted < ready {
             let mut room = u64::from(self.knobs.apply_inflight.max(1))
-                .saturating_sub(self.handed.since(self.applied));
+                .saturating_sub(self.emitted.since(self.applied));
             if room == 0 {
                 return;
             }
-            let mut first = self.handed.next();
-            if self.has(Bug::ApplySkips) && ready.since(self.handed) >= 3 && room > 1 {
+            let mut first = self.emitted.next();
+            if self.has(Bug::ApplySkips) && ready.since(self.emitted) >= 3 && room > 1 {
                 first = first.next();
                 room -= 1;
             }
@@ -335,7 +335,7 @@ impl Naive {
                 self.close_tickets(ticket, last.since(first) + 1);
             }
             let entries = self.log[first.0 as usize - 1..last.0 as usize].to_vec();
-            self.handed = last;
+            self.emitted = last;
             self.outbox.push_back(Effect::Apply { entries, first_ticket, skipped: false });
         }
     }

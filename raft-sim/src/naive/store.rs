@@ -30,11 +30,11 @@ pub(super) struct Store {
     pub(super) durable: LogIndex,
     open: VecDeque<PendingWrite>,
     /// Writes handed out so far.
-    handed: u64,
+    emitted: u64,
     /// Longest complete prefix of them.
     complete: u64,
     /// Last index in any write handed out.
-    handed_last: LogIndex,
+    emitted_last: LogIndex,
     truncate_from: Option<LogIndex>,
     hard_dirty: bool,
     held: VecDeque<(u64, NodeId, Message)>,
@@ -42,7 +42,7 @@ pub(super) struct Store {
 
 impl Store {
     pub(super) fn at_boot(last: LogIndex) -> Self {
-        Self { durable: last, handed_last: last, ..Self::default() }
+        Self { durable: last, emitted_last: last, ..Self::default() }
     }
 
     /// Writes handed out and not yet known to be complete.
@@ -65,19 +65,19 @@ impl Store {
         for write in &mut self.open {
             write.mark = write.mark.min(keep);
         }
-        if self.handed_last > keep {
-            self.handed_last = keep;
+        if self.emitted_last > keep {
+            self.emitted_last = keep;
             self.truncate_from = Some(self.truncate_from.map_or(from, |old| old.min(from)));
         }
     }
 
     fn dirty(&self, last: LogIndex) -> bool {
-        self.hard_dirty || self.truncate_from.is_some() || last > self.handed_last
+        self.hard_dirty || self.truncate_from.is_some() || last > self.emitted_last
     }
 
     /// The write after which everything dirty now is durable.
     pub(super) fn gate(&self, last: LogIndex) -> u64 {
-        self.handed + u64::from(self.dirty(last))
+        self.emitted + u64::from(self.dirty(last))
     }
 
     /// Whether write number `gate` and all before it are durable.
@@ -98,7 +98,7 @@ impl Store {
     }
 
     fn on_complete(&mut self, sequence: u64) -> Result<(), String> {
-        if sequence == 0 || sequence > self.handed {
+        if sequence == 0 || sequence > self.emitted {
             return Err(format!("write {sequence} was never handed out"));
         }
         if let Some(write) = self.open.iter_mut().find(|write| write.sequence == sequence) {
@@ -159,11 +159,11 @@ impl Naive {
             promise: self.promise(),
             ..HardRecord::default()
         });
-        let from = self.store.handed_last.0 as usize;
+        let from = self.store.emitted_last.0 as usize;
         let mut entries = self.log[from..].to_vec();
         let truncate_from = self.store.truncate_from.take();
         self.store.hard_dirty = false;
-        self.store.handed_last = last;
+        self.store.emitted_last = last;
         if self.has(Bug::WritesSwapped) && entries.len() >= 2 && room >= 2 {
             let tail = entries.split_off(entries.len() - 1);
             self.emit_write(last, None, None, tail);
@@ -178,8 +178,8 @@ impl Naive {
         truncate_from: Option<LogIndex>,
         entries: Vec<crate::process::Entry>,
     ) {
-        self.store.handed += 1;
-        let sequence = self.store.handed;
+        self.store.emitted += 1;
+        let sequence = self.store.emitted;
         self.store.open.push_back(PendingWrite { sequence, mark, done: false });
         self.outbox.push_back(Effect::Persist {
             ack: sequence,

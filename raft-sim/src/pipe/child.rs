@@ -110,7 +110,7 @@ impl ChildProcess {
     /// Says `line`, and hears the answer.
     pub(super) fn request(&mut self, line: &str) -> Result<Vec<u8>, String> {
         if !self.from.buffer().is_empty() {
-            return Err("it had said more than one line".to_owned());
+            return Err("the process printed more than one line per request".to_owned());
         }
         self.state.sequence.fetch_add(1, SeqCst);
         // Who has ended cannot be written to, and says so when it is read from.
@@ -118,14 +118,14 @@ impl ChildProcess {
         let mut answer = Vec::new();
         drop((&mut self.from).take(1 << 28).read_until(b'\n', &mut answer));
         if self.state.sequence.fetch_add(1, SeqCst) == u64::MAX {
-            return Err(format!("it did not answer within {LIMIT_S} s"));
+            return Err(format!("the process did not respond within {LIMIT_S} s"));
         }
         if answer.pop() == Some(b'\n') {
             return Ok(answer);
         }
         // Its standard error ends when it does: whoever is killed later has ended by itself.
         let why = self.stderr_tail.recv_timeout(POLL_INTERVAL * 10).unwrap_or_default();
-        Err(format!("it ended without an answer ({}): {why}", self.state.end()))
+        Err(format!("the process exited without responding ({}): {why}", self.state.end()))
     }
 }
 

@@ -4,7 +4,8 @@
 //! more core behind the simulator's host. docs/YOUR-OWN-RAFT.md has the protocol.
 
 mod child;
-mod words;
+mod frozen;
+mod parse;
 
 use std::{
     cell::RefCell,
@@ -14,11 +15,12 @@ use std::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 
-pub(crate) use self::child::end_all;
 use self::{
     child::ChildProcess,
-    words::{Fields, Parsed, list, object},
+    frozen::REQUEST,
+    parse::{Fields, Parsed, list, object},
 };
+pub(crate) use self::{child::end_all, frozen::frozen_wording};
 use crate::{host::*, process::Kind, system::System};
 
 /// The system that `command` runs. It is split into words as a shell would, and no shell is run.
@@ -28,7 +30,7 @@ use crate::{host::*, process::Kind, system::System};
 pub fn system(command: &str) -> Result<System, String> {
     let words = shlex::split(command).ok_or("the command has an unclosed quotation mark")?;
     let line = ChildProcess::start(&words)?.request("")?;
-    let (name, version, promises, liberties) = parse_response(&line, words::hello)?;
+    let (name, version, promises, liberties) = parse_response(&line, parse::handshake)?;
     let maker = Maker::leak(move |from| Ok(Box::new(PipeNode::boot(&words, from)?)));
     let kind = Kind { variant: 0, promises, liberties, maker: Some(maker) };
     Ok(System::of_kind::<Hosted>(name.leak(), kind).run_by(command, version.leak()))
@@ -37,7 +39,7 @@ pub fn system(command: &str) -> Result<System, String> {
 fn parse_response<T>(line: &[u8], read: impl FnOnce(&mut Fields) -> Parsed<T>) -> Parsed<T> {
     let value = serde_json::from_slice(line).map_err(|error| error.to_string());
     let read = value.and_then(|value| object(value, read));
-    read.map_err(|why| format!("{why}, in its line {:.300}", String::from_utf8_lossy(line)))
+    read.map_err(|why| format!("{why}, in the response {:.300}", String::from_utf8_lossy(line)))
 }
 
 thread_local! {
@@ -82,18 +84,17 @@ impl PipeNode {
         what["core"] = self.core.into();
         let request_line = format!("{what}\n");
         let (process, _, failed) = &mut *self.run.borrow_mut();
-        let said = (!*failed).then(|| process.request(&request_line))?;
+        let raw = (!*failed).then(|| process.request(&request_line))?;
         let mut take = |of: &mut Fields| {
-            let work = of.optional("work", |work| list(work, |it| object(it, words::work)))?;
+            let work = of.optional("work", |work| list(work, |it| object(it, parse::work)))?;
             self.work.extend(work.unwrap_or_default());
-            self.status = of.get("status", |status| object(status, words::status))?;
+            self.status = of.get("status", |status| object(status, parse::status))?;
             of.optional(name, read)
         };
-        let response = said.and_then(|line| parse_response(&line, &mut take));
+        let response = raw.and_then(|line| parse_response(&line, &mut take));
         response.unwrap_or_else(|why| {
             *failed = true;
-            self.work
-                .push(Work::Halt(format!("{why}; it was told {:.300}", request_line.trim_end())));
+            self.work.push(Work::Halt(format!("{why}{REQUEST}{:.300}", request_line.trim_end())));
             None
         })
     }
@@ -115,16 +116,16 @@ impl Raft for PipeNode {
 
     fn propose(&mut self, command: Bytes) -> Option<LogPosition> {
         let what = json!({ "do": "propose", "command": STANDARD.encode(command) });
-        self.request(what, "proposed", |at| object(at, words::at))
+        self.request(what, "proposed", |at| object(at, parse::at))
     }
 
     fn read(&mut self, ticket: u64) -> Read {
         let what = json!({ "do": "read", "ticket": ticket.to_string() });
-        self.request(what, "read", words::read).unwrap_or(Read::Refused)
+        self.request(what, "read", parse::read).unwrap_or(Read::Refused)
     }
 
     fn compact(&mut self, snapshot: &Snapshot) -> bool {
-        let what = json!({ "do": "compact", "snapshot": image(snapshot) });
+        let what = json!({ "do": "compact", "snapshot": snapshot_json(snapshot) });
         self.request(what, "compacted", Ok).is_some_and(|compacted| compacted == true)
     }
 
@@ -145,18 +146,18 @@ fn ids(of: &[NodeId]) -> Vec<u64> {
     of.iter().map(|node| node.0).collect()
 }
 
-fn place(at: LogPosition) -> Value {
+fn position_json(at: LogPosition) -> Value {
     json!({ "term": at.term.0.to_string(), "index": at.index.0.to_string() })
 }
 
-fn image(of: &Snapshot) -> Value {
+fn snapshot_json(of: &Snapshot) -> Value {
     let (voters, outgoing) = (ids(&of.voters), ids(&of.outgoing));
     let data = STANDARD.encode(&of.data);
-    json!({ "last": place(of.last), "voters": voters, "outgoing": outgoing, "data": data })
+    json!({ "last": position_json(of.last), "voters": voters, "outgoing": outgoing, "data": data })
 }
 
 fn entry(entry: &Entry) -> Value {
-    let mut row = place(entry.position);
+    let mut row = position_json(entry.position);
     if entry.kind == Entry::COMMAND {
         row["command"] = STANDARD.encode(&entry.payload).into();
     } else if let Some((voters, outgoing)) = entry.members() {
@@ -175,7 +176,7 @@ fn boot(from: &Restart<'_>) -> Value {
         "term": from.term.0.to_string(),
         "vote": from.vote.map_or(0, |vote| vote.0),
         "words": String::from_utf8_lossy(&from.words),
-        "snapshot": from.snapshot.as_ref().map(image),
+        "snapshot": from.snapshot.as_ref().map(snapshot_json),
         "log": from.log.iter().map(entry).collect::<Vec<_>>(),
         "election_ns": knobs.election_ns.to_string(),
         "heartbeat_ns": knobs.heartbeat_ns.to_string(),

@@ -26,7 +26,7 @@ use crate::{
 
 /// What comes next in a recording.
 #[derive(Debug)]
-pub(super) enum Next {
+pub(super) enum NextStep {
     /// The node is told something, if anything, and then polled so often.
     Turn(Instant, Option<Input>, u64),
     /// The process has ended, and this is how it will begin the next time.
@@ -98,7 +98,7 @@ pub(super) struct ReplayNode {
     at: usize,
     part: Part,
     read: VecDeque<Happened>,
-    next: Option<Next>,
+    next: Option<NextStep>,
     /// Time of day when the node's clock stood at 0.
     clock: i128,
     latest: Instant,
@@ -143,7 +143,7 @@ impl ReplayNode {
         actor.advance()?;
         while actor.peek().is_some_and(|(at, _)| at < from) {
             match actor.take() {
-                Some(Next::Turn(now, input, polls)) => {
+                Some(NextStep::Turn(now, input, polls)) => {
                     for output in actor.turn(now, input, polls).1 {
                         if let Output::Persist(write) = output {
                             // Whether it was durable by then makes no difference later.
@@ -152,12 +152,12 @@ impl ReplayNode {
                         }
                     }
                 }
-                Some(Next::Start(checkpoint)) => {
+                Some(NextStep::Start(checkpoint)) => {
                     let log = &checkpoint.disk;
                     actor.disk = Disk::of(log, unknown(log.first().prev()));
                     actor.node = checkpoint.node;
                 }
-                Some(Next::End(checkpoint)) => actor.await_start(checkpoint),
+                Some(NextStep::End(checkpoint)) => actor.await_start(checkpoint),
                 None => {}
             }
             actor.advance()?;
@@ -211,12 +211,12 @@ impl ReplayNode {
     }
 
     /// What comes next, and at which time of day.
-    pub(super) fn peek(&self) -> Option<(u64, &Next)> {
+    pub(super) fn peek(&self) -> Option<(u64, &NextStep)> {
         let next = self.next.as_ref()?;
         let at = match next {
-            Next::Turn(now, ..) => self.unix(*now),
-            Next::End(_) => self.unix(self.latest),
-            Next::Start(checkpoint) => checkpoint.unix_ns,
+            NextStep::Turn(now, ..) => self.unix(*now),
+            NextStep::End(_) => self.unix(self.latest),
+            NextStep::Start(checkpoint) => checkpoint.unix_ns,
         };
         Some((at, next))
     }
@@ -226,12 +226,12 @@ impl ReplayNode {
     }
 
     /// Takes it. What it means is then for the caller to do.
-    pub(super) fn take(&mut self) -> Option<Next> {
+    pub(super) fn take(&mut self) -> Option<NextStep> {
         let next = self.next.take()?;
         match &next {
-            Next::Turn(now, ..) => self.latest = self.latest.max(*now),
-            Next::End(_) => {}
-            Next::Start(checkpoint) => {
+            NextStep::Turn(now, ..) => self.latest = self.latest.max(*now),
+            NextStep::End(_) => {}
+            NextStep::Start(checkpoint) => {
                 self.clock = i128::from(checkpoint.unix_ns) - i128::from(checkpoint.now.0);
                 self.latest = checkpoint.now;
             }
@@ -241,7 +241,7 @@ impl ReplayNode {
 
     /// The process is over; this is how the next one begins.
     pub(super) fn await_start(&mut self, checkpoint: Box<Checkpoint>) {
-        self.next = Some(Next::Start(checkpoint));
+        self.next = Some(NextStep::Start(checkpoint));
     }
 
     /// Finds what comes next. Call it when what was taken is done: a digest is of the node as it is.
@@ -256,10 +256,10 @@ impl ReplayNode {
                     if polls > 0 {
                         self.read.pop_front();
                     }
-                    self.next = Some(Next::Turn(now, Some(input), polls));
+                    self.next = Some(NextStep::Turn(now, Some(input), polls));
                 }
                 Some(Happened::Polls(count)) => {
-                    self.next = Some(Next::Turn(self.latest, None, count));
+                    self.next = Some(NextStep::Turn(self.latest, None, count));
                 }
                 None if !self.read_record()? => return Ok(()),
                 None => {}
@@ -281,7 +281,7 @@ impl ReplayNode {
                 let Some((checkpoint, part)) = open(&next.path)? else { return Ok(true) };
                 self.part = part;
                 if checkpoint.beginning == Beginning::Started {
-                    self.next = Some(Next::End(checkpoint.into()));
+                    self.next = Some(NextStep::End(checkpoint.into()));
                 } else {
                     self.compare(checkpoint.now, checkpoint.node.semantic_digest(checkpoint.now));
                 }

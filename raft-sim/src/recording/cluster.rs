@@ -19,7 +19,8 @@ use serde_json::json;
 use super::{
     Imported,
     actor::{
-        Disk, Next, ReplayNode, Work, Write, event_of, id_of, since, unknown, unknown_at, view_of,
+        Disk, NextStep, ReplayNode, Work, Write, event_of, id_of, since, unknown, unknown_at,
+        view_of,
     },
     files::{NodeRecording, find},
 };
@@ -123,7 +124,7 @@ impl Cluster {
     fn run(&mut self, has_past: bool) -> Result<(), CliError> {
         let mut waiting = vec![true; self.actors.len()];
         for n in (0..waiting.len()).filter(|_| has_past) {
-            if self.actors[n].peek().is_none_or(|(_, next)| !matches!(next, Next::Start(_))) {
+            if self.actors[n].peek().is_none_or(|(_, next)| !matches!(next, NextStep::Start(_))) {
                 self.enter(n, self.start);
             }
             waiting[n] = false;
@@ -136,9 +137,9 @@ impl Cluster {
                 self.enter(n, unix);
             }
             match self.actors[n].take() {
-                Some(Next::Turn(now, input, polls)) => self.turn(n, (unix, now), input, polls),
-                Some(Next::End(next)) => self.end(n, next),
-                Some(Next::Start(checkpoint)) => {
+                Some(NextStep::Turn(now, input, polls)) => self.turn(n, (unix, now), input, polls),
+                Some(NextStep::End(next)) => self.end(n, next),
+                Some(NextStep::Start(checkpoint)) => {
                     self.actors[n].disk = self.disk_of(&checkpoint.disk);
                     self.actors[n].node = checkpoint.node;
                     self.enter(n, unix);
@@ -163,7 +164,7 @@ impl Cluster {
     /// Whether a node hears what its sender is still to say.
     fn is_early(&self, at: u64, n: usize) -> bool {
         let actor = &self.actors[n];
-        let Some((_, Next::Turn(_, Some(Input::Receive(message)), _))) = actor.peek() else {
+        let Some((_, NextStep::Turn(_, Some(Input::Receive(message)), _))) = actor.peek() else {
             return false;
         };
         let key = message_key(message.from, actor.id(), &MessageLabel::from(&**message));
@@ -171,7 +172,7 @@ impl Cluster {
         let next = sender.and_then(ReplayNode::peek);
         !self.in_flight.contains_key(&key)
             && next.is_some_and(|(then, next)| {
-                then < at.saturating_add(CLOCK_SKEW_MAX_NS) && matches!(next, Next::Turn(..))
+                then < at.saturating_add(CLOCK_SKEW_MAX_NS) && matches!(next, NextStep::Turn(..))
             })
     }
 
@@ -254,10 +255,10 @@ impl Cluster {
         }
         let actor = &mut self.actors[n];
         let node = actor.id();
-        let (mut heard, mut done, mut applied) = (None, None, None);
+        let (mut received, mut done, mut applied) = (None, None, None);
         match &input {
             Some(Input::Receive(message)) => {
-                heard = Some((message.from, MessageLabel::from(&**message)));
+                received = Some((message.from, MessageLabel::from(&**message)));
             }
             Some(Input::Persisted(ack)) => done = Some(*ack),
             Some(Input::Applied(upto)) => applied = Some(*upto),
@@ -274,7 +275,7 @@ impl Cluster {
             return;
         }
         self.begin(n, unix, code, name);
-        if let Some((from, label)) = heard {
+        if let Some((from, label)) = received {
             self.deliver(node, from, &label);
         }
         if let Some(ack) = done {

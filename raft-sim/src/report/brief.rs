@@ -129,6 +129,13 @@ fn failures(text: &mut String, account: &Account<'_>) {
     for (seed, divergence) in result.divergences.iter().take(1) {
         line!(text, "NOT DETERMINISTIC: two runs of seed {seed} differ at {divergence}\n");
     }
+    text.push_str(&campaign_problems(account));
+}
+
+/// Lists the reasons, other than findings, why the fuzz campaign does not pass.
+pub(crate) fn campaign_problems(account: &Account<'_>) -> String {
+    let result = account.result;
+    let mut text = String::new();
     if let Some(why) = &result.summary.first_internal {
         let failed = grouped(result.summary.internal);
         line!(
@@ -142,6 +149,7 @@ fn failures(text: &mut String, account: &Account<'_>) {
     for lack in result.vacuous.iter().take(FINDINGS_SHOWN) {
         line!(text, "INSUFFICIENT COVERAGE: {lack}\n");
     }
+    text
 }
 
 /// Where findings lie: the folder above a finding's own.
@@ -150,43 +158,46 @@ fn folder(finding: &Finding) -> String {
     folder.map_or_else(|| "findings".to_owned(), |folder| folder.display().to_string())
 }
 
+/// A kind of fault, with its name in the singular and in the plural.
+type AxisLabel = (Axis, &'static str, &'static str);
+
 /// Axes under one heading, each with the words for its number.
-const INJECTED: &[(&str, &[(Axis, &str)])] = &[
+const INJECTED: &[(&str, &[AxisLabel])] = &[
     (
         "Network",
         &[
-            (Axis::Loss, "messages lost"),
-            (Axis::Duplicate, "duplicated"),
-            (Axis::Hold, "long-delayed"),
-            (Axis::Partition, "partitions"),
+            (Axis::Loss, "lost message", "lost messages"),
+            (Axis::Duplicate, "duplicate", "duplicates"),
+            (Axis::Hold, "long delay", "long delays"),
+            (Axis::Partition, "partition", "partitions"),
         ],
     ),
     (
         "Nodes",
         &[
-            (Axis::Crash, "crashes"),
-            (Axis::PowerLoss, "power losses"),
-            (Axis::Pause, "process pauses"),
-            (Axis::Drift, "drifting clocks"),
-            (Axis::Recovery, "lost majorities"),
+            (Axis::Crash, "crash", "crashes"),
+            (Axis::PowerLoss, "power loss", "power losses"),
+            (Axis::Pause, "process pause", "process pauses"),
+            (Axis::Drift, "drifting clock", "drifting clocks"),
+            (Axis::Recovery, "lost majority", "lost majorities"),
         ],
     ),
     (
         "Disks",
         &[
-            (Axis::SlowNode, "slow writes"),
-            (Axis::DiskReorder, "reordered writes"),
-            (Axis::StorePressure, "full-disk or write errors"),
-            (Axis::Replace, "disks lost permanently"),
+            (Axis::SlowNode, "slow write", "slow writes"),
+            (Axis::DiskReorder, "reordered write", "reordered writes"),
+            (Axis::StorePressure, "full-disk or write error", "full-disk or write errors"),
+            (Axis::Replace, "lost disk", "lost disks"),
         ],
     ),
     (
         // Not every system takes what its operators want.
         "Requested",
         &[
-            (Axis::Membership, "membership changes"),
-            (Axis::Leadership, "leadership changes"),
-            (Axis::Snapshots, "snapshots"),
+            (Axis::Membership, "membership change", "membership changes"),
+            (Axis::Leadership, "leadership change", "leadership changes"),
+            (Axis::Snapshots, "snapshot", "snapshots"),
         ],
     ),
 ];
@@ -197,8 +208,9 @@ fn statistics(text: &mut String, account: &Account<'_>) {
     let seeds = if sums.runs == 0 { "none".to_owned() } else { sums.seeds.to_string() };
     line!(
         text,
-        "Simulated {} runs of {}, seeds {seeds}, in {} s ({} events/s)",
+        "Simulated {} {} of {}, seeds {seeds}, in {} s ({} events/s)",
         grouped(sums.runs),
+        if sums.runs == 1 { "run" } else { "runs" },
         format!("{} {}", subject.system, subject.system_version).trim_end(),
         seconds(wall_ms),
         grouped(per_second(sums.events, wall_ms)),
@@ -207,8 +219,11 @@ fn statistics(text: &mut String, account: &Account<'_>) {
         let count = |axis: Axis| sums.axes.get(axis as usize).map_or(0, |sum| sum.injected);
         let parts: Vec<String> = axes
             .iter()
-            .filter(|(axis, _)| count(*axis) > 0)
-            .map(|(axis, words)| format!("{} {words}", grouped(count(*axis))))
+            .filter_map(|(axis, one, many)| match count(*axis) {
+                0 => None,
+                1 => Some(format!("1 {one}")),
+                n => Some(format!("{} {many}", grouped(n))),
+            })
             .collect();
         let parts = if parts.is_empty() { "none".to_owned() } else { parts.join(", ") };
         line!(text, "  {heading:<10} {parts}");

@@ -178,10 +178,10 @@ mod tests {
     fn text_of_others_is_no_command() {
         assert_eq!(escape_property("a:b,c%\nd"), "a%3Ab%2Cc%25%0Ad");
         let sly = "fine\n  ::error::no\r::add-mask::x\n##[group]y\na::b";
-        let told = harmless(sly);
-        assert!(told.split(['\n', '\r']).all(|line| !line.trim_start().starts_with("::")));
-        assert!(!told.contains("##["));
-        assert_eq!(told.replace('\u{200b}', ""), sly);
+        let escaped = harmless(sly);
+        assert!(escaped.split(['\n', '\r']).all(|line| !line.trim_start().starts_with("::")));
+        assert!(!escaped.contains("##["));
+        assert_eq!(escaped.replace('\u{200b}', ""), sly);
         assert_eq!(harmless("a: b\n"), "a: b\n");
     }
 

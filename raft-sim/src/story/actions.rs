@@ -190,7 +190,7 @@ impl<'a> Narrator<'a> {
             "read-done" => self.cause(line, "finishes reading entries from its disk"),
             "request" => {
                 let op = word("op");
-                let what = self.clients.named(op);
+                let what = self.clients.describe_operation(op);
                 self.add(line, Kind::Cause, format!("receives a client request: {what}"))
                     .operation = Some(op);
             }
@@ -238,7 +238,9 @@ impl<'a> Narrator<'a> {
             return;
         }
         let (kind, text) = match now.role.as_str() {
-            "Leader" => (Kind::Win, flaws::victory(self.schedule, &self.cluster, n, before, term)),
+            "Leader" => {
+                (Kind::Win, flaws::describe_election(self.schedule, &self.cluster, n, before, term))
+            }
             "PreCandidate" if !led => (Kind::Campaign, format!("starts a pre-vote in term {term}")),
             "Candidate" if !led => (Kind::Campaign, format!("starts an election in term {term}")),
             _ if led && term > before.term => (
@@ -341,15 +343,16 @@ impl<'a> Narrator<'a> {
             ["client", client, "begins", "operation", op] => {
                 let (Some(client), Some(op)) = (number(client), number(op)) else { return };
                 self.clients.begin(client, op);
-                let text = self.clients.named(op);
+                let text = self.clients.describe_operation(op);
                 self.add_sentence(line, Kind::Client, text);
             }
             ["operation", op, "returns", "at", index, ..] => {
                 let Some(op) = number(op) else { return };
                 let reply = words::reply(note.split_once(": ").map_or("", |(_, reply)| reply));
-                let (name, index) = (self.clients.named(op), number(index).unwrap_or(0));
-                let old = self.clients.answer(op, index);
-                let by = self.clients.by(op);
+                let (name, index) =
+                    (self.clients.describe_operation(op), number(index).unwrap_or(0));
+                let old = self.clients.complete(op, index);
+                let by = self.clients.served_by(op);
                 let text = format!("{name}: completed{by} at log index {index}{reply}{old}");
                 self.add_sentence(line, Kind::Client, text);
                 if let Some(action) = self.actions.last_mut() {
@@ -358,15 +361,18 @@ impl<'a> Narrator<'a> {
             }
             ["operation", op, "refused", "for", "certain"] => {
                 let Some(op) = number(op) else { return };
-                self.clients.refused(op);
-                let text = format!("{}: rejected, with no effect", self.clients.named(op));
+                self.clients.reject(op);
+                let text =
+                    format!("{}: rejected, with no effect", self.clients.describe_operation(op));
                 self.add_sentence(line, Kind::Client, text);
             }
             ["operation", op, "stays", "unknown"] => {
                 let Some(op) = number(op) else { return };
-                self.clients.unknown(op);
-                let text =
-                    format!("{}: timed out, so its outcome is unknown", self.clients.named(op));
+                self.clients.time_out(op);
+                let text = format!(
+                    "{}: timed out, so its outcome is unknown",
+                    self.clients.describe_operation(op)
+                );
                 self.add_sentence(line, Kind::Client, text);
             }
             ["operation", op, "accepted"] => {
@@ -432,8 +438,8 @@ fn describe_note(note: &str) -> String {
     match words.as_slice() {
         [strike, "strikes", node, "at", "the", "moment", moment] => format!(
             "a triggered fault hits {node}: {} (trigger: {})",
-            spaced(strike),
-            spaced(moment)
+            split_camel_case(strike),
+            split_camel_case(moment)
         ),
         [node, "has", "lost", "its", "disk;", .., incarnation] => {
             format!("{node} has lost its disk and will rejoin as incarnation {incarnation}")
@@ -454,12 +460,12 @@ fn describe_note(note: &str) -> String {
         ["nobody", "is", "left", ..] => {
             "no survivor can recover the cluster, so the lost nodes are restored".to_owned()
         }
-        _ => spaced(note),
+        _ => split_camel_case(note),
     }
 }
 
 /// `PowerLoss strikes n1` as `power loss strikes n1`.
-fn spaced(note: &str) -> String {
+fn split_camel_case(note: &str) -> String {
     let mut text = String::new();
     for c in note.chars() {
         if c.is_ascii_uppercase() {

@@ -109,8 +109,8 @@ impl Relevance {
             Kind::StepDown => either(node || term, 60, 45),
             Kind::Vote => either(self.is_about_votes() && node && term, 72, 10),
             Kind::Commit => either(entry, 58, 10),
-            Kind::ApplyRequest => either(entry && node && self.is_about_machines(), 59, 6),
-            Kind::Apply => either(entry && node && self.is_about_machines(), 57, 8),
+            Kind::ApplyRequest => either(entry && node && self.is_about_state_machines(), 59, 6),
+            Kind::Apply => either(entry && node && self.is_about_state_machines(), 57, 8),
             Kind::Store => either(entry, 54, 9),
             Kind::Disk => either(entry && self.oracle == Some(OracleId::CommittedDurable), 53, 5),
             Kind::Start => 7,
@@ -151,7 +151,7 @@ impl Relevance {
         )
     }
 
-    fn is_about_machines(&self) -> bool {
+    fn is_about_state_machines(&self) -> bool {
         matches!(self.oracle, Some(OracleId::ApplyOnceInOrder | OracleId::NothingLost))
     }
 

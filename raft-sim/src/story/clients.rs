@@ -12,14 +12,14 @@ use crate::{
 pub(super) struct Clients<'a> {
     planned: BTreeMap<u64, Vec<&'a ClientOp>>,
     /// Operations begun: client, and place among those planned, if that is sure.
-    begun: BTreeMap<u64, (u64, Option<usize>)>,
+    started: BTreeMap<u64, (u64, Option<usize>)>,
     next: BTreeMap<u64, Option<usize>>,
     /// Who accepted each operation; none if several did, and any of them may answer.
     accepted: BTreeMap<u64, Option<u64>>,
     /// What the simulator does itself when all is mended: a write, and then each key is read.
     probes: Vec<Call>,
     /// Newest entry of any answer, now and when each operation began.
-    answered: u64,
+    highest_completed: u64,
     before: BTreeMap<u64, u64>,
 }
 
@@ -35,18 +35,18 @@ impl<'a> Clients<'a> {
         let probes = core::iter::once(probe).chain((0..=keys).map(|key| Call::Get { key }));
         Self {
             planned,
-            begun: BTreeMap::new(),
+            started: BTreeMap::new(),
             next: BTreeMap::new(),
             accepted: BTreeMap::new(),
             probes: probes.collect(),
-            answered: 0,
+            highest_completed: 0,
             before: BTreeMap::new(),
         }
     }
 
     /// An operation is answered as of entry `index`. Says so if it is a read of the past.
-    pub(super) fn answer(&mut self, op: u64, index: u64) -> String {
-        self.answered = self.answered.max(index);
+    pub(super) fn complete(&mut self, op: u64, index: u64) -> String {
+        self.highest_completed = self.highest_completed.max(index);
         let fresh = |op: &&ClientOp| op.call.is_read() && op.how.level != Level::Local;
         match self.before.get(&op) {
             Some(before) if *before > index && self.planned(op).as_ref().is_some_and(fresh) => {
@@ -63,40 +63,40 @@ impl<'a> Clients<'a> {
     }
 
     /// ` by n2`: who answers `op`.
-    pub(super) fn by(&self, op: u64) -> String {
+    pub(super) fn served_by(&self, op: u64) -> String {
         let by = self.accepted.get(&op).copied().flatten();
         by.map(|n| format!(" by n{n}")).unwrap_or_default()
     }
 
     pub(super) fn begin(&mut self, client: u64, op: u64) {
         let next = self.next.entry(client).or_insert(Some(0));
-        self.begun.insert(op, (client, *next));
-        self.before.insert(op, self.answered);
+        self.started.insert(op, (client, *next));
+        self.before.insert(op, self.highest_completed);
         *next = next.map(|next| next + 1);
     }
 
     /// It is asked for anew under another number.
-    pub(super) fn refused(&mut self, op: u64) {
-        if let Some((client, place)) = self.begun.get(&op) {
+    pub(super) fn reject(&mut self, op: u64) {
+        if let Some((client, place)) = self.started.get(&op) {
             self.next.insert(*client, *place);
         }
     }
 
     /// Its client may repeat it or not; from here on nothing is sure.
-    pub(super) fn unknown(&mut self, op: u64) {
-        if let Some((client, _)) = self.begun.get(&op) {
+    pub(super) fn time_out(&mut self, op: u64) {
+        if let Some((client, _)) = self.started.get(&op) {
             self.next.insert(*client, None);
         }
     }
 
     pub(super) fn planned(&self, op: u64) -> Option<&'a ClientOp> {
-        let (client, place) = self.begun.get(&op)?;
+        let (client, place) = self.started.get(&op)?;
         self.planned.get(client)?.get((*place)?).copied()
     }
 
     /// `client 0 writes 5 to key 1 (operation 7)`.
-    pub(super) fn named(&self, op: u64) -> String {
-        let Some((client, place)) = self.begun.get(&op) else { return format!("operation {op}") };
+    pub(super) fn describe_operation(&self, op: u64) -> String {
+        let Some((client, place)) = self.started.get(&op) else { return format!("operation {op}") };
         let probe = place.and_then(|place| self.probes.get(place));
         match self.planned(op) {
             Some(planned) => {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde_json::Value;
 
-use super::logs::{self, Arrived, Entries};
+use super::logs::{self, Entries, ReceivedEntries};
 use crate::{outcome::Line, units::Ns};
 
 /// What can be seen of one node.
@@ -41,7 +41,7 @@ pub struct NodeNow {
 
 /// A message on its way.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Sent {
+struct SentMessage {
     line: usize,
     at: Ns,
     arrived: bool,
@@ -57,13 +57,13 @@ type Label = (u64, u64, String, u64, u64, u64);
 pub struct Cluster {
     /// Nodes by number.
     pub nodes: BTreeMap<u64, NodeNow>,
-    sent: BTreeMap<Label, VecDeque<Sent>>,
+    sent: BTreeMap<Label, VecDeque<SentMessage>>,
     /// Entries that reached each node.
-    arrived: BTreeMap<u64, Arrived>,
+    arrived: BTreeMap<u64, ReceivedEntries>,
     /// Votes told: voter, term, candidate.
     votes: BTreeSet<(u64, u64, u64)>,
     /// Whose votes were heard, by candidate and term.
-    heard: BTreeMap<(u64, u64), BTreeSet<u64>>,
+    votes_received: BTreeMap<(u64, u64), BTreeSet<u64>>,
 }
 
 /// Where a message that arrives came from.
@@ -86,9 +86,9 @@ impl Cluster {
     #[must_use]
     pub fn voters(&self, candidate: u64, term: u64) -> Vec<u64> {
         let own = self.node(candidate);
-        let heard = self.heard.get(&(candidate, term));
+        let votes_received = self.votes_received.get(&(candidate, term));
         let mut voters: Vec<u64> =
-            heard.map(|all| all.iter().copied().collect()).unwrap_or_default();
+            votes_received.map(|all| all.iter().copied().collect()).unwrap_or_default();
         if own.term == term && own.vote == candidate {
             voters.push(candidate);
         }
@@ -122,7 +122,7 @@ impl Cluster {
                 origin = Some(Origin { line: sent.line, took: line.t.saturating_sub(sent.at) });
             }
             if kind == "vote-reply" && self.votes.contains(&(from, term, line.n)) {
-                self.heard.entry((line.n, term)).or_default().insert(from);
+                self.votes_received.entry((line.n, term)).or_default().insert(from);
             }
         }
         if line.ev == "write-done"
@@ -188,7 +188,7 @@ impl Cluster {
                     "snapshot" | "install-meta" => Some(logs::sent(&own.log, 1, last)),
                     _ => None,
                 };
-                let sent = Sent { line: place, at: line.t, arrived: false, entries };
+                let sent = SentMessage { line: place, at: line.t, arrived: false, entries };
                 self.sent.entry(label).or_default().push_back(sent);
             }
             ["persist", ..] => {

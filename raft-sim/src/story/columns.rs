@@ -95,10 +95,10 @@ impl Columns {
     }
 
     /// The row of the event at `place`; with its message if `heard`.
-    pub(super) fn row(&self, place: usize, heard: bool) -> String {
+    pub(super) fn row(&self, place: usize, with_arrow: bool) -> String {
         let Some(row) = self.rows.get(&place) else { return self.gap() };
         let plain = self.cells(&row.symbols);
-        let Some((from, to)) = row.arrow.filter(|_| heard) else { return plain };
+        let Some((from, to)) = row.arrow.filter(|_| with_arrow) else { return plain };
         let mut letters: Vec<char> = plain.chars().collect();
         let (left, right) = (from.min(to) * self.width, from.max(to) * self.width);
         let begin = left + row.symbols.get(from.min(to)).map_or(1, |symbol| symbol.chars().count());

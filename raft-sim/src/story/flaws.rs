@@ -75,7 +75,7 @@ pub(super) fn undurable_commit(
 }
 
 /// Whose votes made `n` the leader, and which of them a crash could take back.
-pub(super) fn victory(
+pub(super) fn describe_election(
     schedule: &Schedule,
     cluster: &Cluster,
     n: u64,

@@ -8,15 +8,15 @@ const HEAD: usize = 24;
 /// `text` in lines of `width` letters. What goes on stands under the begin of its sentence.
 #[must_use]
 pub fn wrapped(text: &str, width: usize) -> String {
-    let lines: Vec<String> = text.split('\n').map(|line| one(line, width)).collect();
+    let lines: Vec<String> = text.split('\n').map(|line| wrap_line(line, width)).collect();
     lines.join("\n")
 }
 
-fn one(line: &str, width: usize) -> String {
+fn wrap_line(line: &str, width: usize) -> String {
     if line.chars().count() <= width {
         return line.to_owned();
     }
-    let indent = sentence_begins(line).min(width / 2);
+    let indent = hanging_indent(line).min(width / 2);
     let (mut text, mut length) = (String::with_capacity(line.len() + 64), 0);
     for word in line.split_inclusive(' ') {
         let letters = word.chars().count();
@@ -33,7 +33,7 @@ fn one(line: &str, width: usize) -> String {
 }
 
 /// Behind the last gap of a line's head: two spaces or more part it from the sentence.
-fn sentence_begins(line: &str) -> usize {
+fn hanging_indent(line: &str) -> usize {
     let letters: Vec<char> = line.chars().take(HEAD).collect();
     let after_gap = |at: &usize| letters[*at] != ' ' && letters[..*at].ends_with(&[' ', ' ']);
     (0..letters.len()).rev().find(after_gap).unwrap_or(0)
@@ -45,10 +45,10 @@ mod tests {
 
     #[test]
     fn what_goes_on_stands_under_its_sentence() {
-        let told = wrapped("     1.5 s  n1 wins term 2 with the votes of n2\n  Rule:  a b c", 31);
+        let text = wrapped("     1.5 s  n1 wins term 2 with the votes of n2\n  Rule:  a b c", 31);
         let lines =
             ["     1.5 s  n1 wins term 2 with", "            the votes of n2", "  Rule:  a b c"];
-        assert_eq!(told, lines.join("\n"));
+        assert_eq!(text, lines.join("\n"));
         assert_eq!(
             wrapped("no place to break this_very_long_word", 12),
             "no place to\nbreak\nthis_very_long_word"

@@ -25,14 +25,14 @@ impl Entries {
 }
 
 /// Messages with entries that reached a node, the newest last. Some systems queue what arrives.
-pub(super) type Arrived = VecDeque<Entries>;
+pub(super) type ReceivedEntries = VecDeque<Entries>;
 
 /// As many as systems queue.
-const KEPT: usize = 64;
+const RECEIVED_MAX: usize = 64;
 
 /// `entries` arrive.
-pub(super) fn arrive(arrived: &mut Arrived, entries: Entries) {
-    if arrived.len() == KEPT {
+pub(super) fn arrive(arrived: &mut ReceivedEntries, entries: Entries) {
+    if arrived.len() == RECEIVED_MAX {
         arrived.pop_front();
     }
     arrived.push_back(entries);
@@ -46,13 +46,13 @@ pub(super) fn sent(log: &Log, first: u64, last: u64) -> Entries {
 }
 
 /// Whether two terms may be the same.
-const fn may_be(one: u64, other: u64) -> bool {
+const fn may_be_equal(one: u64, other: u64) -> bool {
     one == other || one == 0 || other == 0
 }
 
 /// How many entries two logs surely or maybe have in common.
 pub(super) fn common(one: &Log, other: &Log) -> usize {
-    one.iter().zip(other).take_while(|(one, other)| may_be(**one, **other)).count()
+    one.iter().zip(other).take_while(|(one, other)| may_be_equal(**one, **other)).count()
 }
 
 /// Changes `log` into one that ends with entry `last` of `term`.
@@ -60,7 +60,7 @@ pub(super) fn end_with(
     log: &mut Vec<u64>,
     (term, last): (u64, u64),
     leads: bool,
-    arrived: &Arrived,
+    arrived: &ReceivedEntries,
 ) {
     let length = usize::try_from(last).unwrap_or(0);
     let has_end = |entries: &&Entries| {
@@ -74,7 +74,7 @@ pub(super) fn end_with(
         }
         for (at, term) in (begin..length).zip(&entries.terms) {
             match log.get_mut(at) {
-                Some(own) if may_be(*own, *term) => *own = (*own).max(*term),
+                Some(own) if may_be_equal(*own, *term) => *own = (*own).max(*term),
                 _ => {
                     log.truncate(at);
                     log.push(*term);

@@ -72,7 +72,7 @@ impl Detail {
 pub fn tell(schedule: &Schedule, outcome: &RunOutcome) -> String {
     let name = schedule.token.as_deref().unwrap_or("a schedule without a seed token");
     let stats = &outcome.stats;
-    let mut text = format!("{} on {name}\n{}\n", schedule.system, setting(schedule));
+    let mut text = format!("{} on {name}\n{}\n", schedule.system, describe_setup(schedule));
     add(
         &mut text,
         &format!(
@@ -128,7 +128,7 @@ pub fn explain_in_columns(trace: &Trace, detail: Detail, width: usize) -> Option
 fn render_trace(trace: &Trace, detail: Detail, columns: Option<usize>) -> Option<String> {
     let schedule = trace.header.schedule.as_ref()?;
     let failure = failure_in(trace);
-    let mut text = format!("{}\n\n", setting(schedule));
+    let mut text = format!("{}\n\n", describe_setup(schedule));
     text.push_str(&render(schedule, &trace.lines, failure.as_ref(), detail, columns));
     if failure.is_none() {
         let why = trace.footer.why.as_ref().and_then(Value::as_str);
@@ -160,7 +160,7 @@ fn panic_reason(message: &str, node: u64) -> String {
     }
 }
 
-fn setting(schedule: &Schedule) -> String {
+fn describe_setup(schedule: &Schedule) -> String {
     let count = |n: usize, one: &str| words::count(n as u64, one);
     let plan = &schedule.plan;
     let spares = match plan.operate.spares {
@@ -397,17 +397,17 @@ pub fn event(line: &Line) -> String {
     }
     text.push_str(&line.ev);
     for (key, value) in &line.rest {
-        text.push_str(&format!(" {key}={}", plain(value)));
+        text.push_str(&format!(" {key}={}", plain_value(value)));
     }
     text
 }
 
-fn plain(value: &Value) -> String {
+fn plain_value(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
         Value::Object(fields) => {
             let fields: Vec<String> =
-                fields.iter().map(|(key, value)| format!("{key}={}", plain(value))).collect();
+                fields.iter().map(|(key, value)| format!("{key}={}", plain_value(value))).collect();
             format!("({})", fields.join(" "))
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::Array(_) => value.to_string(),

@@ -51,7 +51,7 @@ pub(super) fn write_actions(
     columns: Option<&Columns>,
 ) {
     let mut next_unwritten = 0;
-    let mut heard = None;
+    let mut last_event = None;
     if let Some(columns) = columns {
         add(text, format!("{:13}{}", "", columns.head()).trim_end());
     }
@@ -69,7 +69,7 @@ pub(super) fn write_actions(
         nodes.dedup();
         write_gap(text, actions, next_unwritten..*first, (action.at, IDLE), columns);
         // The message is drawn once, beside the first sentence of its event.
-        let new = heard.replace(action.place) != Some(action.place);
+        let new = last_event.replace(action.place) != Some(action.place);
         let new = new && group.len() == 1 && action.node > 0;
         // Of several events the last one shows what all of them led to.
         let place = closing.place;
@@ -177,9 +177,9 @@ fn write_gap(
     }
     match (count(Kind::Campaign), wins) {
         (0, _) => {}
-        (stands, 0) => {
-            let times = words::count(stands as u64, "time");
-            parts.push(format!("nodes campaign {times} without electing a leader"));
+        (campaigns, 0) => {
+            let times = words::count(campaigns as u64, "time");
+            parts.push(format!("nodes campaign {times}, with no winner yet"));
         }
         (_, 1) => parts.push("one more election is won".to_owned()),
         (_, wins) => parts.push(format!("{wins} more elections are won")),

@@ -373,8 +373,9 @@ mod tests {
     #[test]
     fn times_are_short_and_have_units() {
         assert_eq!([7, 40_900].map(time), ["7 ns", "40 µs"]);
-        let told = [0, 400_000, 3_786_541, 312_150_000, 20_803_838_680, 125_000_000_000].map(time);
-        assert_eq!(told, ["0 ms", "0.4 ms", "3.7 ms", "312 ms", "20.8 s", "2 min 5 s"]);
+        let formatted =
+            [0, 400_000, 3_786_541, 312_150_000, 20_803_838_680, 125_000_000_000].map(time);
+        assert_eq!(formatted, ["0 ms", "0.4 ms", "3.7 ms", "312 ms", "20.8 s", "2 min 5 s"]);
     }
 
     #[test]

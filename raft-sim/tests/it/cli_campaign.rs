@@ -144,6 +144,7 @@ fn an_empty_range_is_vacuous() {
     let ran = run(folder.path(), "fuzz --seeds 5..5 --json --quiet");
     assert_eq!(ran.code, Some(4), "{ran:?}");
     assert_eq!(at(&ran.json(), "/vacuous/0"), "nothing ran");
+    assert_eq!(ran.err, "INSUFFICIENT COVERAGE: nothing ran\n", "--quiet still prints failures");
 }
 
 #[test]

@@ -3,7 +3,8 @@
 use std::process::Command;
 
 use raft_sim::{
-    oracle::OracleId,
+    fuzz::fingerprint,
+    oracle::{OracleId, Violation},
     outcome::{RunOptions, RunOutcome, Verdict},
     pipe,
     schedule::swarm,
@@ -36,11 +37,11 @@ fn a_core_in_another_language_runs_like_any_other() {
 
 /// What is said of a process that greets, hears one line, and then does `then`.
 #[cfg(unix)]
-fn finding(then: &str) -> String {
+fn finding(then: &str) -> Violation {
     let hello = r#"{"raft_sim":1,"name":"bad","promises":[],"liberties":[]}"#;
     let command = format!(r#"sh -c 'echo "$0"; read line && {then}' '{hello}'"#);
     match run(&pipe::system(&command).unwrap(), 0).verdict {
-        Verdict::Violation(violation) => violation.reason,
+        Verdict::Violation(violation) => violation,
         other => panic!("{other:?}"),
     }
 }
@@ -48,16 +49,22 @@ fn finding(then: &str) -> String {
 #[cfg(unix)]
 #[test]
 fn a_process_that_misbehaves_is_a_finding_with_node_and_line() {
-    let told = r#"it was told {"do":"boot","node":1,"#;
-    let ended = finding("echo no room >&2; exit 3");
-    assert!(ended.contains("it ended without an answer (exit status: 3): no room"), "{ended}");
+    let told = r#"the request was {"do":"boot","node":1,"#;
+    let ended = finding("echo no room >&2; exit 3").reason;
+    assert!(
+        ended.contains("the process exited without responding (exit status: 3): no room"),
+        "{ended}"
+    );
     assert!(ended.contains("n1 ") && ended.contains(told), "{ended}");
-    let unread = finding("echo hello; read line");
-    assert!(unread.contains("in its line hello") && unread.contains(told), "{unread}");
-    let slip = finding(r#"echo "{\"statsu\": 1}"; read line"#);
+    let unread = finding("echo hello; read line").reason;
+    assert!(unread.contains("in the response hello") && unread.contains(told), "{unread}");
+    let slip = finding(r#"echo "{\"statsu\": 1}"; read line"#).reason;
     assert!(slip.contains("`status` is missing"), "{slip}");
-    let late = finding("sleep 100");
-    assert!(late.contains("it did not answer within 5 s") && late.contains(told), "{late}");
+    let late = finding("sleep 100").reason;
+    assert!(
+        late.contains("the process did not respond within 5 s") && late.contains(told),
+        "{late}"
+    );
 }
 
 #[test]
@@ -69,4 +76,24 @@ fn a_command_that_cannot_be_one_is_refused() {
         refused("./there-is-no-such-program")
             .starts_with("cannot start ./there-is-no-such-program: ")
     );
+}
+
+/// Users store these IDs in `known.toml`, so rewording an error must not change them.
+#[cfg(unix)]
+#[test]
+fn protocol_errors_keep_their_finding_ids() {
+    let id = |script: &str| fingerprint::of_violation(&finding(script), &[]).to_string();
+    assert_eq!(id("echo no room >&2; exit 3"), "782e4071");
+    for (response, expected) in [
+        (r#"{"work": true}"#, "dbc1e9eb"),
+        (r#"{"work": [{"do": "fly"}]}"#, "a874adaa"),
+        (r#"{"work": [{"do": true}]}"#, "95dd9cd8"),
+        (r#"{"work": [{"do": "send", "to": 2, "term": 1, "kind": "gossip"}]}"#, "ab862984"),
+        (r#"{"status": {"role": "King"}}"#, "eb1d84d2"),
+        (r#"{"status": {"role": "Leader", "term": "x"}}"#, "bad02e1a"),
+        (r#"{"status": {"role": "Follower", "term": 0, "commit": 0}, "extra": 1}"#, "dc83f225"),
+    ] {
+        let script = format!(r#"echo "{}"; read line"#, response.replace('"', r#"\""#));
+        assert_eq!(id(&script), expected, "{response}");
+    }
 }

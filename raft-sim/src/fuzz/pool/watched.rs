@@ -54,39 +54,39 @@ impl StallTimer {
 }
 
 /// A run that was made as far as it goes.
-pub(crate) struct Ran {
+pub(crate) struct WatchedRun {
     /// With its trace, if one was wanted, also after a panic and in a step that does not end.
     pub(crate) outcome: Box<RunOutcome>,
     /// Why it did not come to its end.
     pub(crate) crash: Option<Crash>,
 }
 
-impl Ran {
+impl WatchedRun {
     /// The outcome of a whole run.
     ///
     /// # Errors
     /// The panic, if there was one, or what the run hangs in.
-    pub(crate) fn judged(self) -> Result<Box<RunOutcome>, Crash> {
+    pub(crate) fn into_result(self) -> Result<Box<RunOutcome>, Crash> {
         self.crash.map_or(Ok(self.outcome), Err)
     }
 }
 
 /// Runs `schedule` as far as it goes.
-pub(crate) fn ran(system: &System, schedule: &Schedule, options: &RunOptions) -> Ran {
+pub(crate) fn ran(system: &System, schedule: &Schedule, options: &RunOptions) -> WatchedRun {
     let (system, schedule, options) = (*system, schedule.clone(), options.clone());
     let ran = wait(move || {
         let outcome = Box::new(guard::guarded(|| system.run(&schedule, &options)));
-        Ran { crash: guard::crash_of(&outcome), outcome }
+        WatchedRun { crash: guard::crash_of(&outcome), outcome }
     });
     ran.unwrap_or_else(|hangs| {
-        let Hangs { crash, place } = *hangs;
+        let Hang { crash, place } = *hangs;
         let outcome = Box::new(cut_short(&place, crash.message.clone()));
-        Ran { outcome, crash: Some(crash) }
+        WatchedRun { outcome, crash: Some(crash) }
     })
 }
 
 /// What work hangs in.
-pub(crate) struct Hangs {
+pub(crate) struct Hang {
     pub(crate) crash: Crash,
     place: Arc<Place>,
 }
@@ -136,7 +136,7 @@ pub(crate) fn traced_again(
 /// What it hangs in.
 pub(crate) fn wait<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Box<Hangs>> {
+) -> Result<T, Box<Hang>> {
     wait_for(None, work)
 }
 
@@ -144,7 +144,7 @@ pub(crate) fn wait<T: Send + 'static>(
 fn wait_for<T: Send + 'static>(
     known: Option<(u64, u64, u64)>,
     work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Box<Hangs>> {
+) -> Result<T, Box<Hang>> {
     let (sender, events) = mpsc::channel();
     spawn(move || {
         // A send fails only after the caller has given up on the run.
@@ -162,13 +162,13 @@ fn wait_for<T: Send + 'static>(
                 let polls_max = if again { KNOWN_HANG_POLLS } else { TIMEOUT_POLLS };
                 if timer.poll(&place) >= polls_max {
                     let crash = timer.crash(POLL_INTERVAL * polls_max);
-                    return Err(Box::new(Hangs { crash, place }));
+                    return Err(Box::new(Hang { crash, place }));
                 }
             }
             Err(RecvTimeoutError::Disconnected) => {
                 let message = "the thread of a run ended without a result".to_owned();
                 let crash = Crash { file: file!().into(), message, ..Crash::default() };
-                return Err(Box::new(Hangs { crash, place }));
+                return Err(Box::new(Hang { crash, place }));
             }
         }
     }

@@ -40,28 +40,28 @@ fn without_operations(best: &Schedule, part: Range<usize>) -> Schedule {
 }
 
 /// First all of one kind, then parts of the list.
-pub(super) fn fates(search: &mut Search<'_>) -> Result<(), CliError> {
+pub(super) fn exceptions(search: &mut Search<'_>) -> Result<(), CliError> {
     const KINDS: [fn(&Exception) -> bool; 5] = [
-        |fate| matches!(fate, Exception::Disk { .. }),
-        |fate| matches!(fate, Exception::PowerLoss { .. }),
-        |fate| matches!(fate, Exception::Message { copies_ns, .. } if !copies_ns.is_empty()),
-        |fate| matches!(fate, Exception::Message { delay_ns: Some(_), .. }),
-        |fate| matches!(fate, Exception::Message { lost: true, .. }),
+        |exception| matches!(exception, Exception::Disk { .. }),
+        |exception| matches!(exception, Exception::PowerLoss { .. }),
+        |exception| matches!(exception, Exception::Message { copies_ns, .. } if !copies_ns.is_empty()),
+        |exception| matches!(exception, Exception::Message { delay_ns: Some(_), .. }),
+        |exception| matches!(exception, Exception::Message { lost: true, .. }),
     ];
     // A run that ended in a panic could not list its fates.
-    search.first(1, &|best, _| Some(Schedule { drawn: false, ..best.clone() }))?;
+    search.try_candidates(1, &|best, _| Some(Schedule { drawn: false, ..best.clone() }))?;
     let mut next = 0;
-    while let Some(at) = search.first(KINDS.len() - next, &|best, at| {
+    while let Some(at) = search.try_candidates(KINDS.len() - next, &|best, at| {
         let mut smaller = best.clone();
-        smaller.exceptions.retain(|fate| !KINDS[next + at](fate));
+        smaller.exceptions.retain(|exception| !KINDS[next + at](exception));
         Some(smaller)
     })? {
         next += at + 1;
     }
-    search.remove_chunks(|schedule| schedule.exceptions.len(), &without_fates)
+    search.remove_chunks(|schedule| schedule.exceptions.len(), &without_exceptions)
 }
 
-fn without_fates(best: &Schedule, part: Range<usize>) -> Schedule {
+fn without_exceptions(best: &Schedule, part: Range<usize>) -> Schedule {
     let mut smaller = best.clone();
     smaller.exceptions.drain(part);
     smaller

@@ -210,7 +210,7 @@ pub fn shrink(
         keeper,
         replays: 0,
         events: 0,
-        over: None,
+        ended: None,
         found: 0,
     };
     search.rounds()?;
@@ -219,7 +219,7 @@ pub fn shrink(
         after: Size::of(&search.best),
         replays: search.replays,
         events: search.events,
-        ended: search.over.unwrap_or(Ended::Minimal),
+        ended: search.ended.unwrap_or(Ended::Minimal),
     };
     Ok((search.best, shrunk))
 }
@@ -231,7 +231,7 @@ type Pass = fn(&mut Search<'_>) -> Result<(), CliError>;
 const PASSES: &[Pass] = &[
     lists::faults,
     lists::operations,
-    lists::fates,
+    lists::exceptions,
     settings::simplify,
     times::shorten,
     nodes::remove,
@@ -244,7 +244,7 @@ struct Search<'a> {
     keeper: &'a mut dyn Keeper,
     replays: u64,
     events: u64,
-    over: Option<Ended>,
+    ended: Option<Ended>,
     /// How often something smaller was found.
     found: u64,
 }
@@ -253,7 +253,7 @@ impl Search<'_> {
     /// Repeats all passes until each has seen the best schedule and found nothing to take away.
     fn rounds(&mut self) -> Result<(), CliError> {
         let mut seen = vec![None; PASSES.len()];
-        while self.over.is_none() {
+        while self.ended.is_none() {
             let mut idle = true;
             for (pass, seen) in PASSES.iter().zip(&mut seen) {
                 if *seen == Some(self.found) {
@@ -274,12 +274,12 @@ impl Search<'_> {
 
     /// Tries the schedules `make(0)`, `make(1)`, … below `count`, and takes the first that fails.
     /// Returns which it was. Where `make` has nothing to offer, nothing is run.
-    fn first(
+    fn try_candidates(
         &mut self,
         count: usize,
         make: &(dyn Fn(&Schedule, usize) -> Option<Schedule> + Sync),
     ) -> Result<Option<usize>, CliError> {
-        if self.over.is_some() {
+        if self.ended.is_some() {
             return Ok(None);
         }
         let (best, fails) = (&self.best, self.fails);
@@ -289,7 +289,7 @@ impl Search<'_> {
             Some((candidate, tried))
         };
         let (keeper, limit) = (&mut *self.keeper, self.limits.events);
-        let (replays, events, over) = (&mut self.replays, &mut self.events, &mut self.over);
+        let (replays, events, ended) = (&mut self.replays, &mut self.events, &mut self.ended);
         let mut found = None;
         let mut take = |at: u64, result: Option<(Schedule, Tried)>| {
             let Some((candidate, tried)) = result else { return ControlFlow::Continue(()) };
@@ -299,11 +299,11 @@ impl Search<'_> {
                 found = Some((at as usize, candidate));
             }
             if keeper.stop() {
-                *over = Some(Ended::Stopped);
+                *ended = Some(Ended::Stopped);
             } else if *events >= limit {
-                *over = Some(Ended::Budget);
+                *ended = Some(Ended::Budget);
             }
-            if found.is_some() || over.is_some() {
+            if found.is_some() || ended.is_some() {
                 ControlFlow::Break(())
             } else {
                 ControlFlow::Continue(())
@@ -333,7 +333,7 @@ impl Search<'_> {
         without: &(dyn Fn(&Schedule, Range<usize>) -> Schedule + Sync),
     ) -> Result<(), CliError> {
         let mut size = len(&self.best);
-        while size > 0 && self.over.is_none() {
+        while size > 0 && self.ended.is_none() {
             let mut end = len(&self.best);
             while end > 0 {
                 let part = |at: usize| {
@@ -341,7 +341,7 @@ impl Search<'_> {
                     end.saturating_sub(size)..end
                 };
                 let make = |best: &Schedule, at: usize| Some(without(best, part(at)));
-                match self.first(end.div_ceil(size), &make)? {
+                match self.try_candidates(end.div_ceil(size), &make)? {
                     Some(at) => end = part(at).start,
                     None => break,
                 }

@@ -16,7 +16,7 @@ pub(super) fn remove(search: &mut Search<'_>) -> Result<(), CliError> {
             smaller.key.k0 ^= (at / nodes) as u64;
             Some(smaller)
         };
-        if search.first(nodes * KEYS, &fewer)?.is_none() {
+        if search.try_candidates(nodes * KEYS, &fewer)?.is_none() {
             break;
         }
     }
@@ -41,7 +41,7 @@ fn without(best: &Schedule, gone: u64) -> Option<Schedule> {
         plan.disk.slow_node = 0;
     }
     smaller.faults.retain_mut(|timed| names.fault(&mut timed.fault));
-    smaller.exceptions.retain_mut(|fate| names.fate(fate));
+    smaller.exceptions.retain_mut(|exception| names.exception(exception));
     Some(smaller)
 }
 
@@ -121,8 +121,8 @@ impl Renumbering {
         }
     }
 
-    fn fate(self, fate: &mut Exception) -> bool {
-        match fate {
+    fn exception(self, exception: &mut Exception) -> bool {
+        match exception {
             Exception::Message { id, .. } => self.one(&mut id.from) & self.one(&mut id.to),
             Exception::Disk { id, .. } => self.one(&mut id.node),
             Exception::PowerLoss { node, .. } => self.one(node),

@@ -23,7 +23,7 @@ const SIMPLIFICATIONS: &[fn(&mut Plan)] = &[
 
 pub(super) fn simplify(search: &mut Search<'_>) -> Result<(), CliError> {
     let mut next = 0;
-    while let Some(at) = search.first(SIMPLIFICATIONS.len() - next, &|best, at| {
+    while let Some(at) = search.try_candidates(SIMPLIFICATIONS.len() - next, &|best, at| {
         let mut smaller = best.clone();
         SIMPLIFICATIONS[next + at](&mut smaller.plan);
         Some(smaller)
@@ -38,7 +38,7 @@ pub(super) fn simplify(search: &mut Search<'_>) -> Result<(), CliError> {
         })?;
     }
     // Every key is read once all is mended, and a client that does nothing is not missed.
-    search.first(1, &|best, _| {
+    search.try_candidates(1, &|best, _| {
         let mut smaller = best.clone();
         let (clients, keys) =
             (smaller.ops.iter().map(|op| op.client), smaller.ops.iter().map(|op| op.call.key()));

@@ -10,11 +10,11 @@ use crate::{
 /// Halves parts of all times as long as that works, and at last single ones.
 pub(super) fn shorten(search: &mut Search<'_>) -> Result<(), CliError> {
     let mut size = count(&search.best);
-    while size > 0 && search.over.is_none() {
+    while size > 0 && search.ended.is_none() {
         let mut from = 0;
         while from < count(&search.best) {
             let parts = (count(&search.best) - from).div_ceil(size);
-            let halved = search.first(parts, &|best, at| {
+            let halved = search.try_candidates(parts, &|best, at| {
                 let part = from + at * size..from + (at + 1) * size;
                 let mut smaller = best.clone();
                 let mut place = 0;
@@ -75,8 +75,8 @@ fn each(schedule: &mut Schedule, visit: &mut dyn FnMut(&mut Ns)) {
         }
     }
     schedule.ops.iter_mut().for_each(|op| visit(&mut op.think_ns));
-    for fate in &mut schedule.exceptions {
-        match fate {
+    for exception in &mut schedule.exceptions {
+        match exception {
             Exception::Message { delay_ns, copies_ns, .. } => {
                 delay_ns.iter_mut().chain(copies_ns).for_each(&mut *visit);
             }

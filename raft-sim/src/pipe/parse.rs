@@ -12,10 +12,10 @@ pub(super) struct Fields(Map<String, Value>);
 
 /// Reads an object with `read`.
 pub(super) fn object<T>(value: Value, read: impl FnOnce(&mut Fields) -> Parsed<T>) -> Parsed<T> {
-    let Value::Object(fields) = value else { return Err(format!("{value} is no object")) };
+    let Value::Object(fields) = value else { return Err(format!("{value} is not an object")) };
     let mut fields = Fields(fields);
     let whole = read(&mut fields)?;
-    fields.0.keys().next().map_or(Ok(whole), |name| Err(format!("nobody asks for `{name}`")))
+    fields.0.keys().next().map_or(Ok(whole), |name| Err(format!("unknown field `{name}`")))
 }
 
 impl Fields {
@@ -34,17 +34,17 @@ impl Fields {
 }
 
 /// A number of 64 bits, which not every language can write as one.
-fn long(value: Value) -> Parsed<u64> {
+fn uint64(value: Value) -> Parsed<u64> {
     let number = value.as_u64().or_else(|| value.as_str()?.parse().ok());
-    number.ok_or_else(|| format!("{value} is no whole number"))
+    number.ok_or_else(|| format!("{value} is not an unsigned integer"))
 }
 
 fn text(value: Value) -> Parsed<String> {
-    value.as_str().map(str::to_owned).ok_or_else(|| format!("{value} is no text"))
+    value.as_str().map(str::to_owned).ok_or_else(|| format!("{value} is not a string"))
 }
 
 pub(super) fn list<T>(value: Value, read: fn(Value) -> Parsed<T>) -> Parsed<Vec<T>> {
-    let Value::Array(list) = value else { return Err(format!("{value} is no list")) };
+    let Value::Array(list) = value else { return Err(format!("{value} is not an array")) };
     list.into_iter().map(read).collect()
 }
 
@@ -53,20 +53,20 @@ fn bytes(value: Value) -> Parsed<Bytes> {
 }
 
 fn nodes(value: Value) -> Parsed<Vec<NodeId>> {
-    list(value, |node| long(node).map(NodeId))
+    list(value, |node| uint64(node).map(NodeId))
 }
 
 /// A node, or 0 for none.
 fn node(value: Value) -> Parsed<Option<NodeId>> {
-    long(value).map(|node| (node != 0).then_some(NodeId(node)))
+    uint64(value).map(|node| (node != 0).then_some(NodeId(node)))
 }
 
 fn index(value: Value) -> Parsed<LogIndex> {
-    long(value).map(LogIndex)
+    uint64(value).map(LogIndex)
 }
 
 fn term(value: Value) -> Parsed<Term> {
-    long(value).map(Term)
+    uint64(value).map(Term)
 }
 
 pub(super) fn at(of: &mut Fields) -> Parsed<LogPosition> {
@@ -83,10 +83,10 @@ fn entry(of: &mut Fields) -> Parsed<Entry> {
 }
 
 fn send(of: &mut Fields) -> Parsed<Work> {
-    let (to, term) = (NodeId(of.get("to", long)?), of.get("term", term)?);
+    let (to, term) = (NodeId(of.get("to", uint64)?), of.get("term", term)?);
     let kind = of.get("kind", text)?;
     let known = (1..=14).map(Kind).find(|known| known.name() == kind);
-    let label = match known.ok_or_else(|| format!("no message is a `{kind}`"))? {
+    let label = match known.ok_or_else(|| format!("unknown message kind `{kind}`"))? {
         Kind::REQUEST_VOTE => Label::request_vote(term, of.get("log", |log| object(log, at))?),
         Kind::VOTE_REPLY => Label::vote_reply(term, (of.get("granted", Ok)? == true).then_some(to)),
         Kind::APPEND => Label::append(term, of.get("previous", index)?, of.get("last", index)?),
@@ -111,31 +111,31 @@ pub(super) fn work(of: &mut Fields) -> Parsed<Work> {
         "wait" => Work::Wait(match of.get("for", Ok)? {
             how if how == "election" => Wait::Election,
             how if how == "heartbeat" => Wait::Heartbeat,
-            how => Wait::For(long(how)?),
+            how => Wait::For(uint64(how)?),
         }),
         "read-ready" => {
-            Work::ReadReady { ticket: of.get("ticket", long)?, index: of.get("index", index)? }
+            Work::ReadReady { ticket: of.get("ticket", uint64)?, index: of.get("index", index)? }
         }
-        "read-failed" => Work::ReadFailed { ticket: of.get("ticket", long)? },
+        "read-failed" => Work::ReadFailed { ticket: of.get("ticket", uint64)? },
         "install" => Work::Install(Snapshot {
             last: of.get("last", |last| object(last, at))?,
             voters: of.get("voters", nodes)?,
             outgoing: of.optional("outgoing", nodes)?.unwrap_or_default(),
             data: of.get("data", bytes)?,
         }),
-        other => return Err(format!("nobody can do `{other}`")),
+        other => return Err(format!("unknown work item `{other}`")),
     })
 }
 
 fn peer(of: &mut Fields) -> Parsed<PeerView> {
-    let node = NodeId(of.get("node", long)?);
+    let node = NodeId(of.get("node", uint64)?);
     Ok(PeerView::new(node, of.get("matched", index)?, of.get("next", index)?))
 }
 
 fn role(value: Value) -> Parsed<Role> {
     let roles = [Role::Follower, Role::PreCandidate, Role::Candidate, Role::Leader];
     let found = roles.into_iter().find(|role| value == role.to_string());
-    found.ok_or_else(|| format!("{value} is no role"))
+    found.ok_or_else(|| format!("{value} is not a valid role"))
 }
 
 pub(super) fn status(of: &mut Fields) -> Parsed<Status> {
@@ -158,8 +158,8 @@ pub(super) fn read(value: Value) -> Parsed<Read> {
 }
 
 /// The first line: name and version of the system, what it promises, and its liberties.
-pub(super) fn hello(of: &mut Fields) -> Parsed<(String, String, Promises, Liberties)> {
-    let version = of.get("raft_sim", long)?;
+pub(super) fn handshake(of: &mut Fields) -> Parsed<(String, String, Promises, Liberties)> {
+    let version = of.get("raft_sim", uint64)?;
     if version != 1 {
         return Err(format!(
             "the process uses pipe protocol version {version}, but only version 1 is supported"
@@ -180,12 +180,12 @@ pub(super) fn hello(of: &mut Fields) -> Parsed<(String, String, Promises, Libert
         ("liberties", "hides-progress", &mut liberties.hides_progress),
     ];
     let names = |value| list(value, text);
-    let mut said = [of.get("promises", names)?, of.get("liberties", names)?];
+    let mut declared = [of.get("promises", names)?, of.get("liberties", names)?];
     for (list, name, on) in known {
-        let said = &mut said[usize::from(list == "liberties")];
-        *on |= said.extract_if(.., |said| said == name).count() > 0;
+        let declared = &mut declared[usize::from(list == "liberties")];
+        *on |= declared.extract_if(.., |declared| declared == name).count() > 0;
     }
-    if let Some(name) = said.iter().flatten().next() {
+    if let Some(name) = declared.iter().flatten().next() {
         return Err(format!("unknown name `{name}` in `promises` or `liberties`"));
     }
     let version = of.optional("version", text)?.unwrap_or_default();
