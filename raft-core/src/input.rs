@@ -129,6 +129,12 @@ pub enum Input {
     AcceptRecovery(Box<RecoveryPlan>),
     /// The process is about to end: every open ticket and read ends now, nothing follows.
     Shutdown,
+    /// Makes a leader stamp its next entries with at least this replicated timestamp. Other nodes
+    /// ignore it.
+    ///
+    /// A cluster that is bootstrapped from a backup starts its timestamps at 0. Use this input to
+    /// continue from the time that the restored state machine has reached.
+    RaiseStamp(u64),
 }
 
 /// Which parts of a node's visible state a step changed; observers stay incremental.

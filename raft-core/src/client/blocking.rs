@@ -1,11 +1,11 @@
 //! A client that does one thing at a time and waits for it, as tools and tests do.
 
-use alloc::{boxed::Box, string::String, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeSet, string::String, vec::Vec};
 use core::fmt;
 
 use super::{
-    answer::Answer,
-    light::Failure,
+    answer::{Answer, Never, Request},
+    light::{CallId, Failure, Tag},
     peers::{NoPeers, Peers},
     protocol::{Book, Frame, FrameOf, Operate, Operated},
     session::SessionClient,
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     ConfigChange, Instant, LogIndex, NodeId, ReadRequest, Role,
-    rsm::{Machine, NotArmed, Refusal, Response},
+    rsm::{Machine, NotArmed, Refusal, Response, numbering_base},
 };
 
 type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
@@ -27,6 +27,11 @@ const ANSWER_NS: u64 = 2_000_000_000;
 const TTL_NS: u64 = 10_000_000_000;
 /// Longest wait for the end of a session, and for what a server says of itself.
 const SHORT_NS: u64 = 1_000_000_000;
+/// The difference between the nonces of a client's consecutive sessions. It is large and odd, so
+/// that the nonces differ from those of clients that were given consecutive numbers.
+const NONCE_STEP: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
+/// The tag of a request whose response is ignored. No call has this id.
+const PROBE: Tag = Tag { call: CallId(0), attempt: 0 };
 
 /// The clock and the connections of a [`BlockingClient`].
 pub trait Wires<M: Machine> {
@@ -38,6 +43,15 @@ pub trait Wires<M: Machine> {
 
     /// Sends a frame. `false` if the server cannot be reached.
     fn send(&mut self, to: NodeId, frame: FrameOf<M>) -> bool;
+
+    /// Checks whether `frame` can be sent at all. The default implementation accepts every frame.
+    ///
+    /// # Errors
+    /// [`Never::TooLarge`] if the frame exceeds the transport's limit. The request then fails
+    /// immediately and has no effect.
+    fn check(&self, _frame: &FrameOf<M>) -> Result<(), Never> {
+        Ok(())
+    }
 
     /// The next frame that comes, or who has hung up. Waits for it until this instant; if that is over,
     /// takes what is there.
@@ -70,7 +84,7 @@ impl NoAnswer {
     /// Whether the request may have taken effect.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
-        matches!(self, Self::Failed(Failure::Unknown))
+        matches!(self, Self::Failed(Failure::Unknown) | Self::ReplyLost)
     }
 }
 
@@ -93,6 +107,12 @@ impl core::error::Error for NoAnswer {}
 
 /// A [`SessionClient`] for one caller, who waits. What he writes happens once, however often it is sent.
 ///
+/// The client sends keep-alives only while one of its methods runs. If none is called for the
+/// session's time to live, the session expires and the next write or watch opens a new one. If the
+/// old session may have held a lock or an ephemeral key (see [`Machine::binds_to_session`]), that
+/// call first fails once with [`Failure::SessionOver`], so that the caller learns of the loss. Call
+/// [`BlockingClient::changed`] to keep a session alive.
+///
 /// ```no_run
 /// use raft_core::{client::{BlockingClient, Wires}, rsm::machines::{Counter, CounterCommand}};
 ///
@@ -107,6 +127,16 @@ pub struct BlockingClient<M: Machine, W> {
     /// Its connections.
     pub wires: W,
     session: SessionClient<M, ()>,
+    nonce: u128,
+    ttl_ns: u64,
+    /// Whether the session may hold something whose loss has not been reported to the caller.
+    may_hold: bool,
+    /// Servers to which even a minimal request could not be sent.
+    unreachable: BTreeSet<NodeId>,
+    /// The latest call that could not be sent to a reachable server.
+    unsendable: Option<CallId>,
+    /// The number of the latest operator request.
+    operation: u64,
     patience_ns: u64,
     seen: LogIndex,
     /// How the newest request ended.
@@ -131,9 +161,51 @@ where
     pub fn new(wires: W, nonce: u128, patience_ns: u64) -> Result<Self, NoPeers> {
         let peers = Peers::new(wires.book().keys().copied(), ELECTION_NS)?;
         let session = SessionClient::new(peers, ANSWER_NS, (nonce, TTL_NS), patience_ns);
-        let (seen, done, fired, ended) = (LogIndex::ZERO, None, false, None);
-        let (asked, said) = (None, None);
-        Ok(Self { wires, session, patience_ns, seen, done, fired, ended, asked, said })
+        Ok(Self {
+            wires,
+            session,
+            nonce,
+            ttl_ns: TTL_NS,
+            may_hold: false,
+            unreachable: BTreeSet::new(),
+            unsendable: None,
+            operation: numbering_base(nonce),
+            patience_ns,
+            seen: LogIndex::ZERO,
+            done: None,
+            fired: false,
+            ended: None,
+            asked: None,
+            said: None,
+        })
+    }
+
+    /// Sets the time to live of the client's sessions, which is 10 seconds by default. Call this
+    /// before the first request.
+    #[must_use]
+    pub fn with_ttl(mut self, ttl_ns: u64) -> Self {
+        self.ttl_ns = ttl_ns;
+        self.replace_session();
+        self
+    }
+
+    fn replace_session(&mut self) {
+        self.nonce = self.nonce.wrapping_add(NONCE_STEP);
+        let (peers, session) = (self.session.peers_mut().clone(), (self.nonce, self.ttl_ns));
+        self.session = SessionClient::new(peers, ANSWER_NS, session, self.patience_ns);
+        self.ended = None;
+    }
+
+    /// Replaces the session if it has ended, for example while the client was idle.
+    fn renew_session(&mut self) -> Result<(), NoAnswer> {
+        self.run(Instant(0), |_| true);
+        if self.ended.is_some() {
+            if core::mem::take(&mut self.may_hold) {
+                return Err(NoAnswer::Failed(Failure::SessionOver));
+            }
+            self.replace_session();
+        }
+        Ok(())
     }
 
     /// Runs a command once.
@@ -141,8 +213,12 @@ where
     /// # Errors
     /// [`NoAnswer`], after the client's patience at the latest.
     pub fn write(&mut self, command: M::Command) -> Result<M::Reply, NoAnswer> {
+        self.renew_session()?;
+        let binds = M::binds_to_session(&command);
         self.session.write((), command, Some(self.deadline()));
-        match self.finish()? {
+        let result = self.finish();
+        self.may_hold |= binds && result.as_ref().err().is_none_or(NoAnswer::is_unknown);
+        match result? {
             Answer::Written(Response::Reply(reply) | Response::Replayed(reply)) => Ok(reply),
             Answer::Written(Response::Refused(refusal)) => Err(NoAnswer::Refused(refusal)),
             Answer::Written(Response::Skipped) => Err(NoAnswer::Skipped),
@@ -165,7 +241,7 @@ where
     /// # Errors
     /// [`NoAnswer`], after the client's patience at the latest.
     pub fn watch(&mut self, query: M::Query) -> Result<M::Answer, NoAnswer> {
-        self.fired = false;
+        self.renew_session()?;
         self.session.watch((), query, self.deadline());
         self.answer()
     }
@@ -218,7 +294,9 @@ where
     /// Asks one server something, as an operator.
     ///
     /// # Errors
-    /// [`NoAnswer::Silent`] after `wait_ns` at the latest, or [`NoAnswer::TurnedDown`].
+    /// [`NoAnswer::TurnedDown`] if the server rejects the request, and [`NoAnswer::Silent`] if it
+    /// does not respond within `wait_ns`. A leadership transfer that was sent and not answered may
+    /// still happen, so it fails with [`Failure::Unknown`].
     pub fn operate(
         &mut self,
         to: NodeId,
@@ -226,12 +304,16 @@ where
         wait_ns: u64,
     ) -> Result<Operated, NoAnswer> {
         let now = self.wires.now();
-        (self.asked, self.said) = (Some((to, now.0)), None);
-        if self.wires.send(to, Frame::Operate(now.0, what)) {
+        self.operation = self.operation.wrapping_add(1);
+        (self.asked, self.said) = (Some((to, self.operation)), None);
+        let is_transfer = matches!(what, Operate::Transfer(_));
+        let was_sent = self.wires.send(to, Frame::Operate(self.operation, what));
+        if was_sent {
             self.run(now.plus(wait_ns), |client| client.asked.is_none());
         }
         match self.said.take() {
             Some(Operated::Refused(why)) => Err(NoAnswer::TurnedDown(why)),
+            None if was_sent && is_transfer => Err(NoAnswer::Failed(Failure::Unknown)),
             said => said.ok_or(NoAnswer::Silent(to)),
         }
     }
@@ -297,11 +379,7 @@ where
 
     fn act(&mut self, action: SessionAction<M, ()>) {
         match action {
-            SessionAction::Send { to, tag, request } => {
-                if !self.wires.send(to, Frame::Ask(tag, Box::new(request))) {
-                    self.session.unreachable(self.wires.now(), tag);
-                }
-            }
+            SessionAction::Send { to, tag, request } => self.send(to, tag, request),
             SessionAction::Done { result, .. } => self.done = Some(result),
             SessionAction::Fired { .. } => self.fired = true,
             SessionAction::Ended(end) => self.ended = Some(end),
@@ -309,12 +387,34 @@ where
         }
     }
 
+    fn send(&mut self, to: NodeId, tag: Tag, request: Request<M::Command, M::Query>) {
+        let frame = Frame::Ask(tag, Box::new(request));
+        if let Err(never) = self.wires.check(&frame) {
+            return self.session.answer(self.wires.now(), tag, Answer::Never(never));
+        }
+        if self.wires.send(to, frame) {
+            self.unreachable.remove(&to);
+            return;
+        }
+        // A transport without `check` reports an oversized frame like an outage. A minimal request
+        // shows which of the two it is.
+        let probe = Frame::Ask(PROBE, Box::new(Request::Members));
+        if self.unreachable.contains(&to) || !self.wires.send(to, probe) {
+            self.unreachable.insert(to);
+            return self.session.unreachable(self.wires.now(), tag);
+        }
+        // The first failure may have been a broken connection, so the request gets a second try.
+        let is_second = self.unsendable.replace(tag.call) == Some(tag.call);
+        let answer = if is_second { Answer::Never(Never::Unwritable) } else { Answer::Busy };
+        self.session.answer(self.wires.now(), tag, answer);
+    }
+
     fn hear(&mut self, from: NodeId, frame: Option<FrameOf<M>>) {
         let now = self.wires.now();
         match frame {
             Some(Frame::Answer(tag, answer)) => self.session.answer(now, tag, *answer),
-            Some(Frame::Operated(number, said)) => {
-                self.said = self.asked.take_if(|asked| asked.1 == number).map(|_| *said);
+            Some(Frame::Operated(number, said)) if self.asked == Some((from, number)) => {
+                (self.asked, self.said) = (None, Some(*said));
             }
             Some(_) => {}
             None => {

@@ -5,18 +5,18 @@ use alloc::{
     vec::Vec,
 };
 
-use super::answer::{Answer, Request};
+use super::answer::{Answer, Never, Request};
 use crate::{
     Change, DeferredRefusal, Instant, LogIndex, Node, NodeId, OperationFailure, Options, Outcome,
     ReadError, ReadFailure, ReadRequest, Role, Term,
     driver::{AnyTicket, Callers, End},
-    rsm::{Event, Format, Machine, ProtocolHalf, Replica, Response, WatchId},
+    rsm::{Event, Format, Machine, ProtocolHalf, Refusal, Replica, Response, WatchId, Write},
 };
 
 type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
 
 /// What somebody waits for.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 enum Wish {
     /// An answer, however long it takes.
     Plain,
@@ -25,6 +25,8 @@ enum Wish {
     /// An answer of the leader by a time of his own choice: if there is none, that says nothing of the
     /// leader.
     Bound,
+    /// The rejection of a session's write, once the log has made it final.
+    Rejection(Never),
 }
 
 impl Wish {
@@ -42,6 +44,8 @@ pub struct Desk<M: Machine, C> {
     callers: Callers<(C, Wish)>,
     /// Of each armed watch: who is to be told, and since which index.
     watchers: BTreeMap<WatchId, (C, LogIndex)>,
+    /// For each watch that has not been cancelled, the number of pending requests to arm it.
+    arming: BTreeMap<WatchId, u32>,
     answers: VecDeque<(C, AnswerOf<M>)>,
 }
 
@@ -49,7 +53,12 @@ impl<M: Format, C: Clone> Desk<M, C> {
     /// Nobody waits yet. Make a new one for each boot of the replica.
     #[must_use]
     pub fn new(options: &Options) -> Self {
-        Self { callers: Callers::new(options), watchers: BTreeMap::new(), answers: VecDeque::new() }
+        Self {
+            callers: Callers::new(options),
+            watchers: BTreeMap::new(),
+            arming: BTreeMap::new(),
+            answers: VecDeque::new(),
+        }
     }
 
     /// Passes a request on. The caller is answered once, perhaps at once.
@@ -83,7 +92,7 @@ impl<M: Format, C: Clone> Desk<M, C> {
         let result = match request {
             Request::Write(write) => match replica.write(now, &write) {
                 Ok(ticket) => Ok((AnyTicket::from(ticket), Wish::Plain)),
-                Err(error) => Err(Answer::of_write_error(error, term)),
+                Err(error) => reject(now, replica, &write, Answer::of_write_error(error, term)),
             },
             // It could wait for ever, and the client would take the leader for silent.
             Request::Read(how, _)
@@ -96,11 +105,20 @@ impl<M: Format, C: Clone> Desk<M, C> {
                 Err(error) => cannot_read(replica, error),
             },
             Request::Watch(watch, query) => match replica.watch_again(now, watch, query) {
-                Ok(ticket) => Ok((ticket.into(), Wish::Watch(watch))),
+                Ok(ticket) => {
+                    let pending = self.arming.entry(watch).or_default();
+                    *pending = pending.saturating_add(1);
+                    Ok((ticket.into(), Wish::Watch(watch)))
+                }
                 Err(error) => cannot_read(replica, error),
             },
             Request::Unwatch(watch) => {
-                Err(Answer::Unwatched { was_armed: self.unwatch(replica, watch) })
+                let was_armed = self.unwatch(replica, watch);
+                if was_armed || leads(replica.node()) {
+                    Err(Answer::Unwatched { was_armed })
+                } else {
+                    Err(not_leader(replica.node()))
+                }
             }
             Request::Change(change) => match replica.change(now, *change) {
                 Ok(Change::Begun(ticket)) => Ok((ticket.into(), Wish::Plain)),
@@ -117,7 +135,10 @@ impl<M: Format, C: Clone> Desk<M, C> {
         let answer = match result {
             Ok((ticket, wish)) => match self.callers.wait(ticket, (caller, wish)) {
                 Ok(()) => return,
-                Err(away) => (away.caller.0, Answer::Unknown),
+                Err(away) => {
+                    self.end_arming(&away.caller.1);
+                    (away.caller.0, Answer::Unknown)
+                }
             },
             Err(answer) => (caller, answer),
         };
@@ -125,8 +146,21 @@ impl<M: Format, C: Clone> Desk<M, C> {
     }
 
     fn unwatch(&mut self, replica: &mut ProtocolHalf<M>, watch: WatchId) -> bool {
-        replica.cancel_watch(watch);
-        self.watchers.remove(&watch).is_some()
+        let was_armed = self.watchers.remove(&watch).is_some();
+        if self.arming.remove(&watch).is_some() || was_armed {
+            replica.cancel_watch(watch);
+        }
+        was_armed
+    }
+
+    /// Records that a request has ended. Returns its watch, unless that was cancelled meanwhile.
+    fn end_arming(&mut self, wish: &Wish) -> Option<WatchId> {
+        let Wish::Watch(watch) = wish else { return None };
+        let pending = self.arming.remove(watch)?;
+        if pending > 1 {
+            self.arming.insert(*watch, pending.saturating_sub(1));
+        }
+        Some(*watch)
     }
 
     /// Those that are not armed since their answer without a gap.
@@ -143,14 +177,23 @@ impl<M: Format, C: Clone> Desk<M, C> {
     pub fn pass(&mut self, event: Event<M>) -> Option<Event<M>> {
         match event {
             Event::Written { ticket, index, response } => match self.callers.take(ticket) {
-                Some((caller, _)) => self.answers.push_back((caller, Answer::Written(response))),
+                Some((caller, wish)) => {
+                    let answer = match (wish, response) {
+                        (
+                            Wish::Rejection(never),
+                            Response::Refused(Refusal::NeedsVersion { .. }),
+                        ) => Answer::Never(never),
+                        (_, response) => Answer::Written(response),
+                    };
+                    self.answers.push_back((caller, answer));
+                }
                 None => return Some(Event::Written { ticket, index, response }),
             },
             Event::Answered { ticket, index, level, staleness_ns, answer } => {
                 let Some((caller, wish)) = self.callers.take(ticket) else {
                     return Some(Event::Answered { ticket, index, level, staleness_ns, answer });
                 };
-                if let Wish::Watch(watch) = wish {
+                if let Some(watch) = self.end_arming(&wish) {
                     // Asked again while it is armed, it goes on without a gap.
                     let since = self.watchers.get(&watch).map_or(index, |(_, since)| *since);
                     self.watchers.insert(watch, (caller.clone(), since));
@@ -158,7 +201,10 @@ impl<M: Format, C: Clone> Desk<M, C> {
                 self.answers.push_back((caller, Answer::Read { answer, index }));
             }
             Event::NotArmed { ticket, why } => match self.callers.take(ticket) {
-                Some((caller, _)) => self.answers.push_back((caller, Answer::NotArmed(why))),
+                Some((caller, wish)) => {
+                    self.end_arming(&wish);
+                    self.answers.push_back((caller, Answer::NotArmed(why)));
+                }
                 None => return Some(Event::NotArmed { ticket, why }),
             },
             Event::Fired { watch, fired } => match self.watchers.remove(&watch) {
@@ -167,7 +213,8 @@ impl<M: Format, C: Clone> Desk<M, C> {
             },
             Event::Output(output) => {
                 for ((caller, wish), end) in self.callers.ended(&output) {
-                    self.answers.push_back((caller, answer(end, wish)));
+                    self.end_arming(&wish);
+                    self.answers.push_back((caller, answer(end, &wish)));
                 }
                 return Some(Event::Output(output));
             }
@@ -184,8 +231,29 @@ impl<M: Format, C: Clone> Desk<M, C> {
     /// Everybody who still waits when a replica ends without having halted.
     pub fn end(&mut self) {
         for ((caller, wish), end) in self.callers.end_all() {
-            self.answers.push_back((caller, answer(end, wish)));
+            self.answers.push_back((caller, answer(end, &wish)));
         }
+    }
+}
+
+/// Handles a write that the replica did not accept, for which `answer` gives the reason.
+///
+/// A duplicate of a session's write may be accepted at another time, for example after the version
+/// is raised. So before such a write is rejected for good, a tombstone occupies its serial.
+fn reject<M: Format>(
+    now: Instant,
+    replica: &mut ProtocolHalf<M>,
+    write: &Write<M::Command>,
+    answer: AnswerOf<M>,
+) -> Result<(AnyTicket, Wish), AnswerOf<M>> {
+    match (write, answer) {
+        (Write::InSession { session, serial, acknowledged, .. }, Answer::Never(never)) => {
+            match replica.write_tombstone(now, *session, (*serial, *acknowledged)) {
+                Ok(ticket) => Ok((ticket.into(), Wish::Rejection(never))),
+                Err(error) => Err(Answer::of_write_error(error, replica.node().term())),
+            }
+        }
+        (_, answer) => Err(answer),
     }
 }
 
@@ -205,9 +273,11 @@ fn members(node: &Node) -> Vec<NodeId> {
 }
 
 /// How a request ended that never reached the machine here.
-fn answer<R, A>(end: End, wish: Wish) -> Answer<R, A> {
+fn answer<R, A>(end: End, wish: &Wish) -> Answer<R, A> {
     match end {
-        End::Unreadable(ReadFailure::DeadlinePassed) if wish == Wish::Bound => Answer::Busy,
+        End::Unreadable(ReadFailure::DeadlinePassed) if *wish == Wish::Bound => Answer::Busy,
+        // The query is at fault, so the client must keep sending its other requests here.
+        End::Unreadable(ReadFailure::Panicked) => Answer::Busy,
         End::Unreadable(ReadFailure::Halted) => Answer::OutOfService,
         End::Done(index) => Answer::Changed { index, already: false },
         End::Failed(OperationFailure::Superseded) => Answer::NotLeader(None),

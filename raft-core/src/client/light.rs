@@ -5,7 +5,7 @@
 //! after that its end is unknown, and the caller is told so.
 
 use alloc::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     vec::Vec,
 };
 use core::fmt;
@@ -14,10 +14,12 @@ use super::{
     answer::{Answer, Never, Request},
     peers::{Peers, Target, Trouble},
 };
-use crate::{Instant, NodeId, rsm::Machine};
+use crate::{Instant, NodeId, base::rng::mix, rsm::Machine};
 
-/// Most requests that one client has open; each poll looks at all of them.
+/// The maximum number of pending requests of one client.
 pub(super) const CALLS_MAX: usize = 1_024;
+/// On a slow link, the response timeout grows to at most this multiple of the configured one.
+const TIMEOUT_FACTOR_MAX: u64 = 8;
 
 type RequestOf<M> = Request<<M as Machine>::Command, <M as Machine>::Query>;
 type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
@@ -33,7 +35,7 @@ pub struct CallId(pub u64);
 pub struct Tag {
     /// The request.
     pub call: CallId,
-    /// Counts its sendings.
+    /// Increases by one each time the request is sent. The first value is unspecified.
     pub attempt: u32,
 }
 
@@ -107,7 +109,14 @@ struct Call<M: Machine> {
     request: RequestOf<M>,
     repeat: Repeat,
     deadline: Option<Instant>,
-    attempt: u32,
+    /// Whether the call keeps retrying until its deadline even if all servers have failed.
+    outlasts_outage: bool,
+    /// An upper bound on the response timeout, for requests that are urgent.
+    timeout_max_ns: u64,
+    /// The [`Tag::attempt`] of the first and of the latest attempt, once the request has been sent.
+    attempts: Option<(u32, u32)>,
+    /// The number of attempts that the transport did not report as unsendable.
+    transmissions: u32,
     /// When it left for the first time, and when for the last.
     left: (Instant, Instant),
     /// To whom it is on its way, and until when an answer is waited for.
@@ -116,6 +125,32 @@ struct Call<M: Machine> {
     not_before: Instant,
     /// An earlier attempt may have had an effect.
     repeated: bool,
+    /// The time under which the call is listed in [`LightSession::timers`].
+    timer: Instant,
+}
+
+impl<M: Machine> Call<M> {
+    /// When the call next needs attention: to be sent, retried or timed out.
+    fn due(&self) -> Instant {
+        let next = self.sent.map_or(self.not_before, |(_, until)| until);
+        self.deadline.map_or(next, |deadline| deadline.min(next))
+    }
+
+    fn is_latest(&self, tag: Tag) -> bool {
+        self.attempts.is_some_and(|(_, latest)| latest == tag.attempt)
+    }
+
+    /// Whether the request may take effect although it ends without a response.
+    ///
+    /// The network may duplicate a membership change, so a server that rejected one copy may still
+    /// accept another.
+    fn may_take_effect(&self) -> bool {
+        match self.request {
+            Request::Change(_) => self.transmissions > 0,
+            Request::Write(_) => self.repeated || self.sent.is_some(),
+            _ => false,
+        }
+    }
 }
 
 /// A client without a session: finds the leader and asks it. It has no clock and no socket.
@@ -126,7 +161,13 @@ pub struct LightSession<M: Machine> {
     /// How long a server that is busy is left alone.
     pause_ns: u64,
     calls: BTreeMap<CallId, Call<M>>,
+    /// Every call, ordered by [`Call::due`].
+    timers: BTreeSet<(Instant, CallId)>,
     next: u64,
+    /// Whether call ids start at a value that is derived from a nonce.
+    has_nonce: bool,
+    /// An estimate of the response time. Only a response that arrives after a retry raises it.
+    latency_ns: u64,
     /// Who gave the newest answer, if it ended a request and it is known who that was.
     answered_by: Option<NodeId>,
     /// When the request left that the newest answer ended.
@@ -139,7 +180,10 @@ where
     M::Command: Clone,
     M::Query: Clone,
 {
-    /// A client of these servers, that waits for one answer no longer than `answer_ns`.
+    /// Creates a client of the servers in `peers`.
+    ///
+    /// The client retries a request after `answer_ns` without a response. If responses arrive
+    /// later than that, it extends the timeout to at most `8 * answer_ns`.
     #[must_use]
     pub const fn new(peers: Peers, answer_ns: u64) -> Self {
         Self {
@@ -147,11 +191,29 @@ where
             answer_ns,
             pause_ns: answer_ns / 16,
             calls: BTreeMap::new(),
+            timers: BTreeSet::new(),
             next: 0,
+            has_nonce: false,
+            latency_ns: 0,
             answered_by: None,
             answered_since: Instant(0),
             actions: VecDeque::new(),
         }
+    }
+
+    /// Derives the client's tags from the random number `nonce`. Call this before the first request.
+    ///
+    /// A client must not mistake a late response to another client for its own. Without a nonce,
+    /// tags are derived from the time of sending, which only distinguishes clients that use the
+    /// same clock one after the other. Pass a nonce if clients share a connection in any other way.
+    #[must_use]
+    pub const fn with_nonce(mut self, nonce: u128) -> Self {
+        #[expect(clippy::cast_possible_truncation, reason = "both halves are used")]
+        let hash = mix((nonce >> 64) as u64, nonce as u64);
+        // The top bit stays clear, so that the counter cannot overflow.
+        self.next = hash >> 1;
+        self.has_nonce = true;
+        self
     }
 
     /// Begins a request. It has until `deadline` over all attempts; without one it ends only with an
@@ -163,7 +225,7 @@ where
         deadline: Option<Instant>,
     ) -> CallId {
         let full = !self.has_room();
-        let id = self.ask_for_session(request, repeat, deadline);
+        let id = self.start(request, repeat, deadline);
         if full {
             self.end(id, Err(Failure::QueueFull));
         }
@@ -171,12 +233,30 @@ where
     }
 
     /// The same for what a session needs for itself, which is never much: there is always room for it.
+    /// The request is retried until `deadline`, at intervals of at most `timeout_max_ns`.
     pub(super) fn ask_for_session(
         &mut self,
-        request: Request<M::Command, M::Query>,
-        repeat: Repeat,
+        request: RequestOf<M>,
         deadline: Option<Instant>,
+        timeout_max_ns: u64,
     ) -> CallId {
+        let id = self.start(request, Repeat::Safe, deadline);
+        if let Some(call) = self.calls.get_mut(&id) {
+            (call.outlasts_outage, call.timeout_max_ns) = (true, timeout_max_ns);
+        }
+        id
+    }
+
+    fn start(
+        &mut self,
+        mut request: RequestOf<M>,
+        repeat: Repeat,
+        mut deadline: Option<Instant>,
+    ) -> CallId {
+        // A read's deadline is an instant of this client's clock, which means nothing to a server.
+        if let Request::Read(how, _) = &mut request {
+            deadline = deadline.into_iter().chain(how.deadline.take()).min();
+        }
         self.next = self.next.saturating_add(1);
         let id = CallId(self.next);
         let repeat = if request.is_read() { Repeat::Safe } else { repeat };
@@ -184,12 +264,17 @@ where
             request,
             repeat,
             deadline,
-            attempt: 0,
+            outlasts_outage: deadline.is_none(),
+            timeout_max_ns: u64::MAX,
+            attempts: None,
+            transmissions: 0,
             left: Default::default(),
             sent: None,
             not_before: Instant::default(),
             repeated: false,
+            timer: Instant::default(),
         };
+        self.timers.insert((call.timer, id));
         self.calls.insert(id, call);
         id
     }
@@ -201,19 +286,24 @@ where
 
     /// Gives a request up. Whether it may have had an effect; `None` if it has ended.
     pub fn cancel(&mut self, call: CallId) -> Option<bool> {
-        self.calls.remove(&call).map(|call| call.repeated || call.sent.is_some())
+        self.remove(call).map(|call| call.repeated || call.sent.is_some() || call.may_take_effect())
     }
 
     /// Takes a request out that is to be asked in another form later.
     pub(super) fn take_back(&mut self, call: CallId) -> Option<RequestOf<M>> {
-        self.calls.remove(&call).map(|call| call.request)
+        self.remove(call).map(|call| call.request)
     }
 
     /// A server has answered.
     pub fn answer(&mut self, now: Instant, tag: Tag, answer: AnswerOf<M>) {
         self.answered_by = None;
         let Some(call) = self.calls.get_mut(&tag.call) else { return };
-        let from = call.sent.filter(|_| call.attempt == tag.attempt).map(|(to, _)| to);
+        let is_own = |(first, latest): (u32, u32)| (first..=latest).contains(&tag.attempt);
+        if !call.attempts.is_some_and(is_own) {
+            return; // a response to an earlier client that used the same call id
+        }
+        let is_latest = call.is_latest(tag);
+        let from = call.sent.filter(|_| is_latest).map(|(to, _)| to);
         if answer.is_final() {
             // Good from any attempt: it was asked after the request began.
             if let Some(from) = from {
@@ -222,7 +312,13 @@ where
             }
             // Of an attempt in between nobody remembers when it was: that is as good as the first.
             let (first, last) = call.left;
-            self.answered_since = if call.attempt == tag.attempt { last } else { first };
+            self.answered_since = if is_latest { last } else { first };
+            let latency_ns = now.since(self.answered_since);
+            self.latency_ns = if from.is_none() {
+                latency_ns
+            } else {
+                self.latency_ns.min(self.latency_ns.midpoint(latency_ns))
+            };
             return self.end(tag.call, Ok(answer));
         }
         let Some(from) = from else { return };
@@ -247,17 +343,23 @@ where
             }
             answer => {
                 call.not_before = now.plus(self.pause_ns.max(1));
+                // The change that keeps the leader busy may be a duplicate of this one.
+                call.repeated |= matches!(call.request, Request::Change(_));
                 if matches!(answer, Answer::Unknown) {
                     self.no_answer(tag.call);
                 }
             }
         }
+        self.reschedule(tag.call);
     }
 
     /// Nothing could be sent.
     pub fn unreachable(&mut self, now: Instant, tag: Tag) {
         if let Some(to) = self.take_sent(tag) {
             self.peers.failure(now, to, Trouble::Unreachable);
+            if let Some(call) = self.calls.get_mut(&tag.call) {
+                call.transmissions = call.transmissions.saturating_sub(1);
+            }
         }
     }
 
@@ -273,15 +375,16 @@ where
     pub fn hung_up(&mut self, now: Instant, from: NodeId) {
         let sent_there = |call: &Call<M>| call.sent.is_some_and(|(to, _)| to == from);
         let lost = self.calls.iter().filter(|(_, call)| sent_there(call));
-        let lost: Vec<Tag> =
-            lost.map(|(id, call)| Tag { call: *id, attempt: call.attempt }).collect();
+        let lost: Vec<Tag> = lost
+            .filter_map(|(id, call)| Some(Tag { call: *id, attempt: call.attempts?.1 }))
+            .collect();
         lost.into_iter().for_each(|tag| self.lost(now, tag));
     }
 
     /// The next thing to do. Call it until there is none: after each call of another function, and at
     /// [`LightSession::deadline`].
     pub fn poll(&mut self, now: Instant) -> Option<Action<M>> {
-        if self.actions.is_empty() && self.deadline().is_some_and(|at| at <= now) {
+        if self.actions.is_empty() {
             self.advance(now);
         }
         self.actions.pop_front()
@@ -290,16 +393,12 @@ where
     /// When to poll again if nothing happens before.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
-        let due = |call: &Call<M>| {
-            let next = call.sent.map_or(call.not_before, |(_, until)| until);
-            call.deadline.map_or(next, |deadline| deadline.min(next))
-        };
-        self.calls.values().map(due).min()
+        self.timers.first().map(|(at, _)| *at)
     }
 
-    /// Whether a request was ever sent, or has ended.
+    /// Whether a request may have reached a server, or has ended.
     pub(super) fn was_sent(&self, call: CallId) -> bool {
-        self.calls.get(&call).is_none_or(|call| call.attempt > 0)
+        self.calls.get(&call).is_none_or(|call| call.transmissions > 0)
     }
 
     /// Who gave the newest answer, if it ended a request and it is known who that was.
@@ -335,8 +434,25 @@ where
     }
 
     fn take_sent(&mut self, tag: Tag) -> Option<NodeId> {
-        let call = self.calls.get_mut(&tag.call).filter(|call| call.attempt == tag.attempt)?;
-        call.sent.take().map(|(to, _)| to)
+        let call = self.calls.get_mut(&tag.call).filter(|call| call.is_latest(tag))?;
+        let (to, _) = call.sent.take()?;
+        self.reschedule(tag.call);
+        Some(to)
+    }
+
+    /// Updates the call's timer. Call this after every change to a field that [`Call::due`] reads.
+    fn reschedule(&mut self, id: CallId) {
+        if let Some(call) = self.calls.get_mut(&id) {
+            self.timers.remove(&(call.timer, id));
+            call.timer = call.due();
+            self.timers.insert((call.timer, id));
+        }
+    }
+
+    fn remove(&mut self, id: CallId) -> Option<Call<M>> {
+        let call = self.calls.remove(&id)?;
+        self.timers.remove(&(call.timer, id));
+        Some(call)
     }
 
     /// It is not known what became of the last attempt.
@@ -352,11 +468,13 @@ where
     fn ask_the_new_leader(&mut self) {
         for call in self.calls.values_mut().filter(|call| call.repeat == Repeat::Safe) {
             call.repeated |= call.sent.take().is_some();
+            call.timer = call.due();
         }
+        self.timers = self.calls.iter().map(|(id, call)| (call.timer, *id)).collect();
     }
 
     fn end(&mut self, id: CallId, result: Result<AnswerOf<M>, Failure>) {
-        if let Some(call) = self.calls.remove(&id) {
+        if let Some(call) = self.remove(id) {
             let repeated = call.repeated;
             self.actions.push_back(Action::Done { call: id, result, repeated });
         }
@@ -364,23 +482,26 @@ where
 
     /// Does what is due.
     fn advance(&mut self, now: Instant) {
-        let due: Vec<CallId> = self.calls.keys().copied().collect();
+        let due = self.timers.iter().take_while(|(at, _)| *at <= now);
+        let mut due: Vec<CallId> = due.map(|(_, id)| *id).collect();
+        due.sort_unstable(); // oldest request first
         for id in due {
             self.give_up_waiting(now, id);
             self.send(now, id);
+            self.reschedule(id);
         }
     }
 
     fn give_up_waiting(&mut self, now: Instant, id: CallId) {
         let Some(call) = self.calls.get_mut(&id) else { return };
         if call.deadline.is_some_and(|at| at <= now) {
-            let reads = call.request.is_read();
-            let sure = reads || !call.repeated && call.sent.is_none();
-            self.end(id, Err(if sure { Failure::TimedOut } else { Failure::Unknown }));
+            let unknown = call.may_take_effect();
+            self.end(id, Err(if unknown { Failure::Unknown } else { Failure::TimedOut }));
         } else if let Some((to, until)) = call.sent
             && until <= now
         {
-            call.sent = None;
+            // The server may only be slow, and its response is still welcome.
+            (call.sent, call.outlasts_outage) = (None, true);
             self.peers.failure(now, to, Trouble::Silent);
             self.no_answer(id);
         }
@@ -393,23 +514,42 @@ where
         }
         match self.peers.target(now) {
             Target::Use(to) => {
-                call.left = (if call.attempt == 0 { now } else { call.left.0 }, now);
-                call.attempt = call.attempt.saturating_add(1);
-                call.sent = Some((to, now.plus(self.answer_ns.max(1))));
-                let tag = Tag { call: id, attempt: call.attempt };
+                let (first, attempt) = match call.attempts {
+                    Some((first, latest)) => (first, latest.saturating_add(1)),
+                    None => {
+                        call.left.0 = now;
+                        let first = if self.has_nonce { 1 } else { first_attempt_at(now) };
+                        (first, first)
+                    }
+                };
+                (call.attempts, call.left.1) = (Some((first, attempt)), now);
+                call.transmissions = call.transmissions.saturating_add(1);
+                let longest_ns = self.answer_ns.saturating_mul(TIMEOUT_FACTOR_MAX);
+                let timeout_ns =
+                    self.latency_ns.saturating_mul(2).clamp(self.answer_ns, longest_ns);
+                call.sent = Some((to, now.plus(timeout_ns.min(call.timeout_max_ns).max(1))));
+                let tag = Tag { call: id, attempt };
                 let request = call.request.clone();
                 self.actions.push_back(Action::Send { to, tag, request });
             }
             Target::Wait(until) => call.not_before = until,
             // Whoever has all the time waits for one of them.
-            Target::AllFailed if call.deadline.is_none() => {
+            Target::AllFailed if call.outlasts_outage => {
                 call.not_before = self.peers.next_usable();
             }
             Target::AllFailed => {
                 let failure = Failure::AllFailed(self.peers.troubles(now));
-                let unknown = call.repeated && !call.request.is_read();
+                let unknown = call.may_take_effect();
                 self.end(id, Err(if unknown { Failure::Unknown } else { failure }));
             }
         }
     }
+}
+
+/// The attempt number of a request that a client without a nonce first sends at `now`.
+///
+/// It counts microseconds, so a later client with the same clock uses other numbers. The top bit
+/// stays clear to leave room for retries.
+fn first_attempt_at(now: Instant) -> u32 {
+    u32::try_from((now.0 / 1_000) & 0x7fff_ffff).unwrap_or_default().saturating_add(1)
 }

@@ -23,6 +23,7 @@ pub mod protocol;
 mod session;
 mod session_action;
 mod watching;
+mod writes;
 
 pub use answer::{Answer, Never, Request};
 pub use blocking::{BlockingClient, NoAnswer, Wires};

@@ -133,13 +133,11 @@ impl Peers {
         if let Some(peer) = self.ring.get_mut(at) {
             (peer.failed_until, peer.not_leader_until) = (None, Some(until));
         }
-        let Some((leader, term)) =
-            leader.filter(|(leader, term)| *leader != id && *term >= self.term)
-        else {
-            return;
-        };
+        let Some((leader, term)) = leader.filter(|(leader, _)| *leader != id) else { return };
+        // Even an old hint adds the server to the ring, because terms start again from 1 when the
+        // cluster is bootstrapped again.
         let at = self.find(leader);
-        let Some(peer) = self.ring.get_mut(at) else { return };
+        let Some(peer) = self.ring.get_mut(at).filter(|_| term >= self.term) else { return };
         // A newer term is news of it: what it said before does not count.
         if term > self.term {
             peer.not_leader_until = None;

@@ -177,23 +177,50 @@ mod bytes_of_frames {
     use serde::{Serialize, de::DeserializeOwned};
 
     use super::{super::answer::Never, Answer, Bytes, Frame, Garbage};
+    use crate::rsm::{Fired, Response, nesting};
 
     /// Kind and length.
     const HEADER_BYTES: usize = 5;
     const HELLO: u8 = 0;
+    /// The nesting limit of a frame: that of a command, plus the enums that enclose the command.
+    const DEPTH_MAX: u32 = nesting::COMMAND_DEPTH_MAX + 8;
 
     impl<C: Serialize, Q: Serialize, R: Serialize, A: Serialize> Frame<C, Q, R, A> {
-        /// The frame's bytes. An answer that is longer than this becomes one that says so.
+        /// Encodes the frame with a body of at most `bytes_max` bytes.
+        ///
+        /// A response that does not fit or cannot be serialized is replaced by a short one. For a
+        /// write that is [`Response::ReplyLost`], because the write has been applied.
         ///
         /// # Errors
         /// [`Garbage::Meaningless`] if a type of the machine's cannot be written, and
         /// [`Garbage::TooLong`].
         pub fn encode(&self, bytes_max: usize) -> Result<Vec<u8>, Garbage> {
+            self.encode_exactly(bytes_max).or_else(|error| {
+                let Self::Answer(tag, answer) = self else { return Err(error) };
+                let short = match (&**answer, error) {
+                    (Answer::Written(Response::Reply(_) | Response::Replayed(_)), _) => {
+                        Answer::Written(Response::ReplyLost { digest: 0 })
+                    }
+                    (Answer::Fired(Fired::Changed { index, .. }), _) => {
+                        Answer::Fired(Fired::Changed { index: *index, key: None })
+                    }
+                    (Answer::Read { .. }, Garbage::Meaningless) => Answer::Never(Never::Unwritable),
+                    (Answer::Read { .. } | Answer::WatchesOver(_) | Answer::Members(_), _) => {
+                        Answer::Never(Never::TooLarge { max: bytes_max as u64 })
+                    }
+                    _ => return Err(error),
+                };
+                Self::Answer(*tag, short.into()).encode_exactly(bytes_max)
+            })
+        }
+
+        fn encode_exactly(&self, bytes_max: usize) -> Result<Vec<u8>, Garbage> {
             let (kind, body) = match self {
                 Self::Raft(bytes) => (2, bytes.clone()),
                 Self::Chunk(bytes) => (3, bytes.clone()),
                 other => {
-                    let bytes = postcard::to_allocvec(other).map_err(|_| Garbage::Meaningless)?;
+                    let bytes = nesting::to_extend(other, Vec::new(), DEPTH_MAX);
+                    let bytes = bytes.map_err(|_| Garbage::Meaningless)?;
                     let kind = *bytes.first().ok_or(Garbage::Meaningless)?;
                     (kind, Bytes::from(bytes).slice(1..))
                 }
@@ -202,13 +229,7 @@ mod bytes_of_frames {
                 Ok(length) if body.len() <= bytes_max => {
                     Ok([&[kind][..], &length.to_le_bytes(), &body].concat())
                 }
-                _ => match self {
-                    Self::Answer(tag, answer) if !matches!(**answer, Answer::Never(_)) => {
-                        let never = Never::TooLarge { max: bytes_max as u64 };
-                        Self::Answer(*tag, Answer::Never(never).into()).encode(bytes_max)
-                    }
-                    _ => Err(Garbage::TooLong(body.len())),
-                },
+                _ => Err(Garbage::TooLong(body.len())),
             }
         }
     }
@@ -238,7 +259,8 @@ mod bytes_of_frames {
             }
             let mut frame = stream.split_to(end).split_off(HEADER_BYTES - 1);
             Ok(Some(match kind {
-                2 => Self::Raft(frame.freeze().slice(1..)),
+                // A slice would keep the stream's whole buffer alive while an entry is in the log.
+                2 => Self::Raft(Bytes::copy_from_slice(frame.get(1..).unwrap_or_default())),
                 3 => Self::Chunk(frame.freeze().slice(1..)),
                 _ => {
                     // Together again with its kind it is what `encode` began with.
@@ -246,7 +268,7 @@ mod bytes_of_frames {
                     if kind == HELLO {
                         frame.extend_from_slice(&[0, 0]); // what older releases do not say
                     }
-                    postcard::from_bytes(&frame).map_err(|_| Garbage::Meaningless)?
+                    nesting::take_from_bytes(&frame, DEPTH_MAX).map_err(|_| Garbage::Meaningless)?.0
                 }
             }))
         }

@@ -11,7 +11,7 @@
 
 use alloc::{
     boxed::Box,
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     vec::Vec,
 };
 
@@ -21,13 +21,19 @@ use super::{
     peers::Peers,
     session_action::{SessionAction, SessionEnd},
     watching::Watching,
+    writes::{Abandoned, Writes},
 };
 use crate::{
     ConfigChange, Instant, NodeId, ReadRequest,
-    rsm::{Ended, Fired, Machine, Refusal, Response, SessionId, WatchId, Write},
+    rsm::{Ended, Fired, Machine, Refusal, Response, SessionId, WatchId, Write, numbering_base},
 };
 
 type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
+
+/// The maximum number of pending `Unwatch` requests, which leaves room for the callers' requests.
+const UNWATCH_CALLS_MAX: usize = 64;
+/// The maximum number of queued cancellations. A server holds no more watches than this.
+const CANCELLED_MAX: usize = 65_536;
 
 /// What is asked on behalf of the session itself, or of a caller.
 enum Errand<K> {
@@ -37,19 +43,8 @@ enum Errand<K> {
     CheckWatches,
     Write(u64),
     Read(Option<K>),
-    Watch(Option<K>),
-}
-
-/// A command that has a serial, until its reply is known.
-struct Numbered<K> {
-    caller: Option<K>,
-    deadline: Option<Instant>,
-}
-
-struct Waiting<M: Machine, K> {
-    caller: K,
-    deadline: Option<Instant>,
-    command: M::Command,
+    Watch(u64, Option<K>),
+    Unwatch,
 }
 
 /// A watch that waits for the session.
@@ -68,7 +63,7 @@ enum State {
     /// Until then.
     Opening(Instant),
     Live(SessionId),
-    Closing,
+    Closing(SessionId),
     Ended(Ended),
 }
 
@@ -78,24 +73,24 @@ pub struct SessionClient<M: Machine, K> {
     light: LightSession<M>,
     state: State,
     ttl_ns: u64,
-    window: u64,
-    /// The highest serial given.
-    serial: u64,
-    /// The replies to this serial and to all below are known; above it, to these.
-    acknowledged: u64,
-    known: BTreeSet<u64>,
     errands: BTreeMap<CallId, Errand<K>>,
-    numbered: BTreeMap<u64, Numbered<K>>,
-    /// Commands whose serials are beyond a window that became narrower.
-    held: BTreeMap<u64, M::Command>,
-    waiting: VecDeque<Waiting<M, K>>,
+    /// The pending keep-alive or close request. In an outage one is enough.
+    lifecycle_call: Option<CallId>,
+    /// Whether a `CheckWatches` request is pending.
+    is_checking: bool,
+    /// Whether a connection broke since the cluster last confirmed the session.
+    was_disconnected: bool,
+    writes: Writes<M::Command, K>,
+    /// Watches that the leader may still hold although they have ended here.
+    cancelled: VecDeque<u64>,
+    unwatch_calls: usize,
     unasked: Vec<Unasked<M, K>>,
     watching: Watching<K>,
     /// When it was last asked what is armed still.
     checked: Instant,
-    /// When the newest request left that tells the group of the session.
-    told: Instant,
-    /// The same, of those that were answered.
+    /// When the latest keep-alive was due.
+    kept_alive: Instant,
+    /// When the client sent the newest request that is known to have renewed the session.
     heard: Instant,
     actions: VecDeque<SessionAction<M, K>>,
 }
@@ -129,40 +124,41 @@ where
         open_ns: u64,
     ) -> Self {
         Self {
-            light: LightSession::new(peers, answer_ns),
+            light: LightSession::new(peers, answer_ns).with_nonce(nonce),
             state: State::Idle(nonce, open_ns),
             ttl_ns,
-            window: 0,
-            serial: 0,
-            acknowledged: 0,
-            known: BTreeSet::new(),
             errands: BTreeMap::new(),
-            numbered: BTreeMap::new(),
-            held: BTreeMap::new(),
-            waiting: VecDeque::new(),
+            lifecycle_call: None,
+            is_checking: false,
+            was_disconnected: false,
+            writes: Writes::new(numbering_base(nonce)),
+            cancelled: VecDeque::new(),
+            unwatch_calls: 0,
             unasked: Vec::new(),
-            watching: Watching::new(),
+            watching: Watching::new(numbering_base(nonce)),
             checked: Instant(0),
-            told: Instant(0),
+            kept_alive: Instant(0),
             heard: Instant(0),
             actions: VecDeque::new(),
         }
     }
 
     fn begin(&mut self, nonce: u128, (now, until): (Instant, Instant)) {
-        (self.state, self.told) = (State::Opening(until), now);
-        self.run(Errand::Open, Write::Open { nonce, ttl_ns: self.ttl_ns });
+        (self.state, self.kept_alive) = (State::Opening(until), now);
+        let open = Request::Write(Write::Open { nonce, ttl_ns: self.ttl_ns });
+        // The request outlives `until`, so that a session that opens too late can be closed.
+        self.ask_for_session(Errand::Open, open, Some(until.plus(self.ttl_ns)));
     }
 
     /// Runs a command once. The caller is told by the deadline at the latest; the command may still
     /// run after that.
     pub fn write(&mut self, caller: K, command: M::Command, deadline: Option<Instant>) {
-        if matches!(self.state, State::Closing | State::Ended(_)) {
+        if matches!(self.state, State::Closing(_) | State::Ended(_)) {
             self.tell(caller, Err(Failure::SessionOver));
-        } else if self.waiting.len() >= CALLS_MAX {
+        } else if self.writes.queued() >= CALLS_MAX {
             self.tell(caller, Err(Failure::QueueFull));
         } else {
-            self.waiting.push_back(Waiting { caller, deadline, command });
+            self.writes.push(caller, command, deadline);
         }
     }
 
@@ -200,7 +196,7 @@ where
                 self.tell(unasked.caller, Err(Failure::QueueFull));
             }
             State::Idle(..) | State::Opening(_) => self.unasked.push(unasked),
-            State::Closing | State::Ended(_) => {
+            State::Closing(_) | State::Ended(_) => {
                 self.tell(unasked.caller, Err(Failure::SessionOver))
             }
         }
@@ -211,29 +207,44 @@ where
         let Unasked { number, caller, owner, deadline, query } = unasked;
         let request = Request::Watch(WatchId { session, number }, query);
         let call = self.light.ask(request, Repeat::Safe, Some(deadline));
-        self.errands.insert(call, Errand::Watch(Some(caller)));
+        self.errands.insert(call, Errand::Watch(number, Some(caller)));
         self.watching.asked(number, owner, call);
     }
 
     /// Takes a watch back: after this it does not fire.
-    pub fn unwatch(&mut self, now: Instant, number: u64) {
+    pub fn unwatch(&mut self, _now: Instant, number: u64) {
         if let Some(at) = self.unasked.iter().position(|unasked| unasked.number == number) {
             // The question is still to be answered.
             let Unasked { caller, deadline, query, .. } = self.unasked.remove(at);
             return self.read(caller, ReadRequest::default(), query, deadline);
         }
-        self.take_back(now, number);
+        self.take_back(number);
     }
 
-    fn take_back(&mut self, now: Instant, number: u64) {
+    fn take_back(&mut self, number: u64) {
+        // An `Unwatch` could overtake the request that registers the watch, so a watch that is not
+        // armed yet is cancelled when that request ends.
+        if self.watching.is_armed(number) {
+            self.cancel_at_leader(number);
+        }
         // Also while the session closes: its end would fire what is left.
-        if self.watching.remove(number)
-            && let State::Live(session) = self.state
+        self.watching.remove(number);
+    }
+
+    fn cancel_at_leader(&mut self, number: u64) {
+        if matches!(self.state, State::Live(_)) && self.cancelled.len() < CANCELLED_MAX {
+            self.cancelled.push_back(number);
+        }
+    }
+
+    fn send_cancellations(&mut self, now: Instant, session: SessionId) {
+        while self.unwatch_calls < UNWATCH_CALLS_MAX
+            && let Some(number) = self.cancelled.pop_front()
         {
             // If nobody answers, it fires there some day and is dropped here.
             let request = Request::Unwatch(WatchId { session, number });
-            let until = now.plus(self.ttl_ns);
-            self.light.ask(request, Repeat::Safe, Some(until));
+            self.ask_for_session(Errand::Unwatch, request, Some(now.plus(self.ttl_ns)));
+            self.unwatch_calls = self.unwatch_calls.saturating_add(1);
         }
     }
 
@@ -247,23 +258,32 @@ where
     /// What this server would have told of watches is lost. Requests go on.
     pub fn disconnected(&mut self, from: NodeId) {
         self.leader_changed(|at| at == from);
+        self.was_disconnected = true;
+        if let State::Closing(_) = self.state {
+            self.cancel_lifecycle_call();
+        }
     }
 
     fn leader_changed(&mut self, lost: impl Fn(NodeId) -> bool) {
         for watch in self.watching.lost(lost) {
+            // The server may still lead, for example if only the connection broke.
+            self.cancel_at_leader(watch);
             self.actions.push_back(SessionAction::Fired { watch, fired: Fired::LeaderChanged });
         }
     }
 
     /// Ends the session. What is under way ends with it, so wait for the callers before.
+    ///
+    /// If no server responds, the session ends as expired at the time that
+    /// [`SessionClient::certain_until`] last returned.
     pub fn close(&mut self) {
         match self.state {
             State::Live(session) => {
-                self.state = State::Closing;
-                self.run(Errand::Close, Write::Close { session });
+                self.state = State::Closing(session);
+                self.cancel_lifecycle_call();
             }
             State::Idle(..) | State::Opening(_) => self.end(SessionEnd::Closed),
-            State::Closing | State::Ended(_) => {}
+            State::Closing(_) | State::Ended(_) => {}
         }
     }
 
@@ -272,17 +292,16 @@ where
     where
         K: PartialEq,
     {
-        self.waiting.retain(|waiting| waiting.caller != *caller);
+        self.writes.forget(caller);
         self.unasked.retain(|unasked| unasked.caller != *caller);
         for number in self.watching.of(caller) {
-            self.take_back(self.told, number);
+            self.take_back(number);
         }
-        let numbered = self.numbered.values_mut().map(|numbered| &mut numbered.caller);
         let reads = self.errands.values_mut().filter_map(|errand| match errand {
-            Errand::Read(caller) | Errand::Watch(caller) => Some(caller),
+            Errand::Read(caller) | Errand::Watch(_, caller) => Some(caller),
             _ => None,
         });
-        numbered.chain(reads).filter(|it| it.as_ref() == Some(caller)).for_each(|it| *it = None);
+        reads.filter(|it| it.as_ref() == Some(caller)).for_each(|it| *it = None);
     }
 
     /// A server has answered.
@@ -316,6 +335,7 @@ where
     /// It was sent, and no answer will come: the connection broke.
     pub fn lost(&mut self, now: Instant, tag: Tag) {
         self.light.lost(now, tag);
+        self.was_disconnected = true;
     }
 
     /// The session, while it is live.
@@ -357,18 +377,18 @@ where
                 let own = [self.certain_until(), self.check_at(), Some(self.keep_alive_at())];
                 own.into_iter().flatten().min()
             }
-            State::Idle(..) | State::Closing | State::Ended(_) => None,
+            State::Closing(_) => Some(self.expires_at()),
+            State::Idle(..) | State::Ended(_) => None,
         };
         let unasked = self.unasked.iter().map(|unasked| unasked.deadline);
-        let numbered = self.numbered.values().filter(|it| it.caller.is_some());
-        let numbered = numbered.filter_map(|numbered| numbered.deadline);
-        let waiting = self.waiting.iter().filter_map(|waiting| waiting.deadline);
         let own = own.into_iter().chain(self.light.deadline());
-        own.chain(unasked).chain(numbered).chain(waiting).min()
+        own.chain(unasked).chain(self.writes.deadline()).min()
     }
 
+    /// Only a confirmed write postpones the keep-alive, because the leader may reject a write
+    /// without renewing the session.
     fn keep_alive_at(&self) -> Instant {
-        self.told.plus(self.pause_ns())
+        self.kept_alive.max(self.heard).plus(self.pause_ns())
     }
 
     /// When to ask next what is armed still.
@@ -387,25 +407,47 @@ where
     #[must_use]
     pub const fn certain_until(&self) -> Option<Instant> {
         match self.state {
-            // The rest is for clocks that drift, and for the stopping.
-            State::Live(_) => Some(self.heard.plus(self.ttl_ns.saturating_sub(self.ttl_ns / 16))),
+            State::Live(_) => Some(self.expires_at()),
             _ => None,
         }
     }
 
-    fn run(&mut self, errand: Errand<K>, write: Write<M::Command>) {
-        self.ask_for_session(errand, Request::Write(write));
+    const fn expires_at(&self) -> Instant {
+        // The rest is for clocks that drift, and for the stopping.
+        self.heard.plus(self.ttl_ns.saturating_sub(self.ttl_ns / 16))
     }
 
-    fn ask_for_session(&mut self, errand: Errand<K>, request: Request<M::Command, M::Query>) {
-        let call = self.light.ask_for_session(request, Repeat::Safe, None);
+    fn ask_for_session(
+        &mut self,
+        errand: Errand<K>,
+        request: Request<M::Command, M::Query>,
+        deadline: Option<Instant>,
+    ) -> CallId {
+        // A lost keep-alive must be retried twice before the session expires.
+        let is_urgent = matches!(errand, Errand::KeepAlive);
+        let timeout_max_ns = if is_urgent { self.ttl_ns / 4 } else { u64::MAX };
+        let call = self.light.ask_for_session(request, deadline, timeout_max_ns);
         self.errands.insert(call, errand);
+        call
     }
 
-    /// Whether such a request is open. In an outage one is enough.
-    fn is_open(&self, errand: &Errand<K>) -> bool {
-        let kind = core::mem::discriminant(errand);
-        self.errands.values().any(|open| core::mem::discriminant(open) == kind)
+    /// Sends a keep-alive or close request, unless one is pending.
+    fn send_lifecycle(&mut self, errand: Errand<K>, write: Write<M::Command>) {
+        if self.lifecycle_call.is_none() {
+            self.lifecycle_call = Some(self.ask_for_session(errand, Request::Write(write), None));
+        }
+    }
+
+    fn keep_alive(&mut self, session: SessionId) {
+        let acknowledged = self.writes.acknowledged();
+        self.send_lifecycle(Errand::KeepAlive, Write::KeepAlive { session, acknowledged });
+    }
+
+    fn cancel_lifecycle_call(&mut self) {
+        if let Some(call) = self.lifecycle_call.take() {
+            self.light.cancel(call);
+            self.errands.remove(&call);
+        }
     }
 
     fn tell(&mut self, caller: K, result: Result<AnswerOf<M>, Failure>) {
@@ -416,38 +458,44 @@ where
     fn advance(&mut self, now: Instant) {
         self.tell_the_impatient(now);
         match self.state {
-            State::Idle(nonce, open_ns) if !self.waiting.is_empty() || !self.unasked.is_empty() => {
+            State::Idle(nonce, open_ns) if self.writes.queued() > 0 || !self.unasked.is_empty() => {
                 self.begin(nonce, (now, now.plus(open_ns)));
             }
             State::Opening(until) if until <= now => self.end(SessionEnd::NotOpened),
-            State::Live(_) if self.certain_until() <= Some(now) => self.end(SessionEnd::Expired),
+            State::Live(_) | State::Closing(_) if self.expires_at() <= now => {
+                self.end(SessionEnd::Expired);
+            }
             State::Live(session) => {
-                self.number(now, session);
+                self.number(session);
+                self.send_cancellations(now, session);
                 if self.keep_alive_at() <= now {
-                    self.told = now;
-                    let acknowledged = self.acknowledged;
-                    if !self.is_open(&Errand::KeepAlive) {
-                        self.run(Errand::KeepAlive, Write::KeepAlive { session, acknowledged });
-                    }
+                    self.kept_alive = now;
+                    self.keep_alive(session);
                 }
                 if self.check_at().is_some_and(|at| at <= now) {
                     self.checked = now;
                     self.check_watches(session);
                 }
             }
+            // The cluster may have been replaced by one in which another client has this session
+            // id. A close request does not prove who sends it, but a keep-alive does.
+            State::Closing(session) if self.was_disconnected => self.keep_alive(session),
+            State::Closing(session) => self.send_lifecycle(Errand::Close, Write::Close { session }),
             _ => {}
         }
     }
 
     /// Callers whose time is over are told so; their commands keep their places.
     fn tell_the_impatient(&mut self, now: Instant) {
-        let late = |deadline: Option<Instant>| deadline.is_some_and(|at| at <= now);
-        for _ in 0..self.waiting.len() {
-            let Some(waiting) = self.waiting.pop_front() else { break };
-            if late(waiting.deadline) {
-                self.tell(waiting.caller, Err(Failure::TimedOut));
-            } else {
-                self.waiting.push_back(waiting);
+        while let Some(write) = self.writes.pop_expired(now) {
+            // A command that never left, for example because it is too large for the transport,
+            // cannot be applied. It must not occupy the window forever.
+            let unsent = write.serial.zip(write.call).filter(|_| !self.may_be_applied(&write));
+            self.fail(write, Failure::TimedOut);
+            if let Some((serial, call)) = unsent {
+                self.light.cancel(call);
+                self.errands.remove(&call);
+                self.writes.complete(serial);
             }
         }
         for unasked in core::mem::take(&mut self.unasked) {
@@ -457,48 +505,43 @@ where
                 self.unasked.push(unasked);
             }
         }
-        let numbered = self.numbered.values_mut().filter(|numbered| late(numbered.deadline));
-        let callers: Vec<K> = numbered.filter_map(|numbered| numbered.caller.take()).collect();
-        callers.into_iter().for_each(|caller| self.tell(caller, Err(Failure::Unknown)));
+    }
+
+    fn may_be_applied(&self, write: &Abandoned<K>) -> bool {
+        // A server that did not take it may have got another copy later.
+        write.was_held || write.call.is_some_and(|call| self.light.was_sent(call))
+    }
+
+    /// Reports `definite` to the caller, or `Unknown` if the write may have reached a server.
+    fn fail(&mut self, write: Abandoned<K>, definite: Failure) {
+        let failure = if self.may_be_applied(&write) { Failure::Unknown } else { definite };
+        self.tell(write.caller, Err(failure));
     }
 
     /// An event may be lost though no connection breaks. Who keeps the watches knows what is armed.
     fn check_watches(&mut self, session: SessionId) {
-        if self.is_open(&Errand::CheckWatches) {
+        if self.is_checking {
             return;
         }
         let watches = self.watching.next_to_check().into_iter();
         let watches: Vec<_> =
             watches.map(|(number, since)| (WatchId { session, number }, since)).collect();
         if !watches.is_empty() {
-            self.ask_for_session(Errand::CheckWatches, Request::CheckWatches(watches));
+            self.ask_for_session(Errand::CheckWatches, Request::CheckWatches(watches), None);
+            self.is_checking = true;
         }
     }
 
     /// Sends commands in the order in which they came, as far as the window goes.
-    fn number(&mut self, now: Instant, session: SessionId) {
+    fn number(&mut self, session: SessionId) {
         while self.light.has_room()
-            && let Some((serial, command)) = self.next_command()
+            && let Some((serial, command)) = self.writes.next_command()
         {
-            let acknowledged = self.acknowledged;
+            let acknowledged = self.writes.acknowledged();
             let write = Write::InSession { session, serial, acknowledged, command };
-            self.run(Errand::Write(serial), write);
-            self.told = now;
+            let call = self.ask_for_session(Errand::Write(serial), Request::Write(write), None);
+            self.writes.sent(serial, call);
         }
-    }
-
-    fn next_command(&mut self) -> Option<(u64, M::Command)> {
-        let highest = self.acknowledged.saturating_add(self.window);
-        if let Some(first) = self.held.first_entry() {
-            return (*first.key() <= highest).then(|| first.remove_entry());
-        }
-        if self.serial >= highest {
-            return None;
-        }
-        let Waiting { caller, deadline, command } = self.waiting.pop_front()?;
-        self.serial = self.serial.saturating_add(1);
-        self.numbered.insert(self.serial, Numbered { caller: Some(caller), deadline });
-        Some((self.serial, command))
     }
 
     /// The group's window became narrower. The command keeps its serial, and is sent again when the
@@ -508,8 +551,8 @@ where
             && let Some(Request::Write(write)) = self.light.take_back(call)
             && let Write::InSession { acknowledged, command, .. } = write
         {
-            self.window = highest.saturating_sub(acknowledged).max(1);
-            self.held.insert(*serial, command);
+            self.writes.set_window(highest.saturating_sub(acknowledged));
+            self.writes.hold(*serial, command);
             self.errands.remove(&call);
         }
     }
@@ -517,16 +560,23 @@ where
     fn finish(&mut self, call: CallId, result: Result<AnswerOf<M>, Failure>) {
         if reached_the_machine(&result) {
             self.heard = self.heard.max(self.light.answered_since());
+            self.was_disconnected = false;
         }
+        self.lifecycle_call.take_if(|pending| *pending == call);
         match self.errands.remove(&call) {
             Some(Errand::Read(Some(caller))) => self.tell(caller, result),
-            Some(Errand::Watch(caller)) => self.watched(call, caller, result),
+            Some(Errand::Watch(number, caller)) => self.watched((call, number), caller, result),
+            Some(Errand::Unwatch) => self.unwatch_calls = self.unwatch_calls.saturating_sub(1),
             Some(Errand::Write(serial)) => self.written(serial, result),
             Some(Errand::Open) => self.opened(result),
             Some(Errand::Close) => self.end(SessionEnd::Closed),
             Some(Errand::CheckWatches) => {
+                self.is_checking = false;
                 if let Ok(Answer::WatchesOver(over)) = result {
                     self.missed(&over);
+                    if let Some(session) = self.session().filter(|_| self.watching.is_mid_round()) {
+                        self.check_watches(session);
+                    }
                 }
             }
             Some(Errand::KeepAlive) if ends_session(&result) => self.end(SessionEnd::Expired),
@@ -534,15 +584,28 @@ where
         }
     }
 
-    fn watched(&mut self, call: CallId, caller: Option<K>, result: Result<AnswerOf<M>, Failure>) {
+    fn watched(
+        &mut self,
+        (call, number): (CallId, u64),
+        caller: Option<K>,
+        result: Result<AnswerOf<M>, Failure>,
+    ) {
         let since = match &result {
-            Ok(Answer::Read { index, .. }) if caller.is_some() => Some(*index),
+            Ok(Answer::Read { index, .. }) if self.watching.contains(number) => Some(*index),
             _ => None,
         };
+        let was_sent = !matches!(result, Err(Failure::QueueFull));
         if let Some(caller) = caller {
             self.tell(caller, result);
         }
-        let Some(since) = since else { return self.watching.drop_call(call) };
+        let Some(since) = since else {
+            // The watch was cancelled or has failed, but the leader may have armed it.
+            self.watching.remove(number);
+            if was_sent {
+                self.cancel_at_leader(number);
+            }
+            return;
+        };
         let at = self.light.answered_by();
         if let Some((watch, fired)) = self.watching.armed(call, at, since) {
             self.actions.push_back(SessionAction::Fired { watch, fired });
@@ -575,15 +638,16 @@ where
                 State::Opening(_),
             ) => {
                 (self.state, self.ttl_ns) = (State::Live(session), ttl_ns);
-                self.window = window.max(1);
+                self.writes.set_window(window);
                 self.actions.push_back(SessionAction::Opened(session));
                 for unasked in core::mem::take(&mut self.unasked) {
                     self.ask_watch(session, unasked);
                 }
             }
             // Nobody wants it any more.
-            (Ok(Answer::Written(Response::Opened { session, .. })), _) => {
-                self.run(Errand::KeepAlive, Write::Close { session });
+            (Ok(Answer::Written(Response::Opened { session, ttl_ns, .. })), _) => {
+                let close = Request::Write(Write::Close { session });
+                self.ask_for_session(Errand::Close, close, Some(self.heard.plus(ttl_ns)));
             }
             (Ok(Answer::Written(Response::Refused(Refusal::TooManySessions))), _) => {
                 self.end(SessionEnd::TooMany);
@@ -594,7 +658,6 @@ where
 
     /// The fate of a command is known.
     fn written(&mut self, serial: u64, result: Result<AnswerOf<M>, Failure>) {
-        let Some(numbered) = self.numbered.remove(&serial) else { return };
         let over = ends_session(&result);
         let result = match result {
             // This copy of it came too late. An earlier one may have run, if only one that the network
@@ -602,12 +665,8 @@ where
             Ok(_) if over => Err(Failure::Unknown),
             other => other,
         };
-        if let Some(caller) = numbered.caller {
+        if let Some(caller) = self.writes.complete(serial) {
             self.tell(caller, result);
-        }
-        self.known.insert(serial);
-        while self.known.remove(&self.acknowledged.saturating_add(1)) {
-            self.acknowledged = self.acknowledged.saturating_add(1);
         }
         if over {
             self.end(SessionEnd::Expired);
@@ -620,39 +679,21 @@ where
         }
         let ended = if why == SessionEnd::Closed { Ended::Closed } else { Ended::Expired };
         self.state = State::Ended(ended);
-        for waiting in core::mem::take(&mut self.waiting) {
-            self.tell(waiting.caller, Err(Failure::SessionOver));
+        for write in self.writes.abandon_all() {
+            self.fail(write, Failure::SessionOver);
         }
         for unasked in core::mem::take(&mut self.unasked) {
             self.tell(unasked.caller, Err(Failure::SessionOver));
         }
-        let mut errands = core::mem::take(&mut self.errands);
         // Reads go on, and a session that is still opened must be closed.
-        for (call, errand) in core::mem::take(&mut errands) {
-            let serial = match errand {
-                Errand::Write(serial) => serial,
-                Errand::Read(_) | Errand::Watch(_) | Errand::Open => {
-                    self.errands.insert(call, errand);
-                    continue;
-                }
-                Errand::KeepAlive | Errand::Close | Errand::CheckWatches => {
-                    self.light.cancel(call);
-                    continue;
-                }
-            };
-            // A server that did not take it may have got another copy later.
-            let sent = self.light.was_sent(call);
-            self.light.cancel(call);
-            let failure = if sent { Failure::Unknown } else { Failure::SessionOver };
-            if let Some(caller) = self.numbered.remove(&serial).and_then(|it| it.caller) {
-                self.tell(caller, Err(failure));
+        self.errands.retain(|call, errand| {
+            let stays = matches!(errand, Errand::Read(_) | Errand::Watch(..) | Errand::Open);
+            if !stays {
+                self.light.cancel(*call);
             }
-        }
-        // What is left was held back, and sent before that.
-        self.held.clear();
-        for caller in core::mem::take(&mut self.numbered).into_values().filter_map(|it| it.caller) {
-            self.tell(caller, Err(Failure::Unknown));
-        }
+            stays
+        });
+        self.cancelled.clear();
         self.end_watches();
         self.actions.push_back(SessionAction::Ended(why));
     }

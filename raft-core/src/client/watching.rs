@@ -5,7 +5,10 @@
 //! had in it already: a question that was sent twice was armed twice. An event may be lost as well,
 //! so the client asks from time to time what is armed still.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 use core::ops::Bound;
 
 use super::light::CallId;
@@ -36,14 +39,25 @@ const fn known_from(fired: &Fired) -> LogIndex {
 /// By the client's number for each.
 pub(super) struct Watching<K> {
     watches: BTreeMap<u64, Watch<K>>,
+    /// The number of the watch that each call registers.
+    by_call: BTreeMap<CallId, u64>,
+    /// The armed watches, by [`Watch::armed_at`].
+    by_server: BTreeMap<Option<NodeId>, BTreeSet<u64>>,
     newest: u64,
     /// The last one that was asked about.
     checked: u64,
 }
 
 impl<K> Watching<K> {
-    pub(super) const fn new() -> Self {
-        Self { watches: BTreeMap::new(), newest: 0, checked: 0 }
+    /// Creates an empty set whose watches are numbered from `base + 1`.
+    pub(super) const fn new(base: u64) -> Self {
+        Self {
+            watches: BTreeMap::new(),
+            by_call: BTreeMap::new(),
+            by_server: BTreeMap::new(),
+            newest: base,
+            checked: 0,
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -56,6 +70,7 @@ impl<K> Watching<K> {
     }
 
     pub(super) fn asked(&mut self, number: u64, owner: K, call: CallId) {
+        self.by_call.insert(call, number);
         self.watches
             .insert(number, Watch { owner, call, since: None, armed_at: None, early: None });
     }
@@ -79,6 +94,11 @@ impl<K> Watching<K> {
         armed
     }
 
+    /// Whether [`Self::next_to_check`] has yet to return some watches in the current round.
+    pub(super) const fn is_mid_round(&self) -> bool {
+        self.checked > 0
+    }
+
     /// The question was answered by this node. Returns what happened already.
     pub(super) fn armed(
         &mut self,
@@ -86,27 +106,37 @@ impl<K> Watching<K> {
         at: Option<NodeId>,
         since: LogIndex,
     ) -> Option<(u64, Fired)> {
-        let (number, watch) = self.watches.iter_mut().find(|(_, watch)| watch.call == call)?;
-        let number = *number;
+        let number = *self.by_call.get(&call)?;
+        let watch = self.watches.get_mut(&number)?;
         (watch.since, watch.armed_at) = (Some(since), at);
+        self.by_server.entry(at).or_default().insert(number);
         let fired = watch.early.take().filter(|fired| known_from(fired) > since)?;
-        self.watches.remove(&number);
+        self.remove(number);
         Some((number, fired))
     }
 
-    /// The question was not answered, or the watch is not wanted.
-    pub(super) fn drop_call(&mut self, call: CallId) {
-        self.watches.retain(|_, watch| watch.call != call);
+    /// Whether the request that registers this watch has been answered.
+    pub(super) fn is_armed(&self, number: u64) -> bool {
+        self.watches.get(&number).is_some_and(|watch| watch.since.is_some())
+    }
+
+    pub(super) fn contains(&self, number: u64) -> bool {
+        self.watches.contains_key(&number)
     }
 
     pub(super) fn remove(&mut self, number: u64) -> bool {
-        self.watches.remove(&number).is_some()
+        let Some(watch) = self.watches.remove(&number) else { return false };
+        self.by_call.remove(&watch.call);
+        if let Some(numbers) = self.by_server.get_mut(&watch.armed_at) {
+            numbers.remove(&number);
+        }
+        true
     }
 
     /// A server says that it fired.
     pub(super) fn fired(&mut self, call: CallId, fired: Fired) -> Option<(u64, Fired)> {
-        let (number, watch) = self.watches.iter_mut().find(|(_, watch)| watch.call == call)?;
-        let number = *number;
+        let number = *self.by_call.get(&call)?;
+        let watch = self.watches.get_mut(&number)?;
         let Some(since) = watch.since else {
             if watch.early.as_ref().is_none_or(|early| known_from(early) < known_from(&fired)) {
                 watch.early = Some(fired);
@@ -116,16 +146,22 @@ impl<K> Watching<K> {
         if known_from(&fired) <= since {
             return None;
         }
-        self.watches.remove(&number);
+        self.remove(number);
         Some((number, fired))
     }
 
     /// All that are kept by a node for which `lost` holds will not be told by it any more.
     pub(super) fn lost(&mut self, lost: impl Fn(NodeId) -> bool) -> Vec<u64> {
-        let gone = |watch: &Watch<K>| watch.since.is_some() && watch.armed_at.is_none_or(&lost);
-        let numbers = self.watches.iter().filter(|(_, watch)| gone(watch));
-        let numbers: Vec<u64> = numbers.map(|(number, _)| *number).collect();
-        numbers.iter().for_each(|number| _ = self.watches.remove(number));
+        let mut numbers = Vec::new();
+        self.by_server.retain(|server, armed| {
+            let is_lost = server.is_none_or(&lost);
+            if is_lost {
+                numbers.extend(armed.iter());
+            }
+            !is_lost
+        });
+        numbers.sort_unstable();
+        numbers.iter().for_each(|number| _ = self.remove(*number));
         numbers
     }
 }

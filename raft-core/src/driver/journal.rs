@@ -105,6 +105,9 @@ pub struct Journal {
     /// How often received data was not wanted.
     #[cfg_attr(feature = "serde", serde(default))]
     discards: u64,
+    /// The snapshot files that are being sent to peers.
+    #[cfg_attr(feature = "serde", serde(default))]
+    sending: Vec<SnapshotFile>,
 }
 
 /// What is to be made durable next, as one: in the order of its pieces, with one sync at the end.
@@ -288,6 +291,7 @@ impl Journal {
             written: LogIndex::ZERO,
             file_base: LogIndex::ZERO,
             discards: 0,
+            sending: Vec::new(),
         }
     }
 
@@ -427,19 +431,26 @@ impl Journal {
         let fresh = core::mem::take(&mut self.fresh);
         let anew = core::mem::take(&mut self.anew);
         let mut writes = Vec::new();
-        let base = self.log.first().prev();
+        let (base, previous_writes) = (self.log.first().prev(), self.number);
         if anew {
             self.file_base = if goes_on { self.written.max(base) } else { base };
             let first = self.file_base.next();
             let runs = self.log.runs().filter_map(|run| run.suffix(first));
             let whole = |entries| JournalWrite { entries, ..JournalWrite::default() };
             writes.extend(pieces(runs).map(whole));
+            if goes_on && writes.is_empty() {
+                writes.push(JournalWrite::default());
+            }
             (self.number, self.file_bytes) = (0, 0);
             self.file = mix(self.file, self.boot.0);
         } else {
             fresh.into_iter().for_each(|write| split(write, &mut writes));
         }
         self.count(&mut writes);
+        if let Some(first) = writes.first_mut().filter(|_| anew && goes_on) {
+            // This lets a reader notice if the previous segment is truncated later.
+            first.after = previous_writes;
+        }
         self.written = self.log.last().index;
         let head = anew.then(|| JournalHead {
             file: self.file,
@@ -591,12 +602,22 @@ impl Journal {
         self.discards
     }
 
+    /// Sets the files that transfers are reading, which [`Journal::take_garbage`] must not return.
+    pub(super) fn set_sending(&mut self, files: impl Iterator<Item = SnapshotFile>) {
+        self.sending.clear();
+        self.sending.extend(files);
+    }
+
     /// Files that nobody needs any more: delete them. After a restart it names files that you deleted
-    /// before: a missing file is no error. One that is being sent can go too, if the transfer holds
-    /// it open; else say that the send failed.
+    /// before: a missing file is no error. A file that [`Transfers`](super::Transfers) is sending is
+    /// returned only after the transfer has ended. If you send snapshots yourself, keep the file
+    /// open or report that the send failed.
     pub fn take_garbage(&mut self) -> Vec<SnapshotFile> {
         self.snapshots.drop_unneeded(self.told, self.base, self.passed);
-        core::mem::take(&mut self.snapshots.garbage)
+        let garbage = core::mem::take(&mut self.snapshots.garbage).into_iter();
+        let (sending, unused) = garbage.partition(|file| self.sending.contains(file));
+        self.snapshots.garbage = sending;
+        unused
     }
 
     /// The log and the hard state, as they are in memory: the batches to come included.

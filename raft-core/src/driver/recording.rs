@@ -17,7 +17,7 @@ use crate::{
     Node,
     log::{Entries, stub::stubs},
     types::Instant,
-    wire::{RECORD_HEADER_BYTES, RecordError, judge_record, put_record},
+    wire::{RECORD_HEADER_BYTES, RecordError, has_corrupt_length, judge_record, put_record},
 };
 
 const CHECKPOINT: u8 = b'C';
@@ -195,6 +195,11 @@ impl Part {
             |from: usize| rest.get(from..).unwrap_or_default().iter().all(|byte| *byte == 0);
         let end = match judge_record(tag, &rest) {
             Ok((_, end)) => end,
+            Err(RecordError::Short { .. } | RecordError::Checksum)
+                if has_corrupt_length(&rest, RECORD) =>
+            {
+                return Err(RecordingError::Damaged { at: self.at });
+            }
             Err(RecordError::Short { .. }) => return Ok(None),
             Err(RecordError::Tag { found: 0 }) if is_blank(0) => return Ok(None),
             // The last bytes of a file may never have reached the disk.
@@ -316,7 +321,7 @@ mod tests {
         for at in (0..whole.len() - 60).step_by(7) {
             let mut damaged = whole.clone();
             damaged[at] ^= 0x20;
-            assert!(!matches!(read(damaged), Ok(Some((left, _))) if left == records), "{at}");
+            assert!(read(damaged).is_err(), "{at}");
         }
         assert_eq!(read(b"hello".to_vec()), Err(RecordingError::NotOne));
         assert_eq!(read(Vec::new()), Ok(None));

@@ -54,6 +54,8 @@ pub(super) fn replay(file: &[u8]) -> Result<Replay, JournalError> {
     let mut parts: Option<JournalWrite> = None;
     // Everything below was carried out.
     let mut good = at;
+    // Where the current segment begins, and how many writes the previous one has, if it is present.
+    let (mut segment_at, mut previous_writes) = (0, None);
     while at < file.len() {
         let here = at as u64;
         let (write, end) = match JournalRecord::read(file, at) {
@@ -61,10 +63,13 @@ pub(super) fn replay(file: &[u8]) -> Result<Replay, JournalError> {
             Ok((JournalRecord::Head(next), end)) => {
                 // Another file goes on from here. The one before it is whole.
                 let follows = next.file == next_file(&head) && next.boot == head.boot;
-                if !follows || number < head.writes || parts.is_some() {
+                if !follows {
                     return Err(JournalError::OutOfOrder { at: here });
                 }
-                head = *next;
+                if number < head.writes || parts.is_some() {
+                    return Err(JournalError::Damaged { at: here });
+                }
+                (head, segment_at, previous_writes) = (*next, at, Some(number));
                 let newest = head.snapshots.last().map(|snapshot| snapshot.meta.clone());
                 log.go_on(head.hard_state.clone(), newest, head.base);
                 snapshots.known.clone_from(&head.snapshots);
@@ -78,8 +83,12 @@ pub(super) fn replay(file: &[u8]) -> Result<Replay, JournalError> {
                 // The file got its name when all that it begins with was durable.
                 let next = number.saturating_add(1);
                 let following = JournalWrite::mark_of(next_file(&head));
+                // Each segment is a file of its own, so sectors are counted from its start.
+                let segment = file.get(segment_at..).unwrap_or_default();
+                let within = |at: usize| at.saturating_sub(segment_at);
                 if number >= head.writes
-                    && is_torn(file, at, end, (&mark, next))
+                    && !JournalRecord::is_head(file, at)
+                    && is_torn(segment, within(at), end.map(within), (&mark, next))
                     && !is_vouched_for(file, at, (&following, 0))
                 {
                     break;
@@ -90,6 +99,10 @@ pub(super) fn replay(file: &[u8]) -> Result<Replay, JournalError> {
         number = number.saturating_add(1);
         if (write.file, write.number) != (head.file, number) {
             return Err(JournalError::OutOfOrder { at: here });
+        }
+        if previous_writes.take().is_some_and(|found| write.after > found) {
+            // The previous segment has lost its last writes.
+            return Err(JournalError::Damaged { at: segment_at as u64 });
         }
         let more = write.more;
         let whole = join(parts.take(), write).ok_or(JournalError::OutOfOrder { at: here })?;

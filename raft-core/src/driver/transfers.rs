@@ -9,7 +9,7 @@ use core::mem::replace;
 
 use bytes::Bytes;
 
-use super::{Journal, SnapshotFile};
+use super::{Journal, SnapshotFile, StoredSnapshot};
 use crate::{
     chunk::{
         ChunkMessage, ChunkOptions, ChunkReceiver, ChunkSender, Partial, ReceiverInput,
@@ -157,6 +157,37 @@ pub struct Transfers {
     /// How often the journal had discarded data by then.
     #[cfg_attr(feature = "serde", serde(default))]
     discards: u64,
+    /// The file that each sender reads.
+    #[cfg_attr(feature = "serde", serde(default))]
+    sources: Vec<Source>,
+    /// A snapshot file that could not be read or does not match its digest.
+    #[cfg_attr(feature = "serde", serde(default))]
+    corrupt: Option<SnapshotFile>,
+}
+
+/// The snapshot that is being sent to one peer. The journal keeps its file until the transfer ends,
+/// because a transfer that restarted with each newer snapshot might never finish.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+struct Source {
+    to: NodeId,
+    meta: SnapshotMeta,
+    /// The file, once it has been looked up in the journal.
+    file: Option<SnapshotFile>,
+    /// The digest of the file's prefix that has been read so far.
+    digest: SnapshotDigest,
+}
+
+impl Source {
+    /// Takes in a part of the file. Returns `false` if the file has turned out to be corrupt.
+    fn verify(&mut self, offset: u64, bytes: Option<&Bytes>) -> bool {
+        let Some(bytes) = bytes else { return false };
+        if offset != self.digest.len_bytes() {
+            return true; // a retransmission, or a transfer that resumed in the middle
+        }
+        self.digest.update(bytes);
+        self.digest.len_bytes() < self.meta.size_bytes || self.digest.finish() == self.meta.digest
+    }
 }
 
 impl Transfers {
@@ -170,7 +201,16 @@ impl Transfers {
         part: Option<Partial>,
     ) -> Self {
         let receiver = ChunkReceiver::new(options, boot, stages, part);
-        Self { options, me, receiver, senders: Vec::new(), known: None, discards: 0 }
+        Self {
+            options,
+            me,
+            receiver,
+            senders: Vec::new(),
+            known: None,
+            discards: 0,
+            sources: Vec::new(),
+            corrupt: None,
+        }
     }
 
     /// When to poll again at the latest.
@@ -185,6 +225,9 @@ impl Transfers {
         // Asked for again in the same term, a transfer just goes on.
         self.senders.retain(|sender| sender.to() != send.to || sender.stream().term == send.term);
         if self.senders.iter().all(|sender| sender.to() != send.to) {
+            let (to, meta, digest) = (send.to, send.meta.clone(), SnapshotDigest::new());
+            self.sources.retain(|source| source.to != to);
+            self.sources.push(Source { to, meta, file: None, digest });
             self.senders.push(ChunkSender::new(self.options, self.me, send, now));
         }
     }
@@ -202,6 +245,12 @@ impl Transfers {
     pub fn report(&mut self, now: Instant, report: FileReport) {
         let input = match report {
             FileReport::Read { to, offset, bytes } => {
+                let source = self.sources.iter_mut().find(|source| source.to == to);
+                if let Some(source) = source
+                    && !source.verify(offset, bytes.as_ref())
+                {
+                    self.corrupt = source.file;
+                }
                 let read = |bytes| SenderInput::Read { offset, bytes };
                 return self.tell_sender(now, to, bytes.map_or(SenderInput::ReadFailed, read));
             }
@@ -212,6 +261,13 @@ impl Transfers {
             FileReport::Failed(SnapshotFile(stage)) => ReceiverInput::WriteFailed { stage },
         };
         self.receiver.step(now, input);
+    }
+
+    /// Returns a snapshot file that a transfer could not read or that does not match its digest.
+    ///
+    /// No peer can catch up from such a file, so take a new snapshot and notify the operator.
+    pub const fn take_corrupt(&mut self) -> Option<SnapshotFile> {
+        self.corrupt.take()
     }
 
     fn tell_sender(&mut self, now: Instant, to: NodeId, input: SenderInput) {
@@ -231,6 +287,10 @@ impl Transfers {
         (origin, term, commit): (Origin, Term, LogIndex),
         journal: &mut Journal,
     ) -> Option<TransferOutput> {
+        for source in self.sources.iter_mut().filter(|source| source.file.is_none()) {
+            source.file = journal.snapshot_of(&source.meta).and_then(StoredSnapshot::file);
+        }
+        journal.set_sending(self.sources.iter().filter_map(|source| source.file));
         let known = (origin, term, commit);
         // What the node threw away is said again to be missing, or it would never come again.
         let threw_away = replace(&mut self.discards, journal.discards()) != self.discards;
@@ -264,13 +324,13 @@ impl Transfers {
         for sender in &mut self.senders {
             sender.step(now, SenderInput::Term(term));
             sender.step(now, SenderInput::Tick);
-            let (to, position) = (sender.to(), sender.stream().position);
+            let to = sender.to();
             while let Some(output) = sender.poll() {
                 return Some(match output {
                     SenderOutput::Send(message) => TransferOutput::Send { to, message },
                     SenderOutput::Read { offset, len } => {
-                        let newest = journal.snapshot().filter(|it| it.meta.position == position);
-                        let Some(file) = newest.and_then(|newest| newest.file()) else {
+                        let source = self.sources.iter().find(|source| source.to == to);
+                        let Some(file) = source.and_then(|source| source.file) else {
                             sender.step(now, SenderInput::ReadFailed); // a newer one took its place
                             continue;
                         };
@@ -284,6 +344,8 @@ impl Transfers {
             }
         }
         self.senders.retain(|sender| !sender.has_ended());
+        self.sources.retain(|source| self.senders.iter().any(|sender| sender.to() == source.to));
+        journal.set_sending(self.sources.iter().filter_map(|source| source.file));
         None
     }
 }

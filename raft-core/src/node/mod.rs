@@ -255,6 +255,7 @@ impl Node {
             Input::UnsafeRecover(plan) => self.on_unsafe_recover(&plan)?,
             Input::AcceptRecovery(plan) => self.on_accept_recovery(&plan)?,
             Input::Shutdown => self.halt(HaltReason::Shutdown),
+            Input::RaiseStamp(stamp) => self.on_raise_stamp(stamp),
         }
         self.fast &= is_replication;
         self.snapshots.supply_due |= !is_replication;

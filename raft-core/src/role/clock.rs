@@ -27,6 +27,17 @@ impl LedClock {
         self.stamp
     }
 
+    /// Moves the clock forward to `stamp` if it is behind.
+    pub(crate) fn raise(&mut self, stamp: u64) {
+        self.stamp = self.stamp.max(stamp);
+    }
+
+    /// The timestamp that the clock has counted up to.
+    #[cfg(feature = "rsm")]
+    pub(crate) const fn stamp(&self) -> u64 {
+        self.stamp
+    }
+
     /// A newer contact: the gap before it, if any, was not led.
     pub(crate) fn on_contact(&mut self, contact: Instant) {
         self.counted_until = self.counted_until.max(contact);

@@ -66,34 +66,48 @@ pub trait Codec: Sized {
 pub struct Reader<'a> {
     cursor: Cursor<&'a Bytes>,
     copies: bool,
+    /// The number of [`Reader::read`] calls in progress.
+    depth: u16,
 }
+
+/// The limit on nested [`Reader::read`] calls, which keeps a recursive type within the stack.
+const DEPTH_MAX: u16 = 2_048;
 
 impl<'a> Reader<'a> {
     /// Of these bytes.
     #[must_use]
     pub fn new(bytes: &'a Bytes) -> Self {
-        Self::starting_at(bytes, 0)
+        Self { cursor: Cursor::starting_at(bytes, 0), copies: false, depth: 0 }
     }
 
-    /// The same for a state that is restored: each [`Bytes`] in it is read as a copy. One that shared
-    /// the buffer would keep the whole state of that day in memory, for as long as it lives.
+    /// Creates a reader that copies each [`Bytes`] that it returns.
+    ///
+    /// Use it for values that a state machine stores. A value that shared the buffer would keep a
+    /// whole snapshot or network message in memory for as long as the value lives.
     #[must_use]
     pub fn copying(bytes: &'a Bytes) -> Self {
-        Self { copies: true, ..Self::new(bytes) }
+        Self::copying_from(bytes, 0)
     }
 
     #[inline]
-    pub(super) fn starting_at(bytes: &'a Bytes, at: usize) -> Self {
-        Self { cursor: Cursor::starting_at(bytes, at), copies: false }
+    pub(super) fn copying_from(bytes: &'a Bytes, at: usize) -> Self {
+        Self { cursor: Cursor::starting_at(bytes, at), copies: true, depth: 0 }
     }
 
     /// The next value.
     ///
     /// # Errors
-    /// [`CursorError`]: there is no such value.
+    /// [`CursorError`] if the bytes are not a valid value, or if calls of this method are nested
+    /// more than 2,048 deep.
     #[inline]
     pub fn read<T: Codec>(&mut self) -> Result<T, CursorError> {
-        T::read(self)
+        if self.depth >= DEPTH_MAX {
+            return Err(CursorError::Count);
+        }
+        self.depth = self.depth.wrapping_add(1);
+        let value = T::read(self);
+        self.depth = self.depth.wrapping_sub(1);
+        value
     }
 
     /// One byte, such as the number of a variant.
@@ -122,9 +136,10 @@ impl<'a> Reader<'a> {
         self.cursor.rest()
     }
 
-    /// All that is left, shared with the buffer.
+    /// Takes all remaining bytes. They share the buffer unless the reader is [`Reader::copying`].
     pub fn rest(&mut self) -> Bytes {
-        self.cursor.take(self.cursor.left()).unwrap_or_default()
+        let rest = self.cursor.take(self.cursor.left()).unwrap_or_default();
+        if self.copies { Bytes::copy_from_slice(&rest) } else { rest }
     }
 }
 
@@ -209,8 +224,8 @@ impl Codec for () {
     }
 }
 
-/// Read without a copy: it shares the memory of what it was read from, unless that is a state
-/// ([`Reader::copying`]).
+/// Shares the buffer that it is read from, unless the reader is [`Reader::copying`]. Commands and
+/// snapshots are read with such a reader.
 impl Codec for Bytes {
     fn write(&self, out: &mut Vec<u8>) {
         put_bytes(out, self);

@@ -118,6 +118,10 @@ macro_rules! wrapped {
             M::needs(command)
         }
 
+        fn binds_to_session(command: &Self::Command) -> bool {
+            M::binds_to_session(command)
+        }
+
         fn scope(query: &Self::Query) -> Scope {
             M::scope(query)
         }

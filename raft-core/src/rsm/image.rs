@@ -18,7 +18,7 @@ use super::{
     state::State,
 };
 use crate::{
-    snapshot::{SnapshotId, SnapshotTaken, chunk::SnapshotDigest},
+    snapshot::{SnapshotId, SnapshotTaken, chunk::SnapshotDigest, meta::SnapshotMeta},
     types::LogIndex,
 };
 
@@ -127,14 +127,15 @@ impl<M: Format> Iterator for Image<M> {
 }
 
 impl<M: Format> State<M> {
-    /// Takes everything from the image at `index`. If it is refused, `self` must not be used any
+    /// Takes everything from the image of the snapshot `meta`. If it is refused, `self` must not be used any
     /// more but for another image.
     pub(super) fn load(
         &mut self,
         image: Bytes,
         machine_id: u64,
-        index: LogIndex,
+        meta: &SnapshotMeta,
     ) -> Result<(), ImageError> {
+        let index = meta.index();
         let end = image.len().checked_sub(SUM_BYTES).ok_or(ImageError::Damaged)?;
         let (whole, sum) = (image.slice(..end), image.slice(end..));
         if whole.get(..MAGIC.len()) != Some(MAGIC)
@@ -160,9 +161,14 @@ impl<M: Format> State<M> {
             return Err(ImageError::NewerVersion { version, known: M::VERSION });
         }
         let sessions = Sessions::read(&mut from)?;
-        self.machine.restore(head.written_by, from.rest()).map_err(ImageError::State)?;
+        let state = whole.slice_ref(from.as_slice());
+        self.machine.restore(head.written_by, state).map_err(ImageError::State)?;
         (self.index, self.clock, self.version) = (head.index, head.clock, head.version);
         (self.limits, self.sessions) = (head.limits, sessions);
+        // A cluster's first snapshot has timestamp 0, so an image with a later clock is a backup.
+        if meta.stamp == 0 && head.clock > 0 {
+            self.restored_at = index;
+        }
         Ok(())
     }
 }

@@ -80,6 +80,15 @@ pub trait Machine {
     /// A session has ended; whatever lives only as long as its owner goes now.
     fn session_ended(&mut self, _at: &Applying, _session: SessionId) {}
 
+    /// Whether `command` may acquire something that [`Machine::session_ended`] releases, such as a
+    /// lock or an ephemeral key. The default is `true`.
+    ///
+    /// [`BlockingClient`](crate::client::BlockingClient) replaces an expired session without
+    /// reporting an error if this was `false` for all of the session's commands.
+    fn binds_to_session(_command: &Self::Command) -> bool {
+        true
+    }
+
     /// What the answer to `query` depends on, for watches. One that depends on everything is watched by
     /// every command that changes anything.
     fn scope(_query: &Self::Query) -> Scope {
@@ -184,7 +193,7 @@ impl Applying {
     }
 }
 
-/// Names a session: the index of the entry that opened it, so no other ever has the same.
+/// Identifies a session within one cluster: the index of the entry that opened it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct SessionId(pub u64);

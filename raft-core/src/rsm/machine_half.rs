@@ -72,7 +72,7 @@ pub(super) enum Arming {
 }
 
 impl Arming {
-    const fn id(self) -> WatchId {
+    pub(super) const fn id(self) -> WatchId {
         let (Self::New(watch) | Self::Again(watch)) = self;
         watch
     }
@@ -99,6 +99,10 @@ pub struct Report {
     pub(super) expires_in: Option<u64>,
     /// A snapshot that was asked for and cannot be had.
     pub(super) lost: Option<SnapshotId>,
+    /// The number of queries that have been answered or have failed since the start.
+    pub(super) queries_done: u64,
+    /// See [`State::restored_at`].
+    pub(super) restored_at: LogIndex,
 }
 
 /// The machine, its sessions, and what they wait for.
@@ -116,6 +120,9 @@ pub struct MachineHalf<M: Format> {
     /// The snapshot whose image is to come, and the work behind it.
     loading: Option<Box<SnapshotMeta>>,
     queue: VecDeque<Task<M>>,
+    /// The index of the newest snapshot that a later one replaced while its data was being loaded.
+    superseded: Option<LogIndex>,
+    queries_done: u64,
     stopped: Option<Stop>,
     lead: Option<Term>,
     watches: Watches,
@@ -138,6 +145,8 @@ impl<M: Format> MachineHalf<M> {
             current: None,
             loading: None,
             queue: VecDeque::new(),
+            superseded: None,
+            queries_done: 0,
             stopped: None,
             lead: None,
             watches: Watches::default(),
@@ -181,6 +190,8 @@ impl<M: Format> MachineHalf<M> {
             clock: *clock,
             expires_in: sessions.next_deadline().map(|at| at.saturating_sub(*clock)),
             lost: self.lost.take(),
+            queries_done: self.queries_done,
+            restored_at: self.state.restored_at,
         };
         if self.reported == Some(report) {
             return None;
@@ -190,15 +201,16 @@ impl<M: Format> MachineHalf<M> {
     }
 
     /// Replaces the machine by the image of the snapshot that [`Event::Load`] named, and goes on with
-    /// what waited for it.
+    /// what waited for it. If a newer snapshot has been requested since, the call does nothing.
     ///
     /// # Errors
     /// [`ImageError`]: the machine goes on waiting for the right image.
     pub fn install(&mut self, meta: &SnapshotMeta, image: Bytes) -> Result<(), ImageError> {
         if self.loading.as_deref() != Some(meta) {
-            return Err(ImageError::NotAskedFor);
+            let is_superseded = Some(meta.index()) <= self.superseded;
+            return if is_superseded { Ok(()) } else { Err(ImageError::NotAskedFor) };
         }
-        self.state.load(image, self.machine_id, meta.index())?;
+        self.state.load(image, self.machine_id, meta)?;
         self.news = true;
         (self.loading, self.stopped) = (None, None);
         self.catch_up();
@@ -275,6 +287,7 @@ impl<M: Format> MachineHalf<M> {
 
     fn answer(&mut self, question: Question<M>) {
         let Question { ticket, term, level, staleness_ns, query, watch } = question;
+        self.queries_done = self.queries_done.saturating_add(1);
         self.called = Some(Call::Answer(ticket, watch.map(Arming::id)));
         let armed = watch.map_or(Ok(()), |watch| self.arm(watch, M::scope(&query), (term, level)));
         let event = match armed {
@@ -305,7 +318,8 @@ impl<M: Format> MachineHalf<M> {
         if self.lead != Some(term) {
             return Err(NotArmed::NotLeading);
         }
-        if !self.state.sessions.is_live(watch.session) {
+        let sessions = &self.state.sessions;
+        if !sessions.is_live(watch.session) || sessions.is_foreign(watch.session, watch.number) {
             return Err(NotArmed::NeedsSession);
         }
         if let Arming::Again(watch) = arming {
@@ -464,6 +478,7 @@ impl<M: Format> MachineHalf<M> {
             .into_iter()
             .partition(|task| matches!(task, Task::Answer(_) | Task::Lead(_) | Task::Unwatch(_)));
         self.queue = reads;
+        self.superseded = self.loading.as_ref().map(|older| older.index());
         rest.into_iter().for_each(|task| self.give_up(task));
         self.install_or_ask(meta);
     }
@@ -484,6 +499,7 @@ impl<M: Format> MachineHalf<M> {
                 return;
             }
             Task::Answer(Question { ticket, .. }) => {
+                self.queries_done = self.queries_done.saturating_add(1);
                 Output::ReadFailed { ticket, reason: ReadFailure::Halted }
             }
             Task::Capture { id, .. } => {

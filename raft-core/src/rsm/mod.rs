@@ -82,6 +82,8 @@ mod limits;
 mod machine;
 mod machine_half;
 pub mod machines;
+#[cfg(feature = "postcard")]
+pub(crate) mod nesting;
 mod pages;
 mod protocol_half;
 mod ran;
@@ -111,5 +113,6 @@ pub use protocol_half::{ProtocolHalf, Work, WriteError};
 pub use ran::Ran;
 pub use replica::Replica;
 pub use response::{Refusal, Response};
+pub(crate) use sessions::numbering_base;
 pub use watch::{Cause, Ended, Fired, NotArmed, Scope, WatchId};
 pub use write::Write;

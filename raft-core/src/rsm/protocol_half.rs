@@ -11,11 +11,12 @@ use bytes::Bytes;
 use super::{
     format::{Format, FormatError},
     limits::LimitsError,
+    machine::SessionId,
     machine_half::{Arming, Job, Question, Report, Task},
     state::FIRST_VERSION,
     taped::Taped,
     watch::WatchId,
-    write::{Write, clock_entry},
+    write::{Write, clock_entry, tombstone},
 };
 use crate::{
     Accepted, Bootstrap, BootstrapError, Change, ChangeError, ConfigChange, Input, Instant,
@@ -23,6 +24,9 @@ use crate::{
     ReadRequest, ReadTicket, Rejected, Role, TakeSnapshotError, Term, Ticket, TransferError,
     TransferRequest, driver::Happened,
 };
+
+/// An id that no session has, because no entry has index 0.
+const NO_SESSION: SessionId = SessionId(0);
 
 /// What the protocol half hands out.
 pub enum Work<M: Format> {
@@ -87,6 +91,11 @@ impl core::error::Error for WriteError {}
 pub struct ProtocolHalf<M: Format> {
     pub(super) node: Taped,
     queries: BTreeMap<ReadTicket, (M::Query, Option<Arming>)>,
+    /// The number of queries passed to the machine half, and of those that it has completed.
+    queries_sent: u64,
+    queries_done: u64,
+    /// Sessions up to this index were opened in the cluster that this one was restored from.
+    restored_at: LogIndex,
     /// Watches that were taken back, for the machine half.
     cancelled: VecDeque<WatchId>,
     /// The term in which the machine half may arm watches, as it was last told.
@@ -113,6 +122,9 @@ impl<M: Format> ProtocolHalf<M> {
         Self {
             node: Taped::new(node),
             queries,
+            queries_sent: 0,
+            queries_done: 0,
+            restored_at: LogIndex::ZERO,
             cancelled: VecDeque::new(),
             lead: None,
             applied,
@@ -191,6 +203,7 @@ impl<M: Format> ProtocolHalf<M> {
         let serving = self.serving();
         if serving != self.lead {
             self.lead = serving;
+            self.catch_up_clock();
             return Some(Work::Job(Job(Task::Lead(serving))));
         }
         if let Some(watch) = self.cancelled.pop_front() {
@@ -204,6 +217,7 @@ impl<M: Format> ProtocolHalf<M> {
             Output::ReadReady { ticket, term, level, staleness_ns, .. } => {
                 match self.queries.remove(&ticket) {
                     Some((query, watch)) => {
+                        self.queries_sent = self.queries_sent.saturating_add(1);
                         Task::Answer(Question { ticket, term, level, staleness_ns, query, watch })
                     }
                     None => return Some(Work::Output(output)),
@@ -222,6 +236,7 @@ impl<M: Format> ProtocolHalf<M> {
     pub fn report(&mut self, now: Instant, report: Report) {
         self.now = self.now.max(now);
         self.version = report.version;
+        (self.queries_done, self.restored_at) = (report.queries_done, report.restored_at);
         if report.applied > self.applied {
             self.applied = report.applied;
             // Refused only by a node that has halted.
@@ -232,6 +247,7 @@ impl<M: Format> ProtocolHalf<M> {
         if expiry != self.expiry {
             self.expiry = expiry;
             self.clock_at = report.expires_in.map(|left| self.now.plus(left));
+            self.catch_up_clock();
         }
         if let Some(id) = report.lost {
             let _stale = self.node.step(self.now, Input::SnapshotFailed(id));
@@ -257,6 +273,17 @@ impl<M: Format> ProtocolHalf<M> {
         }
     }
 
+    /// Makes the leader's timestamps continue from the state machine's clock.
+    ///
+    /// A cluster that is restored from a backup starts its timestamps at 0, while the state machine
+    /// keeps the old cluster's clock. No session would expire until the timestamps had caught up.
+    fn catch_up_clock(&mut self) {
+        let (clock, _) = self.expiry;
+        if self.node.stamps_below(clock) {
+            let _halted = self.node.step(self.now, Input::RaiseStamp(clock));
+        }
+    }
+
     fn let_lead(&mut self, can_lead: bool) {
         let priority = self.node.options().priority;
         let _halted = self.node.step(self.now, Input::SetEligibility { priority, can_lead });
@@ -271,6 +298,30 @@ impl<M: Format> ProtocolHalf<M> {
         let payload = self.encode(write)?;
         self.now = self.now.max(now);
         Ok(self.node.propose(now, payload)?)
+    }
+
+    /// Proposes an entry that rejects the write with this serial, unless that write has already run.
+    pub(crate) fn write_tombstone(
+        &mut self,
+        now: Instant,
+        session: SessionId,
+        numbers: (u64, u64),
+    ) -> Result<Ticket, WriteError> {
+        self.now = self.now.max(now);
+        let session = if self.is_inherited(session) { NO_SESSION } else { session };
+        Ok(self.node.propose(now, tombstone(session, numbers))?)
+    }
+
+    /// Appends an entry without a command, so that a snapshot at a higher index can be taken.
+    pub(crate) fn write_empty(&mut self, now: Instant) -> Result<Ticket, ProposeError> {
+        self.now = self.now.max(now);
+        self.node.propose(now, clock_entry())
+    }
+
+    /// Whether the session comes from a backup. Its client must not continue, because the writes
+    /// and locks that it obtained after the backup was taken are gone.
+    const fn is_inherited(&self, session: SessionId) -> bool {
+        session.0 <= self.restored_at.0
     }
 
     /// The same with a priority, a deadline or a label; the payload of `how` is left out.
@@ -321,6 +372,12 @@ impl<M: Format> ProtocolHalf<M> {
         watch: Option<Arming>,
     ) -> Result<ReadTicket, ReadError> {
         self.now = self.now.max(now);
+        // The node stops counting a read once it is ready, but it may then wait for the machine half.
+        let in_machine = self.queries_sent.saturating_sub(self.queries_done);
+        let pending = in_machine.saturating_add(self.queries.len() as u64);
+        if in_machine > 0 && pending >= self.node.options().reads_max.into() {
+            return Err(ReadError::QueueFull);
+        }
         let ticket = self.node.read_with(now, how)?;
         self.queries.insert(ticket, (query, watch));
         Ok(ticket)
@@ -328,6 +385,10 @@ impl<M: Format> ProtocolHalf<M> {
 
     /// Takes a watch back, by a job for the machine half.
     pub fn cancel_watch(&mut self, watch: WatchId) {
+        // The job overtakes reads that are not ready yet, so those must not arm the watch later.
+        for (_, arming) in self.queries.values_mut() {
+            arming.take_if(|arming| arming.id() == watch);
+        }
         self.cancelled.push_back(watch);
     }
 
@@ -342,6 +403,11 @@ impl<M: Format> ProtocolHalf<M> {
         match write {
             Write::RaiseVersion(version) if *version > M::VERSION => {
                 return Err(self.refuse_version(*version, M::VERSION));
+            }
+            Write::InSession { session, .. } | Write::KeepAlive { session, .. }
+                if self.is_inherited(*session) =>
+            {
+                return Ok(tombstone(NO_SESSION, (0, 0)));
             }
             Write::SetLimits(limits) => {
                 limits.check().map_err(WriteError::Limits)?;

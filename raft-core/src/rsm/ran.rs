@@ -67,7 +67,8 @@ impl Untold {
         }
         self.kept.push_back(Kept {
             index: at.index,
-            payload: payload.clone(),
+            // A slice would keep a whole network message alive.
+            payload: Bytes::copy_from_slice(payload),
             reply: bytes.into(),
         });
         if !leads && self.kept.len() > self.most {

@@ -48,7 +48,7 @@ impl<M: Format> Replica<M> {
         let mut state = State::new(machine);
         match (&boot.snapshot, image) {
             (Some(meta), Some(image)) if meta.size_bytes > 0 => {
-                state.load(image, options.machine_id, meta.index())?;
+                state.load(image, options.machine_id, meta)?;
             }
             (_, Some(_)) => return Err(StartError::NoSnapshot),
             (Some(meta), None) if meta.size_bytes > 0 => {

@@ -10,6 +10,7 @@ use super::{
     codec::Reader,
     format::{Format, FormatError, wrapped},
     machine::{Applying, HostFailure, Machine, SessionId},
+    nesting::{self, COMMAND_DEPTH_MAX, LOGGED_DEPTH_MAX, STATE_DEPTH_MAX},
     watch::Scope,
 };
 use crate::wire::CursorError;
@@ -28,6 +29,10 @@ use crate::wire::CursorError;
 /// | `skip` on a variant that is not the last | **read wrongly**: later variants move |
 /// | `default` on a field that is missing | refused when it is read |
 ///
+/// Nesting is limited, so that a recursive type cannot overflow the stack. Each enum, `Some`,
+/// sequence and map counts as one level. A command with more than 256 levels is rejected before it
+/// enters the log, and a state with more than 4,096 levels cannot be written to a snapshot.
+///
 /// Keep hash maps out of the state: equal ones are written differently on each node, so images
 /// could not be compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,14 +42,14 @@ impl<M: Machine> Machine for Serde<M> {
     wrapped!();
 }
 
-fn write(value: &impl Serialize, out: &mut Vec<u8>) -> Result<(), FormatError> {
-    let whole = postcard::to_extend(value, core::mem::take(out));
+fn write(value: &impl Serialize, out: &mut Vec<u8>, levels: u32) -> Result<(), FormatError> {
+    let whole = nesting::to_extend(value, core::mem::take(out), levels);
     *out = whole.map_err(|_| FormatError::Unsupported)?;
     Ok(())
 }
 
-fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormatError> {
-    match postcard::take_from_bytes(bytes) {
+fn read<T: DeserializeOwned>(bytes: &[u8], levels: u32) -> Result<T, FormatError> {
+    match nesting::take_from_bytes(bytes, levels) {
         Ok((value, [])) => Ok(value),
         Ok(_) => Err(CursorError::Trailing.into()),
         Err(postcard::Error::DeserializeUnexpectedEnd) => Err(CursorError::Short.into()),
@@ -61,24 +66,24 @@ where
     type Capture = Once<Bytes>;
 
     fn write_command(command: &Self::Command, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        write(command, out)
+        write(command, out, COMMAND_DEPTH_MAX)
     }
 
     fn read_command(from: &mut Reader<'_>) -> Result<Self::Command, FormatError> {
-        read(from.as_slice())
+        read(from.as_slice(), LOGGED_DEPTH_MAX)
     }
 
     fn write_reply(reply: &Self::Reply, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        write(reply, out)
+        write(reply, out, LOGGED_DEPTH_MAX)
     }
 
     fn read_reply(from: &mut Reader<'_>) -> Result<Self::Reply, FormatError> {
-        read(from.as_slice())
+        read(from.as_slice(), LOGGED_DEPTH_MAX)
     }
 
     fn capture(&self) -> Result<Self::Capture, FormatError> {
         let mut out = Vec::new();
-        write(&self.0, &mut out)?;
+        write(&self.0, &mut out, STATE_DEPTH_MAX)?;
         Ok(core::iter::once(out.into()))
     }
 
@@ -90,7 +95,7 @@ where
         let older = (version < M::VERSION).then(|| M::from_older(version, &state));
         self.0 = match older.flatten() {
             Some(machine) => machine,
-            None => read(&state)?,
+            None => read(&state, STATE_DEPTH_MAX)?,
         };
         Ok(())
     }

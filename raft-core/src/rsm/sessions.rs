@@ -20,6 +20,23 @@ use super::{
 };
 use crate::{snapshot::chunk::SnapshotDigest, types::LogIndex, wire::CursorError};
 
+/// The number of low bits of a serial or watch number that count, above [`numbering_base`].
+const COUNTER_BITS: u32 = 40;
+/// The two top bits of a number that starts from a [`numbering_base`].
+const DERIVED: u64 = 0b10;
+
+/// The number above which the client that opened a session with `nonce` counts writes and watches.
+///
+/// A session id is a log index, so a cluster that is bootstrapped again reuses the ids of its
+/// predecessor. The base contains 22 bits of a hash of the nonce, which lets replicas reject a
+/// client of the earlier cluster. The log depends on this function, so it must never change.
+#[expect(clippy::cast_possible_truncation, reason = "both halves of the nonce are used")]
+pub(crate) const fn numbering_base(nonce: u128) -> u64 {
+    let folded = (nonce as u64) ^ ((nonce >> 64) as u64).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let hash = folded.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (COUNTER_BITS + 2);
+    DERIVED << 62 | hash << COUNTER_BITS
+}
+
 /// The reply to a write that ran.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Kept {
@@ -113,6 +130,13 @@ impl Sessions {
 
     pub(super) fn is_live(&self, id: SessionId) -> bool {
         self.table.get(&id).is_some()
+    }
+
+    /// Whether `number`, a serial or watch number, was derived from another nonce than that of the
+    /// live session `id`. Clients that count from 1 cannot be checked.
+    pub(super) fn is_foreign(&self, id: SessionId, number: u64) -> bool {
+        let differs = |it: &Session| (number ^ numbering_base(it.nonce)) >> COUNTER_BITS != 0;
+        number >> 62 == DERIVED && self.table.get(&id).is_some_and(differs)
     }
 
     /// When the first session ends if nothing more is heard of it.

@@ -39,6 +39,9 @@ pub(super) struct State<M> {
     pub(super) limits: Limits,
     pub(super) sessions: Sessions,
     pub(super) effects: Effects,
+    /// The index of the backup that this cluster was restored from, if this replica has loaded
+    /// that backup since it started; otherwise 0. Not replicated.
+    pub(super) restored_at: LogIndex,
 }
 
 impl<M: Format> State<M> {
@@ -52,6 +55,7 @@ impl<M: Format> State<M> {
             limits: Limits::default(),
             sessions: Sessions::default(),
             effects: Effects::default(),
+            restored_at: LogIndex::ZERO,
         }
     }
 
@@ -205,10 +209,12 @@ impl<M: Format> State<M> {
                     let window = self.limits.window;
                     Response::Opened { session, ttl_ns, window }
                 }),
-            Write::KeepAlive { session, acknowledged } => self.heard_of(session).map(|()| {
-                self.sessions.acknowledge(session, acknowledged);
-                Response::KeptAlive
-            }),
+            Write::KeepAlive { session, acknowledged } => {
+                self.heard_of(session, acknowledged).map(|()| {
+                    self.sessions.acknowledge(session, acknowledged);
+                    Response::KeptAlive
+                })
+            }
             Write::Close { session } => {
                 let was_live = self.sessions.close(session);
                 if was_live {
@@ -250,7 +256,10 @@ impl<M: Format> State<M> {
     }
 
     /// A session's entry reached the machine: it lives on, if it is live.
-    fn heard_of(&mut self, session: SessionId) -> Result<(), Refusal> {
+    fn heard_of(&mut self, session: SessionId, acknowledged: u64) -> Result<(), Refusal> {
+        if self.sessions.is_foreign(session, acknowledged) {
+            return Err(Refusal::NoSuchSession);
+        }
         let never = session.0 > self.index.0 || session.0 == 0;
         let ended = if never { Refusal::NoSuchSession } else { Refusal::SessionEnded };
         self.sessions.renew(session, self.clock).map(drop).ok_or(ended)
@@ -265,7 +274,7 @@ impl<M: Format> State<M> {
         skipped: bool,
     ) -> Result<Response<M::Reply>, Stop> {
         let door = self
-            .heard_of(session)
+            .heard_of(session, acknowledged)
             .and_then(|()| self.sessions.judge(session, serial, acknowledged, &self.limits));
         let (response, kept) = match door {
             Err(refusal) => return Ok(Response::Refused(refusal)),

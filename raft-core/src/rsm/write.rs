@@ -26,7 +26,10 @@ pub enum Write<C> {
     InSession {
         /// Whose.
         session: SessionId,
-        /// 1, 2, 3 and so on, chosen by the client: one number for each command.
+        /// The command's number in the session. The client counts upwards, for example from 1.
+        ///
+        /// Numbers whose two top bits are `10` are reserved for
+        /// [`SessionClient`](crate::client::SessionClient), which derives them from the session's nonce.
         serial: u64,
         /// The client has the replies to this serial and to all below; 0 at first.
         acknowledged: u64,
@@ -122,6 +125,16 @@ impl<C> Write<C> {
     }
 }
 
+/// The payload of a session's write that every replica rejects, because it needs a version that no
+/// application reaches. The session caches the rejection, so no duplicate with this serial runs.
+pub(super) fn tombstone(session: SessionId, (serial, acknowledged): (u64, u64)) -> Bytes {
+    let mut out = alloc::vec![IN_SESSION];
+    for number in [session.0, serial, acknowledged, u32::MAX.into()] {
+        put_u64(&mut out, number);
+    }
+    out.into()
+}
+
 /// Whether the machine is called for this record, and not only for sessions that are over.
 pub(super) fn calls_machine(payload: &Bytes) -> bool {
     matches!(payload.first(), Some(&(RUN | IN_SESSION | CLOSE)))
@@ -161,7 +174,7 @@ impl From<CursorError> for NoRecord {
 
 impl<'a> Record<'a> {
     pub(super) fn read(payload: &'a Bytes) -> Result<Self, NoRecord> {
-        let mut from = Reader::new(payload);
+        let mut from = Reader::copying(payload);
         let write = match from.tag()? {
             // A command is all that is left, and is judged by the machine.
             RUN => return Ok(Self::Write(Write::Run(command(from)?))),
@@ -190,7 +203,7 @@ impl<'a> Record<'a> {
 pub(super) fn plain_command(payload: &Bytes) -> Option<Encoded<'_>> {
     match payload.get(..2) {
         Some([RUN, needs @ ..0x80]) => {
-            Some(Encoded { needs: u32::from(*needs), from: Reader::starting_at(payload, 2) })
+            Some(Encoded { needs: u32::from(*needs), from: Reader::copying_from(payload, 2) })
         }
         _ => None,
     }

@@ -5,6 +5,7 @@
 //! nobody needs it, a group is founded when all are there. So it is decided here, and a server of your
 //! own carries [`Todo`]s out and reports [`Fact`]s, on as many threads as it likes.
 
+mod addresses;
 mod founding;
 mod operate;
 mod work;
@@ -18,11 +19,11 @@ use alloc::{
 };
 
 use crate::{
-    Accepted, Capacity, Incarnation, Input, Instant, Lifecycle, Node, NodeId, Options, Output,
-    Rejected, Role, SnapshotMeta, TransferRequest,
+    Accepted, Capacity, Incarnation, Input, Instant, Lifecycle, LogIndex, Node, NodeId, Options,
+    Output, Rejected, Role, SnapshotMeta, TransferRequest,
     chunk::{ChunkMessage, ChunkOptions, Partial},
     client::{
-        Desk, Tag,
+        Desk, Request, Tag,
         protocol::{Book, Frame, FrameOf, Hello, Operate},
     },
     driver::{Journal, Mistake, SnapshotFile, StoredSnapshot, TransferOutput, Transfers},
@@ -36,11 +37,9 @@ pub use work::{Fact, Figure, FileTask, Folder, Halted, MachineTask, Todo, Who};
 pub const NOTE_FILE: &str = "incoming";
 /// What a frame adds to a message, at most.
 const HEADER_BYTES: u32 = 1 << 10;
-/// Nodes that are called. Nobody can make a server call the whole world.
-const NODES_MAX: usize = 64;
 /// Most bytes of a backup that are read at once for an operator.
 const PIECE_BYTES_MAX: u32 = 128 << 10;
-/// So long a leader that is to end waits for another one.
+/// The minimum time for which a leader that is shutting down waits for a successor.
 const FAREWELL_NS: u64 = 2_000_000_000;
 
 #[derive(Default)]
@@ -120,6 +119,8 @@ pub struct Server<M: Format, C> {
     founding: Option<Founding>,
     /// The snapshot that the machine is being made from.
     loading: Option<Box<SnapshotMeta>>,
+    /// The index of a corrupt snapshot that this node is about to replace.
+    corrupt_snapshot: Option<LogIndex>,
     todo: VecDeque<Todo<M, C>>,
     counts: Counts,
     is_full: bool,
@@ -155,6 +156,7 @@ impl<M: Format, C: Clone> Server<M, C> {
             journal.keep(part.stage);
         }
         folder.names()?.iter().for_each(|name| journal.found(name));
+        let mut todo = VecDeque::new();
         let image = loop {
             let Some(file) = journal.snapshot().and_then(StoredSnapshot::file) else { break None };
             let data = folder.read(&file.to_string())?;
@@ -162,6 +164,8 @@ impl<M: Format, C: Clone> Server<M, C> {
                 break Some(data.into());
             }
             journal.snapshot_is_damaged()?;
+            let line = format!("snapshot file {file} is missing or corrupt; starting without it");
+            todo.push_back(Todo::Say(line));
         };
         // The number of this boot is durable before anybody hears of it.
         if let Some(batch) = journal.next_batch() {
@@ -192,7 +196,8 @@ impl<M: Format, C: Clone> Server<M, C> {
             has_news: false,
             founding: None,
             loading: None,
-            todo: VecDeque::new(),
+            corrupt_snapshot: None,
+            todo,
             counts: Counts::default(),
             is_full: false,
             retires_by: None,
@@ -234,11 +239,13 @@ impl<M: Format, C: Clone> Server<M, C> {
     /// The process is to end: hands the lead over, if this node has it. Go on until it
     /// [`Server::has_retired`].
     pub fn retire(&mut self, now: Instant) {
-        self.retires_by.get_or_insert(now.plus(FAREWELL_NS));
+        let elections_ns = self.node().options().election_max_ns.saturating_mul(2);
+        self.retires_by.get_or_insert(now.plus(elections_ns.max(FAREWELL_NS)));
         let _nobody_else = self.replica.transfer(now, TransferRequest::default());
     }
 
-    /// Whether it may end: another node leads, or none took the lead for two seconds.
+    /// Whether the process may exit after [`Server::retire`]: this node no longer leads, or no node
+    /// took over within two election timeouts (at least two seconds).
     pub fn has_retired(&self, now: Instant) -> bool {
         self.retires_by.is_some_and(|by| by <= now || self.node().role() != Role::Leader)
     }
@@ -295,9 +302,32 @@ impl<M: Format, C: Clone> Server<M, C> {
                 None => self.tell(now, Input::SnapshotFailed(save.id)),
             },
             Fact::NotSaved(id) => self.tell(now, Input::SnapshotFailed(id)),
-            Fact::File(report) => self.transfers.report(now, report),
+            Fact::File(report) => {
+                self.transfers.report(now, report);
+                if let Some(file) = self.transfers.take_corrupt() {
+                    self.on_corrupt_snapshot(now, file);
+                }
+            }
+        }
+        if self.corrupt_snapshot.take_if(|index| *index < self.replica.node().applied()).is_some() {
+            // If this fails, the next transfer finds the corruption again.
+            let _in_progress = self.replica.take_snapshot(now);
         }
         Ok(())
+    }
+
+    /// Arranges for a new snapshot if `file` is the newest one, which peers would be sent again.
+    fn on_corrupt_snapshot(&mut self, now: Instant, file: SnapshotFile) {
+        let newest = self.journal.snapshot().filter(|newest| newest.file() == Some(file));
+        let Some(index) = newest.map(|newest| newest.meta.index()) else { return };
+        if self.corrupt_snapshot.replace(index).is_none() {
+            self.say(format!(
+                "snapshot file {file} is unreadable or corrupt; taking a new snapshot. Check the disk"
+            ));
+        }
+        if self.node().last().index <= index {
+            let _no_longer_leader = self.replica.write_empty(now);
+        }
     }
 
     /// The next thing to do; `None` until something happens.
@@ -404,12 +434,12 @@ impl<M: Format, C: Clone> Server<M, C> {
     fn hear_node(&mut self, now: Instant, from: NodeId, frame: FrameOf<M>) {
         match frame {
             Frame::Hello(Hello { book, disks, term, .. }) => {
-                self.learn(from, book);
+                self.learn(from, book, |node| disks.contains_key(&node));
                 if self.node().configuration_in_force_ref().is_blank() {
                     self.meet(from, &disks, term > self.founding_term());
                 }
             }
-            Frame::Book(book) => self.learn(from, book),
+            Frame::Book(book) => self.learn(from, book, |_| false),
             Frame::Raft(bytes) => match self.peers.decode(bytes) {
                 Ok(decoded) => {
                     // The core believes who a message is from; the connection knows.
@@ -431,7 +461,11 @@ impl<M: Format, C: Clone> Server<M, C> {
 
     fn hear_client(&mut self, now: Instant, to: C, frame: FrameOf<M>) {
         match frame {
-            Frame::Ask(tag, request) => {
+            Frame::Ask(tag, mut request) => {
+                // A client's instants are of its own clock. The client enforces the deadline itself.
+                if let Request::Read(how, _) = &mut *request {
+                    how.deadline = None;
+                }
                 count(&mut self.counts.requests);
                 self.desk.ask_half(now, &mut self.replica, (to, tag), *request);
             }
@@ -444,29 +478,6 @@ impl<M: Format, C: Clone> Server<M, C> {
                 self.todo.push_back(Todo::Answer(to, said));
             }
             _ => count(&mut self.counts.unreadable),
-        }
-    }
-
-    /// Takes in where nodes can be reached. What is new is passed on to all.
-    fn learn(&mut self, from: NodeId, news: Book) {
-        let before = self.hello.book.clone();
-        // Others may have told another way to it, and that stands until it moves.
-        if let Some(own) = news.get(&from)
-            && self.said.insert(from, own.clone()).is_some_and(|before| before != *own)
-        {
-            self.hello.book.insert(from, own.clone());
-        }
-        for (node, address) in news {
-            if self.hello.book.len() < NODES_MAX {
-                self.hello.book.entry(node).or_insert(address);
-            }
-        }
-        self.has_news |= before != self.hello.book;
-        if before.len() < self.hello.book.len() {
-            let me = self.node().id();
-            for node in before.into_keys().filter(|node| *node != me) {
-                self.todo.push_back(Todo::Send(node, Frame::Book(self.hello.book.clone())));
-            }
         }
     }
 
@@ -531,6 +542,7 @@ impl<M: Format, C: Clone> Server<M, C> {
                 let members = change.configuration.members();
                 let members: Vec<String> = members.iter().map(ToString::to_string).collect();
                 self.has_news = true;
+                self.share_book_if_full();
                 self.say(format!("the members are {}", members.join(", ")));
             }
             Output::LifecycleChanged { lifecycle, reason } => {

@@ -21,7 +21,7 @@ pub const ENTRIES_MAX: usize = 1 << 20;
 /// Kind, stamp, label and length take at least a byte each.
 const ENTRY_BYTES_MIN: usize = 4;
 /// A payload that fills at least this part of its buffer may keep the buffer alive.
-pub(crate) const KEEPS_ALIVE: usize = 4;
+const KEEPS_ALIVE: usize = 4;
 
 impl Part for Entries {
     fn put(&self, out: &mut Vec<u8>) {
@@ -80,11 +80,12 @@ impl Part for Entries {
         let mut ahead = cursor.clone();
         ahead.skip(heads);
         let shared = ahead.take(payloads)?;
-        // By the mean: of up to three entries one may be small and keep the frame alive.
         let large = payloads.saturating_mul(KEEPS_ALIVE) >= cursor.whole().saturating_mul(count);
         let shared = if large { shared } else { Bytes::copy_from_slice(&shared) };
+        // The size of the frame, or the mean size of a payload in the copy.
+        let typical = if large { cursor.whole() } else { payloads.div_ceil(count) };
         let outer = cursor.narrow(heads)?;
-        let entries = read(cursor, count, shared)?;
+        let entries = read(cursor, count, shared, typical / KEEPS_ALIVE)?;
         cursor.widen(outer);
         cursor.skip(payloads);
         Ok(entries)
@@ -92,7 +93,13 @@ impl Part for Entries {
 }
 
 /// Reads the heads, which are all that `cursor` has left, and gives each entry its payload.
-fn read(cursor: &mut Cursor, count: usize, mut payloads: Bytes) -> Result<Entries, CursorError> {
+/// A payload that is shorter than `shared_min` gets its own allocation.
+fn read(
+    cursor: &mut Cursor,
+    count: usize,
+    mut payloads: Bytes,
+    shared_min: usize,
+) -> Result<Entries, CursorError> {
     let first = cursor.u64()?;
     if first == 0 || first.checked_add(count as u64).is_none() {
         return Err(CursorError::Value);
@@ -110,11 +117,11 @@ fn read(cursor: &mut Cursor, count: usize, mut payloads: Bytes) -> Result<Entrie
         let position = LogPosition::new(Term(term), LogIndex(index));
         let run = match here {
             0 => return Err(CursorError::Count),
-            1 => Run::one(position, one(cursor, &mut stamp, &mut payloads)?),
+            1 => Run::one(position, one(cursor, &mut stamp, &mut payloads, shared_min)?),
             _ => {
                 let mut entries = Vec::with_capacity(here);
                 for _ in 0..here {
-                    entries.push(one(cursor, &mut stamp, &mut payloads)?);
+                    entries.push(one(cursor, &mut stamp, &mut payloads, shared_min)?);
                 }
                 Run::seal(position.term, position.index, entries).ok_or(CursorError::Value)?
             }
@@ -127,7 +134,12 @@ fn read(cursor: &mut Cursor, count: usize, mut payloads: Bytes) -> Result<Entrie
 }
 
 #[inline]
-fn one(cursor: &mut Cursor, stamp: &mut u64, payloads: &mut Bytes) -> Result<Entry, CursorError> {
+fn one(
+    cursor: &mut Cursor,
+    stamp: &mut u64,
+    payloads: &mut Bytes,
+    shared_min: usize,
+) -> Result<Entry, CursorError> {
     let kind = EntryKind(cursor.u8()?);
     *stamp = stamp.wrapping_add(cursor.u64()?);
     let label = cursor.u64()?;
@@ -135,7 +147,12 @@ fn one(cursor: &mut Cursor, stamp: &mut u64, payloads: &mut Bytes) -> Result<Ent
     if len > payloads.len() {
         return Err(CursorError::Short);
     }
-    Ok(Entry { kind, stamp: *stamp, label, payload: payloads.split_to(len) })
+    let mut payload = payloads.split_to(len);
+    // A node keeps configuration and settings entries long after the log has dropped their neighbours.
+    if len < shared_min || kind.is_mark() {
+        payload = Bytes::copy_from_slice(&payload);
+    }
+    Ok(Entry { kind, stamp: *stamp, label, payload })
 }
 
 #[cfg(test)]

@@ -65,7 +65,8 @@ pub(crate) struct JournalWrite {
     pub(crate) hard_state: Option<HardState>,
     /// The next record belongs to the same write.
     pub(crate) more: bool,
-    /// Everything up to this number was durable before this was written.
+    /// Everything up to this number was durable before this was written. In the first write of a
+    /// segment, it is the number of the previous segment's last write, or 0 if that is unknown.
     pub(crate) after: u64,
     /// Counts the writes of a file from 1.
     pub(crate) number: u64,
@@ -179,6 +180,11 @@ impl JournalRecord {
     /// Appends a write, in its frame.
     pub(crate) fn put_write(write: &JournalWrite, out: &mut Vec<u8>) {
         put_framed(WRITE, out, |out| write.put(FORMAT, out));
+    }
+
+    /// Whether the record whose frame begins at `at` has the tag of a file's first record.
+    pub(crate) fn is_head(file: &[u8], at: usize) -> bool {
+        file.get(at.saturating_add(FRAME_BYTES)) == Some(&HEAD)
     }
 
     /// Reads the record whose frame begins at `at`, and says where it ends. What it holds shares

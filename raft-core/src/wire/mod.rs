@@ -56,5 +56,5 @@ pub use message::MESSAGE_KINDS;
 pub use peers::{Peers, Versions};
 pub use record::{RECORD_HEADER_BYTES, RecordError, decode_entry, encode_entry};
 #[cfg(feature = "postcard")]
-pub(crate) use record::{judge_record, put_record};
+pub(crate) use record::{has_corrupt_length, judge_record, put_record};
 pub use version::{NotInVersion, VERSION_MAX, VERSION_MIN};

@@ -13,7 +13,6 @@ use bytes::{Buf, Bytes};
 use super::{
     checksum::checksum,
     encode::Explained,
-    entries::KEEPS_ALIVE,
     part::{Fields, Part, PartError, choice, fields},
 };
 use crate::{
@@ -240,6 +239,33 @@ pub(crate) fn judge_record(tag: u8, bytes: &[u8]) -> Result<(u8, usize), RecordE
     }
 }
 
+/// Whether the record at the start of `bytes`, which looks like a torn write, is in fact complete
+/// and has a corrupt length field.
+///
+/// That is the case if its checksum matches with one bit of the length flipped, or if the bytes end
+/// with another valid record with the tag `next`, because nothing is written after a torn write.
+pub(crate) fn has_corrupt_length(bytes: &[u8], next: u8) -> bool {
+    let Some((head, rest)) = bytes.split_first_chunk::<8>() else { return false };
+    let Some((sum, rest)) = rest.split_first_chunk::<8>() else { return false };
+    let (head, sum) = (u64::from_le_bytes(*head), u64::from_le_bytes(*sum));
+    let matches_with_flip = (32..64).map(|bit| head ^ (1_u64 << bit)).any(|head| {
+        let body = usize::try_from(head >> 32).ok().and_then(|len| rest.get(..len));
+        body.is_some_and(|body| checksum([head, 0], body) == sum)
+    });
+    // Checksums are only computed for candidates that end exactly at the end, and only for a few,
+    // so that crafted payloads cannot make the search quadratic.
+    let suffixes = (0..rest.len()).rev().filter_map(|at| rest.get(at..));
+    let ends_there = |suffix: &&[u8]| match suffix.first_chunk() {
+        Some(&[tag, FORMAT, 0, 0, l0, l1, l2, l3]) if tag == next => {
+            let len = u32::from_le_bytes([l0, l1, l2, l3]) as usize;
+            len.saturating_add(RECORD_HEADER_BYTES) == suffix.len()
+        }
+        _ => false,
+    };
+    matches_with_flip
+        || suffixes.filter(ends_there).take(16).any(|last| judge_record(next, last).is_ok())
+}
+
 /// Reads a record that fills `bytes`.
 pub(crate) fn get_record<T: Fields>(
     tag: u8,
@@ -369,18 +395,13 @@ pub fn decode_entry(log: &mut Bytes) -> Result<(LogPosition, Entry), RecordError
         RecordError::Tag { found: 0 } if log.iter().all(|byte| *byte == 0) => {
             RecordError::Short { needed: RECORD_HEADER_BYTES, found: 0 }
         }
+        RecordError::Short { .. } if has_corrupt_length(log, ENTRY) => RecordError::Checksum,
         other => other,
     })?;
     let mut cursor = Cursor::starting_at(log.slice(..end), RECORD_HEADER_BYTES);
     let EntryHead { position, kind, stamp, label } = EntryHead::get(format, &mut cursor)?;
-    let rest = cursor.left();
-    let payload = cursor.take(rest).unwrap_or_default();
-    // A small payload must not keep a large buffer alive.
-    let payload = if payload.len().saturating_mul(KEEPS_ALIVE) < log.len() {
-        Bytes::copy_from_slice(&payload)
-    } else {
-        payload
-    };
+    // `log` may be the end of a much larger buffer, which a slice would keep alive.
+    let payload = Bytes::copy_from_slice(cursor.rest());
     log.advance(end);
     Ok((position, Entry { kind: EntryKind(kind), stamp, label, payload }))
 }

@@ -2,7 +2,7 @@
 
 use std::{fs, io, io::Write, os::unix::fs::PermissionsExt, path::Path, process::ExitCode};
 
-use raft_core::{SnapshotMeta, rsm::machines::KvQuery};
+use raft_core::{SnapshotMeta, chunk::SnapshotDigest, rsm::machines::KvQuery};
 
 use crate::{
     client::retry,
@@ -40,15 +40,24 @@ pub fn take(group: &Group, file: &Path) -> Result<ExitCode, Trouble> {
     let meta = SnapshotMeta::decode(meta)?;
     part.write_all(&meta.backup_head(MAGIC)).map_err(about(file))?;
     let (mut offset, size) = (0, meta.size_bytes);
+    let mut digest = SnapshotDigest::new();
     while offset < size {
         let len = u32::try_from(size - offset).unwrap_or(u32::MAX); // it gives what it likes
         match client.operate(from, Operate::Piece(stage, offset, len), wait)? {
             Operated::Piece(bytes) if !bytes.is_empty() => {
                 part.write_all(&bytes).map_err(about(file))?;
+                digest.update(&bytes);
                 offset += bytes.len() as u64;
             }
             _ => return Err("a piece of the snapshot is missing; begin anew".into()),
         }
+    }
+    if digest.finish() != meta.digest {
+        return Err(format!(
+            "the snapshot on {from} is corrupt, so no backup was written: check that server's disk, \
+             transfer leadership to another server and try again"
+        )
+        .into());
     }
     part.as_file().sync_all().map_err(about(file))?;
     part.persist(file).map_err(|error| about(file)(error.error))?;

@@ -11,15 +11,18 @@ use std::{
 
 use raft_core::{
     Instant, NodeId,
-    client::{self, BlockingClient},
+    client::{self, BlockingClient, Never},
     rsm::machines::Kv,
 };
 
 use crate::{
     commands::Trouble,
-    connection::{self, Book, Frame, Hello, IDLE_TIME, Outgoing},
+    connection::{self, Book, FRAME_BYTES_MAX, Frame, Hello, IDLE_TIME, Outgoing},
     tls::Identity,
 };
+
+/// The minimum interval between two requests for a server's address book.
+const REFRESH_TIME: Duration = Duration::from_millis(500);
 
 /// A client. What it writes happens once, however often it is sent.
 pub type Client = BlockingClient<Kv, Wires>;
@@ -47,7 +50,7 @@ pub fn connect(
 ) -> Result<Client, Trouble> {
     let hello = Hello { cluster: cluster.to_owned(), ..Hello::default() };
     let ((tell, news), open, began) = (mpsc::channel(), HashMap::new(), WallClock::now());
-    let mut wires = Wires { hello, identity, open, news, tell, began };
+    let mut wires = Wires { hello, identity, open, news, tell, began, refreshed: None };
     let mut why = "none is named".to_owned();
     for address in servers {
         match wires.call(address, None) {
@@ -74,6 +77,8 @@ pub struct Wires {
     /// For the threads that read.
     tell: Sender<(NodeId, Option<Frame>)>,
     began: WallClock,
+    /// When a server was last asked for its address book.
+    refreshed: Option<WallClock>,
 }
 
 impl Wires {
@@ -95,6 +100,28 @@ impl Wires {
         });
         Ok(())
     }
+
+    fn call_node(&mut self, node: NodeId) -> bool {
+        let address = self.hello.book.get(&node).cloned();
+        address.is_some_and(|address| self.call(&address, Some(node)).is_ok())
+    }
+
+    /// Asks a connected server for the address of `node`, which may have joined or moved since this
+    /// client connected. Returns whether the address has changed.
+    fn refresh(&mut self, node: NodeId) -> bool {
+        if self.refreshed.is_some_and(|at| at.elapsed() < REFRESH_TIME) {
+            return false;
+        }
+        let Some(address) = self.open.keys().find_map(|open| self.hello.book.get(open)) else {
+            return false;
+        };
+        self.refreshed = Some(WallClock::now());
+        let greeted = connection::connect(address, self.identity.as_ref(), None, &self.hello);
+        let Some(new) = greeted.ok().and_then(|(.., mut theirs)| theirs.book.remove(&node)) else {
+            return false;
+        };
+        self.hello.book.insert(node, new.clone()) != Some(new)
+    }
 }
 
 impl client::Wires<Kv> for Wires {
@@ -107,13 +134,15 @@ impl client::Wires<Kv> for Wires {
     }
 
     fn send(&mut self, to: NodeId, frame: Frame) -> bool {
-        if !self.open.contains_key(&to) {
-            let Some(address) = self.hello.book.get(&to).cloned() else { return false };
-            if self.call(&address, Some(to)).is_err() {
-                return false;
-            }
-        }
-        self.open.get(&to).is_some_and(|link| link.send(&frame))
+        let is_connected = self.open.contains_key(&to)
+            || self.call_node(to)
+            || self.refresh(to) && self.call_node(to);
+        is_connected && self.open.get(&to).is_some_and(|link| link.send(&frame))
+    }
+
+    fn check(&self, frame: &Frame) -> Result<(), Never> {
+        let too_large = Never::TooLarge { max: FRAME_BYTES_MAX as u64 };
+        frame.encode(FRAME_BYTES_MAX).map(drop).map_err(|_| too_large)
     }
 
     fn receive(&mut self, until: Instant) -> Option<(NodeId, Option<Frame>)> {

@@ -84,12 +84,18 @@ impl Network {
         }
     }
 
-    /// Calls a node for ever. One that left the group costs no more than this.
+    /// Keeps a connection to `node` for as long as it is in the address book.
     fn keep_linked(&self, node: NodeId) {
         loop {
             let _broken = self.link(node).inspect_err(|error| note_end(node, error));
             lock(&self.links).insert(node, None);
             thread::sleep(PAUSE);
+            // The lock keeps `greet` from adding the node again before the link is removed.
+            let hello = lock(&self.hello);
+            if !hello.book.contains_key(&node) {
+                lock(&self.links).remove(&node);
+                return;
+            }
         }
     }
 

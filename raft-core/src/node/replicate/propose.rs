@@ -245,6 +245,18 @@ impl Node {
         self.log.evict_if_enough(settled, entries_max, bytes_max)
     }
 
+    /// Whether this node leads and its clock is behind `stamp`.
+    #[cfg(feature = "rsm")]
+    pub(crate) fn stamps_below(&self, stamp: u64) -> bool {
+        matches!(&self.role, RoleState::Leader(leader) if leader.clock.stamp() < stamp)
+    }
+
+    pub(crate) fn on_raise_stamp(&mut self, stamp: u64) {
+        if let RoleState::Leader(leader) = &mut self.role {
+            leader.clock.raise(stamp);
+        }
+    }
+
     /// Appends an entry of the core's own in the middle of a leadership.
     pub(crate) fn append_for_core(&mut self, entry: Entry) -> LogIndex {
         debug_assert_eq!(self.role(), Role::Leader, "only a leader creates entries");

@@ -39,6 +39,10 @@ impl Machine for Counter {
         self.value
     }
 
+    fn binds_to_session(_: &CounterCommand) -> bool {
+        false
+    }
+
     fn query(&self, (): ()) -> i64 {
         self.value
     }

@@ -172,7 +172,10 @@ impl Machine for Kv {
                 self.transact(at, &guards, (then, otherwise))
             }
             KvCommand::SetLimits(limits) => {
-                self.limits = limits;
+                // `items_max` limits the result of every range query, so all watches must fire.
+                if core::mem::replace(&mut self.limits, limits).items_max != self.limits.items_max {
+                    return KvReply::LimitsSet;
+                }
                 KvReply::LimitsSet
             }
         };
@@ -204,6 +207,17 @@ impl Machine for Kv {
             self.owned.remove(&(owner, key));
         }
         at.unchanged();
+    }
+
+    fn binds_to_session(command: &KvCommand) -> bool {
+        let is_ephemeral = |change: &Change| matches!(change, Change::Put { ephemeral: true, .. });
+        match command {
+            KvCommand::Set(change) | KvCommand::Cas { change, .. } => is_ephemeral(change),
+            KvCommand::Transact { then, otherwise, .. } => {
+                then.iter().chain(otherwise).any(is_ephemeral)
+            }
+            KvCommand::SetLimits(_) => false,
+        }
     }
 
     fn scope(query: &KvQuery) -> Scope {

@@ -15,6 +15,10 @@ use crate::{
 ///
 /// A holder that was given up may not know it yet. So each grant has a token, higher than all before
 /// it: give it along to whatever the lock protects, which refuses lower ones than it has seen.
+///
+/// Each grant is reported as [`LockReply::Held`] only once, so two callers that share a session
+/// cannot both acquire a lock. A further attempt of the holding session returns
+/// [`LockReply::Taken`].
 #[derive(Clone, Debug, Default)]
 pub struct Locks {
     locks: BTreeMap<Bytes, Lock>,
@@ -27,6 +31,9 @@ pub struct Locks {
 struct Lock {
     holder: SessionId,
     token: LogIndex,
+    /// Whether the grant has been reported as [`LockReply::Held`]. This is `false` after the lock
+    /// passes to a waiting session, until that session acquires it again.
+    is_claimed: bool,
     /// By their places, which count up.
     waiting: Pages<u64, SessionId>,
     last_place: u64,
@@ -34,7 +41,7 @@ struct Lock {
 
 impl Lock {
     fn held(holder: SessionId, token: LogIndex) -> Self {
-        Self { holder, token, waiting: Pages::default(), last_place: 0 }
+        Self { holder, token, is_claimed: true, waiting: Pages::default(), last_place: 0 }
     }
 
     /// Lets a session wait behind all others. Its place.
@@ -92,7 +99,8 @@ pub enum LockReply {
         /// How many wait before it.
         before: u64,
     },
-    /// Another session has it, and this one does not wait.
+    /// The lock was already held, by another session or by another caller of this session. The
+    /// command did not join the queue.
     Taken,
     /// The session neither has it nor waits for it now.
     Released {
@@ -126,12 +134,18 @@ impl Locks {
             return LockReply::Held { token: at.index };
         };
         if lock.holder == session {
-            return LockReply::Held { token: lock.token };
+            let was_claimed = core::mem::replace(&mut lock.is_claimed, true);
+            return if was_claimed {
+                LockReply::Taken
+            } else {
+                LockReply::Held { token: lock.token }
+            };
         }
         let wanted = (session, name);
         let before = match self.wanted.get(&wanted) {
             Some(place) => lock.waiting.rank(place) as u64,
             None if waits => {
+                at.wrote(&wanted.1); // a query returns the queue too
                 let before = lock.waiting.len();
                 self.wanted.insert(wanted, lock.wait(session));
                 before
@@ -147,12 +161,13 @@ impl Locks {
         let Some(lock) = self.locks.get_mut(name) else { return false };
         if lock.holder != session {
             lock.waiting.remove(&place);
+            at.wrote(name);
             return true;
         }
         let next = lock.waiting.iter().next().map(|(place, session)| (*place, *session));
         if let Some((place, next)) = next {
             lock.waiting.remove(&place);
-            (lock.holder, lock.token) = (next, at.index);
+            (lock.holder, lock.token, lock.is_claimed) = (next, at.index, false);
             at.wrote(name);
         } else {
             self.locks.remove(name);
@@ -205,19 +220,32 @@ impl Machine for Locks {
     }
 }
 
+/// In a snapshot, an entry whose name is this prefix plus a lock's name marks that lock as unclaimed.
+/// The marker has token 0, which no grant has. Earlier releases read it as a lock of the same session.
+const UNCLAIMED: &[u8] = b"\xff\xffunclaimed\xff";
+
 /// As a map of [`LockState`].
 impl Codec for Locks {
     fn write(&self, out: &mut Vec<u8>) {
-        (self.locks.len() as u64).write(out);
+        let mut states = BTreeMap::new();
         for (name, lock) in &self.locks {
-            name.write(out);
-            lock.state().write(out);
+            states.insert(name.clone(), lock.state());
+            if !lock.is_claimed {
+                let marker = Lock::held(lock.holder, LogIndex::ZERO).state();
+                states.entry([UNCLAIMED, name].concat().into()).or_insert(marker);
+            }
         }
+        states.write(out);
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, CursorError> {
         let mut locks = Self::default();
+        let mut unclaimed = Vec::new();
         for (name, state) in from.read::<BTreeMap<Bytes, LockState>>()? {
+            if name.starts_with(UNCLAIMED) && state.token == LogIndex::ZERO {
+                unclaimed.push((name.slice(UNCLAIMED.len()..), state.holder));
+                continue;
+            }
             let mut lock = Lock::held(state.holder, state.token);
             let mut known = locks.wanted.insert((state.holder, name.clone()), 0);
             for session in state.waiting {
@@ -228,6 +256,11 @@ impl Codec for Locks {
                 return Err(CursorError::Value);
             }
             locks.locks.insert(name, lock);
+        }
+        for (name, holder) in unclaimed {
+            if let Some(lock) = locks.locks.get_mut(&name).filter(|lock| lock.holder == holder) {
+                lock.is_claimed = false;
+            }
         }
         Ok(locks)
     }

@@ -88,6 +88,10 @@ impl Machine for Queue {
         }
     }
 
+    fn binds_to_session(_: &QueueCommand) -> bool {
+        false
+    }
+
     fn query(&self, query: QueueQuery) -> QueueAnswer {
         match query {
             QueueQuery::Len => QueueAnswer::Len(self.items.len()),

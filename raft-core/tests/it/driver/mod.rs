@@ -3,5 +3,6 @@
 pub(crate) mod callers;
 pub(crate) mod journal;
 pub(crate) mod log;
+pub(crate) mod segments;
 pub(crate) mod transfers;
 pub(crate) mod world;

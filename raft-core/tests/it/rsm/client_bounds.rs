@@ -151,17 +151,19 @@ fn a_command_that_waits_for_the_window_ends_with_its_session() {
     let (mut sut, now) = (opened(), Instant(1));
     (1..=3).for_each(|caller| sut.write(caller, 1, None));
     let asked = turn(&mut sut, now).asked;
-    let refusal = Refusal::WindowExceeded { highest: 1 };
+    let Request::Write(Write::InSession { serial: first, .. }) = asked[0].1 else { panic!() };
+    let refusal = Refusal::WindowExceeded { highest: first };
     for (tag, _) in &asked[1..] {
         sut.answer(now, *tag, Answer::Written(Response::Refused(refusal)));
     }
     assert_eq!(turn(&mut sut, now).asked.len(), 0, "the first is under way");
     sut.answer(now, asked[0].0, Answer::Written(Response::Reply(1)));
     let again = turn(&mut sut, now).asked;
-    let [(second, Request::Write(Write::InSession { serial: 2, acknowledged: 1, .. }))] = again[..]
+    let [(second, Request::Write(Write::InSession { serial, acknowledged, .. }))] = again[..]
     else {
         panic!("{again:?}")
     };
+    assert_eq!((serial, acknowledged), (first + 1, first));
     let over = Refusal::SessionEnded;
     sut.answer(now, second, Answer::Written(Response::Refused(over)));
     let Turn { told, ended, .. } = turn(&mut sut, now);

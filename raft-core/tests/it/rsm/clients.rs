@@ -357,9 +357,9 @@ fn a_session_is_opened_when_something_needs_it() {
     let watches = asked.iter().any(|(_, request)| {
         matches!(request, Request::Watch(id, ()) if (id.session, id.number) == (session, watch))
     });
-    let writes = asked.iter().any(|(_, request)| {
-        matches!(request, Request::Write(Write::InSession { serial: 1, command: 5, .. }))
-    });
+    let writes = asked
+        .iter()
+        .any(|(_, request)| matches!(request, Request::Write(Write::InSession { command: 5, .. })));
     assert!(watches && writes && asked.len() == 2, "{asked:?}");
 }
 

@@ -249,7 +249,7 @@ fn a_lock_goes_to_whoever_waited_longest_with_a_higher_token() {
     assert_eq!(run(11, 2, attempt), LockReply::Taken);
     assert_eq!(run(12, 3, acquire), LockReply::Waiting { before: 0 });
     assert_eq!(run(13, 2, acquire), LockReply::Waiting { before: 1 });
-    assert_eq!(run(14, 1, acquire), held(10), "asking again changes nothing");
+    assert_eq!(run(14, 1, acquire), LockReply::Taken, "a grant is reported only once");
     assert_eq!(run(15, 1, release), LockReply::Released { had: true });
     assert_eq!(run(16, 1, release), LockReply::Released { had: false });
     assert_eq!(run(17, 3, acquire), held(15));
@@ -263,6 +263,23 @@ fn a_lock_goes_to_whoever_waited_longest_with_a_higher_token() {
     }
     let nobody = Locks::default().apply(&Applying::default(), acquire("door".into()));
     assert_eq!(nobody, LockReply::NeedsSession);
+}
+
+#[test]
+fn a_lock_that_was_handed_over_is_claimed_once_even_across_a_snapshot() {
+    let run = |sut: &mut Locks, index, session, command: fn(Bytes) -> LockCommand| {
+        *sut = Locks::from_bytes(&sut.to_bytes().into()).unwrap();
+        sut.apply(&Applying::at(LogIndex(index), 0).by(SessionId(session)), command("door".into()))
+    };
+    let sut = &mut Locks::default();
+    run(sut, 10, 1, LockCommand::Acquire);
+    assert_eq!(run(sut, 11, 1, LockCommand::TryAcquire), LockReply::Taken);
+    run(sut, 12, 2, LockCommand::Acquire);
+    run(sut, 13, 1, LockCommand::Release);
+    assert_eq!(run(sut, 14, 2, LockCommand::Acquire), LockReply::Held { token: LogIndex(13) });
+    assert_eq!(run(sut, 15, 2, LockCommand::Acquire), LockReply::Taken);
+    run(sut, 16, 2, LockCommand::Release);
+    assert_eq!(sut.to_bytes(), Locks::default().to_bytes());
 }
 
 /// Against plain lists, with an image now and then.
@@ -283,7 +300,7 @@ fn whoever_leaves_a_queue_for_a_lock_changes_no_place_but_those_behind() {
                     queue.push(session);
                 }
                 match reply {
-                    LockReply::Held { .. } => assert_eq!(place, 0),
+                    LockReply::Held { .. } | LockReply::Taken => assert_eq!(place, 0),
                     LockReply::Waiting { before } => assert_eq!(before as usize + 1, place),
                     other => panic!("{other:?}"),
                 }

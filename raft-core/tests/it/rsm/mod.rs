@@ -2,13 +2,17 @@
 
 pub(crate) mod applications;
 pub(crate) mod client_bounds;
+pub(crate) mod client_guarantees;
 pub(crate) mod clients;
+pub(crate) mod decoding;
 pub(crate) mod layers;
 pub(crate) mod log;
 pub(crate) mod machines;
 pub(crate) mod panics;
 pub(crate) mod ran;
 pub(crate) mod replica;
+pub(crate) mod server_guarantees;
+pub(crate) mod servers;
 pub(crate) mod session_expiry;
 pub(crate) mod sessions;
 pub(crate) mod upgrade;

@@ -116,12 +116,12 @@ fn an_answer_to_an_older_attempt_counts_from_the_first() {
         "\
     0 poll     -> 1: open;
  1000 answer 1 -> opened;
- 6000 write Ann -> 2: write;
+ 6000 write Ann -> 2: write; 3: keep alive;
  8000 poll     ->
- 9000 poll     -> 3: write;
+ 9000 poll     -> 4: write; 5: keep alive;
 11000 poll     ->
-12000 poll     -> 4: write; 5: keep alive;
-13000 answer 3 -> Ann is told Ok(\"a reply\");
+12000 poll     -> 6: write; 7: keep alive;
+13000 answer 4 -> Ann is told Ok(\"a reply\");
 20999 poll     ->
 21000 poll     -> ended: Expired;
 ",

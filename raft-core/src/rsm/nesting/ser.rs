@@ -1,0 +1,145 @@
+//! The nesting limit for serialization.
+
+use core::fmt;
+
+use serde::ser::{
+    Error, Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant,
+    SerializeTuple, SerializeTupleStruct, SerializeTupleVariant, Serializer,
+};
+
+use super::{Limited, TOO_DEEP};
+
+impl<T: Serialize + ?Sized> Serialize for Limited<&T> {
+    fn serialize<S: Serializer>(&self, inner: S) -> Result<S::Ok, S::Error> {
+        self.inner.serialize(Limited { inner, levels: self.levels })
+    }
+}
+
+/// Forwards methods whose argument contains no nested value.
+macro_rules! scalars {
+    ($($method:ident($($name:ident: $type:ty)?);)*) => {$(
+        fn $method(self $(, $name: $type)?) -> Result<S::Ok, S::Error> {
+            self.inner.$method($($name)?)
+        }
+    )*};
+}
+
+/// Forwards methods that begin a compound value, which uses up `$cost` levels.
+macro_rules! compounds {
+    ($($cost:literal $method:ident($($name:ident: $type:ty),*) -> $compound:ident;)*) => {$(
+        type $compound = Limited<S::$compound>;
+
+        fn $method(self, $($name: $type),*) -> Result<Self::$compound, S::Error> {
+            let levels = self.levels.checked_sub($cost).ok_or_else(too_deep)?;
+            Ok(Limited { inner: self.inner.$method($($name),*)?, levels })
+        }
+    )*};
+}
+
+type Name = &'static str;
+
+fn too_deep<E: Error>() -> E {
+    E::custom(TOO_DEEP)
+}
+
+impl<S: Serializer> Serializer for Limited<S> {
+    type Ok = S::Ok;
+    type Error = S::Error;
+
+    scalars! {
+        serialize_bool(value: bool); serialize_char(value: char);
+        serialize_i8(value: i8); serialize_i16(value: i16); serialize_i32(value: i32);
+        serialize_i64(value: i64); serialize_i128(value: i128);
+        serialize_u8(value: u8); serialize_u16(value: u16); serialize_u32(value: u32);
+        serialize_u64(value: u64); serialize_u128(value: u128);
+        serialize_f32(value: f32); serialize_f64(value: f64);
+        serialize_str(value: &str); serialize_bytes(value: &[u8]);
+        serialize_none(); serialize_unit(); serialize_unit_struct(name: Name);
+    }
+
+    compounds! {
+        1 serialize_seq(len: Option<usize>) -> SerializeSeq;
+        1 serialize_map(len: Option<usize>) -> SerializeMap;
+        0 serialize_tuple(len: usize) -> SerializeTuple;
+        0 serialize_tuple_struct(name: Name, len: usize) -> SerializeTupleStruct;
+        0 serialize_struct(name: Name, len: usize) -> SerializeStruct;
+        1 serialize_tuple_variant(name: Name, index: u32, variant: Name, len: usize)
+            -> SerializeTupleVariant;
+        1 serialize_struct_variant(name: Name, index: u32, variant: Name, len: usize)
+            -> SerializeStructVariant;
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, inner: &T) -> Result<S::Ok, S::Error> {
+        let levels = self.deeper().ok_or_else(too_deep)?;
+        self.inner.serialize_some(&Limited { inner, levels })
+    }
+
+    fn serialize_unit_variant(
+        self,
+        name: Name,
+        index: u32,
+        variant: Name,
+    ) -> Result<S::Ok, S::Error> {
+        self.deeper().ok_or_else(too_deep)?;
+        self.inner.serialize_unit_variant(name, index, variant)
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(
+        self,
+        name: Name,
+        inner: &T,
+    ) -> Result<S::Ok, S::Error> {
+        self.inner.serialize_newtype_struct(name, &Limited { inner, levels: self.levels })
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        name: Name,
+        index: u32,
+        variant: Name,
+        inner: &T,
+    ) -> Result<S::Ok, S::Error> {
+        let levels = self.deeper().ok_or_else(too_deep)?;
+        self.inner.serialize_newtype_variant(name, index, variant, &Limited { inner, levels })
+    }
+
+    fn collect_str<T: fmt::Display + ?Sized>(self, value: &T) -> Result<S::Ok, S::Error> {
+        self.inner.collect_str(value)
+    }
+
+    fn is_human_readable(&self) -> bool {
+        self.inner.is_human_readable()
+    }
+}
+
+/// Implements the traits that serialize the members of a compound value.
+macro_rules! members {
+    ($($compound:ident { $($method:ident($($key:ident)?)),* })*) => {$(
+        impl<S: $compound> $compound for Limited<S> {
+            type Ok = S::Ok;
+            type Error = S::Error;
+
+            $(fn $method<T: Serialize + ?Sized>(
+                &mut self,
+                $($key: Name,)?
+                inner: &T,
+            ) -> Result<(), S::Error> {
+                self.inner.$method($($key,)? &Limited { inner, levels: self.levels })
+            })*
+
+            fn end(self) -> Result<S::Ok, S::Error> {
+                self.inner.end()
+            }
+        }
+    )*};
+}
+
+members! {
+    SerializeSeq { serialize_element() }
+    SerializeTuple { serialize_element() }
+    SerializeTupleStruct { serialize_field() }
+    SerializeTupleVariant { serialize_field() }
+    SerializeMap { serialize_key(), serialize_value() }
+    SerializeStruct { serialize_field(key) }
+    SerializeStructVariant { serialize_field(key) }
+}
