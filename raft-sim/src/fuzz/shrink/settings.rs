@@ -31,7 +31,7 @@ pub(super) fn simplify(search: &mut Search<'_>) -> Result<(), CliError> {
         next += at + 1;
     }
     if search.best.plan_extension().is_ok_and(|extension| extension != PlanExtension::default()) {
-        search.first(1, &|best, _| {
+        search.try_candidates(1, &|best, _| {
             let mut smaller = best.clone();
             smaller.set_plan_extension(&PlanExtension::default());
             Some(smaller)
