@@ -566,10 +566,12 @@ pub enum OperationFailure {
     TimedOut,
     /// The transfer was cancelled, or replaced by another. This node still leads.
     Cancelled,
-    /// A later change took back what this one had begun: the learner that was to be promoted is no
-    /// member any more, was asked for as a witness or as none, or there is no room for its vote; a
-    /// joint configuration was left for others than the new voters; or a voter that was to become a
-    /// witness keeps its data, because too few others had it.
+    /// A later change cancelled this one. There are three cases:
+    ///
+    /// - The learner that was to be promoted was removed, demoted, left out of `ReplaceVoters` or
+    ///   switched between witness and data member, or the group has no room for another voter.
+    /// - A joint configuration was left for other voters than the requested ones.
+    /// - A voter that was to become a witness keeps its data, because too few others had a copy.
     Overruled,
     /// The member was to come back with its disk, and that is empty: what it promised and
     /// acknowledged is forgotten. Remove it, and add it under an incarnation never used before.

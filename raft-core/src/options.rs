@@ -13,6 +13,12 @@ use crate::settings::Settings;
 
 const MILLISECOND: u64 = 1_000_000;
 
+/// The default of the longest election timeout, and of the timeouts for requests and transfers.
+const TIMEOUT_NS: u64 = 300 * MILLISECOND;
+
+/// The default of `pending_after_loss_ns` and `snapshot_retry_ns`.
+const LONG_TIMEOUT_NS: u64 = 1_000 * MILLISECOND;
+
 /// Tunables of one node. Build with [`Options::default`] and change fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -30,7 +36,8 @@ pub struct Options {
     /// A leader that hears from no quorum for `check_quorum_ns` steps down, and voters that hear
     /// from a leader ignore vote requests (thesis §6.2, §4.2.3). Default on.
     pub check_quorum: bool,
-    /// Longest time a leader goes on without answers from a quorum. Default 300 ms.
+    /// How long a leader goes on without replies from a quorum. Default 300 ms. A value below two
+    /// heartbeat periods counts as two heartbeat periods.
     pub check_quorum_ns: u64,
     /// Most appends on their way to one peer. Default 64.
     pub inflight_messages_max: u32,
@@ -57,8 +64,9 @@ pub struct Options {
     pub proposals_max: u64,
     /// Most open reads. Default 5,000.
     pub reads_max: u32,
-    /// After losing leadership, how long an accepted proposal may stay open before it ends as
+    /// After losing leadership, how long an undecided proposal stays pending before it ends as
     /// unknown. Default 1 s.
+    /// Left at the default, it is at least `3 * election_max_ns`.
     pub pending_after_loss_ns: u64,
     /// How long a new commit index waits for an append to ride on before it is told by itself; 0
     /// tells it at once. Default 5 ms.
@@ -86,7 +94,8 @@ pub struct Options {
     /// Election priority from 0 to 10: timeouts are stretched by `10 / priority`; with 0
     /// this node campaigns only when nobody else can win. Default 10.
     pub priority: u8,
-    /// Whether this node may lead; changeable at run time. Default on.
+    /// Whether this node may become leader. Default on. A leader that is switched off at run time
+    /// keeps leading until another voter is ready to take over.
     pub can_lead: bool,
     /// Keep proposals that arrive during an own candidacy until it is decided. Default off.
     pub buffer_while_candidate: bool,
@@ -124,16 +133,19 @@ pub struct Options {
     #[cfg_attr(feature = "serde", serde(default = "retained_bytes"))]
     pub snapshot_bytes: u64,
     /// How long to wait after a failed snapshot, or after a peer refused one. Default 1 s.
+    /// Left at the default, it is at least `0.6 * election_min_ns`, or three round trips.
     pub snapshot_retry_ns: u64,
     /// Snapshots on their way to peers at once. Default 2.
     pub snapshot_sends_max: u32,
     /// How long a transfer of leadership may take. Default 300 ms: an election timeout.
+    /// Left at the default, it is at least `0.6 * election_min_ns`, or three round trips.
     pub transfer_timeout_ns: u64,
     /// How many entries a peer may lack, in match and in apply, to count as ready for promotion or
     /// transfer. Default 5,000.
     pub ready_lag_max: u64,
     /// Without an answer for this long a peer is probed, at growing distances. Default 300 ms:
     /// twice the shortest election timeout.
+    /// Left at the default, it is at least `0.6 * election_min_ns`, or three round trips.
     pub request_timeout_ns: u64,
     /// Status says `lagging` above this many committed and unapplied entries. Default 5,000.
     pub lagging_entries: u64,
@@ -142,6 +154,12 @@ pub struct Options {
     /// The newest protocol level this node speaks, for upgrades one node at a time: an entry kind
     /// of a later level stops it. Default [`Options::LEVEL_MAX`].
     pub level: u8,
+}
+
+/// Raises a timeout that was left at its default to what the group's settings need, because the
+/// defaults assume a local network. A value that the user chose is returned unchanged.
+fn at_least_if_default(value_ns: u64, default_ns: u64, needed_ns: u64) -> u64 {
+    if value_ns == default_ns { value_ns.max(needed_ns) } else { value_ns }
 }
 
 const fn keep_bytes() -> u64 {
@@ -156,7 +174,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             election_min_ns: 150 * MILLISECOND,
-            election_max_ns: 300 * MILLISECOND,
+            election_max_ns: TIMEOUT_NS,
             heartbeat_ns: 50 * MILLISECOND,
             pre_vote: true,
             check_quorum: true,
@@ -173,7 +191,7 @@ impl Default for Options {
             entry_bytes_max: 1 << 20,
             proposals_max: 65_536,
             reads_max: 5_000,
-            pending_after_loss_ns: 1_000 * MILLISECOND,
+            pending_after_loss_ns: LONG_TIMEOUT_NS,
             commit_notice_ns: 5 * MILLISECOND,
             term_runs_max: 65_536,
             notes: false,
@@ -197,11 +215,11 @@ impl Default for Options {
             snapshot_keep_bytes: keep_bytes(),
             retained_bytes_max: retained_bytes(),
             snapshot_bytes: retained_bytes(),
-            snapshot_retry_ns: 1_000 * MILLISECOND,
+            snapshot_retry_ns: LONG_TIMEOUT_NS,
             snapshot_sends_max: 2,
-            transfer_timeout_ns: 300 * MILLISECOND,
+            transfer_timeout_ns: TIMEOUT_NS,
             ready_lag_max: 5_000,
-            request_timeout_ns: 300 * MILLISECOND,
+            request_timeout_ns: TIMEOUT_NS,
             lagging_entries: 5_000,
             stale_ns: 30_000 * MILLISECOND,
             level: Self::LEVEL_MAX,
@@ -288,6 +306,44 @@ impl Options {
     /// How many terms a log may hold.
     pub(crate) fn room_for_terms(&self) -> usize {
         self.term_runs_max.max(Self::TERM_RUNS_MIN) as usize
+    }
+
+    /// How long a leader goes on without replies from a quorum. The newest acknowledged round is up
+    /// to one heartbeat period plus a round trip old, so the period spans at least two heartbeats.
+    #[inline(always)]
+    pub(crate) fn quorum_period(&self) -> u64 {
+        self.check_quorum_ns.max(self.heartbeat_ns.saturating_mul(2))
+    }
+
+    /// The effective value of `request_timeout_ns`.
+    pub(crate) fn request_timeout(&self) -> u64 {
+        at_least_if_default(self.request_timeout_ns, TIMEOUT_NS, self.three_round_trips())
+    }
+
+    /// The effective value of `transfer_timeout_ns`.
+    pub(crate) fn transfer_timeout(&self) -> u64 {
+        at_least_if_default(self.transfer_timeout_ns, TIMEOUT_NS, self.three_round_trips())
+    }
+
+    /// The effective value of `pending_after_loss_ns`.
+    pub(crate) fn pending_after_loss(&self) -> u64 {
+        at_least_if_default(self.pending_after_loss_ns, LONG_TIMEOUT_NS, self.three_elections())
+    }
+
+    /// The effective value of `snapshot_retry_ns`.
+    pub(crate) fn snapshot_retry(&self) -> u64 {
+        at_least_if_default(self.snapshot_retry_ns, LONG_TIMEOUT_NS, self.three_round_trips())
+    }
+
+    /// Three of the longest round trips that the group's settings allow for. The shortest election
+    /// timeout is meant to span at least five.
+    const fn three_round_trips(&self) -> u64 {
+        (self.election_min_ns / 5).saturating_mul(3)
+    }
+
+    /// Three of the longest election timeouts.
+    const fn three_elections(&self) -> u64 {
+        self.election_max_ns.saturating_mul(3)
     }
 
     /// The newest protocol level this version speaks.

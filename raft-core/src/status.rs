@@ -323,7 +323,7 @@ impl Status {
         let recent =
             |at: Option<Instant>, grace: u64| at.is_some_and(|at| self.now.since(at) < grace);
         let in_touch = match self.role {
-            Role::Leader => recent(self.quorum_contact, self.limits.check_quorum_ns),
+            Role::Leader => recent(self.quorum_contact, self.limits.quorum_period()),
             _ => recent(self.contact, self.limits.stale_ns),
         };
         let hangs = matches!(self.stall, Some(Stall::Disk | Stall::Machine));

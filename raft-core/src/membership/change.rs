@@ -102,6 +102,17 @@ pub enum ConfigAction {
     SetSettings(Settings),
 }
 
+impl ConfigAction {
+    /// Whether this action asks for a configuration in which `member` does not vote.
+    pub(crate) fn denies_vote_to(&self, member: NodeId) -> bool {
+        match self {
+            Self::Remove { node } | Self::Demote { node } => *node == member,
+            Self::ReplaceVoters { voters, .. } => !voters.contains(&member),
+            _ => false,
+        }
+    }
+}
+
 /// Why a change was refused. Definite: nothing was appended, now or later.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]

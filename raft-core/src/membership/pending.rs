@@ -11,6 +11,10 @@ use crate::{
 /// after lost leaderships.
 const OPEN_MAX: usize = 64;
 
+/// With this many changes pending, a repeated `AddVoter` is rejected. Together with one promotion
+/// for each of the 32 possible learners, that leaves room for other changes, such as `Remove`.
+const REPEATS_MAX: usize = 16;
+
 /// How far a change is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -109,6 +113,12 @@ impl Changes {
     pub(crate) fn begin(&mut self, ticket: OperationTicket, stage: Stage) {
         assert!(!self.is_full(), "judged before (inv:bounded)");
         self.open.push(OpenChange { ticket, stage, expires: None });
+    }
+
+    /// Whether the promotion of `node` is already pending and no further request may wait for it.
+    pub(crate) fn has_too_many_repeats(&self, node: NodeId) -> bool {
+        let awaits = |open: &OpenChange| matches!(open.stage, Stage::Learner(of, _) if of == node);
+        self.open.len() >= REPEATS_MAX && self.open.iter().any(awaits)
     }
 
     pub(crate) fn is_full(&self) -> bool {

@@ -198,7 +198,7 @@ impl Node {
                     d.word(leader.elected_in_ns);
                 }
                 d.flag(leader.notice_due);
-                if self.transfer_patience() > self.options.transfer_timeout_ns {
+                if self.transfer_patience() > self.options.transfer_timeout() {
                     d.word(leader.elected_in_ns);
                 }
                 d.word(leader.round.saturating_sub(leader.lease_from));

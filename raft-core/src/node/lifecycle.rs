@@ -122,13 +122,20 @@ impl Node {
         }
     }
 
-    /// The label a log has that was cut down to what is not in memory.
-    pub(crate) fn label_below(&self) -> Option<u64> {
+    /// The timestamp and label of the last entry, if the log is empty or ends at the newest snapshot.
+    pub(crate) fn log_end_in_snapshot(&self) -> Option<(u64, u64)> {
         let last = self.log.last_index();
         match &self.snapshots.newest {
-            Some(meta) if meta.index() == last => Some(meta.label),
-            _ => (last.0 == 0).then_some(0),
+            Some(meta) if meta.index() == last => Some((meta.stamp, meta.label)),
+            _ => (last.0 == 0).then_some((0, 0)),
         }
+    }
+
+    /// Records the timestamp and label of the last entry. With `None` the entry is read back before
+    /// this node leads, because continuing from a truncated entry would make replicated time jump.
+    pub(crate) fn set_log_end(&mut self, end: Option<(u64, u64)>) {
+        self.last_stamp = end.map_or(self.last_stamp, |(stamp, _)| stamp);
+        self.last_label = end.map(|(_, label)| label);
     }
 
     /// Takes this node out of service. It stops speaking at once; the ticket ends when the reason

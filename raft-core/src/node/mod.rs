@@ -117,7 +117,7 @@ pub struct Node {
     log: Log,
     writes: WriteQueue,
     requests: Requests,
-    /// Stamp of the last entry, or the highest ever seen if that entry left memory.
+    /// The replicated timestamp of the last entry. It may be outdated while `last_label` is `None`.
     last_stamp: u64,
     /// Label of the last entry; `None` if that entry left memory and nothing followed it.
     last_label: Option<u64>,

@@ -56,10 +56,10 @@ impl Node {
         let mut open = core::mem::take(&mut self.requests.operations.open);
         open.retain(|operation| {
             let result = match operation.until {
+                Until::Committed(at) if self.is_superseded(at) => Err(OperationFailure::Superseded),
                 Until::Committed(at) if at.index <= self.commit => {
                     match self.log.term_at(at.index) {
-                        Some(term) if term == at.term => Ok(operation.index),
-                        Some(_) => Err(OperationFailure::Superseded),
+                        Some(_) => Ok(operation.index),
                         // A snapshot covers it.
                         None => Err(OperationFailure::Unknown(UnknownReason::LeadershipLost)),
                     }
@@ -77,7 +77,7 @@ impl Node {
 
     /// Leadership is over: what waits for commit waits only so long.
     pub(crate) fn operations_leadership_ends(&mut self) {
-        let expires = self.now.plus(self.options.pending_after_loss_ns);
+        let expires = self.now.plus(self.options.pending_after_loss());
         for open in self.requests.operations.made().into_iter().flat_map(|made| &mut made.open) {
             if matches!(open.until, Until::Committed(_)) {
                 open.expires = open.expires.or(Some(expires));

@@ -58,7 +58,12 @@ impl Node {
             self.changed(Changed::PROGRESS);
             return Ok(());
         }
-        self.judge_envelope(&envelope)?;
+        match self.judge_envelope(&envelope) {
+            Err(Rejected::WrongIncarnation) if self.tell_outdated_outsider(&envelope) => {
+                return Ok(());
+            }
+            judged => judged?,
+        }
         let adopts = self.may_adopt(&envelope) != (false, false);
         // Who names none has a newer configuration than one that is still being read here.
         let addressed = envelope.to_incarnation == self.hard.incarnation
@@ -102,6 +107,36 @@ impl Node {
             self.answer_to(from, from_incarnation, leads && term == self.hard.term);
         }
         Ok(())
+    }
+
+    /// Replies `NotMember` to a vote request of a non-member that disagrees with this node about
+    /// incarnations, and returns whether it did. For example, a voter misses its removal, and all
+    /// members that it knows then replace their disks. Nothing else in the request is believed.
+    #[cold]
+    fn tell_outdated_outsider(&mut self, envelope: &Envelope) -> bool {
+        let last = match &envelope.message {
+            Message::PreVote(ask) => ask.last,
+            Message::RequestVote(request) => request.last,
+            _ => return false,
+        };
+        let from = envelope.from;
+        let tells = self.can_vote()
+            && self.is_outsider(from)
+            && self.leader != Some(from)
+            && self.peer(from).is_none_or(|peer| !peer.is_fed())
+            && envelope.from_incarnation != Incarnation(0)
+            && judge_message(&envelope.message, envelope.term).is_ok();
+        if tells {
+            self.admit_unknown(from);
+            if let Some(peer) = self.peer_mut(from)
+                && peer.incarnation != envelope.from_incarnation
+            {
+                peer.begin_anew(envelope.from_incarnation, Progress::default());
+            }
+            self.owe_not_member(from, last);
+            self.leave_fast_path();
+        }
+        tells
     }
 
     /// `incarnation` of the disk of `from` asked, or `leads` our term, and is to be answered.

@@ -11,7 +11,6 @@ use crate::{
     log::{Entry, EntryKind},
     node::Node,
     output::Outcome,
-    peer::{Moment, progress::Progress, silence::Silence},
     requests::proposal::DeferredRefusal,
     role::{
         clock::LedClock,
@@ -70,7 +69,7 @@ impl Node {
         if was == Role::Leader {
             self.operations_leadership_ends();
             self.fail_led_reads(ReadFailure::LeadershipLost);
-            self.requests.tickets.close(self.now.plus(self.options.pending_after_loss_ns));
+            self.requests.tickets.close(self.now.plus(self.options.pending_after_loss()));
             self.transfer_leadership_ends();
             self.change_leadership_ends();
             self.snapshot_leadership_ends();
@@ -135,6 +134,7 @@ impl Node {
             self.halt(HaltReason::NumberRange);
             return;
         };
+        let retries = self.hard.vote == Some(self.hard.node);
         self.leave_leader();
         self.enter_term(term.max(min_term));
         let own = self.hard.node;
@@ -144,6 +144,9 @@ impl Node {
         self.leader = None;
         self.ask_everybody();
         self.restart_election_timer();
+        if retries {
+            self.spread_candidates();
+        }
         self.changed(Changed::ROLE);
     }
 
@@ -187,13 +190,8 @@ impl Node {
         // Which configuration made a member what it is, earlier leaders knew: it is one of these.
         let (seated, _) = self.markers.history.newest();
         for peer in &mut self.peers {
-            peer.progress = Progress::start(last);
+            peer.begin_leadership(last, self.now);
             peer.counts_from = if peer.seat.may_lead() { seated } else { LogIndex::ZERO };
-            peer.unwilling = false;
-            peer.request_due = false;
-            peer.promise.forget();
-            peer.heard_at = Moment::NEVER;
-            peer.silence = Silence::start(self.now);
         }
         let opening = last.next();
         self.counters.elections_won = self.counters.elections_won.saturating_add(1);

@@ -74,7 +74,7 @@ impl Node {
             return Err(SkipError::AlreadyAppended { at: skip.at });
         }
         // What others have run took effect, and perhaps somebody was told so.
-        let ran = |peer: &&Peer| peer.seat.holds_data() && peer.applied >= index;
+        let ran = |peer: &&Peer| peer.seat.holds_data() && peer.most_applied() >= index;
         if let Some(peer) = self.peers.iter().find(ran) {
             return Err(SkipError::AppliedElsewhere { node: peer.id });
         }

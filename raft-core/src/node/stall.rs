@@ -361,11 +361,12 @@ impl Node {
         sound && (!self.pace.is_made() || !self.hanging().any())
     }
 
-    /// Offers leadership to somebody who can do what this leader cannot, or who is to lead rather
-    /// than one of priority 0.
+    /// Transfers leadership to a better leader if this one is stalled, has priority 0 or may no
+    /// longer lead. While no voter is ready this node keeps leading, because a lagging voter can
+    /// neither win an election nor catch up without a leader.
     pub(crate) fn offer_leadership(&mut self) {
         let RoleState::Leader(leader) = &self.role else { return };
-        let called = self.options.priority == 0 || !self.is_of_use();
+        let called = self.options.priority == 0 || !self.options.can_lead || !self.is_of_use();
         if !called || self.now < leader.offer_at || leader.transfer.is_some() {
             return;
         }
@@ -386,14 +387,25 @@ impl Node {
     /// lead is given up, and left alone for long: those of priority 0 take it only where nobody else does.
     pub(crate) fn offer_was_refused(&mut self) {
         let Stalls { disk, machine, .. } = self.hanging();
-        if !(disk || machine || self.machine.failed.is_some()) {
+        let broken = disk || machine || self.machine.failed.is_some();
+        if !broken && self.options.can_lead {
             return;
         }
-        if self.better_leader().is_none() {
+        // A target that timed out may have crashed. Only one that is still up can be elected later.
+        let declined = |peer: &Peer| peer.unwilling && self.judge_target(peer).is_ok();
+        let all_declined = self.peers.iter().filter(|peer| peer.seat.may_lead()).all(declined);
+        if self.better_leader().is_some() {
+            self.end_offer_pause();
+        } else if broken || all_declined {
             self.step_down();
             self.election.at = self.now.plus(self.usual_patience().saturating_mul(2));
             self.election.waited = true;
-        } else if let RoleState::Leader(leader) = &mut self.role {
+        }
+    }
+
+    /// Allows the next offer of leadership immediately.
+    pub(crate) const fn end_offer_pause(&mut self) {
+        if let RoleState::Leader(leader) = &mut self.role {
             leader.offer_at = self.now;
         }
     }
@@ -408,8 +420,9 @@ impl Node {
         // At level 0 nobody says how far a machine is. Anybody is better than one that does nothing, but
         // each leads for a while, or what no machine can do would pass the lead around.
         let tried = self.now.since(self.role_since) >= self.patience();
-        let untold = |peer: &Peer| tried && peer.applied == LogIndex::ZERO;
+        let untold = |peer: &Peer| tried && peer.most_applied() == LogIndex::ZERO;
         let gets_on = |peer: &Peer| match *self.machine.failed {
+            _ if !self.options.can_lead => true,
             Some(failure) => peer.applied >= failure.index || untold(peer),
             None if disk => disk_alone && peer.progress.matched > self.writes.durable(),
             None if machine => machine_alone && peer.applied > self.machine.applied || untold(peer),

@@ -6,12 +6,13 @@
 
 use crate::{
     base::lazy::Lazy,
-    error::UnknownReason,
     node::Node,
-    output::Outcome,
     role::state::RoleState,
     types::{Instant, Role},
 };
+
+/// A range of election timeouts below this fraction of the shortest one does not separate candidates.
+const NARROW_RANGE_PART: u64 = 16;
 
 fn earlier(at: &mut Instant, other: Option<Instant>) {
     if let Some(other) = other {
@@ -51,7 +52,7 @@ impl Node {
                 let mut at = leader.heartbeat_at;
                 earlier(&mut at, leader.notice_at);
                 if self.options.check_quorum {
-                    at = at.min(leader.silent_at(self.options.check_quorum_ns));
+                    at = at.min(leader.silent_at(self.options.quorum_period()));
                 }
                 for peer in &self.peers {
                     earlier(&mut at, peer.progress.fetch.deadline());
@@ -94,6 +95,23 @@ impl Node {
         self.election.at = self.now.plus(stretch(wait, self.options.priority));
     }
 
+    /// Adds a random delay to a repeated candidacy if the election timeouts leave almost no range.
+    /// With `election_min_ns == election_max_ns`, candidates would otherwise split the vote forever.
+    pub(crate) fn spread_candidates(&mut self) {
+        let (min, max) = (self.options.election_min_ns, self.options.election_max_ns);
+        if max.saturating_sub(min) < min / NARROW_RANGE_PART {
+            self.election.at = self.election.at.plus(self.election.jitter.between(0, min));
+        }
+    }
+
+    /// Restarts a follower's election timer after the settings changed. The running timer was drawn
+    /// from the old timeouts, and may end before the leader's next heartbeat under the new ones.
+    pub(crate) fn retime_election(&mut self) {
+        if self.role() == Role::Follower && self.leader.is_some() {
+            self.restart_election_timer();
+        }
+    }
+
     /// Whether a vote, the own or another's, is still being written.
     fn is_vote_under_way(&self) -> bool {
         let durable = self.writes.durable_hard(&self.hard);
@@ -101,10 +119,8 @@ impl Node {
     }
 
     pub(crate) fn on_tick(&mut self) {
-        let (now, ended) = (self.now, &mut self.requests.ended);
-        self.requests.tickets.expire(now, |range| {
-            ended.push((range, Outcome::Unknown(UnknownReason::LeadershipLost)));
-        });
+        let now = self.now;
+        self.expire_proposals();
         let fetches = self.peers.iter_mut().map(|peer| &mut peer.progress.fetch);
         for fetch in fetches.chain([&mut self.machine.fetch]).filter_map(Lazy::made) {
             fetch.on_time(now);
@@ -116,6 +132,11 @@ impl Node {
             self.on_deferred_tick();
             self.on_reads_tick();
             self.on_operations_tick();
+        }
+        if self.role() == Role::Follower && now >= self.election.at && self.leader.is_some() {
+            // The leader has been silent for an election timeout. A follower that does not campaign
+            // must also stop naming it. The vote promise to that leader is kept.
+            self.become_follower(self.hard.term, None);
         }
         match self.role() {
             Role::Leader => self.on_leader_tick(),

@@ -134,6 +134,10 @@ pub(crate) struct Peer {
     /// It refused to lead in this leadership.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) unwilling: bool,
+    /// While leading: at some heartbeat the peer had acknowledged everything that was committed, so it
+    /// can vote. It is not serialized, because the stored form of a node cannot gain a field.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(crate) caught_up: Remembered<bool>,
     /// While leading.
     pub(crate) progress: Progress,
     /// While leading: whether it answers at all.
@@ -181,6 +185,7 @@ impl Peer {
             progress: Progress::default(),
             promise: Lazy::default(),
             applied: LogIndex::ZERO,
+            caught_up: Remembered(false),
             heard_at: Moment::NEVER,
             content: Content::Full,
             counts_from: LogIndex::ZERO,
@@ -201,6 +206,55 @@ impl Peer {
             supply.is_back(now, retry_ns);
         }
         was_silent
+    }
+
+    /// Records the applied index from a reply to `round`, before that round counts as acknowledged.
+    /// The index falls when the peer restarts and replays its log. Replies can be reordered, so only
+    /// a reply to a new round may lower the index, and a reply to an old round is ignored.
+    #[inline(always)]
+    pub(crate) fn report_applied(&mut self, applied: LogIndex, round: u64) {
+        if round > self.progress.acked_round && applied < self.applied {
+            self.lower_applied(applied);
+        } else if round >= self.progress.acked_round {
+            self.applied = self.applied.max(applied);
+        }
+    }
+
+    /// Lowers the applied index and remembers how high it was.
+    #[cold]
+    fn lower_applied(&mut self, applied: LogIndex) {
+        self.progress.supply.applied_earlier = Remembered(self.most_applied());
+        self.applied = applied;
+    }
+
+    /// Resets what is known about the peer when this node becomes leader at `now`, with a log that
+    /// ends at `last`.
+    pub(crate) fn begin_leadership(&mut self, last: LogIndex, now: Instant) {
+        self.applied = self.most_applied();
+        self.progress = Progress::start(last);
+        if self.applied > LogIndex::ZERO {
+            self.lower_applied(LogIndex::ZERO);
+        }
+        self.caught_up = Remembered(false);
+        self.unwilling = false;
+        self.request_due = false;
+        self.promise.forget();
+        self.heard_at = Moment::NEVER;
+        self.silence = Silence::start(now);
+    }
+
+    /// Forgets all applied indexes, because the peer reported them as a witness.
+    pub(crate) fn forget_applied(&mut self) {
+        self.applied = LogIndex::ZERO;
+        if let Some(supply) = self.progress.supply.made() {
+            supply.applied_earlier = Remembered::default();
+        }
+    }
+
+    /// The highest index that the peer has ever reported as applied. A restart does not undo that
+    /// the peer ran those entries and knew them to be committed.
+    pub(crate) fn most_applied(&self) -> LogIndex {
+        self.applied.max(self.progress.supply.applied_earlier.0)
     }
 
     /// The disk that answers in its place while it is silent.
@@ -224,7 +278,7 @@ impl Peer {
     /// for data it will say what an emptied disk says, so nothing can be told from that.
     pub(crate) fn is_mute_witness(&self) -> bool {
         let acknowledged = self.progress.matched > LogIndex::ZERO;
-        acknowledged && self.applied == LogIndex::ZERO && self.content != Content::Full
+        acknowledged && self.most_applied() == LogIndex::ZERO && self.content != Content::Full
     }
 
     /// Another incarnation, or another membership, under the same id: nothing learnt of the old one

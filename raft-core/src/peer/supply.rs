@@ -1,7 +1,7 @@
 //! The snapshots that a peer needs and is given.
 
 use crate::{
-    base::lazy::Empty,
+    base::{lazy::Empty, remembered::Remembered},
     snapshot::meta::SnapshotMeta,
     types::{Incarnation, Instant, LogIndex},
 };
@@ -38,6 +38,10 @@ pub(crate) struct Supply {
     /// Another disk that answered under its name since it was last heard; 0 for none.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) replaced_by: Incarnation,
+    /// The highest applied index that the peer reported before a restart lowered it. It is not
+    /// serialized, because the stored form of a node cannot gain a field.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(crate) applied_earlier: Remembered<LogIndex>,
 }
 
 impl Supply {
@@ -69,6 +73,7 @@ impl Empty for Supply {
         after: Instant(0),
         failures: 0,
         replaced_by: Incarnation(0),
+        applied_earlier: Remembered(LogIndex::ZERO),
     };
 }
 

@@ -168,26 +168,24 @@ impl Tickets {
         Some(leadership.ticket(index))
     }
 
-    /// Commit passed everything up to `last` with entries of `term`: open proposals of other
-    /// leaderships in that range are superseded. Call in index order.
+    /// Ends the proposals that can no longer be committed. Given the term of a leadership and the
+    /// index of its first entry, `lost_from` returns the index from which that holds, if any.
     pub(crate) fn superseded(
         &mut self,
-        term: Term,
-        last: LogIndex,
+        lost_from: impl Fn(Term, LogIndex) -> Option<LogIndex>,
         mut ended: impl FnMut(EndedRange),
     ) {
-        match self.leaderships.front() {
-            None => return,
-            // The leadership under way, alone: nothing to supersede, nothing to forget.
-            Some(only)
-                if self.leaderships.len() == 1 && only.term == term && only.expires.is_none() =>
-            {
-                return;
+        for leadership in &mut self.leaderships {
+            let Some(from) = lost_from(leadership.term, leadership.opening) else { continue };
+            let kept = from.prev().max(leadership.ended);
+            if kept < leadership.last {
+                let core = leadership
+                    .core
+                    .split_off(leadership.core.partition_point(|index| *index <= kept));
+                let mut lost = Leadership { ended: kept, core, ..*leadership };
+                end(&mut lost, leadership.last, &mut ended);
+                leadership.last = kept;
             }
-            Some(_) => {}
-        }
-        for leadership in self.leaderships.iter_mut().filter(|leadership| leadership.term != term) {
-            end(leadership, last, &mut ended);
         }
         self.forget();
     }
@@ -200,10 +198,22 @@ impl Tickets {
         self.forget();
     }
 
-    /// Ends whatever stayed open for too long after its leadership was lost.
-    pub(crate) fn expire(&mut self, now: Instant, mut ended: impl FnMut(EndedRange)) {
+    /// Ends the proposals of lost leaderships whose timeout has passed. A leadership with pending
+    /// proposals at or below `will_apply` gets the new timeout `renewed` instead: those proposals
+    /// are committed, and their `Apply` will report success.
+    pub(crate) fn expire(
+        &mut self,
+        now: Instant,
+        (will_apply, renewed): (LogIndex, Instant),
+        mut ended: impl FnMut(EndedRange),
+    ) {
         for leadership in &mut self.leaderships {
-            if leadership.expires.is_some_and(|at| now >= at) {
+            if leadership.expires.is_none_or(|at| now < at) {
+                continue;
+            }
+            if leadership.ended < will_apply {
+                leadership.expires = Some(renewed);
+            } else {
                 end(leadership, LogIndex(u64::MAX), &mut ended);
             }
         }
@@ -217,9 +227,15 @@ impl Tickets {
         }
     }
 
+    /// Whether proposals of a lost leadership may be pending.
+    #[inline(always)]
+    pub(crate) fn any_lost(&self) -> bool {
+        self.leaderships.front().is_some_and(|leadership| leadership.expires.is_some())
+    }
+
     /// When something expires next.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.leaderships.front().and_then(|leadership| leadership.expires)
+        self.leaderships.iter().filter_map(|leadership| leadership.expires).min()
     }
 
     /// How many proposals are open.
@@ -255,7 +271,8 @@ impl Tickets {
         }
     }
 
-    fn forget(&mut self) {
+    /// Drops the lost leaderships that have no pending proposal left.
+    pub(crate) fn forget(&mut self) {
         self.leaderships.retain(|leadership| {
             leadership.expires.is_none() || leadership.ended < leadership.last
         });
@@ -306,11 +323,11 @@ mod tests {
         let mut tickets = three_in_term_two();
         tickets.close(Instant(100));
         let mut ended = Vec::new();
-        tickets.superseded(Term(3), LogIndex(6), |range| ended.push(range));
-        assert_eq!(ended, [EndedRange { first: Ticket(2), count: 1 }]);
-        ended.clear();
-        tickets.superseded(Term(3), LogIndex(9), |range| ended.push(range));
+        tickets.superseded(|_, _| Some(LogIndex(7)), |range| ended.push(range));
         assert_eq!(ended, [EndedRange { first: Ticket(3), count: 2 }]);
+        ended.clear();
+        tickets.superseded(|_, opening| Some(opening), |range| ended.push(range));
+        assert_eq!(ended, [EndedRange { first: Ticket(2), count: 1 }]);
         assert_eq!(tickets.open_count(), 0);
         assert_eq!(tickets.deadline(), None);
     }
@@ -323,8 +340,11 @@ mod tests {
         let other = tickets.mint(LogIndex(7));
         assert_eq!(other, Ticket(6));
         let mut ended = Vec::new();
-        tickets.superseded(Term(4), LogIndex(7), |range| ended.push(range));
-        assert_eq!(ended, [EndedRange { first: Ticket(2), count: 2 }]);
+        tickets.superseded(
+            |term, _| (term < Term(4)).then_some(LogIndex(6)),
+            |range| ended.push(range),
+        );
+        assert_eq!(ended, [EndedRange { first: Ticket(2), count: 3 }]);
         assert_eq!(tickets.applied(Term(4), LogIndex(6), LogIndex(7)), Some(Ticket(5)));
     }
 
@@ -333,9 +353,10 @@ mod tests {
         let mut tickets = three_in_term_two();
         tickets.close(Instant(100));
         let mut ended = Vec::new();
-        tickets.expire(Instant(99), |range| ended.push(range));
-        assert_eq!(ended, []);
-        tickets.expire(Instant(100), |range| ended.push(range));
+        tickets.expire(Instant(99), (LogIndex(5), Instant(199)), |range| ended.push(range));
+        tickets.expire(Instant(100), (LogIndex(6), Instant(200)), |range| ended.push(range));
+        assert_eq!((ended.len(), tickets.deadline()), (0, Some(Instant(200))));
+        tickets.expire(Instant(200), (LogIndex(5), Instant(300)), |range| ended.push(range));
         assert_eq!(ended, [EndedRange { first: Ticket(2), count: 3 }]);
         let mut tickets = three_in_term_two();
         ended.clear();
@@ -356,11 +377,10 @@ mod tests {
         assert_eq!(tickets.next_of_core(Term(3), LogIndex(1)), None);
         tickets.close(Instant(100));
         let mut ended = Vec::new();
-        tickets.superseded(Term(3), LogIndex(9), |range| ended.push(range));
-        assert_eq!(ended, [EndedRange { first: Ticket(2), count: 3 }]);
-        assert_eq!(tickets.open_count(), 1);
-        tickets.superseded(Term(3), LogIndex(10), |range| ended.push(range));
-        assert_eq!(ended.last(), Some(&EndedRange { first: Ticket(6), count: 1 }));
+        tickets.superseded(|_, _| Some(LogIndex(8)), |range| ended.push(range));
+        let alone = |ticket| EndedRange { first: Ticket(ticket), count: 1 };
+        assert_eq!(ended, [alone(4), alone(6)]);
+        assert_eq!(tickets.open_count(), 2);
         // Nothing but an entry of the core's own: no range at all.
         let mut tickets = Tickets::default();
         tickets.open(Term(2), LogIndex(5), |_| ());

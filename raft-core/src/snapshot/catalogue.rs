@@ -215,9 +215,12 @@ impl Catalogue {
         Ok(())
     }
 
-    /// The oldest one whose copy is to be made; it counts as under way from now on.
+    /// Returns the next snapshot to archive and marks its copy as in progress. The snapshot with
+    /// the fewest failed attempts goes first, and the oldest among equals, so that a snapshot that
+    /// cannot be copied does not block the others.
     pub fn begin_archive(&mut self) -> Option<&SnapshotMeta> {
-        let due = self.kept.iter_mut().find(|k| k.archive == Archive::Due && !k.damaged)?;
+        let due = self.kept.iter_mut().filter(|k| k.archive == Archive::Due && !k.damaged);
+        let due = due.min_by_key(|kept| kept.archive_failures)?;
         due.archive = Archive::UnderWay;
         Some(&due.meta)
     }
@@ -372,6 +375,23 @@ mod tests {
 
     /// Copied first, and a failure is told and holds up the deletion alone.
     #[test]
+    fn a_failing_copy_does_not_block_later_ones() {
+        let mut sut = with(1, true, &[10, 20, 30]);
+        let mut attempts = Vec::new();
+        for _ in 0..4 {
+            let index = sut.begin_archive().unwrap().index();
+            attempts.push(index.0);
+            if index == LogIndex(10) {
+                sut.archive_failed(index).unwrap();
+            } else {
+                sut.archived(index).unwrap();
+            }
+        }
+        assert_eq!(attempts, [10, 20, 30, 10]);
+        assert_eq!(deletable(&mut sut), [20]);
+    }
+
+    #[test]
     fn one_goes_only_after_its_copy_exists() {
         let mut sut = with(1, true, &[3, 6, 9]);
         assert!(deletable(&mut sut).is_empty());
@@ -381,6 +401,7 @@ mod tests {
         assert_eq!(deletable(&mut sut), [6]);
         assert_eq!(sut.archive_failed(LogIndex(3)), Ok(1));
         assert_eq!(sut.archived(LogIndex(3)), Err(CatalogueError::NotArchiving));
+        assert_eq!(sut.begin_archive().unwrap().index(), LogIndex(9));
         assert_eq!(sut.begin_archive().unwrap().index(), LogIndex(3));
         assert_eq!(sut.archive_failed(LogIndex(3)), Ok(2));
         assert!(deletable(&mut sut).is_empty());

@@ -10,7 +10,7 @@ use crate::{
     error::Rejected,
     input::{Changed, Input},
     node::Node,
-    requests::leadership::{CampaignError, TransferRequest},
+    requests::leadership::CampaignError,
     types::{Instant, Lifecycle, NUMBER_MAX, Role, Term},
 };
 
@@ -174,7 +174,10 @@ impl Node {
         own.priority = priority;
         own.can_lead = can_lead;
         match self.role() {
-            Role::Leader if !can_lead && self.transferring().is_none() => self.leave_office(),
+            Role::Leader if !can_lead => {
+                self.end_offer_pause();
+                self.offer_leadership();
+            }
             Role::PreCandidate | Role::Candidate if !self.may_campaign() => {
                 self.become_follower(self.hard.term, None);
             }
@@ -182,13 +185,5 @@ impl Node {
         }
         self.changed(Changed::ROLE);
         Ok(())
-    }
-
-    /// Hands leadership over to the best candidate, or just gives it up.
-    fn leave_office(&mut self) {
-        match self.judge_transfer(TransferRequest::default()) {
-            Ok(to) => self.begin_transfer(to, None),
-            Err(_) => self.step_down(),
-        }
     }
 }

@@ -275,11 +275,11 @@ impl Node {
         }
         let new_round = reply.round > peer.progress.acked_round;
         let news = peer.progress.on_matched(matched);
-        peer.applied = peer.applied.max(reply.applied);
+        peer.report_applied(reply.applied, reply.round);
         peer.heard_at = Moment::at(now);
         peer.silence.answered(now);
         let from = peer.id;
-        let contact_until = leader.silent_at(self.options.check_quorum_ns);
+        let contact_until = leader.silent_at(self.options.quorum_period());
         self.time_is(now);
         // Who holds no more than before needs nothing.
         self.unsettled |= news;

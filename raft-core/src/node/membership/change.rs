@@ -64,6 +64,7 @@ impl Node {
         let before = self.configuration.clone();
         let stage = match next {
             Next::Unchanged => {
+                self.overrule_promotions(&before, &change.action);
                 self.accepted.issued = Issued::Unchanged(self.markers.history.newest().0);
                 return Ok(());
             }
@@ -86,7 +87,7 @@ impl Node {
                 Stage::Last(self.append_marker(entry)?)
             }
         };
-        self.overrule_promotions(&before);
+        self.overrule_promotions(&before, &change.action);
         let ticket = self.mint_operation();
         self.changes.begin(ticket, stage);
         Ok(())
@@ -132,6 +133,9 @@ impl Node {
             return Err(ChangeError::NotReady(readiness));
         }
         let next = next?;
+        if matches!(next, Next::Waiting(node) if self.changes.has_too_many_repeats(node)) {
+            return Err(ChangeError::ChangeInProgress { index });
+        }
         if let Next::Once(after) | Next::Joint(after) = &next {
             let emptied = |peer: &Peer| self.readiness(peer) == Readiness::Emptied;
             let mut votes = after.voters().iter().filter(|node| !current.is_voter(**node));

@@ -42,7 +42,7 @@ impl Node {
             return reached >= index;
         }
         // An earlier leader may have decided it, and who knows that has let go already.
-        let knows = |peer: &Peer| peer.applied >= gate && peer.progress.matched >= gate;
+        let knows = |peer: &Peer| peer.most_applied() >= gate && peer.progress.matched >= gate;
         self.data_quorums_hold(gate)
             || self.peers.iter().any(knows)
             || self.goes_on_without_copies(gate)
@@ -97,7 +97,9 @@ impl Node {
     /// Whether a peer that is to let go says that it has not heard that this is decided. Nobody else
     /// will tell it: it still holds its data. Level 0 has no word for how far a machine is.
     fn is_unaware(&self, peer: &Peer, gate: LogIndex) -> bool {
-        self.heard_lately(peer) && peer.applied > LogIndex::ZERO && peer.applied < gate
+        self.heard_lately(peer)
+            && peer.most_applied() > LogIndex::ZERO
+            && peer.most_applied() < gate
     }
 
     /// Whether those that hold no copy of the data up to `gate` have been silent for so long that
@@ -116,7 +118,8 @@ impl Node {
             && data.all(|peer| holds(peer) || gone(peer))
             && self.before_letting_go().is_none_or(|before| {
                 // Perhaps it has let go already: then it could not vote before it has data again.
-                self.to_let_go(&before).any(|peer| gone(peer) || peer.applied == LogIndex::ZERO)
+                self.to_let_go(&before)
+                    .any(|peer| gone(peer) || peer.most_applied() == LogIndex::ZERO)
             })
     }
 

@@ -20,7 +20,7 @@ use crate::{
 impl Node {
     /// Whether the peer answered this leader within `check_quorum_ns`.
     pub(crate) fn heard_lately(&self, peer: &Peer) -> bool {
-        peer.heard_at.get().is_some_and(|at| self.now.since(at) < self.options.check_quorum_ns)
+        peer.heard_at.get().is_some_and(|at| self.now.since(at) < self.options.quorum_period())
     }
 
     /// Whether a peer may vote as soon as it is asked. One that was brought a snapshot says that it
@@ -30,17 +30,28 @@ impl Node {
         let RoleState::Leader(leader) = &self.role else { return false };
         let (matched, supply) = (peer.progress.matched, &peer.progress.supply);
         self.configuration.is_voter(peer.id)
-            || peer.applied > LogIndex::ZERO
+            || peer.most_applied() > LogIndex::ZERO
             || matched > supply.brought && matched >= self.commit.max(leader.opening)
     }
 
-    /// Whether a voter may have got its vote in haste, and be unable to give it yet: it says that it has
-    /// run nothing, and is behind. That is all a voter says that speaks level 0, so one that is sent all
-    /// that is committed is believed.
+    /// Whether a voter may have been promoted before it caught up, and so cannot vote yet. Such a
+    /// voter reports no applied index. A voter at protocol level 0 never reports one either, so a
+    /// voter is also trusted once it has acknowledged everything that is committed.
     fn may_be_mute(&self, peer: &Peer) -> bool {
         let (seated, _) = self.markers.history.newest();
-        let behind = peer.progress.next <= self.commit || peer.progress.matched < seated;
-        peer.applied == LogIndex::ZERO && behind
+        let needed = if peer.caught_up.0 { seated } else { self.commit.max(seated) };
+        let behind = peer.progress.matched < needed;
+        peer.most_applied() == LogIndex::ZERO && behind
+    }
+
+    /// Records which peers have acknowledged everything that is committed. They stay able to vote when
+    /// they fall behind again.
+    pub(crate) fn note_caught_up(&mut self) {
+        let RoleState::Leader(leader) = &self.role else { return };
+        let needed = self.commit.max(leader.opening);
+        for peer in &mut self.peers {
+            peer.caught_up.0 |= peer.progress.matched >= needed;
+        }
     }
 
     /// Whether a peer holds all there is and cannot show that it may vote: an idle group has no entry above
@@ -60,7 +71,7 @@ impl Node {
         if supply.emptied && supply.held == peer.incarnation {
             return Readiness::Emptied;
         }
-        if !self.heard_lately(peer) {
+        if !self.heard_lately(peer) || peer.silence.is_silent() {
             return Readiness::Unheard;
         }
         // Measured by what those that vote already have done: over a long way a busy group has more
@@ -71,7 +82,7 @@ impl Node {
         // Level 0 has no word for how far a machine is.
         let needs_applied = match self.options.level {
             0 => LogIndex::ZERO,
-            _ => short_of(self.reached(self.machine.applied.0, |voter| voter.applied.0)),
+            _ => short_of(self.reached(self.machine.applied.0, |voter| voter.most_applied().0)),
         };
         // Only by the configuration that made it a member does it know whether what it holds is
         // data, or stubs of a time as a witness.

@@ -180,6 +180,7 @@ impl Node {
                 // What was heard so far was asked for at the old pace.
                 leader.judged_from = self.now;
             }
+            self.retime_election();
         }
     }
 }

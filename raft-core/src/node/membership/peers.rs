@@ -77,7 +77,7 @@ impl Node {
                 }
                 peer.counts_from = index;
                 // What a witness has applied no machine of its own has seen.
-                peer.applied = LogIndex::ZERO;
+                peer.forget_applied();
             }
         }
         let unmet = |node: &NodeId| *node != own && self.peer(*node).is_none();

@@ -111,7 +111,11 @@ impl Node {
         while let Some(open) = self.changes.open.get(at) {
             let entry = open.stage.entry();
             if entry.index > self.commit {
-                at = at.saturating_add(1);
+                if self.is_superseded(entry) {
+                    self.end_change(at, Err(OperationFailure::Superseded));
+                } else {
+                    at = at.saturating_add(1);
+                }
                 continue;
             }
             let held = self.log.term_at(entry.index);
@@ -160,12 +164,16 @@ impl Node {
         found == index && next.is_some_and(|next| takes_back(changed, history.at(next).1))
     }
 
-    /// A learner is to hold data and was not, or the other way round: who waits for it to be promoted
-    /// as what it was waits in vain.
-    pub(crate) fn overrule_promotions(&mut self, before: &Configuration) {
+    /// Ends the pending promotions that the accepted `action` contradicts, because the later request
+    /// wins. `before` is the configuration that preceded the action.
+    pub(crate) fn overrule_promotions(&mut self, before: &Configuration, action: &ConfigAction) {
         let mut at = 0_usize;
         while let Some(open) = self.changes.open.get(at) {
             match open.stage {
+                Stage::Learner(node, _) if action.denies_vote_to(node) => {
+                    self.end_change(at, Err(OperationFailure::Overruled));
+                }
+                // The learner was asked for with data and is now a witness, or the reverse.
                 Stage::Learner(node, _)
                     if before.is_member(node)
                         && !before.is_voter(node)
@@ -225,7 +233,7 @@ impl Node {
             Some(_) => Some(UnknownReason::Halted),
             None => None,
         };
-        let expires = self.now.plus(self.options.pending_after_loss_ns);
+        let expires = self.now.plus(self.options.pending_after_loss());
         let mut at = 0_usize;
         while let Some(open) = self.changes.open.get_mut(at) {
             let why = match open.stage {

@@ -168,7 +168,14 @@ impl Node {
     /// its vote to all who can lead, for ever, once this leader's memory is gone. So a leader that is
     /// voted out does not count: its disk goes with it.
     pub(crate) fn witness_limit(&self) -> LogIndex {
-        let data = self.peers.iter().filter(|peer| peer.seat.may_lead()).map(Peer::counted_match);
+        // A copy counts only if its holder could campaign with it. For example, a learner that lacks
+        // the entry that promotes it stays a learner if this leader loses that entry in a crash.
+        let electable_copy = |peer: &Peer| {
+            let copy = peer.counted_match();
+            let (_, known) = self.markers.history.at(copy);
+            if known.seat(peer.id).may_lead() { copy } else { LogIndex::ZERO }
+        };
+        let data = self.peers.iter().filter(|peer| peer.seat.may_lead()).map(electable_copy);
         let own = self.own_seat.may_lead().then(|| self.writes.durable());
         let (mut most, mut second) = (None, None);
         for copy in data.chain(own) {

@@ -123,7 +123,7 @@ impl Node {
         deadline: Option<Instant>,
     ) -> ReadTicket {
         let ticket = self.requests.reads.mint();
-        let patience = self.now.plus(self.options.pending_after_loss_ns);
+        let patience = self.now.plus(self.options.pending_after_loss());
         // What is not committed may never be, here.
         let uncommitted = level == ReadLevel::Local && min_index > self.commit;
         let unbounded = uncommitted || min_index > self.log.last_index();

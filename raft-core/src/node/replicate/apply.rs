@@ -11,7 +11,7 @@ use crate::{
     input::Changed,
     log::{Entries, Extent, Run, skips::Lookahead},
     node::Node,
-    output::{Apply, Outcome, Output, ReadEntries},
+    output::{Apply, Output, ReadEntries},
     storage::fetch::{Fetch, FetchId, FetchPurpose},
     types::{LogIndex, Ticket},
 };
@@ -175,10 +175,6 @@ impl Node {
             self.emit_apply(run, None);
             return;
         }
-        let ended = &mut self.requests.ended;
-        self.requests
-            .tickets
-            .superseded(term, last, |range| ended.push((range, Outcome::Superseded)));
         self.note_handed_out(&run);
         match self.requests.tickets.next_of_core(term, first).filter(|index| *index <= last) {
             None => {
@@ -187,6 +183,7 @@ impl Node {
             }
             Some(core) => self.hand_out_around(run, core),
         }
+        self.requests.tickets.forget();
     }
 
     /// Hands out a run. What a leadership of ours appended for itself (its opening no-op, a read's
@@ -248,7 +245,7 @@ impl Node {
     pub(crate) fn looks_up_label(&mut self) -> bool {
         if self.last_label.is_none() {
             // The entry itself may be gone, but its snapshot tells.
-            self.last_label = self.label_below();
+            self.set_log_end(self.log_end_in_snapshot());
         }
         let last = self.log.last_index();
         let known = self.last_label.is_some() || last <= self.log.base().index;

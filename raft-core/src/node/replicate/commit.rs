@@ -60,6 +60,9 @@ impl Node {
         }
         self.counters.entries_committed =
             self.counters.entries_committed.saturating_add(commit.since(before));
+        if self.requests.tickets.any_lost() {
+            self.end_superseded(self.committed_position());
+        }
     }
 }
 

@@ -17,7 +17,7 @@ use crate::{
     node::{Node, judge::is_supported},
     note::Note,
     storage::DisableReason,
-    types::{LogIndex, LogPosition, NodeId, Role, Term},
+    types::{LogIndex, LogPosition, NodeId, Role},
 };
 
 impl Node {
@@ -34,6 +34,7 @@ impl Node {
         if self.configuration.is_blank() {
             // Entries mean nothing without the configuration they are agreed on in.
             self.become_follower(self.hard.term, Some(from));
+            self.heard.commit = self.heard.commit.max(append.commit);
             if let Some(peer) = self.peer_mut(from) {
                 peer.owed.need_snapshot = Some(append.round);
             }
@@ -67,7 +68,8 @@ impl Node {
         let verified = self.take_entries(append.previous.index, append.entries);
         self.verified = self.verified.max(verified);
         if self.hard.newcomer || self.changes.other_incarnation {
-            self.judge_newcomer(append.commit);
+            // Not the commit index of this message, which may have been delayed.
+            self.judge_newcomer(self.heard.commit);
         }
         if let Some(commit) = self.learnt_commit(self.short_of_data_gate(append.commit))
             && self.halted.is_none()
@@ -184,8 +186,7 @@ impl Node {
             return;
         }
         let hint = self.log.last_at_or_below(previous.index, previous.term);
-        let committed =
-            LogPosition::new(self.log.term_at(self.commit).unwrap_or(Term::ZERO), self.commit);
+        let committed = self.committed_position();
         // The leader holds everything committed, so the search need never go below it.
         let hint = if hint.index < committed.index { committed } else { hint };
         self.note(Note::AppendRefused { previous, hint });
@@ -269,7 +270,7 @@ impl Node {
     #[inline(always)]
     pub(crate) fn append_run(&mut self, run: Run, extent: Extent) {
         if let Some(last) = run.newest() {
-            self.last_stamp = self.last_stamp.max(last.stamp);
+            self.last_stamp = last.stamp;
             self.last_label = Some(last.label);
         }
         self.counters.entries_appended = self.counters.entries_appended.saturating_add(run.len());
@@ -313,10 +314,7 @@ impl Node {
             fetch.on_truncate(from);
         }
         let last = self.log.tail().last_entry().map(|entry| (entry.stamp, entry.label));
-        if let Some((stamp, _)) = last {
-            self.last_stamp = stamp;
-        }
-        self.last_label = last.map(|(_, label)| label).or_else(|| self.label_below());
+        self.set_log_end(last.or_else(|| self.log_end_in_snapshot()));
         self.log_changed(from);
         self.markers_truncated(from);
         self.changed(Changed::DURABLE);

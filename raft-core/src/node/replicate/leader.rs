@@ -18,6 +18,10 @@ use crate::{
     types::{LogIndex, LogPosition},
 };
 
+/// The largest entry that travels with a probe. Probes repeat with every heartbeat, so a larger
+/// entry would fill a slow link with copies. It is sent after an empty probe has found the match.
+const PROBE_BYTES_MAX: u64 = 16 << 10;
+
 impl Node {
     /// Sends every peer what it needs and its window allows.
     pub(crate) fn send_appends(&mut self) {
@@ -109,6 +113,9 @@ impl Node {
                 break;
             }
             let Some(entries) = self.log.tail().slice(next, last, count, bytes) else { break };
+            if probing && entries.len_bytes() > PROBE_BYTES_MAX {
+                break;
+            }
             self.send_entries(peer, entries, round);
             sent = true;
         }

@@ -10,6 +10,7 @@ pub(crate) mod commit;
 pub(crate) mod deferred;
 pub(crate) mod follower;
 pub(crate) mod leader;
+pub(crate) mod outcome;
 pub(crate) mod propose;
 pub(crate) mod reply;
 pub(crate) mod rounds;

@@ -270,7 +270,7 @@ impl Node {
     #[inline(always)]
     pub(crate) fn append_own(&mut self, mut entry: Entry) -> LogIndex {
         if let RoleState::Leader(leader) = &mut self.role {
-            let period = self.options.check_quorum_ns;
+            let period = self.options.quorum_period();
             entry.stamp = leader.clock.advance(self.now, leader.contact, period);
         }
         self.last_stamp = self.last_stamp.max(entry.stamp);

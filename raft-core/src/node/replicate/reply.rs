@@ -56,11 +56,11 @@ impl Node {
             AppendResult::StaleTerm => {}
         }
         self.settle_alive_transfers(from, &reply);
-        let (now, retry_ns) = (self.now, self.options.snapshot_retry_ns);
+        let (now, retry_ns) = (self.now, self.options.snapshot_retry());
         let Some(peer) = self.peer_mut(from) else { return Ok(()) };
         if peer.progress.matched >= peer.counts_from {
             // What it says before it knows its place may be of a time as a witness.
-            peer.applied = peer.applied.max(reply.applied);
+            peer.report_applied(reply.applied, reply.round);
         }
         peer.heard_at = Moment::at(now);
         if peer.answered(now, retry_ns) {
@@ -174,7 +174,7 @@ impl Node {
             && let Some(run) = entries.runs().last()
             && run.last() == self.log.last_index()
         {
-            self.last_label = run.newest().map(|entry| entry.label);
+            self.set_log_end(run.newest().map(|entry| (entry.stamp, entry.label)));
         }
         match asker {
             Some(peer) => self.on_entries_for_peer(peer, first, entries),

@@ -42,6 +42,7 @@ impl Node {
             for peer in &mut self.peers {
                 peer.progress.probing = false;
             }
+            self.note_caught_up();
             self.begin_round();
         }
     }
@@ -94,7 +95,7 @@ impl Node {
         let Some(reached) = self.reached_above(leader.quorum_round, newest, answered) else {
             return;
         };
-        let period = self.options.check_quorum_ns;
+        let period = self.options.quorum_period();
         let now = self.now;
         let RoleState::Leader(leader) = &mut self.role else { return };
         debug_assert!(reached <= leader.round, "a quorum acknowledges only rounds that have begun");
@@ -116,7 +117,7 @@ impl Node {
     /// Steps down if no quorum answered for too long. Returns whether it did.
     pub(crate) fn check_quorum(&mut self) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
-        let silent_at = leader.silent_at(self.options.check_quorum_ns);
+        let silent_at = leader.silent_at(self.options.quorum_period());
         if !self.options.check_quorum || self.now < silent_at {
             return false;
         }
@@ -138,7 +139,7 @@ impl Node {
 
     /// A heartbeat is due: who has not answered for too long is only probed from now on.
     pub(crate) fn judge_silence(&mut self) {
-        let (now, patience) = (self.now, self.options.request_timeout_ns);
+        let (now, patience) = (self.now, self.options.request_timeout());
         // Who hears us and cannot be heard must not time out: one heartbeat less than the shortest
         // election timeout is the longest distance.
         let beats = self.options.election_min_ns.checked_div(self.options.heartbeat_ns);

@@ -30,6 +30,8 @@ impl Node {
             "a snapshot never takes back (inv:monotone)"
         );
         assert!(self.snapshots.pending.is_none(), "one write publishes one snapshot");
+        // Before the log is replaced, because its terms show which proposals were superseded.
+        self.end_superseded(position);
         let held = self.log.matches(position);
         // What is still to be cut on disk would be cut from under the snapshot, and what is still to
         // be appended would come after it: there the log begins anew, and what lies above comes along
@@ -107,6 +109,9 @@ impl Node {
         let before = core::mem::replace(&mut self.settings, meta.settings);
         self.snapshots.settings_adopted(before);
         Options::adopt_in(&mut self.options, &meta.settings);
+        if before != meta.settings {
+            self.retime_election();
+        }
     }
 
     /// The part of the next write that publishes, if there is one.

@@ -36,7 +36,7 @@ impl Node {
     /// A peer's disk is empty, or is not to be believed as it stands: only a snapshot helps it, one
     /// above `above`. It says so in answer to `round`.
     pub(crate) fn on_need_snapshot(&mut self, peer: NodeId, above: LogIndex, round: u64) {
-        let (now, retry_ns) = (self.now, self.options.snapshot_retry_ns);
+        let (now, retry_ns) = (self.now, self.options.snapshot_retry());
         let (last, commit) = (self.log.last_index(), self.commit);
         let leaves = self.transferring().is_some() || self.leads_as_witness();
         let stated = self.configuration.incarnation(peer) != Incarnation(0);
@@ -69,7 +69,7 @@ impl Node {
             // What it acknowledged before it came to its seat stands on stubs, whoever led then, and
             // its machine has seen none of that.
             peer.counts_from = peer.counts_from.max(above.next()).max(seated);
-            peer.applied = LogIndex::ZERO;
+            peer.forget_applied();
         }
         // If the last one did not help, a newer one may, but nobody whose incarnation is not
         // stated.
@@ -122,16 +122,20 @@ impl Node {
         // Who does not vote takes no voter's place.
         let mut for_voters = max.saturating_sub(under_way(true));
         let mut for_others = max.saturating_sub(under_way(false));
-        self.with_peers(|node, peer| {
-            if waits(peer) && peer.seat.is_member() {
-                let room = if peer.seat.is_voter() { &mut for_voters } else { &mut for_others };
-                node.send_snapshot_to(peer, round, room);
-            }
-        });
+        // Peers that reply are served first. Otherwise a few dead ones could take turns at holding
+        // every slot until their transfers time out.
+        for silent in [false, true] {
+            self.with_peers(|node, peer| {
+                if waits(peer) && peer.seat.is_member() && peer.silence.is_silent() == silent {
+                    let room = if peer.seat.is_voter() { &mut for_voters } else { &mut for_others };
+                    node.send_snapshot_to(peer, round, room);
+                }
+            });
+        }
     }
 
     fn send_snapshot_to(&mut self, peer: &mut Peer, round: u64, room: &mut u64) {
-        let again_at = self.now.plus(self.options.snapshot_retry_ns);
+        let again_at = self.now.plus(self.options.snapshot_retry());
         peer.progress.supply_helped(again_at);
         if let Some(sending) = &mut peer.progress.sending {
             if self.now >= sending.again_at {
@@ -260,7 +264,7 @@ impl Node {
     /// The transport has delivered it. Whether it was of use a probe finds out; if it was not, the
     /// next one waits.
     pub(crate) fn on_snapshot_sent(&mut self, id: SnapshotId) -> Result<(), Rejected> {
-        let (retry_ns, now) = (self.options.snapshot_retry_ns, self.now);
+        let (retry_ns, now) = (self.options.snapshot_retry(), self.now);
         let peer = self.peer_being_sent(id)?;
         let progress = &mut peer.progress;
         let index = progress.sending.take().map_or(LogIndex::ZERO, |sending| sending.index());
@@ -279,7 +283,7 @@ impl Node {
         id: SnapshotId,
         _failure: SendFailure,
     ) -> Result<(), Rejected> {
-        let (retry_ns, now) = (self.options.snapshot_retry_ns, self.now);
+        let (retry_ns, now) = (self.options.snapshot_retry(), self.now);
         let peer = self.peer_being_sent(id)?;
         peer.progress.sending = None;
         peer.progress.supply.from = LogIndex::ZERO;

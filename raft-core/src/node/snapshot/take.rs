@@ -229,7 +229,10 @@ impl Node {
         }
     }
 
+    /// Publishes a witness's own snapshot, which has no data.
     fn publish_own(&mut self, meta: SnapshotMeta) {
+        // The log may still be complete, but the data is gone once it is compacted up to here.
+        self.stub_appended(meta.index());
         self.writes.on_publish(meta.index());
         let publish = PublishSnapshot { stage: None, meta, keep_log: true };
         self.snapshots.pending = Some(Box::new(publish));
@@ -256,7 +259,7 @@ impl Node {
     pub(crate) fn on_snapshot_failed(&mut self, id: SnapshotId) -> Result<(), Rejected> {
         self.close_taking(id)?;
         self.snapshots.wanted = true;
-        self.snapshots.retry_at.set(Some(self.now.plus(self.options.snapshot_retry_ns)));
+        self.snapshots.retry_at.set(Some(self.now.plus(self.options.snapshot_retry())));
         Ok(())
     }
 

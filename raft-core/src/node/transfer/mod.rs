@@ -85,7 +85,7 @@ impl Node {
         }
         let (index, configuration) = self.markers.history.newest();
         // A joint configuration may wait for its operator for long. Who is of no use does not.
-        let waits = configuration.is_joint() && self.is_of_use();
+        let waits = configuration.is_joint() && self.is_of_use() && self.options.can_lead;
         if index > self.commit || waits {
             return Err(TransferError::ChangeInProgress);
         }
@@ -153,7 +153,7 @@ impl Node {
             self.begin_transfer(to, Some(ticket));
         } else if let RoleState::Leader(leader) = &self.role {
             let opening = leader.opening;
-            self.close_transfer(OperationFailure::Cancelled);
+            self.end_transfer(OperationFailure::Cancelled);
             self.end_operation(ticket, Ok(opening));
         }
         Ok(())
@@ -161,7 +161,7 @@ impl Node {
 
     pub(crate) fn on_cancel_transfer(&mut self) -> Result<(), Rejected> {
         match self.judge_cancel() {
-            Ok(()) => self.close_transfer(OperationFailure::Cancelled),
+            Ok(()) => self.end_transfer(OperationFailure::Cancelled),
             Err(TransferError::NotLeader { .. }) => return Err(self.not_leader()),
             Err(_) => return Err(Rejected::TransferRefused),
         }
@@ -190,21 +190,13 @@ impl Node {
 
     /// How long a target is given. On slow disks an election takes long, this leader's own did too.
     pub(crate) fn transfer_patience(&self) -> u64 {
-        let RoleState::Leader(leader) = &self.role else { return self.options.transfer_timeout_ns };
-        self.options.transfer_timeout_ns.max(leader.elected_in_ns.saturating_mul(2))
-    }
-
-    /// The transfer under way failed: this node takes requests again, unless it may not lead.
-    pub(crate) fn close_transfer(&mut self, failure: OperationFailure) {
-        self.end_transfer(failure);
-        if !self.options.can_lead {
-            self.step_down();
-        }
+        let RoleState::Leader(leader) = &self.role else { return self.options.transfer_timeout() };
+        self.options.transfer_timeout().max(leader.elected_in_ns.saturating_mul(2))
     }
 
     /// Ends the transfer under way, if any. If its target was told, a `TimeoutNow` may arrive at
     /// any time from now on.
-    fn end_transfer(&mut self, failure: OperationFailure) {
+    pub(crate) fn end_transfer(&mut self, failure: OperationFailure) {
         let RoleState::Leader(leader) = &mut self.role else { return };
         let Some(transfer) = leader.transfer.take() else { return };
         if let Some(ticket) = transfer.ticket {

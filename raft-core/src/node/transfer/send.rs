@@ -67,7 +67,7 @@ impl Node {
             return Err(Rejected::Stale);
         }
         let offered = leader.transfer.as_ref().is_some_and(|transfer| transfer.ticket.is_none());
-        self.close_transfer(OperationFailure::Refused(answer.reason));
+        self.end_transfer(OperationFailure::Refused(answer.reason));
         if answer.reason == TransferRefusal::Ineligible {
             self.note_unwilling(from, offered);
         }
@@ -112,7 +112,7 @@ impl Node {
             // The oldest protocol level has no word for a refusal.
             let (told, to, offered) =
                 (transfer.told.is_some(), transfer.to, transfer.ticket.is_none());
-            self.close_transfer(OperationFailure::TimedOut);
+            self.end_transfer(OperationFailure::TimedOut);
             if told {
                 self.note_unwilling(to, offered);
             }

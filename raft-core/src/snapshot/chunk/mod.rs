@@ -131,9 +131,11 @@ pub struct ChunkOptions {
     pub chunk_bytes: u32,
     /// Chunks on their way at once, read and not confirmed. Default 4.
     pub window: u32,
-    /// Without news for this long the sender repeats what is not confirmed. Default 1 s.
+    /// After this long without progress the sender asks for the receiver's offset, and retransmits
+    /// if the reply shows that chunks were lost. Default 1 s.
     pub resend_ns: u64,
-    /// Repetitions without news before the sender gives up. Default 10.
+    /// Timeouts in a row without a reply before the sender gives up. While chunks are in flight it
+    /// also waits for `idle_ns`. Default 10.
     pub resends_max: u32,
     /// Without a chunk for this long the receiver takes an offer of anybody else. Default 30 s.
     pub idle_ns: u64,

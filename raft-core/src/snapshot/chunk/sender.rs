@@ -1,9 +1,9 @@
 //! The sending side of a chunked transfer.
 //!
 //! It offers until it hears where to begin, then keeps a window of chunks ahead of what is
-//! confirmed. Without news it goes back to what is confirmed and says it again; without any answer
-//! for too long it gives up and says so. A receiver that started anew names its own place, and that
-//! is believed. Thesis §5.1.
+//! confirmed. After a timeout it repeats only the offer, because on a slow link the chunks are still
+//! in flight. It retransmits them when the reply to that offer shows no progress, and gives up if
+//! the receiver stays silent. A restarted receiver reports its own offset. Thesis §5.1.
 
 use alloc::{boxed::Box, collections::VecDeque};
 
@@ -64,6 +64,24 @@ pub enum SenderOutput {
 /// the receiver answers.
 const STILL_MAX: u64 = 10;
 
+/// How often the delay before a retransmission doubles at most.
+const BACKOFF_MAX: u8 = 4;
+
+/// What the sender has found out about its unconfirmed chunks since the last progress.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+enum Delivery {
+    /// Nothing indicates a loss.
+    #[default]
+    InFlight,
+    /// A timeout passed, and the offer was repeated to ask for the receiver's offset.
+    Probed,
+    /// The receiver replied without progress: the offer overtook the chunks.
+    Lost,
+    /// The chunks were sent again.
+    Retransmitted,
+}
+
 /// How a transfer ended.
 type End = Result<(), SendFailure>;
 
@@ -91,6 +109,12 @@ pub struct ChunkSender {
     moved_at: Instant,
     ended: Option<End>,
     outbox: VecDeque<SenderOutput>,
+    #[cfg_attr(feature = "serde", serde(default))]
+    delivery: Delivery,
+    /// How often the delay before a retransmission is doubled. It rises with each retransmission
+    /// and falls with progress that needed none, so it adapts to a receiver with a slow disk.
+    #[cfg_attr(feature = "serde", serde(default))]
+    backoff: u8,
 }
 
 impl ChunkSender {
@@ -114,6 +138,8 @@ impl ChunkSender {
             moved_at: now,
             ended: None,
             outbox: VecDeque::new(),
+            delivery: Delivery::InFlight,
+            backoff: 0,
         };
         sender.offer();
         sender
@@ -188,15 +214,25 @@ impl ChunkSender {
             return;
         }
         self.resends = self.resends.saturating_add(1);
-        let patience = self.options.idle_ns.saturating_mul(STILL_MAX);
-        if self.resends > self.options.resends_max || now.since(self.moved_at) >= patience {
+        let stalled_ns = now.since(self.moved_at);
+        // On a slow link the repeated offers queue behind the chunks, so silence proves nothing for as
+        // long as the receiver itself waits for a chunk.
+        let may_be_in_flight = self.asked > self.confirmed && stalled_ns < self.options.idle_ns;
+        let silent = self.resends > self.options.resends_max && !may_be_in_flight;
+        if silent || stalled_ns >= self.options.idle_ns.saturating_mul(STILL_MAX) {
             self.cancel(SendFailure::Failed);
             return;
         }
-        // The offer finds out where the receiver is, also if it started anew.
-        self.offer();
-        self.asked = self.confirmed;
-        self.fill_window();
+        if self.delivery == Delivery::Lost {
+            self.delivery = Delivery::Retransmitted;
+            self.backoff = self.backoff.saturating_add(1).min(BACKOFF_MAX);
+            self.asked = self.confirmed;
+            self.fill_window();
+        } else {
+            // The offer finds out where the receiver is, also if it started anew.
+            self.delivery = Delivery::Probed;
+            self.offer();
+        }
     }
 
     fn on_message(&mut self, now: Instant, message: ChunkMessage) {
@@ -236,7 +272,17 @@ impl ChunkSender {
         } else {
             // No news, but a sign of life: it may be slow to write, though not for ever.
             self.resends = 0;
+            if self.delivery == Delivery::Probed && offset == self.confirmed {
+                // The receiver confirms only what it has written, so wait for a pending write.
+                let delay_ns =
+                    (self.options.resend_ns / 4).saturating_mul(1 << self.backoff.min(BACKOFF_MAX));
+                self.delivery = Delivery::Lost;
+                self.resend_at = now.plus(delay_ns);
+            }
             return;
+        }
+        if core::mem::take(&mut self.delivery) == Delivery::InFlight {
+            self.backoff = self.backoff.saturating_sub(1);
         }
         self.resends = 0;
         if self.confirmed != before {

@@ -36,15 +36,14 @@ fn a_leader_that_may_no_longer_lead_hands_over_or_steps_down() {
     rig.deliver_all();
     assert_eq!((rig.office(1).0, rig.office(2).0), (Role::Follower, Role::Leader));
     assert_eq!(rig.at(1).operations, [], "nobody asked");
-    // Nobody takes it: it steps down, and never campaigns.
+    // The first target declines, so the next one is asked.
     let mut rig = led();
     set_eligibility(&mut rig, 2, 10, false);
     set_eligibility(&mut rig, 1, 10, false);
     rig.deliver_all();
-    assert_eq!(rig.office(1), (Role::Follower, 1, Some(1)));
     rig.run(2_000 * MS);
     assert_eq!(rig.office(3).0, Role::Leader, "live without its favourites");
-    // Nobody is ready: at once.
+    // No voter is ready: it keeps leading until the quorum check deposes it.
     let mut rig = led();
     rig.crash(2, 0);
     rig.crash(3, 0);
@@ -52,6 +51,8 @@ fn a_leader_that_may_no_longer_lead_hands_over_or_steps_down() {
     assert_eq!(rig.office(1).0, Role::Leader);
     rig.pass(50 * MS);
     set_eligibility(&mut rig, 1, 10, false);
+    assert_eq!(rig.office(1).0, Role::Leader);
+    rig.run(100 * MS);
     assert_eq!(rig.office(1).0, Role::Follower);
     assert_eq!(
         rig.step(1, Input::SetEligibility { priority: 11, can_lead: true }),

@@ -217,9 +217,9 @@ fn the_wider_the_range_the_rarer_are_split_votes() {
     assert!(stuck == 0 && wide * 10 <= GROUPS, "{wide} split votes in {GROUPS} elections");
     let (narrow, _) = splits(150, 160);
     assert!(narrow >= GROUPS, "{narrow} split votes in {GROUPS} elections");
-    // The sanity of the measurement: without chance nobody is ever elected.
-    let (_, stuck) = splits(150, 150);
-    assert_eq!(stuck, GROUPS, "equal timeouts must split for ever");
+    // Equal timeouts always split the first vote. Only a repeated candidacy is randomized.
+    let (equal, stuck) = splits(150, 150);
+    assert!(stuck == 0 && equal >= GROUPS, "{equal} split votes, {stuck} groups without a leader");
     assert!(wide < usual && usual < narrow, "{wide} {usual} {narrow}");
 }
 

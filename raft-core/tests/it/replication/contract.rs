@@ -292,9 +292,10 @@ fn a_cut_ends_no_ticket_and_another_term_at_its_index_does() {
     rig.tell(2, 1, 2, append((1, 1), &[2, 2], 1, 2)).unwrap();
     assert_eq!((rig.log(1), rig.at(1).ends.len()), (vec![1, 2, 2], 0));
     rig.tell(2, 1, 2, append((2, 3), &[], 2, 3)).unwrap();
-    assert_eq!(rig.at(1).ends, [(ticket, 1, Outcome::Superseded)]);
+    // No entry of term 1 can follow a committed entry of term 2, so both proposals end.
+    assert_eq!(rig.at(1).ends, [(ticket, 2, Outcome::Superseded)]);
     rig.tell(2, 1, 2, append((2, 3), &[], 3, 4)).unwrap();
-    assert_eq!(rig.at(1).ends[1], (Ticket(ticket.0 + 1), 1, Outcome::Superseded));
+    assert_eq!(rig.at(1).ends.len(), 1);
 }
 
 #[test]

@@ -425,7 +425,7 @@ fn old_code_stops_at_a_newer_version_and_new_code_goes_on_from_its_disk() {
     }
     assert_eq!(old.stopped(), Some(&Stop::NewerVersion { version: 2, known: 1 }));
     assert_eq!(old.machine().0.sum, 5, "nothing was guessed");
-    assert_ne!(old.node().role(), Role::Leader);
+    assert!(!old.node().options().can_lead, "it hands over as soon as another voter is ready");
 
     for _ in 0..9 {
         world.write(&Write::Run(TallyCommand::Add(1)));
