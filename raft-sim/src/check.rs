@@ -103,7 +103,7 @@ fn sentence(outcome: &RunOutcome) -> String {
         Verdict::Clean => "clean".to_owned(),
         Verdict::Excused(why) => format!("excused: {why}"),
         Verdict::Violation(broken) => {
-            let (oracle, event, at) = (broken.oracle, broken.event, broken.at);
+            let (oracle, event, at) = (broken.rule(), broken.event, broken.at);
             format!("{oracle} broken at event {event} ({at} ns): {}", broken.reason)
         }
         Verdict::Panic { message, node, event, at } => {

@@ -11,6 +11,7 @@ use std::panic::catch_unwind;
 
 use crate::{
     host::{self, Hosted, Raft},
+    oracle::{Rule, RuleSet},
     outcome::{FatesMet, RunOptions, RunOutcome, RunStats, Verdict},
     process::{Kind, Liberties, Process, Promises, erased::Family},
     schedule::Schedule,
@@ -41,6 +42,8 @@ pub struct System {
     /// The command line of its process, if it has one of its own.
     command: Option<&'static str>,
     family: Family,
+    /// The rules that runs of this system do not check.
+    ignored: RuleSet,
 }
 
 // What a maker refers to is shared by all runs, and none leaves anything in it.
@@ -77,6 +80,7 @@ impl System {
             promises,
             liberties,
             family: Family::of::<P>(),
+            ignored: RuleSet::default(),
         }
     }
 
@@ -85,6 +89,21 @@ impl System {
     pub fn hosted<R: Raft>(name: &'static str, variant: u8) -> Self {
         let system = Self::of_kind::<Hosted>(name, host::kind::<R>(variant));
         Self { version: R::version(), process: core::any::type_name::<R>, how: "hosted", ..system }
+    }
+
+    /// Returns this system with the checks of `rules` disabled in all of its runs.
+    ///
+    /// Other rules of the same oracle stay enabled. To disable an oracle with all of its rules, use
+    /// [`RunOptions::without`].
+    #[must_use]
+    pub fn without_rules(self, rules: &[Rule]) -> Self {
+        Self { ignored: self.ignored.with(rules), ..self }
+    }
+
+    /// The ids of all oracles and rules that a run with `options` does not check.
+    pub(crate) fn disabled_ids(&self, options: &RunOptions) -> Vec<&'static str> {
+        let oracles = options.without.iter().map(|oracle| oracle.name());
+        oracles.chain(self.ignored.iter().map(Rule::id)).collect()
     }
 
     /// This system in `version`, whose process is run by `command`.
@@ -108,11 +127,16 @@ impl System {
     /// This system as a Rust expression, by the path of its process type.
     #[must_use]
     pub fn expression(&self) -> String {
-        if let Some(command) = self.command {
-            return format!("raft_sim::pipe::system({command:?}).unwrap()");
-        }
         let (how, process) = (self.how, (self.process)());
-        format!("System::{how}::<{process}>({:?}, {})", self.name, self.variant)
+        let system = match self.command {
+            Some(command) => format!("raft_sim::pipe::system({command:?}).unwrap()"),
+            None => format!("System::{how}::<{process}>({:?}, {})", self.name, self.variant),
+        };
+        let ignored = self
+            .ignored
+            .iter()
+            .map(|rule| format!(".without_rules(&[raft_sim::oracle::Rule::{rule:?}])"));
+        system + &ignored.collect::<String>()
     }
 
     /// Runs `schedule`. A panic of the system ends the run with [`Verdict::Panic`]; whoever calls
@@ -120,7 +144,7 @@ impl System {
     #[must_use]
     pub fn run(&self, schedule: &Schedule, options: &RunOptions) -> RunOutcome {
         // Nothing of a run survives it but the outcome, so a broken value cannot be seen later.
-        let run = || run_kind(schedule, options, self.family, self.kind());
+        let run = || run_kind(schedule, options, self.family, self.kind(), self.ignored);
         let caught = catch_unwind(AssertUnwindSafe(run));
         caught.unwrap_or_else(|payload| cut_short(&place(), panic_text(payload.as_ref())))
     }

@@ -40,7 +40,7 @@ struct Measurement {
 /// Bad arguments; stdout that cannot be written.
 pub(super) fn run(systems: &[System], args: &BenchArgs) -> Result<Exit, CliError> {
     let recipe = resolve::recipe(systems, &args.plan, None, 0)?;
-    let without = resolve::oracles(&args.plan.without_oracle)?;
+    let without = resolve::whole_oracles(&args.plan.without_oracle)?;
     let levels =
         [("none", OracleLevel::None), ("safety", OracleLevel::Safety), ("all", OracleLevel::All)];
     let mut measured = Vec::new();

@@ -30,7 +30,7 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs, event: u64) -> Result<E
             expected: "exactly one file when --branch is used".to_owned(),
         });
     };
-    let without = resolve::oracles(&args.without_oracle)?;
+    let without = resolve::whole_oracles(&args.without_oracle)?;
     let subject = subject::stored(systems, file, args.system.as_deref(), without)?;
     let Subject { system, schedule, options, name } = &subject;
     let traced = RunOptions { trace: true, ..options.clone() };

@@ -133,7 +133,10 @@ pub(super) fn digests(systems: &[System], args: &DigestArgs) -> Result<Exit, Cli
 }
 
 fn options(args: &PlanArgs) -> Result<RunOptions, CliError> {
-    Ok(RunOptions { without: resolve::oracles(&args.without_oracle)?, ..RunOptions::default() })
+    Ok(RunOptions {
+        without: resolve::whole_oracles(&args.without_oracle)?,
+        ..RunOptions::default()
+    })
 }
 
 fn hash(words: &[u64]) -> Option<u64> {

@@ -75,7 +75,7 @@ pub(super) fn run(systems: &[System], args: &FuzzArgs, more: &FuzzMore) -> Resul
         count,
         jobs: resolve::jobs(args.jobs)?,
         options: RunOptions {
-            without: resolve::oracles(&args.plan.without_oracle)?,
+            without: resolve::whole_oracles(&args.plan.without_oracle)?,
             ..RunOptions::default()
         },
         max_findings: if args.fail_fast { 1 } else { args.max_findings.max(1) },

@@ -31,7 +31,7 @@ pub(super) fn run(
         });
     };
     let from = more.from.as_deref().map(|text| resolve::duration_of("--from", text)).transpose()?;
-    let without = resolve::oracles(&args.without_oracle)?;
+    let without = resolve::whole_oracles(&args.without_oracle)?;
     let mut subject = subject::stored(systems, file, args.system.as_deref(), without)?;
     let nodes = u64::from(subject.schedule.plan.nodes());
     if let Some(node) = more.node.filter(|node| !(1..=nodes).contains(node)) {

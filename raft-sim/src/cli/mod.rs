@@ -74,6 +74,7 @@ pub fn main(systems: &[System]) -> ExitCode {
             matches = args::command_with_default_system(systems[0].name).try_get_matches()?;
         }
         let arguments = Arguments::from_arg_matches(&matches)?;
+        disable_rules(&mut systems, &matches);
         let listens = matches!(arguments.command, Command::Fuzz(_) | Command::Replay(_));
         if args::command_line(&matches).is_some() && !listens {
             interrupt::exit_on_first_signal();
@@ -120,6 +121,16 @@ fn dispatch(
         Command::Zoo(args) => zoo::run(args),
         Command::Digest(args) => doctor::digests(systems, args),
     })
+}
+
+/// Disables the rules that `--without-oracle` names individually, in every system.
+fn disable_rules(systems: &mut [System], matches: &ArgMatches) {
+    let flag = matches
+        .subcommand()
+        .and_then(|(_, it)| it.try_get_many::<String>("without_oracle").ok()?);
+    let rules = resolve::single_rules(flag.into_iter().flatten().map(String::as_str));
+    finding::always_without(&rules);
+    systems.iter_mut().for_each(|system| *system = system.without_rules(&rules));
 }
 
 /// How this program was called, for commands to paste.

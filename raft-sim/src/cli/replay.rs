@@ -68,7 +68,7 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs) -> Result<Exit, CliErro
     if let Some(exit) = super::import::replay(args)? {
         return Ok(exit);
     }
-    let without = resolve::oracles(&args.without_oracle)?;
+    let without = resolve::whole_oracles(&args.without_oracle)?;
     let interrupt = Interrupt::listen();
     let mut files = Vec::new();
     for path in &args.files {
@@ -186,7 +186,8 @@ fn replay(
         .ok_or_else(|| malformed(ReplayError::NoSchedule.to_string()))?;
     let mut options = subject::flags(&trace);
     options.without.extend(without);
-    let replay = Replay::new(systems, args, schedule, options)?;
+    let mut replay = Replay::new(systems, args, schedule, options)?;
+    replay.system = replay.system.without_rules(&subject::disabled_rules(&trace));
     replay.trace(path, &trace)
 }
 

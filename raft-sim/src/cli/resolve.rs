@@ -19,7 +19,7 @@ use crate::{
         error::CliError,
     },
     fuzz::recipe::{Recipe, RecipeError, Setting, nanoseconds},
-    oracle::OracleId,
+    oracle::{OracleId, Rule},
     random::token::{self, SeedArgument},
     schedule::{
         axes::{AxisChoice, AxisFilter},
@@ -269,6 +269,18 @@ pub fn refused(error: &RecipeError) -> CliError {
 /// Lists the ids there are.
 pub fn oracles(ids: &[String]) -> Result<Vec<OracleId>, CliError> {
     names("rule", ids, OracleId::ALL, OracleId::name)
+}
+
+/// Checks that all `ids` name rules, and returns those that name a whole oracle. The others are
+/// disabled in the system; see [`single_rules`].
+pub(super) fn whole_oracles(ids: &[String]) -> Result<Vec<OracleId>, CliError> {
+    let rules = names("oracle", ids, Rule::ALL, Rule::id)?;
+    Ok(rules.into_iter().filter(|rule| rule.is_oracle()).map(Rule::oracle).collect())
+}
+
+/// Returns the rules among `ids` that are only a part of an oracle.
+pub(super) fn single_rules<'a>(ids: impl Iterator<Item = &'a str>) -> Vec<Rule> {
+    ids.filter_map(Rule::from_id).filter(|rule| !rule.is_oracle()).collect()
 }
 
 fn setting(text: &str) -> Result<Setting, CliError> {

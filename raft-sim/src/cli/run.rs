@@ -36,7 +36,7 @@ pub(super) fn run(systems: &[System], args: &RunArgs) -> Result<Exit, CliError> 
         print::note(&format!("seed: {}", seed.number));
     }
     let options = RunOptions {
-        without: resolve::oracles(&args.plan.without_oracle)?,
+        without: resolve::whole_oracles(&args.plan.without_oracle)?,
         trace: true,
         materialise: true,
         ..RunOptions::default()

@@ -54,7 +54,7 @@ pub(super) fn run(systems: &[crate::system::System], args: &ShrinkArgs) -> Resul
             return Ok(Exit::Vacuous);
         }
     };
-    let Failure { cause, fingerprint, event, node, schedule, .. } = failure;
+    let Failure { cause, reason, fingerprint, event, node, schedule, .. } = failure;
     let folder = args
         .out
         .clone()
@@ -68,7 +68,7 @@ pub(super) fn run(systems: &[crate::system::System], args: &ShrinkArgs) -> Resul
         return Ok(keeper.output_errors.exit(exit));
     }
     if !args.output.quiet {
-        let (rule, size) = (cause.name(), Size::of(&schedule));
+        let (rule, size) = (cause.rule_id(&reason), Size::of(&schedule));
         print::note(&format!("{} breaks {rule} [{fingerprint}] with {size}", subject.name));
     }
     let same = SameFailure::new(system, options, cause.clone(), fingerprint, event);
@@ -93,6 +93,7 @@ pub(super) fn run(systems: &[crate::system::System], args: &ShrinkArgs) -> Resul
         let mut value = shrunk.to_json();
         value["fingerprint"] = fingerprint.to_string().into();
         value["oracle"] = cause.name().into();
+        value["rule"] = cause.rule_id(&reason).into();
         value["schedule"] = kept.into();
         print::result(&format!("{value:#}"))?;
     } else {

@@ -13,7 +13,7 @@ use crate::{
         error::CliError,
         resolve,
     },
-    oracle::OracleId,
+    oracle::{OracleId, Rule},
     outcome::RunOptions,
     replay::ReplayError,
     schedule::Schedule,
@@ -62,11 +62,7 @@ pub(super) fn read(path: &Path) -> Result<RunFile, CliError> {
 /// The options a trace was recorded with.
 pub(super) fn flags(trace: &Trace) -> RunOptions {
     let flags = &trace.header.flags;
-    let names: Vec<&str> = flags
-        .get("without")
-        .and_then(Value::as_array)
-        .map(|names| names.iter().filter_map(Value::as_str).collect())
-        .unwrap_or_default();
+    let names: Vec<&str> = disabled_ids(trace).collect();
     let default = RunOptions::default();
     RunOptions {
         without: OracleId::ALL.iter().copied().filter(|id| names.contains(&id.name())).collect(),
@@ -76,6 +72,16 @@ pub(super) fn flags(trace: &Trace) -> RunOptions {
             .unwrap_or(default.shadow_one_in),
         ..default
     }
+}
+
+/// The rules that were disabled individually when `trace` was recorded.
+pub(super) fn disabled_rules(trace: &Trace) -> Vec<Rule> {
+    resolve::single_rules(disabled_ids(trace))
+}
+
+fn disabled_ids(trace: &Trace) -> impl Iterator<Item = &str> {
+    let ids = trace.header.flags.get("without").and_then(Value::as_array);
+    ids.into_iter().flatten().filter_map(Value::as_str)
 }
 
 /// A run that can be made.
@@ -96,7 +102,7 @@ pub(super) fn find(
     args: &SubjectArgs,
     plan: &PlanArgs,
 ) -> Result<Subject, CliError> {
-    let without = resolve::oracles(&plan.without_oracle)?;
+    let without = resolve::whole_oracles(&plan.without_oracle)?;
     let Some(path) = &args.file else {
         let seed = resolve::seed(args.seed.as_deref())?;
         let recipe = resolve::recipe(systems, plan, seed.profile.as_deref(), seed.number)?;
@@ -130,8 +136,9 @@ pub(super) fn stored(
     without: Vec<OracleId>,
 ) -> Result<Subject, CliError> {
     let path = if path.is_dir() { only_run_in(path)? } else { path.to_path_buf() };
-    let (schedule, options) = load(&path, without)?;
-    let system = resolve::system(systems, Some(system.unwrap_or(&schedule.system)))?;
+    let (schedule, options, rules) = load(&path, without)?;
+    let system =
+        resolve::system(systems, Some(system.unwrap_or(&schedule.system)))?.without_rules(&rules);
     Ok(Subject { system, schedule, options, name: path.display().to_string() })
 }
 
@@ -179,19 +186,23 @@ fn describe_finding(run: &Path) -> String {
     words::printable(&format!("\n  {}{broken}", run.display()))
 }
 
-fn load(path: &Path, without: Vec<OracleId>) -> Result<(Schedule, RunOptions), CliError> {
+fn load(
+    path: &Path,
+    without: Vec<OracleId>,
+) -> Result<(Schedule, RunOptions, Vec<Rule>), CliError> {
     match read(path)? {
         RunFile::Schedule(schedule) => {
-            Ok((*schedule, RunOptions { without, ..RunOptions::default() }))
+            Ok((*schedule, RunOptions { without, ..RunOptions::default() }, Vec::new()))
         }
         RunFile::Trace(trace) => {
             let mut options = flags(&trace);
             options.without.extend(without);
+            let rules = disabled_rules(&trace);
             let schedule = trace.header.schedule.ok_or_else(|| CliError::Malformed {
                 path: path.to_path_buf(),
                 why: ReplayError::NoSchedule.to_string(),
             })?;
-            Ok((schedule, options))
+            Ok((schedule, options, rules))
         }
     }
 }

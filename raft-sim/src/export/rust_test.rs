@@ -52,7 +52,7 @@ const SCHEDULE: &str = r{hashes}\"{json}\"{hashes};
 fn name(run: &Run<'_>) -> String {
     use crate::outcome::Verdict;
     let broken = match &run.outcome.verdict {
-        Verdict::Violation(violation) => violation.oracle.name(),
+        Verdict::Violation(violation) => violation.rule().id(),
         Verdict::Panic { .. } => "does-not-panic",
         _ => "breaks-no-rule",
     };

@@ -56,7 +56,10 @@ pub(super) fn discover(
     let (system, options) = (&recipe.system, &campaign.options);
     let (seed, again) = match source {
         Source::Seed(trial) => {
-            let off = options.without.iter().map(|id| format!(" --without-oracle {}", id.name()));
+            let off = system
+                .disabled_ids(options)
+                .into_iter()
+                .map(|id| format!(" --without-oracle {id}"));
             let again = format!("run --seed {} {}", trial.seed, recipe.flags());
             (Some(trial.seed), again + &off.collect::<String>())
         }

@@ -23,7 +23,7 @@ use crate::{
         watched,
     },
     lin::formats::jsonl,
-    oracle::OracleId,
+    oracle::{OracleId, Rule},
     outcome::{RunOptions, RunOutcome, Verdict},
     random::token::SeedToken,
     schedule::Schedule,
@@ -76,16 +76,31 @@ pub(crate) fn set_command_flag(system: &System) {
     }
 }
 
+/// The rules that this program's command line disabled individually.
+static WITHOUT: OnceLock<Vec<Rule>> = OnceLock::new();
+
+/// Makes all commands that are printed for pasting disable `rules`.
+pub(crate) fn always_without(rules: &[Rule]) {
+    WITHOUT.get_or_init(|| rules.to_vec());
+}
+
 impl Finding {
+    /// Returns the id of the broken rule, or `panic` or `hang`.
+    #[must_use]
+    pub fn rule_id(&self) -> &'static str {
+        self.cause.rule_id(&self.reason)
+    }
+
     /// The one command that shows it again; `program` is how this program was called.
     #[must_use]
     pub fn command(&self, program: &str) -> String {
         let mut text =
             format!("{} replay {}", quoted(program), quoted(&self.schedule_file.to_string_lossy()));
         text.push_str(COMMAND_FLAG.get().map_or("", String::as_str));
-        for oracle in &self.without {
+        let rules = WITHOUT.get().into_iter().flatten().map(|rule| rule.id());
+        for id in self.without.iter().map(|oracle| oracle.name()).chain(rules) {
             text.push_str(" --without-oracle ");
-            text.push_str(oracle.name());
+            text.push_str(id);
         }
         text
     }
@@ -117,7 +132,7 @@ impl Finding {
         };
         format!(
             "FOUND {} [{}] in {name} ({place})\n  {}{caveat}\n  file:  {}\n  rerun: {}",
-            self.cause.name(),
+            self.rule_id(),
             self.fingerprint,
             self.reason,
             self.schedule_file.display(),

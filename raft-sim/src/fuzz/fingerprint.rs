@@ -7,6 +7,8 @@
 //! Where the event says nothing of the cause, as when a group does not recover or a queue outgrows its
 //! limit, the reason begins with what happened in words without numbers, and these name it.
 
+mod frozen;
+
 use core::{
     cmp::Ordering,
     fmt,
@@ -105,7 +107,7 @@ pub fn of_violation(violation: &Violation, trace: &[Line]) -> Fingerprint {
         return Fingerprint { print: former, former };
     }
     let mut words = vec![violation.oracle.name()];
-    words.extend(kind);
+    words.extend(kind.iter().map(String::as_str));
     Fingerprint { print: of_words(&words), former }
 }
 
@@ -143,17 +145,17 @@ pub(super) const fn is_named_by_event(oracle: OracleId) -> bool {
 
 /// The words a reason begins with, up to the first part that is about a node or a number; none
 /// where the event tells more.
-fn kind_of(violation: &Violation) -> Vec<&str> {
+fn kind_of(violation: &Violation) -> Vec<String> {
     if is_named_by_event(violation.oracle) {
         return Vec::new();
     }
     let has_digit = |text: &str| text.contains(|c: char| c.is_ascii_digit());
     let mut words = Vec::new();
-    for part in violation.reason.split(": ") {
+    for part in frozen::wording(&violation.reason).split(": ") {
         if has_digit(part) && !words.is_empty() {
             break;
         }
-        words.extend(part.split_whitespace().filter(|word| !has_digit(word)));
+        words.extend(part.split_whitespace().filter(|word| !has_digit(word)).map(str::to_owned));
     }
     words
 }

@@ -150,8 +150,8 @@ impl Group<'_> {
     /// Those of them that broke the rule which it is told by. The others broke other rules.
     #[must_use]
     pub fn count_of_rule(&self) -> u64 {
-        let rule = self.first.cause.name();
-        let also = self.also.iter().filter(|finding| finding.cause.name() == rule);
+        let rule = self.first.rule_id();
+        let also = self.also.iter().filter(|finding| finding.rule_id() == rule);
         self.first.count + also.map(|finding| finding.count).sum::<u64>()
     }
 
@@ -163,7 +163,7 @@ impl Group<'_> {
         also.sort_by_key(|finding| core::cmp::Reverse(finding.count));
         let one = |finding: &&Finding| {
             let runs = if finding.count == 1 { "run" } else { "runs" };
-            format!("{} [{}] ({} {runs})", finding.cause.name(), finding.fingerprint, finding.count)
+            format!("{} [{}] ({} {runs})", finding.rule_id(), finding.fingerprint, finding.count)
         };
         let related: Vec<String> = also.iter().take(RELATED_SHOWN).map(one).collect();
         let more = also.len() - related.len();
@@ -184,7 +184,7 @@ fn reason_prefix(finding: &Finding) -> (&'static str, Vec<&str>) {
     let words = finding.reason.split_whitespace();
     let words = words.filter(|word| !word.contains(|c: char| c.is_ascii_digit()));
     let words = words.filter(|word| !UNITS.contains(word));
-    (finding.cause.name(), words.take(PREFIX_WORDS).collect())
+    (finding.rule_id(), words.take(PREFIX_WORDS).collect())
 }
 
 /// Groups `findings`, which come by their lowest seed, by what each was found `beside`, and where the

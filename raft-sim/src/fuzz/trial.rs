@@ -10,7 +10,7 @@ use crate::{
         guard::{self, Crash},
         recipe::Recipe,
     },
-    oracle::{OracleId, Violation},
+    oracle::{OracleId, Rule, Violation},
     outcome::{RunOptions, RunOutcome, RunStats, Verdict},
     schedule::Schedule,
     system::System,
@@ -36,6 +36,14 @@ impl Cause {
             Self::Oracle(id) => id.name(),
             Self::Panic(crash) if crash.hangs() => "hang",
             Self::Panic(_) => "panic",
+        }
+    }
+
+    /// Like [`Cause::name`], but returns the id of the specific rule that `reason` describes.
+    pub(crate) fn rule_id(&self, reason: &str) -> &'static str {
+        match self {
+            Self::Oracle(id) => Rule::broken_by(*id, reason).id(),
+            Self::Panic(_) => self.name(),
         }
     }
 }

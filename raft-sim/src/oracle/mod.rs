@@ -6,22 +6,44 @@
 
 mod about;
 mod chain;
+mod cluster;
 mod contacts;
 mod contract;
 pub mod coverage;
+mod defect;
+mod efficiency;
+mod fact;
 #[cfg(test)]
 mod liberties_tests;
 mod liveness;
 mod mirrors;
+mod monitors;
 mod ops;
 mod panel;
+mod rule;
 mod safety;
+mod strictness;
 #[cfg(test)]
 mod testkit;
 
 /// The former name of [`coverage`].
 pub use coverage as sometimes;
 pub use panel::{OracleSetup, Oracles};
+pub use rule::Rule;
+
+pub(crate) use self::{
+    cluster::{Cluster, NodeFaults, NodeState, PendingRequest, RequestKind},
+    defect::Defect,
+    fact::Fact,
+    liveness::{progress_under_faults::Progress, stall::Stall},
+    monitors::Monitors,
+    rule::RuleSet,
+    safety::{
+        linearizable::{Linearizability, check as check_history},
+        restart::compare as compare_restart,
+    },
+    strictness::Strictness,
+};
 
 use core::fmt;
 
@@ -38,12 +60,13 @@ use crate::{
 
 macro_rules! oracle_ids {
     ($($(#[$doc:meta])* $variant:ident => $name:literal),+ $(,)?) => {
-        /// Names of the invariants, stable for ever.
+        /// The fixed list of oracles. Each oracle checks one or more [`Rule`]s; use `Rule` in new code,
+        /// because only that list can grow.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum OracleId { $($(#[$doc])* $variant),+ }
 
         impl OracleId {
-            /// Every oracle, in the order of docs/ARCHITECTURE.md.
+            /// Every oracle, in the order in which reports list them.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
             /// The id as written in docs, traces and reports.
@@ -90,7 +113,8 @@ oracle_ids! {
     ReadFreshness => "read-freshness",
     /// Queues and windows stay within their limits.
     Bounded => "bounded",
-    /// Lanes keep their order; nothing is asked for that is not there.
+    /// Writes and applies are emitted in order. This id also covers the other rules of the driver
+    /// contract; [`Violation::rule`] tells them apart.
     LaneOrder => "lane-order",
     /// Same inputs, same outputs.
     Pure => "pure",
@@ -146,21 +170,35 @@ pub struct Violation {
     pub reason: String,
 }
 
+impl Violation {
+    /// Returns the rule that was broken, which can be more specific than [`Violation::oracle`].
+    #[must_use]
+    pub fn rule(&self) -> Rule {
+        Rule::broken_by(self.oracle, &self.reason)
+    }
+}
+
 /// What an oracle found, before the panel adds when.
 #[derive(Debug)]
 pub(crate) struct Broken {
-    oracle: OracleId,
-    node: Option<NodeId>,
-    reason: String,
+    pub(crate) rule: Rule,
+    pub(crate) node: Option<NodeId>,
+    pub(crate) reason: String,
+}
+
+impl Broken {
+    pub(crate) fn is(&self, defect: Defect) -> bool {
+        defect.describes(&self.reason)
+    }
 }
 
 /// The result of one check. The error is boxed so that the good case costs one word.
-type Check = Result<(), Box<Broken>>;
+pub(crate) type Check = Result<(), Box<Broken>>;
 
 /// Reports `oracle` as broken at `node`.
 #[cold]
 fn broken(oracle: OracleId, node: impl Into<Option<NodeId>>, reason: String) -> Check {
-    Err(Box::new(Broken { oracle, node: node.into(), reason }))
+    Err(Box::new(Broken { rule: Rule::of(oracle), node: node.into(), reason }))
 }
 
 /// Phases of a run, in order.
@@ -499,8 +537,8 @@ pub enum Observation<'a> {
         /// Whether a transfer that was under way there ended by it.
         displaced: bool,
     },
-    /// A ticket ended twice, or never-issued ids came back, or a lane was broken: the host saw
-    /// the contract broken and says how.
+    /// A custom host saw a node break the driver contract. This is reported as
+    /// [`Rule::DriverContract`].
     ContractBroken {
         /// Which node.
         node: NodeId,

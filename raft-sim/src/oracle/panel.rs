@@ -9,11 +9,12 @@ mod judge;
 use raft_core::{LogIndex, NodeId, Role};
 
 use super::{
-    Observation, OracleId, Violation,
+    Observation, OracleId, Rule, RuleSet, Violation,
     contacts::Contacts,
     contract::bounded::Bounded,
     contract::io_order::LaneOrder,
     contract::pure::Pure,
+    contract::role_order::RoleOrder,
     coverage::{MARKS, Sometimes},
     liveness::converges::Convergence,
     liveness::live::Liveness,
@@ -65,6 +66,8 @@ pub struct OracleSetup<'a> {
 pub struct Oracles {
     /// Bit `id as u32`: the oracle is on.
     on: u32,
+    /// Rules that are disabled although their oracle is on.
+    ignored: RuleSet,
     level: OracleLevel,
     pub(super) mirrors: Mirrors,
     pub(super) ops: Ops,
@@ -84,6 +87,7 @@ pub struct Oracles {
     pub(super) read_freshness: ReadFreshness,
     bounded: Bounded,
     lane_order: LaneOrder,
+    role_order: RoleOrder,
     pure: Pure,
     convergence: Convergence,
     liveness: Liveness,
@@ -124,6 +128,7 @@ impl Oracles {
         }
         Self {
             on,
+            ignored: RuleSet::default(),
             level: setup.level,
             mirrors: Mirrors::new(setup.voters),
             ops: Ops::default(),
@@ -143,6 +148,7 @@ impl Oracles {
             read_freshness: ReadFreshness::default(),
             bounded: Bounded::default(),
             lane_order: LaneOrder::default(),
+            role_order: RoleOrder::default(),
             pure: Pure::default(),
             convergence: Convergence::default(),
             liveness: Liveness::default(),
@@ -170,6 +176,17 @@ impl Oracles {
         self
     }
 
+    /// The same panel, without checks of `rules`.
+    pub(crate) const fn ignoring(mut self, rules: RuleSet) -> Self {
+        self.ignored = rules;
+        self
+    }
+
+    /// Whether `rule` is disabled by its own id, rather than together with its oracle.
+    pub(crate) const fn ignores(&self, rule: Rule) -> bool {
+        self.ignored.contains(rule)
+    }
+
     /// Takes in one fact seen in `event` at world time `at`.
     ///
     /// # Errors
@@ -195,12 +212,10 @@ impl Oracles {
             self.count(observation);
             return Ok(());
         }
-        match self.judge(event, at, observation) {
-            Ok(()) => Ok(()),
-            Err(b) => {
-                Err(Violation { oracle: b.oracle, event, at, node: b.node, reason: b.reason })
-            }
-        }
+        let Err(broken) = self.judge(event, at, observation) else { return Ok(()) };
+        let (oracle, node, reason) = (broken.rule.oracle(), broken.node, broken.reason);
+        let violation = Violation { oracle, event, at, node, reason };
+        if self.ignores(violation.rule()) { Ok(()) } else { Err(violation) }
     }
 
     /// Comparisons each oracle made, by [`OracleId::ALL`]. A fact with nothing to compare it to

@@ -48,7 +48,12 @@ impl Subject {
             only: names(&recipe.axes.only),
             without: names(&recipe.axes.without),
             set: recipe.settings.iter().map(|s| format!("{}={}", s.path, s.value)).collect(),
-            without_oracle: campaign.options.without.iter().map(|id| id.name().into()).collect(),
+            without_oracle: recipe
+                .system
+                .disabled_ids(&campaign.options)
+                .into_iter()
+                .map(str::to_owned)
+                .collect(),
         }
     }
 

@@ -10,10 +10,10 @@ use crate::{
     fuzz::{
         Campaign, CampaignResult, finding::Finding, kin::Group, summary::Summary, trial::Cause,
     },
-    oracle::{OracleId, sometimes::Mark},
+    oracle::{OracleId, Rule, sometimes::Mark},
     report::rate::{per_second, seconds},
     schedule::plan::Axis,
-    story::rules::rule_of,
+    story::rules::describe,
 };
 
 /// Findings told here; the report has all.
@@ -31,9 +31,9 @@ macro_rules! line {
 }
 
 /// What was broken, as the end of "In N clusters …".
-const fn broken(cause: &Cause) -> &'static str {
-    match cause {
-        Cause::Oracle(oracle) => rule_of(*oracle).broken,
+fn broken(finding: &Finding) -> &'static str {
+    match &finding.cause {
+        Cause::Oracle(oracle) => describe(Rule::broken_by(*oracle, &finding.reason)).broken,
         Cause::Panic(crash) if crash.hangs() => "the system hung",
         Cause::Panic(_) => "the system panicked",
     }
@@ -77,7 +77,7 @@ pub fn of(account: &Account<'_>) -> String {
 
 /// How often one cause broke the rule that it is told by, and how often others.
 pub(super) fn headline(group: &Group<'_>, runs: u64) -> String {
-    let broken = broken(&group.first.cause);
+    let broken = broken(group.first);
     let count = group.count_of_rule();
     let headline = match count {
         0 => format!("in a schedule from the corpus, {broken}"),
@@ -99,7 +99,7 @@ fn failures(text: &mut String, account: &Account<'_>) {
     for group in findings.iter().take(FINDINGS_SHOWN) {
         let finding = group.first;
         line!(text, "BROKEN: {}.", headline(group, runs));
-        line!(text, "  {}: {}", finding.cause.name(), finding.reason);
+        line!(text, "  {}: {}", finding.rule_id(), finding.reason);
         if let Some(also) = group.told() {
             line!(text, "  {also}");
         }

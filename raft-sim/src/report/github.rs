@@ -51,7 +51,7 @@ fn annotation(account: &Account<'_>, group: &Group<'_>) -> String {
         }
         _ => String::new(),
     };
-    let title = format!("{} [{}]", finding.cause.name(), finding.fingerprint);
+    let title = format!("{} [{}]", finding.rule_id(), finding.fingerprint);
     let mut message = brief::headline(group, account.result.summary.runs);
     message.push('\n');
     message.push_str(&truncated(&finding.reason));
@@ -125,7 +125,7 @@ pub fn summary(account: &Account<'_>, text: &str) -> String {
         };
         line(format_args!(
             "| {} [{}]: {} | {} | {} | {} | <code>{}</code> |\n",
-            escape_markdown(finding.cause.name()),
+            escape_markdown(finding.rule_id()),
             finding.fingerprint,
             escape_markdown(&truncated(&finding.reason)),
             brief::grouped(group.count_of_rule()),

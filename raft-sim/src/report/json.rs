@@ -225,6 +225,7 @@ fn finding(found: &Finding, all: &Findings, program: &str) -> Value {
     json!({
         "fingerprint": found.fingerprint.to_string(),
         "oracle": found.cause.name(),
+        "rule": found.rule_id(),
         "panic": panic,
         "reason": found.reason,
         "event": found.event,

@@ -105,8 +105,8 @@ fn cases(account: &Account<'_>) -> Vec<Case> {
             ));
         }
         let message = format!("{}: {}", brief::headline(&group, sums.runs), finding.reason);
-        let name = format!("{} [{}]", finding.cause.name(), finding.fingerprint);
-        add(name, Outcome::Failed(finding.cause.name(), message, text));
+        let name = format!("{} [{}]", finding.rule_id(), finding.fingerprint);
+        add(name, Outcome::Failed(finding.rule_id(), message, text));
     }
     for muted in findings.muted().iter().filter(|muted| muted.count > 0) {
         let why = format!("known finding, seen in {} runs: {}", muted.count, muted.why);

@@ -170,7 +170,7 @@ fn findings_and_result(text: &mut String, account: &Account<'_>) {
                 text,
                 "  {} {:<26} {:>6} runs  {}\n    {}",
                 finding.fingerprint,
-                finding.cause.name(),
+                finding.rule_id(),
                 group.count_of_rule(),
                 finding.reason,
                 result.findings.command(finding, program)

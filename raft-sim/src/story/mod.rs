@@ -424,7 +424,7 @@ pub fn verdict(verdict: &Verdict) -> String {
             let node = v.node.map(|node| format!(" at {node}")).unwrap_or_default();
             format!(
                 "VIOLATION of {} after event {}{node}, at {}: {}",
-                v.oracle,
+                v.rule(),
                 v.event,
                 words::time(v.at),
                 words::evidence(&v.reason).replace('\n', " ")

@@ -1,171 +1,161 @@
-//! The rules in plain words: what each asks for, where it comes from, and what it is to break it.
+//! The text that explanations and reports print for each rule.
 
-use crate::oracle::OracleId;
+use crate::oracle::{self, OracleId};
 
-/// One rule.
+/// The description of one rule.
 #[derive(Clone, Copy, Debug)]
 pub struct Rule {
-    /// What happened, as the end of "In N clusters …".
+    /// What happened when the rule was broken, worded to complete "In N clusters …".
     pub broken: &'static str,
-    /// What must hold.
+    /// The rule as one sentence.
     pub words: &'static str,
-    /// Where that is stated: sections and figures are those of Ongaro's thesis (2014).
+    /// Where the rule is defined. Sections and figures refer to Ongaro's thesis (2014).
     pub source: &'static str,
 }
 
-const fn rule(broken: &'static str, words: &'static str, source: &'static str) -> Rule {
-    Rule { broken, words, source }
-}
-
-/// The rule that an oracle watches.
+/// Returns the description of the rule that has the same id as `oracle`.
 #[must_use]
 pub const fn rule_of(oracle: OracleId) -> Rule {
-    match oracle {
-        OracleId::ElectionSafety => rule(
-            "two leaders led in one term",
-            "a term has at most one leader, and whoever led it leads it no more after a restart",
-            "thesis §3.4, Fig. 3.2",
-        ),
-        OracleId::OneVotePerTerm => rule(
-            "a node voted twice in one term",
-            "a node gives its vote to one candidate in a term and never forgets whom it gave it to",
-            "thesis §3.4 and §3.8",
-        ),
-        OracleId::LeaderHoldsDurableQuorum => rule(
-            "a node led without a majority of votes that are on disk",
-            "a leader needs the votes of a majority of the voters, and each of them on disk",
-            "thesis §3.4 and §3.8",
-        ),
-        OracleId::Monotone => rule(
-            "a number that may only rise fell (term, commit, applied or match)",
-            "terms, what is committed and applied, and what a leader knows a follower to hold only rise",
+    describe(oracle::Rule::of(oracle))
+}
+
+/// Returns the description of `rule`.
+#[must_use]
+pub const fn describe(rule: oracle::Rule) -> Rule {
+    let (broken, source) = summary_and_source(rule);
+    Rule { broken, words: rule.statement(), source }
+}
+
+const fn summary_and_source(rule: oracle::Rule) -> (&'static str, &'static str) {
+    use oracle::Rule as R;
+    match rule {
+        R::ElectionSafety => ("two leaders were elected in one term", "thesis §3.4, Fig. 3.2"),
+        R::OneVotePerTerm => ("a node voted twice in one term", "thesis §3.4 and §3.8"),
+        R::LeaderHoldsDurableQuorum => {
+            ("a node became leader without a majority of persisted votes", "thesis §3.4 and §3.8")
+        }
+        R::Monotone => (
+            "a term, commit index, applied index or match index decreased",
             "thesis §3.3, §3.5 and §3.8",
         ),
-        OracleId::LeaderAppendOnly => rule(
-            "a leader removed or changed entries of its own log",
-            "a leader only appends to its log: it neither removes nor changes an entry",
+        R::LeaderAppendOnly => {
+            ("a leader removed or changed entries of its own log", "thesis §3.5, Fig. 3.2")
+        }
+        R::LogMatching => (
+            "two logs held different entries with the same index and term",
             "thesis §3.5, Fig. 3.2",
         ),
-        OracleId::LogMatching => rule(
-            "two logs held different entries under one index and term",
-            "if two logs have an entry of the same index and term, they are equal up to there",
+        R::LeaderCompleteness => {
+            ("a leader lacked an entry that was committed", "thesis §3.6, Fig. 3.2")
+        }
+        R::CommittedImmutable => {
+            ("a committed entry was replaced by another", "thesis §3.6.2, Fig. 3.2")
+        }
+        R::CommittedDurable => {
+            ("an entry was committed without being on a majority's disks", "thesis §3.5 and §3.8")
+        }
+        R::PersistBeforeSend => {
+            ("a message reported state that was not on its sender's disk", "thesis §3.8")
+        }
+        R::ApplyOnceInOrder => (
+            "state machines applied commands differently, twice or with a gap",
             "thesis §3.5, Fig. 3.2",
         ),
-        OracleId::LeaderCompleteness => rule(
-            "a leader lacked an entry that was committed",
-            "whoever leads has every entry in its log that was committed in earlier terms",
-            "thesis §3.6, Fig. 3.2",
-        ),
-        OracleId::CommittedImmutable => rule(
-            "a committed entry was replaced by another",
-            "what was committed at an index stays there, and is what every node commits there",
-            "thesis §3.6.2, Fig. 3.2",
-        ),
-        OracleId::CommittedDurable => rule(
-            "an entry was committed without being on a majority's disks",
-            "an entry is committed only when it is on the disks of a majority, and so outlives any crash",
-            "thesis §3.5 and §3.8",
-        ),
-        OracleId::PersistBeforeSend => rule(
-            "a message promised what was not on its sender's disk",
-            "a message leaves only when what it promises is on the sender's disk: its term, its vote, \
-             the entries it acknowledges",
-            "thesis §3.8",
-        ),
-        OracleId::ApplyOnceInOrder => rule(
-            "machines applied commands differently, twice or with a gap",
-            "every machine applies the committed entries in the order of the log, each once, and \
-             reaches the same state",
-            "thesis §3.5, Fig. 3.2",
-        ),
-        OracleId::SnapshotAgrees => rule(
-            "a snapshot differed from the log it stands for",
-            "a snapshot holds exactly what the committed log up to its index leads to",
-            "thesis §5.1",
-        ),
-        OracleId::ConfigurationSafety => rule(
-            "two memberships followed each other unsafely",
-            "members change only in steps whose majorities overlap, one voter at a time or through a \
-             joint configuration",
-            "thesis §4.1 to §4.3",
-        ),
-        OracleId::OnlyVotersCount => rule(
-            "a majority was counted that was not there",
-            "a leader is elected and commits with a majority of its voters, and nobody else counts",
-            "thesis §3.4, §3.5 and §4.2.1",
-        ),
-        OracleId::LeaseBound => rule(
-            "a lease outlived the promises it stood on",
-            "a leader reads by its lease only while a majority is bound to elect nobody else",
-            "thesis §6.4.1",
-        ),
-        OracleId::ReadFreshness => rule(
-            "a read returned an old value",
-            "a read sees everything that was acknowledged to any client before it began",
-            "thesis §6.4",
-        ),
-        OracleId::Bounded => rule(
+        R::SnapshotAgrees => ("a snapshot differed from the log that it replaces", "thesis §5.1"),
+        R::ConfigurationSafety => ("a membership change was unsafe", "thesis §4.1 to §4.3"),
+        R::OnlyVotersCount => {
+            ("a node counted a majority that it did not have", "thesis §3.4, §3.5 and §4.2.1")
+        }
+        R::LeaseBound => {
+            ("a lease outlived the vote promises that it was based on", "thesis §6.4.1")
+        }
+        R::ReadFreshness => ("a read returned an old value", "thesis §6.4"),
+        R::Bounded => (
             "a queue outgrew its limit",
-            "every queue and window of a node stays within its limit",
-            "the node's own options; thesis §10.2 for appends on their way",
+            "the node's own options; thesis §10.2 for appends in flight",
         ),
-        OracleId::LaneOrder => rule(
-            "a node broke its contract with its driver",
-            "a node hands out writes and entries to apply in order, asks only for what is there, and \
-             ends each request once",
-            "the contract in docs/GUIDE.md",
-        ),
-        OracleId::Pure => rule(
-            "a node did different things after equal inputs",
-            "equal inputs lead to equal outputs: no clock, chance or memory from outside decides",
-            "what replaying stands on",
-        ),
-        OracleId::Converges => rule(
-            "members still differed after everything was mended",
-            "once all faults are over, every member comes to hold and apply the same log",
-            "thesis §3.5",
-        ),
-        OracleId::Live => rule(
-            "the cluster did not work again after everything was mended",
-            "once all faults are over, somebody is elected and requests are answered in bounded time",
+        R::LaneOrder => ("a node emitted writes or applies out of order", "the driver contract"),
+        R::Pure => ("a node produced different outputs from equal inputs", "required for replay"),
+        R::Converges => ("members still differed after all faults were healed", "thesis §3.5"),
+        R::Live => (
+            "the cluster did not recover after all faults were healed",
             "thesis §3.9 and chapter 9",
         ),
-        OracleId::NothingLost => rule(
-            "an acknowledged write was lost, or a refused one took effect",
-            "a write that was acknowledged is applied where its client was told, and one that was \
-             refused never is",
-            "thesis §6.3",
-        ),
-        OracleId::Linearizable => rule(
-            "no order of operations explains what clients saw",
-            "what clients see is as if each operation happened at one moment between its call and its \
-             answer",
-            "thesis §6.3 and §6.4",
-        ),
-        OracleId::Healthy => rule(
-            "something stayed wrong after everything was mended",
-            "once all is mended every member has its part, and all that was accepted ends",
-            "what operators rely on: docs/ARCHITECTURE.md",
-        ),
-        OracleId::SameAfterRestart => rule(
-            "a restart would change what a member knows",
-            "a member at rest knows the same after a restart from its disk",
-            "thesis §3.8",
-        ),
-        OracleId::Sessions => rule(
-            "a session ended at different entries, or not at all",
-            "a session ends at the same entry everywhere, and not long after its client is gone",
-            "thesis §6.3",
-        ),
-        OracleId::EphemeralKeys => rule(
-            "a key that goes with a session was there without it, or gone too early",
-            "a key that goes with a session is there as long as that, and no longer",
+        R::NothingLost => {
+            ("an acknowledged write was lost, or a rejected write took effect", "thesis §6.3")
+        }
+        R::Linearizable => {
+            ("no order of operations explains what clients saw", "thesis §6.3 and §6.4")
+        }
+        R::Healthy => {
+            ("the cluster stayed unhealthy after all faults were healed", "docs/INVARIANTS.md")
+        }
+        R::SameAfterRestart => ("a restart would change a member's state", "thesis §3.8"),
+        R::Sessions => ("a session ended at different entries, or not at all", "thesis §6.3"),
+        R::EphemeralKeys => (
+            "an ephemeral key outlived its session or disappeared too early",
             "docs/APPLICATIONS.md",
         ),
-        OracleId::Watches => rule(
-            "a watch was forgotten, or fired for nothing",
-            "a watch fires once: for a change after its answer, or because it is over",
-            "docs/APPLICATIONS.md",
-        ),
+        R::Watches => ("a watch was lost, or fired without a reason", "docs/APPLICATIONS.md"),
+        R::RoleOrder => ("a node reported role changes out of order", "the driver contract"),
+        R::StorageRequestsValid => {
+            ("a node referred to data that its storage does not hold", "the driver contract")
+        }
+        R::RequestCompletion => ("a request completed twice or not at all", "the driver contract"),
+        R::PollTerminates => ("a node emitted outputs without end", "the driver contract"),
+        R::DriverObeyed => ("a node ignored an instruction from its driver", "the driver contract"),
+        R::DriverContract => {
+            ("a custom host reported that a node broke the driver contract", "the driver contract")
+        }
+        R::StateMachineRuns => ("the state machine layer stopped", "docs/APPLICATIONS.md"),
+        R::LabelsMonotone => {
+            ("the label of an entry was lower than the label before it", "the driver contract")
+        }
+        R::VersionCompatibility => {
+            ("a node ignored the limits of a protocol level", "docs/WIRE.md")
+        }
+        R::ReadAfterApply => {
+            ("a read was released before the state machine had the data", "thesis §6.4")
+        }
+        R::ReadQuorumConfirmed => {
+            ("a leader released a read without confirming its leadership", "thesis §6.4")
+        }
+        R::ReadStalenessBound => ("a local read was staler than it reported", "thesis §6.4"),
+        R::MembershipRoleSafety => {
+            ("a witness or a new member endangered committed data", "thesis §4.2.1 and §11.7.2")
+        }
+        R::UnsafeChangeRejected => {
+            ("a leader accepted a membership change that it had to reject", "docs/INVARIANTS.md")
+        }
+        R::SkipSafety => {
+            ("a skipped command could be applied by some members", "docs/INVARIANTS.md")
+        }
+        R::SnapshotTransferIntact => {
+            ("a node accepted snapshot data that no node had sent", "thesis §5.1")
+        }
+        R::RecoveryPossible => {
+            ("a group could not be recovered from intact disks", "docs/INVARIANTS.md")
+        }
+        R::ErrorReasonsTrue => {
+            ("a node rejected a request for a false reason", "docs/INVARIANTS.md")
+        }
+        R::StatusAccuracy => ("a node reported a false status", "docs/INVARIANTS.md"),
+        R::NoRedundantRetransmit => {
+            ("a node repeated work that was still in flight", "thesis §10.2")
+        }
+        R::FlowControl => ("a node moved entries in batches of the wrong size", "thesis §10.2"),
+        R::SnapshotSupply => {
+            ("a member that needed a snapshot was served late or in vain", "thesis §5.1")
+        }
+        R::SoleVoterElects => ("the only voter waited for another leader", "docs/INVARIANTS.md"),
+        R::RequestDeadline => {
+            ("an accepted request stayed pending for too long", "docs/INVARIANTS.md")
+        }
+        R::ProgressUnderFaults => ("a working majority committed nothing", "docs/INVARIANTS.md"),
+        R::PromiseExpiry => ("an outdated vote promise stayed on disk", "thesis §6.4.1"),
+        R::RequestedSnapshotTaken => {
+            ("a node accepted a snapshot request and took no snapshot", "docs/INVARIANTS.md")
+        }
+        R::LogSizeBound => ("a log outgrew its limit without a snapshot", "thesis §5.1.2"),
     }
 }

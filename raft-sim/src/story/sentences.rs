@@ -8,7 +8,7 @@ use super::{
     columns::Columns,
     rules, words,
 };
-use crate::{system::HANGS, units::Ns};
+use crate::{oracle::Rule, system::HANGS, units::Ns};
 
 /// Quiet stretches from this long on are summed up.
 const GAP_MIN: Ns = 1_000_000_000;
@@ -32,9 +32,10 @@ pub(super) fn write_rule(text: &mut String, failure: &Failure) {
         add(text, &format!("  Seen:  {}", failure.reason));
         return;
     };
-    let rule = rules::rule_of(oracle);
+    let id = Rule::broken_by(oracle, &failure.reason);
+    let rule = rules::describe(id);
     add(text, &format!("\nBROKEN: {}.", rule.broken));
-    let source = format!("{}\n({}; {})", rule.words, oracle.name(), rule.source);
+    let source = format!("{}\n({}; {})", rule.words, id.id(), rule.source);
     let seen = words::evidence(&failure.reason);
     for (name, words) in [("Rule:", &source), ("Seen:", &seen)] {
         add(text, &format!("  {name}  {}", words.replace('\n', "\n         ")));

@@ -35,7 +35,9 @@ impl Trace {
         options: &RunOptions,
         outcome: &RunOutcome,
     ) -> Self {
-        Self::of(SystemName::from(system), schedule, options, outcome)
+        let mut trace = Self::of(SystemName::from(system), schedule, options, outcome);
+        trace.header.flags.insert("without".to_owned(), system.disabled_ids(options).into());
+        trace
     }
 
     /// The trace of what `system` did, wherever it ran.
@@ -149,6 +151,7 @@ fn verdict(verdict: &Verdict) -> (&'static str, Option<Value>) {
             "violation",
             Some(json!({
                 "oracle": broken.oracle.name(),
+                "rule": broken.rule().id(),
                 "event": broken.event,
                 "at": broken.at,
                 "node": broken.node.map(|node| node.0),

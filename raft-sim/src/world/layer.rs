@@ -1,16 +1,16 @@
 //! The layer that applications use, where nodes have it: its rules, and the data of its snapshots.
 
-use raft_core::{LogIndex, SnapshotMeta};
+use raft_core::{LogIndex, NodeId, SnapshotMeta};
 
 use super::World;
 use crate::{
     layer::{Rule, Sight},
-    oracle::{Observation, OracleId, coverage::Mark},
+    oracle::{Defect, Observation, OracleId, coverage::Mark},
     process::Entry,
     workload::kv::{Call, Command, Machine},
 };
 
-pub(super) const fn oracle_of(rule: Rule) -> OracleId {
+const fn oracle_of(rule: Rule) -> OracleId {
     match rule {
         Rule::Works => OracleId::LaneOrder,
         Rule::SameState => OracleId::ApplyOnceInOrder,
@@ -98,8 +98,23 @@ impl World<'_> {
     /// The time is up in which clients should have got what is owed to them.
     pub(super) fn judge_debts(&mut self) {
         if let Some((rule, how)) = self.owed() {
-            let (oracle, broken) = (oracle_of(rule), Some(&*how));
-            self.watch.see(Observation::Judged { oracle, node: None, broken });
+            self.record_layer_check(rule, None, Some(&how));
+        }
+    }
+
+    /// Records a check of the layer's oracle, which failed if there is a `problem`.
+    pub(super) fn record_layer_check(
+        &mut self,
+        rule: Rule,
+        node: Option<NodeId>,
+        problem: Option<&str>,
+    ) {
+        let oracle = oracle_of(rule);
+        match (rule, problem) {
+            (Rule::Works, Some(how)) => {
+                self.watch.record(oracle, Defect::StateMachineStopped.at(node, how))
+            }
+            (_, broken) => self.watch.see(Observation::Judged { oracle, node, broken }),
         }
     }
 }

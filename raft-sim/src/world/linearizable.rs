@@ -1,12 +1,9 @@
-//! What clients saw, judged at the end of a run: one order for each epoch.
-//!
-//! Where an operator went on without a majority, what was seen before and what was seen since are
-//! two histories, and each must be explained by itself. Herlihy and Wing 1990.
+//! Turns the linearizability of each epoch into the verdict of the run.
 
 use super::World;
 use crate::{
-    lin::{self, history::Operation},
-    oracle::{OracleId, Violation},
+    lin::history::Operation,
+    oracle::{Linearizability, check_history},
     outcome::{LinHow, Verdict},
 };
 
@@ -32,33 +29,22 @@ impl World<'_> {
     /// Looks for an order that explains `history`; how it was found. `verdict` becomes what is
     /// wrong with it.
     fn judge_history(&self, history: &[Operation], verdict: &mut Verdict) -> LinHow {
-        let report = match lin::check(history, &lin::Budget::default()) {
-            Ok(report) => report,
-            Err(error) => {
-                *verdict = Verdict::Internal(format!("history: {error}"));
-                return LinHow::Skipped;
-            }
-        };
-        match report.verdict {
-            lin::Verdict::Ok { how: lin::How::Witness } => LinHow::Witness,
-            lin::Verdict::Ok { .. } => LinHow::Search,
-            lin::Verdict::Illegal(illegal) => {
-                *verdict = Verdict::Violation(Violation {
-                    oracle: OracleId::Linearizable,
-                    event: self.watch.events,
-                    at: self.watch.now,
-                    node: None,
-                    reason: illegal.to_string(),
-                });
+        match check_history(history, self.watch.events, self.watch.now) {
+            Linearizability::ByLogOrder => LinHow::Witness,
+            Linearizability::BySearch => LinHow::Search,
+            Linearizability::Violated(violation) => {
+                *verdict = Verdict::Violation(violation);
                 LinHow::Search
             }
-            lin::Verdict::Unknown { key, exhausted } => {
+            Linearizability::Undecided(why) => {
                 if *verdict == Verdict::Clean {
-                    *verdict = Verdict::Inconclusive(format!(
-                        "the search for an order on key {key} ran out of {exhausted}"
-                    ));
+                    *verdict = Verdict::Inconclusive(why);
                 }
                 LinHow::Unknown
+            }
+            Linearizability::Malformed(why) => {
+                *verdict = Verdict::Internal(why);
+                LinHow::Skipped
             }
         }
     }

@@ -4,28 +4,22 @@
 //! concerns, carries out what that node asks for, and tells the oracles. Nothing else moves, so a
 //! run is a function of its schedule.
 
-mod at_work;
 mod clients;
 mod clock;
-mod demands;
+mod diagnosis;
 mod event;
 mod faults;
-mod feeding;
-mod kind;
+mod inspect;
 mod layer;
 mod linearizable;
-mod log_bytes;
 mod look;
 mod node;
 pub(crate) mod observe;
 mod operator;
 mod phases;
 mod queue;
-mod reasons;
-mod seats;
-mod strict;
-mod supply;
-mod truth;
+
+use core::cell::RefCell;
 
 use clock::Clock;
 use event::Event;
@@ -38,7 +32,7 @@ use raft_core::{LogIndex, NodeId, Options};
 use crate::{
     fault::fates::Fates,
     net::Net,
-    oracle::{OracleId, OracleLevel, OracleSetup, Oracles},
+    oracle::{Fact, Monitors, OracleId, OracleLevel, OracleSetup, Oracles, RuleSet, Strictness},
     outcome::{AxisCount, FatesMet, LinHow, RunOptions, RunOutcome, RunStats, Verdict},
     process::{
         Effect, EntryId, Input, Kind, Process, Snapshot,
@@ -59,20 +53,21 @@ const CHOOSE_SHADOW: u64 = 0x10;
 /// Runs `schedule` on processes of type `P`.
 #[must_use]
 pub fn run<P: Process>(schedule: &Schedule, options: &RunOptions, variant: u8) -> RunOutcome {
-    run_kind(schedule, options, Family::of::<P>(), Kind::of::<P>(variant))
+    run_kind(schedule, options, Family::of::<P>(), Kind::of::<P>(variant), RuleSet::default())
 }
 
-/// The same for processes of one `kind`.
+/// Runs `schedule` on processes of one `kind`, without checking the `ignored` rules.
 pub(crate) fn run_kind(
     schedule: &Schedule,
     options: &RunOptions,
     family: Family,
     kind: Kind,
+    ignored: RuleSet,
 ) -> RunOutcome {
     if let Err(impossible) = schedule.check() {
         return refused(&impossible.to_string());
     }
-    World::new(schedule, options, family, kind).run()
+    World::new(schedule, options, family, kind, ignored).run()
 }
 
 /// The outcome of a schedule that cannot be run.
@@ -96,6 +91,8 @@ struct World<'s> {
     family: Family,
     kind: Kind,
     queue: Queue<Event>,
+    /// The [`Event::code`] of the event that is being handled.
+    event_code: u64,
     fates: Fates,
     net: Net,
     voters: Vec<NodeId>,
@@ -116,10 +113,12 @@ struct World<'s> {
     replacing: operator::replace_disk::Replacing,
     recovering: operator::recover::Recovering,
     moments: faults::triggered::Moments<AnyMessage>,
-    strict: strict::Strict,
+    strict: Strictness,
+    upkeep: operator::upkeep::Upkeep,
     /// Bytes of a chunk and how many travel at once, where snapshots do so.
     chunks: Option<(u32, u32)>,
-    at_work: at_work::AtWork,
+    /// The monitors are in a cell because they read the rest of the world while they update themselves.
+    monitors: RefCell<Monitors>,
     /// Where nodes have the layer above: who judges it.
     layer: Option<crate::layer::Judge>,
     /// The operator will look again.
@@ -130,7 +129,7 @@ struct World<'s> {
     watch: Watch,
     stage: Stage,
     draining: clients::drain::Draining,
-    campaigns: kind::Campaigns,
+    campaigns: diagnosis::Campaigns,
     excused: Option<String>,
     /// Something happened that may have brought the goal of the phase nearer.
     progress: bool,
@@ -144,7 +143,13 @@ struct World<'s> {
 }
 
 impl<'s> World<'s> {
-    fn new(schedule: &'s Schedule, options: &'s RunOptions, family: Family, kind: Kind) -> Self {
+    fn new(
+        schedule: &'s Schedule,
+        options: &'s RunOptions,
+        family: Family,
+        kind: Kind,
+        ignored: RuleSet,
+    ) -> Self {
         let plan = &schedule.plan;
         let operable = kind.promises.operable;
         let nodes = if operable || kind.liberties.members_only { plan.nodes() } else { plan.voters }
@@ -159,7 +164,8 @@ impl<'s> World<'s> {
             level: options.oracles,
             clock_error_ppm: plan.knobs.clock_error(),
         })
-        .with_liberties(kind.liberties);
+        .with_liberties(kind.liberties)
+        .ignoring(ignored);
         let asks = |also: &[Demand]| also.contains(&Demand::ConfirmedReads);
         let faults = schedule.faults.iter();
         if faults.clone().any(|timed| matches!(&timed.fault, Fault::Strict { also } if asks(also)))
@@ -179,9 +185,9 @@ impl<'s> World<'s> {
                 let id = NodeId(n as u64 + 1);
                 let level = Options::LEVEL_MAX - u8::from(plan.versions.old.contains(&id.0));
                 let mut host = Host::new(id, clock, shadow(n), level);
-                host.special = node::overrides::Special::of(schedule, id.0, operable);
+                host.overrides = node::overrides::NodeOverrides::of(schedule, id.0, operable);
                 // The layer's machine lives in memory.
-                host.special.durable_machine &= !(family.answers_itself)(kind.variant);
+                host.overrides.durable_machine &= !(family.answers_itself)(kind.variant);
                 host
             })
             .collect();
@@ -190,13 +196,14 @@ impl<'s> World<'s> {
         });
         let clients = clients_of(schedule);
         let next_process = clients.len() as u64;
-        let strict = strict::Strict::new(schedule);
+
         Self {
             schedule,
             options,
             family,
             kind,
             queue: Queue::new(),
+            event_code: 0,
             fates,
             net: Net::new(nodes),
             hosts,
@@ -215,8 +222,9 @@ impl<'s> World<'s> {
             recovering: operator::recover::Recovering::default(),
             moments: faults::triggered::Moments::new(nodes, old_messages),
             chunks: node::chunks::sizes(schedule),
-            at_work: at_work::AtWork::new(schedule, nodes, strict.demands(Demand::Progress)),
-            strict,
+            monitors: RefCell::new(Monitors::new(nodes)),
+            strict: Strictness::of(schedule),
+            upkeep: operator::upkeep::Upkeep::of(schedule),
             layer: crate::layer::Judge::of((family.answers_itself)(kind.variant)),
             operator_called: false,
             snapshots_installed: 0,
@@ -225,7 +233,7 @@ impl<'s> World<'s> {
             watch: Watch::new(oracles, options.trace),
             stage: Stage::Chaos,
             draining: clients::drain::Draining::default(),
-            campaigns: kind::Campaigns::default(),
+            campaigns: diagnosis::Campaigns::default(),
             excused: None,
             progress: false,
             axes: vec![AxisCount::default(); AxisId::ALL.len()],
@@ -242,8 +250,9 @@ impl<'s> World<'s> {
         self.queue.push(at, class, tie, event);
     }
 
-    fn begin(&mut self, code: u64, name: &'static str, n: usize) {
-        self.watch.begin(code, name, self.hosts.get(n).map_or(0, |host| host.id.0));
+    /// Records that the current event has reached node `n`, under `name` in the trace.
+    fn begin(&mut self, name: &'static str, n: usize) {
+        self.watch.begin(self.event_code, name, self.hosts.get(n).map_or(0, |host| host.id.0));
     }
 
     fn count_axes(&mut self, mut axes: u32) {
@@ -270,7 +279,7 @@ impl<'s> World<'s> {
             self.clients[client].turn = self.fates.choose(0x13, client as u64, 1 << 16);
             self.think(client);
         }
-        self.look_at_work();
+        self.schedule_survey();
         let limit = Event::PhaseLimit { phase: Stage::Chaos as u8 };
         self.push(self.heals_at(), Class::World, u64::MAX, 0, limit);
         self.queue.begin();
@@ -301,6 +310,7 @@ impl<'s> World<'s> {
 
     /// Delivers one event. Whether it reached a process or a disk.
     fn turn(&mut self, event: Event) -> bool {
+        self.event_code = event.code();
         match event {
             Event::Deliver(flight) => self.on_deliver(flight),
             Event::Timer { node, generation } => {
@@ -321,7 +331,7 @@ impl<'s> World<'s> {
                 if self.put_off(n, Hanging::Disk, event).is_none() {
                     return false;
                 }
-                self.begin(3, "write-done", n);
+                self.begin("write-done", n);
                 self.on_write_done(n, sequence);
                 true
             }
@@ -334,7 +344,7 @@ impl<'s> World<'s> {
                     self.push(at, Class::Storage, 0, 0, Event::WriteTold { node, boot, ack });
                     return false;
                 }
-                self.begin(4, "write-told", n);
+                self.begin("write-told", n);
                 self.step(n, Input::Persisted(ack), None);
                 true
             }
@@ -348,9 +358,9 @@ impl<'s> World<'s> {
                     self.push(at, Class::Storage, u64::from(node), id, event);
                     return false;
                 }
-                self.begin(5, "read-done", n);
+                self.begin("read-done", n);
                 self.watch.digest.word(id);
-                self.hosts[n].special.reading.retain(|(open, ..)| *open != id);
+                self.report(n, Fact::DiskReadDone { id });
                 let entries = self.hosts[n].disk.read(first, last, bytes_max);
                 let input = if entries.is_empty() {
                     Input::EntriesReadBusy { id }
@@ -374,7 +384,7 @@ impl<'s> World<'s> {
                     self.push(at, Class::Storage, u64::from(node), 0, event);
                     return false;
                 }
-                self.begin(6, "apply-done", n);
+                self.begin("apply-done", n);
                 self.on_apply_done(n);
                 true
             }
@@ -418,20 +428,12 @@ impl<'s> World<'s> {
                     self.push(at, Class::Storage, u64::from(node), id, event);
                     return false;
                 }
-                self.begin(18, "snapshot-done", n);
+                self.begin("snapshot-done", n);
                 self.on_snapshot_done(n, id, *snapshot);
                 true
             }
             Event::SnapshotArrives(shipment) => self.on_snapshot_arrives(shipment),
-            Event::ShipFailed { node, boot, id } => {
-                let n = usize::from(node);
-                if !self.is_boot(n, boot) {
-                    return false;
-                }
-                self.begin(17, "ship-failed", n);
-                self.report_unsent(n, id, false);
-                true
-            }
+            Event::ShipFailed { node, boot, id } => self.on_ship_failed(node, boot, id, false),
             Event::PhaseLimit { phase } => {
                 self.on_phase_limit(phase);
                 false
@@ -444,7 +446,7 @@ impl<'s> World<'s> {
             Event::Chunk(flight) => self.on_chunk(*flight),
             Event::Piece { node, boot, piece } => self.on_piece(usize::from(node), boot, piece),
             Event::AtWork => {
-                self.on_at_work();
+                self.on_survey();
                 false
             }
         }

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     digest::{Digest, hex},
-    oracle::{Observation, Oracles, Violation, coverage::Mark},
+    oracle::{Broken, Check, Observation, OracleId, Oracles, Violation, coverage::Mark},
     outcome::Line,
     process::{Changed, NodeView, view::same},
     units::Ns,
@@ -219,6 +219,20 @@ impl Watch {
             _ => &mut self.oracles,
         };
         self.violation = oracles.watch(self.events, self.now, &observation).err();
+    }
+
+    /// Records a check that a monitor has made for `oracle`.
+    pub(crate) fn record(&mut self, oracle: OracleId, check: Check) {
+        match check {
+            Ok(()) => self.see(Observation::Judged { oracle, node: None, broken: None }),
+            Err(broken) => self.report(&broken),
+        }
+    }
+
+    /// Records a violation that a monitor has found, unless its rule is disabled.
+    pub(crate) fn report(&mut self, broken: &Broken) {
+        let Broken { rule, node, reason } = broken;
+        self.see(Observation::Judged { oracle: rule.oracle(), node: *node, broken: Some(reason) });
     }
 
     /// From here on `nodes` live in an epoch of their own, with the oracles that there were.

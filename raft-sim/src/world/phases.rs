@@ -94,7 +94,7 @@ impl World<'_> {
         let leader = leader.map(|at| &self.hosts[usize::from(at)].view.members);
         self.core().filter(move |host| {
             let member = |members: &Vec<_>| members.is_empty() || members.contains(&host.id);
-            !host.special.useless && leader.is_none_or(member)
+            !host.condition.useless && leader.is_none_or(member)
         })
     }
 
@@ -144,7 +144,7 @@ impl World<'_> {
 
     /// What the present phase waits for, for people: first in kind, then in detail.
     fn missing(&self) -> String {
-        let mut text = format!("{}: ", self.missing_in_kind());
+        let mut text = format!("{}: ", self.missing_in_kind().text());
         for host in self.core() {
             let view = &host.view;
             let life = if host.process.is_some() { "" } else { " (down)" };
@@ -160,7 +160,7 @@ impl World<'_> {
             ));
         }
         let open = self.clients.iter().filter(|client| client.open.is_some()).count();
-        text.push_str(&format!("{open} operations open"));
+        text.push_str(&format!("{open} operations pending"));
         text
     }
 
@@ -235,8 +235,8 @@ impl World<'_> {
         self.moments.disarm();
         self.leave_one_useless();
         let endures = self.strict.demands(Demand::Endurance);
-        if !endures && self.hosts.iter().all(|host| host.special.passive) {
-            self.hosts.iter_mut().for_each(|host| host.special.passive = false);
+        if !endures && self.hosts.iter().all(|host| host.condition.passive) {
+            self.hosts.iter_mut().for_each(|host| host.condition.passive = false);
         }
         for n in 0..self.hosts.len() {
             if self.hosts[n].outside {
@@ -247,11 +247,12 @@ impl World<'_> {
             }
             self.hurry(n);
             self.relieve(n);
-            let asked = self.schedule.plan.has(Axis::Leadership) || self.hosts[n].special.barred;
+            let asked = self.schedule.plan.has(Axis::Leadership) || self.hosts[n].condition.barred;
             if asked && self.hosts[n].process.is_some() {
                 // What operators forbade they allow again, or nobody could be held to lead. Strict
                 // runs leave some without the wish to: the group must do with those as well.
-                let priority = if self.strict.on && self.hosts[n].special.passive { 0 } else { 10 };
+                let priority =
+                    if self.strict.on && self.hosts[n].condition.passive { 0 } else { 10 };
                 let back = Operation::Eligibility { priority, can_lead: true };
                 self.step(n, Input::Operate(back), None);
             }
@@ -268,9 +269,10 @@ impl World<'_> {
         let round_trip = election / 50 + 1;
         let catch_up = round_trip.saturating_mul(3).saturating_mul(lag / batch + 1);
         // Members may go by longer timeouts than the plan's.
-        let longest = if self.strict.on { self.longest_election().max(election) } else { election };
+        let longest =
+            if self.strict.on { self.strict.longest_election.max(election) } else { election };
         // Those of priority 0 leave twice as long to others.
-        let passive = endures && self.hosts.iter().any(|host| host.special.passive);
+        let passive = endures && self.hosts.iter().any(|host| host.condition.passive);
         self.limit(longest.saturating_mul(if passive { 90 } else { 30 }).saturating_add(catch_up));
         let keeper = self.keeper();
         let probe = Call::Put { key: self.schedule.plan.work.keys, value: 1 << 62 };

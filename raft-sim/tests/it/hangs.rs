@@ -189,6 +189,6 @@ fn what_hangs_when_the_time_is_over_is_found_and_has_a_story() {
 fn a_poll_that_never_runs_dry_is_found() {
     let folder = tempfile::tempdir().unwrap();
     let (result, told) = campaign(IN_POLL, 7, 2, folder.path());
-    assert!(told.contains("FOUND lane-order") && told.contains("never runs dry"), "{told}");
+    assert!(told.contains("FOUND poll-terminates") && told.contains("endless output"), "{told}");
     assert_eq!(result.exit().code(), 1);
 }

@@ -184,7 +184,7 @@ fn fuzz(
         return Err(failed(format!("it exited with {:?}: {why}", output.status.code())));
     }
     Ok(Some(Finding {
-        oracle: text("oracle"),
+        oracle: text("rule"),
         seed: finding.and_then(|f| f.pointer("/seeds/0")).and_then(Value::as_u64).unwrap_or(first),
         reason: text("reason"),
         command: program.with_switch(&text("command")),

@@ -5,7 +5,7 @@ use std::path::{Component, Path, PathBuf};
 use raft_patch::{Hunk, Patch};
 use serde::Deserialize;
 
-use crate::{cli::error::CliError, files, oracle::OracleId, trace::document::typed};
+use crate::{cli::error::CliError, files, oracle::Rule, trace::document::typed};
 
 /// The suffix of the name of a patch file.
 const ENDING: &str = ".patch.toml";
@@ -70,7 +70,7 @@ fn parse(path: &Path, text: &str) -> Result<PatchFile, CliError> {
             patch.id
         )));
     }
-    if !OracleId::ALL.iter().any(|id| id.name() == patch.oracle) {
+    if Rule::from_id(&patch.oracle).is_none() {
         return Err(malformed(format!("no oracle is named `{}`", patch.oracle)));
     }
     if patch.hunks.is_empty() || patch.seeds_max == 0 {

@@ -1,13 +1,13 @@
-//! Lanes keep their order, and nothing is asked for that is not there.
+//! `lane-order`: a node emits its writes and its state machine work in log order.
 //!
 //! A host may execute the two lanes without thinking only if what it is handed is
 //! contiguous: writes numbered without gaps, appends that start where the log ends, applies that
 //! continue where the last one stopped.
 
-use raft_core::{LogIndex, NodeId, Role, Term};
+use raft_core::{LogIndex, NodeId};
 
 use crate::{
-    oracle::{Check, OracleId, broken, mirrors::NODES_MAX},
+    oracle::{Check, Cluster, Defect, mirrors::NODES_MAX},
     process::EntryId,
 };
 
@@ -19,8 +19,6 @@ struct Lanes {
     log_end: LogIndex,
     /// Last index handed out for apply.
     apply_end: LogIndex,
-    /// Last announced role.
-    announced: (Term, Role),
 }
 
 /// The oracle.
@@ -36,19 +34,10 @@ impl Default for LaneOrder {
     }
 }
 
-fn breach(node: NodeId, how: String) -> Check {
-    broken(OracleId::LaneOrder, node, how)
-}
-
 impl LaneOrder {
     /// A process started from a log that ends at `last`, with `applied` done.
-    pub(crate) fn on_boot(&mut self, slot: usize, term: Term, last: LogIndex, applied: LogIndex) {
-        self.lanes[slot] = Lanes {
-            sequence: 0,
-            log_end: last,
-            apply_end: applied,
-            announced: (term, Role::Follower),
-        };
+    pub(crate) fn on_boot(&mut self, slot: usize, last: LogIndex, applied: LogIndex) {
+        self.lanes[slot] = Lanes { sequence: 0, log_end: last, apply_end: applied };
     }
 
     /// A write publishes a snapshot of `index`: without `keep_log` the log goes on from there.
@@ -76,15 +65,13 @@ impl LaneOrder {
         self.checks += 1;
         let lanes = &mut self.lanes[slot];
         if sequence != lanes.sequence + 1 {
-            return breach(
-                node,
-                format!("{node} hands out write {sequence} after {}", lanes.sequence),
-            );
+            return Defect::WriteSequenceGap
+                .at(node, format!("{node} emits write {sequence} after {}", lanes.sequence));
         }
         lanes.sequence = sequence;
         if let Some(from) = truncate_from {
             if from == LogIndex::ZERO || from > lanes.log_end.next() {
-                return breach(
+                return Defect::TruncationBeyondLog.at(
                     node,
                     format!("{node} truncates from {from}, but its log ends at {}", lanes.log_end),
                 );
@@ -93,7 +80,7 @@ impl LaneOrder {
             // that then replaces what they conflicted with on disk brings them along.
             let end = entries.last().map_or(LogIndex::ZERO, |entry| entry.position.index);
             if from <= commit && end < commit {
-                return breach(
+                return Defect::TruncationOfCommitted.at(
                     node,
                     format!("{node} truncates from {from}, at or below its commit index {commit}"),
                 );
@@ -102,7 +89,7 @@ impl LaneOrder {
         }
         for entry in entries {
             if entry.position.index != lanes.log_end.next() {
-                return breach(
+                return Defect::AppendGap.at(
                     node,
                     format!(
                         "{node} writes entry {} where its log ends at {}",
@@ -126,73 +113,72 @@ impl LaneOrder {
         self.checks += 1;
         let lanes = &mut self.lanes[slot];
         if first != lanes.apply_end.next() || last < first {
-            return breach(
+            return Defect::ApplyGap.at(
                 node,
-                format!("{node} hands out {first} to {last} for apply after {}", lanes.apply_end),
+                format!("{node} emits {first} to {last} for apply after {}", lanes.apply_end),
             );
         }
         lanes.apply_end = last;
         Ok(())
     }
+}
 
-    /// A role was announced.
-    pub(crate) fn on_role(&mut self, slot: usize, node: NodeId, role: Role, term: Term) -> Check {
-        self.checks += 1;
-        let lanes = &mut self.lanes[slot];
-        let (old_term, old_role) = lanes.announced;
-        lanes.announced = (term, role);
-        if term < old_term {
-            return breach(
-                node,
-                format!("{node} announces {role} of term {term} after term {old_term}"),
-            );
-        }
-        // Within a term a leader can only become a follower (and then ask for a next term).
-        if term == old_term
-            && old_role == Role::Leader
-            && matches!(role, Role::Leader | Role::Candidate)
-        {
-            return breach(
-                node,
-                format!("{node} announces {role} of term {term} after leading it"),
-            );
-        }
-        Ok(())
+/// A write must not append entries that the snapshot in the same write already covers.
+pub(crate) fn on_write_with_snapshot(
+    c: &impl Cluster,
+    n: usize,
+    first: LogIndex,
+    snapshot: LogIndex,
+) -> Check {
+    if !c.strictness().on || first == LogIndex::ZERO || first > snapshot {
+        return Ok(());
     }
+    let id = c.node(n).id;
+    Defect::WriteOverlapsSnapshot.at(
+        id,
+        format!(
+            "{id} appends from entry {first} in a write that publishes a snapshot at {snapshot}"
+        ),
+    )
+}
 
-    /// Entries were asked for from a disk that is durable up to `durable`.
-    pub(crate) fn on_read_entries(
-        &mut self,
-        node: NodeId,
-        first: LogIndex,
-        last: LogIndex,
-        durable: LogIndex,
-    ) -> Check {
-        self.checks += 1;
-        if first == LogIndex::ZERO || last < first || last > durable {
-            return breach(
-                node,
-                format!(
-                    "{node} asks for entries {first} to {last}, but its disk is durable up to \
-                     {durable}"
-                ),
-            );
-        }
-        Ok(())
-    }
+pub(crate) fn impossible_write(c: &impl Cluster, n: usize, why: &str) -> Check {
+    let id = c.node(n).id;
+    Defect::WriteRejectedByDisk.at(id, format!("at {id}, {why}"))
+}
 
-    /// The host saw the contract broken.
-    pub(crate) fn on_contract(&mut self, node: NodeId, how: &str) -> Check {
-        self.checks += 1;
-        breach(node, format!("{node} broke the contract: {how}"))
+pub(crate) fn apply_during_install(
+    c: &impl Cluster,
+    n: usize,
+    first: LogIndex,
+    install: LogIndex,
+) -> Check {
+    let id = c.node(n).id;
+    Defect::ApplyBeforeInstall.at(
+        id,
+        format!("{id} emits entry {first} for apply before the snapshot at {install} is installed"),
+    )
+}
+
+/// A request for a snapshot must come directly after the last entry that the snapshot covers.
+pub(crate) fn on_snapshot_due(c: &impl Cluster, n: usize, index: LogIndex) -> Check {
+    let (id, applied) = (c.node(n).id, c.node(n).machine.applied());
+    if applied == index {
+        return Ok(());
     }
+    Defect::SnapshotOutOfOrder.at(
+        id,
+        format!("{id} requests a snapshot at {index}, but its state machine is at {applied}"),
+    )
 }
 
 #[cfg(test)]
 mod tests {
+    use raft_core::{Role, Term};
+
     use super::*;
     use crate::oracle::testkit::{Kit, entry};
-    use crate::oracle::{Observation, OracleId::LaneOrder as ID};
+    use crate::oracle::{Observation, OracleId, OracleId::LaneOrder as ID, Rule};
 
     #[test]
     fn a_gap_between_writes_is_seen() {
@@ -205,7 +191,7 @@ mod tests {
             entries: &[],
             snapshot: None,
         });
-        kit.broke(seen, ID, 1, "hands out write 2 after 0");
+        kit.broke(seen, ID, 1, "emits write 2 after 0");
     }
 
     #[test]
@@ -246,7 +232,7 @@ mod tests {
         see(&mut kit, 1, 2).unwrap();
         see(&mut kit, 3, 3).unwrap();
         let seen = see(&mut kit, 3, 4);
-        kit.broke(seen, ID, 1, "hands out 3 to 4 for apply after 3");
+        kit.broke(seen, ID, 1, "emits 3 to 4 for apply after 3");
     }
 
     #[test]
@@ -261,11 +247,12 @@ mod tests {
         say(&mut kit, Role::PreCandidate, 2).unwrap();
         say(&mut kit, Role::Candidate, 3).unwrap();
         let seen = say(&mut kit, Role::Follower, 2);
-        kit.broke(seen, ID, 1, "announces Follower of term 2 after term 3");
+        assert_eq!(seen.as_ref().unwrap_err().rule(), Rule::RoleOrder);
+        kit.broke(seen, ID, 1, "change to Follower: n1 reports term 2 after term 3");
         let mut kit = Kit::new(3);
         say(&mut kit, Role::Leader, 2).unwrap();
         let seen = say(&mut kit, Role::Leader, 2);
-        kit.broke(seen, ID, 1, "announces Leader of term 2 after leading it");
+        kit.broke(seen, ID, 1, "n1 has already been the leader of term 2");
     }
 
     #[test]
@@ -294,7 +281,8 @@ mod tests {
         let mut kit = Kit::new(3);
         let how = "ticket 7 ended twice";
         let seen = kit.see(Observation::ContractBroken { node: NodeId(2), how });
-        kit.broke(seen, ID, 2, "n2 broke the contract: ticket 7 ended twice");
+        assert_eq!(seen.as_ref().unwrap_err().rule(), Rule::DriverContract);
+        kit.broke(seen, ID, 2, "ticket 7 ended twice: seen by the host of n2");
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use raft_core::{LogIndex, NodeId};
 
-use crate::oracle::{Check, OracleId, Phase, broken};
+use crate::oracle::{Check, Defect, OracleId, Phase, broken};
 
 /// The oracle.
 #[derive(Clone, Debug, Default)]
@@ -32,7 +32,7 @@ impl Convergence {
         if reached {
             return Ok(());
         }
-        broken(OracleId::Converges, None, format!("the core did not converge: {missing}"))
+        Defect::NotConverged.at(None, missing)
     }
 
     /// A member's final state.
@@ -82,7 +82,7 @@ mod tests {
     fn a_member_left_behind_is_seen() {
         let mut kit = Kit::settled(3);
         let seen = kit.see(quiesced(false, true));
-        kit.broke(seen, Converges, None, "the core did not converge: n3 is at 4 of 9");
+        kit.broke(seen, Converges, None, "the healed nodes did not converge: n3 is at 4 of 9");
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use raft_core::NodeId;
 
-use crate::oracle::{Check, OracleId, Phase, broken};
+use crate::oracle::{Check, Defect, OracleId, Phase, broken};
 
 /// The oracle.
 #[derive(Clone, Debug, Default)]
@@ -24,8 +24,8 @@ impl Liveness {
         missing: &str,
     ) -> Check {
         let what = match phase {
-            Phase::Settle => "no leader with a committed probe after healing",
-            Phase::Drain => "operations stayed open after healing",
+            Phase::Settle => Defect::NoCommitAfterHealing.headline(),
+            Phase::Drain => Defect::OperationsPending.headline(),
             Phase::FinalReads => "final reads were not answered",
             Phase::Chaos | Phase::Quiesce => return Ok(()),
         };
@@ -59,8 +59,8 @@ mod tests {
     #[test]
     fn a_core_that_never_settles_drains_or_answers_is_seen() {
         for (phase, reason) in [
-            (Phase::Settle, "no leader with a committed probe after healing: nobody leads"),
-            (Phase::Drain, "operations stayed open"),
+            (Phase::Settle, "no write committed after healing: nobody leads"),
+            (Phase::Drain, "operations still pending"),
             (Phase::FinalReads, "final reads were not answered"),
         ] {
             let mut kit = Kit::new(3);

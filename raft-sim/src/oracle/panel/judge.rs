@@ -11,7 +11,10 @@ use super::{
     Oracles, elected,
 };
 use crate::{
-    oracle::{Observation, OracleId, OracleLevel, Phase, Published, broken},
+    oracle::{
+        Defect, Observation, OracleId, OracleLevel, Phase, Published, broken,
+        contract::storage_requests,
+    },
     process::{Changed, EntryId, HardRecord, MessageKind, MessageLabel, NodeView},
     units::Ns,
 };
@@ -96,14 +99,16 @@ impl Oracles {
                 self.sometimes.hit(Mark::EntriesRead);
                 if self.is_on(OracleId::LaneOrder) {
                     let durable = self.mirrors.nodes[slot].disk.last();
-                    self.lane_order.on_read_entries(node, first, last, durable)?;
+                    self.judged[OracleId::LaneOrder as usize] += 1;
+                    storage_requests::on_read(node, first, last, durable)?;
                 }
                 Ok(())
             }
             Observation::RoleChanged { node, role, term } => {
                 let slot = self.mirrors.slot(node);
                 if self.is_on(OracleId::LaneOrder) {
-                    self.lane_order.on_role(slot, node, role, term)?;
+                    self.judged[OracleId::LaneOrder as usize] += 1;
+                    self.role_order.on_role(slot, node, role, term)?;
                 }
                 Ok(())
             }
@@ -141,7 +146,9 @@ impl Oracles {
             }
             Observation::ContractBroken { node, how } => {
                 if self.is_on(OracleId::LaneOrder) {
-                    self.lane_order.on_contract(node, how)?;
+                    self.judged[OracleId::LaneOrder as usize] += 1;
+                    Defect::ReportedByHost
+                        .at(node, format!("{how}: seen by the host of {node}"))?;
                 }
                 Ok(())
             }
@@ -221,7 +228,8 @@ impl Oracles {
         let last = self.mirrors.nodes[slot].disk.last();
         self.mirrors.take_quorum(slot, view);
         self.apply.on_boot(slot, view.applied);
-        self.lane_order.on_boot(slot, view.term, last, view.applied);
+        self.lane_order.on_boot(slot, last, view.applied);
+        self.role_order.on_boot(slot, view.term);
         self.sometimes.on_boot(&self.mirrors, slot);
         self.contacts.on_boot(slot);
         self.only_voters.on_boot(slot);

@@ -10,7 +10,7 @@ use raft_core::{LogIndex, NodeId};
 use crate::{
     collections::FixedMap,
     oracle::{
-        Check, OracleId, broken,
+        Check, Defect, OracleId, broken,
         contacts::{Contacts, ROUNDING_NS},
     },
     units::{Ns, time},
@@ -75,12 +75,9 @@ impl ReadFreshness {
             return Ok(());
         };
         let before = accepted.saturating_sub(touched);
-        broken(
-            OracleId::ReadFreshness,
-            node,
-            format!(
-                "{node} confirms read {op}, and no quorum has answered anything that it said since \
-                 the read came, only what it said {} before",
+        Defect::UnconfirmedRead.at(node, format!(
+                "{node} released read {op}, but the newest message that a quorum has replied to was \
+                 sent {} before the read arrived",
                 time(before)
             ),
         )

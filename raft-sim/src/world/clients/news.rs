@@ -3,11 +3,7 @@
 use crate::{
     layer::{Answered, Deed, News, Outcome},
     oracle::Observation,
-    world::{
-        World,
-        clients::history::Told,
-        layer::{mark_of, oracle_of},
-    },
+    world::{World, clients::history::Told, layer::mark_of},
 };
 
 impl World<'_> {
@@ -29,8 +25,7 @@ impl World<'_> {
         let node = self.hosts[n].id;
         let Some(judge) = &mut self.layer else { return };
         for (rule, how) in judge.hear(node, news) {
-            let (oracle, broken) = (oracle_of(rule), how.as_deref());
-            self.watch.see(Observation::Judged { oracle, node: Some(node), broken });
+            self.record_layer_check(rule, Some(node), how.as_deref());
         }
     }
 

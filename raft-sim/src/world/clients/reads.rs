@@ -8,7 +8,10 @@ use raft_core::LogIndex;
 
 use crate::world::{World, node::host::Asked};
 use crate::{
-    oracle::Observation, units::Ns, workload::reads::Level, world::clients::history::Told,
+    oracle::{Fact, Observation},
+    units::Ns,
+    workload::reads::Level,
+    world::clients::history::Told,
 };
 
 impl World<'_> {
@@ -32,22 +35,14 @@ impl World<'_> {
             staleness,
             refused: too_old,
         });
-        if asked.how.level == Level::Local && self.strict.on {
-            self.check_claimed_age(n, staleness);
-        }
-        if self.strict.on && self.hosts[n].special.hollow_machine {
-            self.broken(n, "a read is ready at a machine that a snapshot without data has emptied");
-        }
+        let staleness = staleness.filter(|_| asked.how.level == Level::Local);
+        self.report(n, Fact::ReadReleased { index, staleness, too_stale: too_old });
         if too_old {
             self.watch.note(|| format!("operation {} refused: too old", asked.op));
             self.respond(n, asked, Told::Refused(None));
         } else if self.hosts[n].machine.applied() >= index {
             self.answer_read(n, asked);
         } else {
-            if self.strict.on {
-                let how = "a read is ready before the machine has applied its index";
-                self.watch.see(Observation::ContractBroken { node, how });
-            }
             self.hosts[n].ready.push((index, asked));
         }
     }

@@ -204,7 +204,7 @@ impl World<'_> {
             self.respond(n, asked, Told::Refused(None));
             return false;
         }
-        self.begin(13, "request", n);
+        self.begin("request", n);
         self.watch.digest.word(request.op);
         self.watch.field("op", || json!(request.op));
         let (with, now) = (request.with, self.hosts[n].clock.local(self.watch.now));

@@ -1,5 +1,6 @@
 //! Fault injection: timed faults, triggered faults, the network, poison commands and version changes.
 
+pub(super) mod member;
 pub(super) mod network;
 pub(super) mod poison;
 pub(super) mod timed;

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::{
     net::link::Passage,
-    oracle::Observation,
+    oracle::{Fact, Observation},
     process::{Input, MessageKind, erased::AnyMessage},
     schedule::MessageId,
     world::{Event, World, event::Flight, queue::Class},
@@ -31,7 +31,7 @@ impl World<'_> {
         }
         // Clients of a node speak whatever it does.
         if label.kind < MessageKind::TALK {
-            self.check_in_service(n);
+            self.report(n, Fact::Sending(&label));
         }
         let from = self.hosts[n].id;
         self.watch.note(|| {
@@ -40,15 +40,8 @@ impl World<'_> {
         });
         self.watch.see(Observation::Sent { node: from, to, label: &label });
         self.campaigns.note(label.kind, self.watch.now);
-        if self.strict.on && label.kind == MessageKind::APPEND {
-            self.count_sent(n, usize::from(t), label.last.0 + 1 - label.first.0.max(1));
-        }
         if self.strict.on {
-            if label.kind == MessageKind::TIMEOUT_NOW {
-                self.hosts[n].special.called = Some((label.term, label.last));
-            }
-            self.check_sent(n, usize::from(t), &label);
-            self.check_feeding(n, usize::from(t), &label);
+            self.report(n, Fact::Sent { to: usize::from(t), label: &label });
         }
         let (first, last) = (label.first.0, label.last.0);
         let name = Name { kind: label.kind, term: label.term, first, last };
@@ -59,7 +52,7 @@ impl World<'_> {
     pub(crate) fn on_deliver(&mut self, flight: Flight<AnyMessage>) -> bool {
         let Some(flight) = self.arrives(flight, Event::Deliver) else { return false };
         let (f, n) = (usize::from(flight.from), usize::from(flight.to));
-        self.begin(1, "deliver", n);
+        self.begin("deliver", n);
         let label = flight.message.label();
         if label.kind != MessageKind::CALL {
             self.moments.hear(&flight);
@@ -87,11 +80,11 @@ impl World<'_> {
             self.watch.see(Observation::Delivered { node, from, label: &label });
         }
         if self.strict.on && label.kind == MessageKind::APPEND_REPLY {
-            self.note_answer(n, f, &label);
+            self.report(n, Fact::ReplyArriving { from: f, label: &label });
         }
         self.step(n, Input::Receive { from, message: flight.message }, None);
         if label.kind == MessageKind::HEARTBEAT && !copy && term == self.hosts[f].view.term {
-            self.check_unannounced(n, f);
+            self.report(n, Fact::HeartbeatHandled { from: f });
         }
         true
     }

@@ -5,13 +5,13 @@
 //! The operator asks whoever leads, again and again, until no machine stands still. Mistakes seen
 //! elsewhere: a command that takes down every replica, for ever.
 
-use raft_core::LogIndex;
+use raft_core::{LogIndex, PeerStatus};
 
 use crate::world::{World, node::host::Lane};
 use crate::{
-    oracle::{Observation, coverage::Mark},
+    oracle::{Fact, Observation, coverage::Mark},
     process::{Entry, Input},
-    schedule::Operation,
+    schedule::{Operation, strike::Demand},
     world::clients::history::Told,
 };
 
@@ -141,7 +141,7 @@ impl World<'_> {
         }
         self.run_lane(n);
         self.step(n, Input::ApplyFailed(index), None);
-        self.check_nobody_waits(n);
+        self.report(n, Fact::MachineFailed);
         for id in failed {
             self.step(n, Input::SnapshotFailed { id }, None);
         }
@@ -151,9 +151,26 @@ impl World<'_> {
     pub(crate) fn poison_is_open(&self) -> bool {
         let stands = |n: usize| {
             let host = &self.hosts[n];
-            host.machine_failed && !host.outside && !host.special.useless && !self.is_given_up(n)
+            host.machine_failed && !host.outside && !host.condition.useless && !self.is_given_up(n)
         };
         self.poison.is_open() || (0..self.hosts.len()).any(stands)
+    }
+
+    /// Requests a skip of the entry at which the state machine of `leader` has failed, if the leader
+    /// knows that another member has applied that entry. The leader must reject this request.
+    pub(crate) fn try_skip(&mut self, leader: usize) {
+        let host = &self.hosts[leader];
+        if !host.machine_failed || !self.strict.demands(Demand::Reasons) {
+            return;
+        }
+        let index = host.machine.applied().next();
+        let applied =
+            |peer: &PeerStatus| host.view.members.contains(&peer.peer) && peer.applied >= index;
+        if let Some(PeerStatus { peer, .. }) = host.peers().into_iter().find(applied)
+            && self.operate(0, &Operation::SkipEntry)
+        {
+            self.report(leader, Fact::SkipAccepted { index, peer });
+        }
     }
 
     /// Has the leader's machine passed over the entry at which it stands still.
@@ -162,8 +179,8 @@ impl World<'_> {
         let careful = !self.schedule.plan.versions.hostile || !self.in_chaos();
         let host = &self.hosts[leader];
         // A machine that failed alone has to be started anew, and whoever looks knows that.
-        let guilty = !host.special.broken || host.special.mistaken;
-        let looks = self.strict.on || host.special.mistaken;
+        let guilty = !host.condition.broken || host.condition.mistaken;
+        let looks = self.strict.on || host.condition.mistaken;
         let waits = looks && self.others_may_run(leader);
         if host.machine_failed && guilty && !waits && (self.all_newest() || !careful) {
             self.poison.skip_asked = true;
@@ -183,7 +200,7 @@ impl World<'_> {
         self.hosts.iter().enumerate().any(|(n, host)| {
             // Who is down is started again first, and who is replaced joins later.
             let away = host.gone || host.refused || host.outside || self.replacing.is_of(n);
-            let up = !away && !host.special.hangs_for_good();
+            let up = !away && !host.condition.hangs_for_good();
             // Who is new, was a witness, or lacks the log's beginning, may wait for a snapshot that only
             // a working leader can take.
             let last = host.disk.image.last();

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::{
     net::partition::all_links_of,
-    oracle::Observation,
+    oracle::{Fact, Observation, RequestKind},
     process::Input,
     schedule::{
         Fault, Operation,
@@ -42,7 +42,7 @@ impl World<'_> {
         }
         let schedule = self.schedule;
         let timed = &schedule.faults[at as usize];
-        self.watch.begin(9, "fault", 0);
+        self.watch.begin(self.event_code, "fault", 0);
         self.watch.digest.word(timed.id);
         self.watch.field("fault", || {
             serde_json::to_value(&timed.fault).unwrap_or_else(|error| json!(error.to_string()))
@@ -179,7 +179,9 @@ impl World<'_> {
             // What waits may be appended in the very step that tells of new room.
             Operation::Capacity { level } => self.hosts[n].capacity = *level,
             Operation::Unreachable { peer } => {
-                self.node_at(*peer).into_iter().for_each(|t| self.feed_anew(n, t));
+                if let Some(peer) = self.node_at(*peer) {
+                    self.report(n, Fact::PeerUnreachable { peer });
+                }
             }
             Operation::Shutdown => return self.halt(n, Halts::Asked, Input::Operate(what.clone())),
             _ => {}
@@ -187,22 +189,10 @@ impl World<'_> {
         let before = self.hosts[n].operations.last().copied();
         self.operated = false;
         let transfer = self.hosts[n].transfer.take();
-        let owed = self.hosts[n].special.owes_snapshot;
-        if matches!(what, Operation::TakeSnapshot) {
-            // It may be taken in the very step that promises it.
-            self.hosts[n].special.owes_snapshot = Some(self.hosts[n].view.applied);
-        }
-        let harms = self.must_refuse(n, what);
+        self.report(n, Fact::OperationRequested(what));
         self.step(n, Input::Operate(what.clone()), None);
         let accepted = self.operated;
-        if accepted && harms {
-            self.broken(n, "it agrees to leave the group to voters that cannot vote");
-        }
-        if accepted {
-            self.check_stays(n, what);
-        } else {
-            self.hosts[n].special.owes_snapshot = owed;
-        }
+        self.report(n, Fact::OperationAnswered { what, accepted });
         let open = |host: &crate::world::node::host::Host| {
             transfer.filter(|t| host.operations.contains(t))
         };
@@ -224,14 +214,12 @@ impl World<'_> {
     /// A change or transfer at node `n` ended.
     pub(crate) fn operation_ended(&mut self, n: usize, ticket: u64, done: bool) {
         let host = &mut self.hosts[n];
-        let node = host.id;
         self.watch.note(|| format!("operation {ticket} ended, done: {done}"));
         let open = host.operations.iter().position(|open| *open == ticket);
         if let Some(at) = open {
             host.operations.remove(at);
         } else {
-            let how = format!("operation {ticket} ended although it is not open");
-            self.watch.see(Observation::ContractBroken { node, how: &how });
+            self.report(n, Fact::UnknownTicketCompleted(RequestKind::Operation, ticket));
         }
         self.operations_done += u64::from(done);
     }
@@ -261,7 +249,7 @@ impl World<'_> {
         if host.process.is_some() || host.refused || host.outside || host.gone {
             return false;
         }
-        self.begin(7, "boot", n);
+        self.begin("boot", n);
         self.boot(n);
         self.progress = true;
         if again_after > 0 && self.stage == Stage::Chaos {
@@ -279,7 +267,7 @@ impl World<'_> {
         if self.stage != Stage::Chaos || !self.is_boot(n, boot) {
             return false;
         }
-        self.begin(8, "kill-again", n);
+        self.begin("kill-again", n);
         self.crash(n, false);
         self.boot_later(n, down, 0);
         self.made(Axis::Crash, true);

@@ -8,7 +8,7 @@
 use raft_core::{DisableReason, EntryKind, NodeId, Options};
 
 use crate::{
-    oracle::{Observation, coverage::Mark},
+    oracle::{Fact, Observation, coverage::Mark},
     process::{Entry, Input, MessageLabel, Wording},
     schedule::{Operation, strike::Demand},
     units::Ns,
@@ -78,11 +78,11 @@ impl World<'_> {
     pub(crate) fn finish_upgrades(&mut self) {
         // Who cannot work hands the lead to somebody who can, and who is level is promoted: only the
         // newest version says how far a machine is.
-        let useless = self.hosts.iter().any(|host| host.special.useless);
+        let useless = self.hosts.iter().any(|host| host.condition.useless);
         // A leader of the older one does not ask.
         let endures = self.strict.demands(Demand::Endurance);
         let all_old = self.hosts.iter().all(|host| host.level < Options::LEVEL_MAX);
-        let joins = (self.strict.brings_in_members() || endures && self.is_somebody_awaited())
+        let joins = (self.upkeep.brings_in_members() || endures && self.is_somebody_awaited())
             && !(all_old && endures);
         let wanted = self.schedule.plan.versions.finish
             || useless
@@ -135,26 +135,16 @@ impl World<'_> {
         }
         let at = n * self.hosts.len() + t;
         let before = self.versions.spoken[at].replace(version);
-        let older = version < self.hosts[n].level.min(self.hosts[t].level);
+        let common = self.hosts[n].level.min(self.hosts[t].level);
         let first = before.is_none() && self.versions.spoken[t * self.hosts.len() + n].is_none();
-        if first && older && label.authority.is_some() && self.strict.demands(Demand::Promptness) {
-            self.broken(n, "it asks for votes in words too old to say that it was told to");
+        if first {
+            self.report(n, Fact::FirstContact { to: t, label, version, common });
         }
         let risen = before.is_some_and(|before| before < version);
         if risen && version == Options::LEVEL_MAX && self.all_newest() {
             self.watch.see(Observation::Met { mark: Mark::LevelRaised });
         }
         true
-    }
-
-    /// An entry is handed out at node `n`, whose level must know it.
-    pub(crate) fn check_known(&mut self, n: usize, entry: &Entry) {
-        let Some(level) = self.level(n) else { return };
-        if !EntryKind(entry.kind).is_known(level) {
-            let (node, index, kind) = (self.hosts[n].id, entry.position.index, entry.kind);
-            let how = format!("entry {index} of kind {kind} is applied at level {level}");
-            self.watch.see(Observation::ContractBroken { node, how: &how });
-        }
     }
 
     /// Starts the process of node `n` a little later.

@@ -4,7 +4,7 @@ use raft_core::Incarnation;
 
 use crate::{
     layer::WRAPPER_BYTES_MAX,
-    oracle::Observation,
+    oracle::{Fact, Observation},
     process::{Changed, Start, Stepped},
     workload::kv::Command,
     world::World,
@@ -13,23 +13,20 @@ use crate::{
 impl World<'_> {
     /// Starts the process of node `n` from its disk.
     pub(crate) fn boot(&mut self, n: usize) {
+        self.report(n, Fact::Starting);
         let host = &mut self.hosts[n];
         host.boot += 1;
         host.machine_failed = false;
-        host.special.machine_replaced();
-        host.special.back_in_service = false;
-        (host.special.passive, host.special.barred) = (false, false);
-        host.special.owes_snapshot = None;
-        host.special.commits.clear();
-        host.special.reading.clear();
-        host.special.supplies.clear();
-        host.special.restarts += 1;
+        host.condition.machine_replaced();
+        host.condition.back_in_service = false;
+        (host.condition.passive, host.condition.barred) = (false, false);
+
         host.disk.begin_boot();
-        host.label = host.disk.image.snapshot.as_ref().map_or(0, |snapshot| snapshot.meta.label);
-        if !host.special.durable_machine {
+
+        if !host.overrides.durable_machine {
             host.machine = host.disk.image.machine();
             let snapshot = host.disk.image.snapshot.as_ref();
-            host.special.hollow_machine = snapshot.is_some_and(|held| held.meta.lacks_data());
+            host.condition.hollow_machine = snapshot.is_some_and(|held| held.meta.lacks_data());
         }
         self.net.nth[n].clear();
         let booted = self.process_from_disk(n);
@@ -56,7 +53,7 @@ impl World<'_> {
         self.watch.see(Observation::Booted { node: id, boot, hard, log, view });
         self.begin_transfers(n);
         self.drain(n, Stepped::default(), None);
-        self.check_sole_voter(n);
+        self.report(n, Fact::Started);
         self.hand_plan(n);
         self.put_back(n);
         self.remind(n);
@@ -75,7 +72,7 @@ impl World<'_> {
             boot: host.boot,
             seed: self.fates.boot_seed(host.id.0, host.boot),
             now: host.clock.local(self.watch.now),
-            plan: host.special.plan(&self.schedule.plan),
+            plan: host.overrides.plan(&self.schedule.plan),
             command_bytes_max: padding + Command::HEAD_BYTES_MAX + wrapper,
             level: self.level(n),
             variant: self.kind.variant,
@@ -95,9 +92,10 @@ impl World<'_> {
         } else {
             unfinished
         };
-        while let Some(write) = host.disk.next_survivor(&mut keep) {
-            host.publish(&mut self.watch, write);
+        while let Some(write) = self.hosts[n].disk.next_survivor(&mut keep) {
+            self.publish(n, write);
         }
+        let host = &mut self.hosts[n];
         let lost = host.disk.lose_rest();
         let node = host.id;
         self.watch.digest.word(lost.writes);

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use raft_core::{
     Incarnation, Instant, LogIndex, NodeId, Origin, ReceivedSnapshot, SendFailure, SendSnapshot,
-    SnapshotMeta, StageId, Term,
+    StageId, Term,
     chunk::{
         ChunkMessage, ChunkOptions, ChunkReceiver, ChunkSender, Partial, ReceiverInput,
         ReceiverOutput, SenderInput, SenderOutput, SnapshotDigest,
@@ -19,7 +19,7 @@ use raft_core::{
 
 use crate::{
     disk::{Part, latency},
-    oracle::{Observation, coverage::Mark},
+    oracle::{Fact, Observation, coverage::Mark},
     process::{Input, MessageKind, MessageLabel, Snapshot},
     schedule::{
         Fault, Schedule,
@@ -33,16 +33,13 @@ use crate::{
 const CHOOSE_LEFT: u64 = 0x32;
 /// Stages of one boot: more than anybody opens.
 const STAGES: u64 = 1 << 32;
-/// Election timeouts in which a transfer that gets nowhere ends: a little more than its options allow.
-const STUCK_WITHIN: u64 = 48;
 
 /// One snapshot on its way out.
 #[derive(Debug)]
 struct Sending {
     id: u64,
     sender: ChunkSender,
-    /// How many bytes were confirmed in which boot of the receiver, and since when.
-    confirmed: ((u64, u64), Ns),
+
     bytes: Bytes,
 }
 
@@ -61,8 +58,6 @@ pub(crate) struct Transfers {
     held: VecDeque<Piece>,
     /// There was a beginning on disk when this boot began.
     left_behind: bool,
-    /// The last snapshot that was begun and thrown away before it was whole.
-    given_up: Option<SnapshotMeta>,
 }
 
 impl Transfers {
@@ -189,12 +184,8 @@ impl World<'_> {
         let now = Instant(host.clock.local(self.watch.now));
         let sender = ChunkSender::new(options, host.id, send, now);
         let bytes = snapshot.machine.encode();
-        host.transfers.sending.push(Sending {
-            id: id.number(),
-            sender,
-            confirmed: ((0, 0), self.watch.now),
-            bytes,
-        });
+        host.transfers.sending.push(Sending { id: id.number(), sender, bytes });
+        self.report(n, Fact::ChunkingStarted { id: id.number() });
         self.drive_transfers(n);
         true
     }
@@ -229,18 +220,9 @@ impl World<'_> {
                 sending.sender.step(now, SenderInput::Read { offset, bytes });
             }
             SenderOutput::Send(message) => {
-                let (to, now) = (sending.sender.to(), self.watch.now);
+                let (id, to) = (sending.id, sending.sender.to());
                 let confirmed = sending.sender.confirmed();
-                let boot = self.place(to).map_or(0, |t| self.hosts[usize::from(t)].boot);
-                let sending = &mut self.hosts[n].transfers.sending[at];
-                if (confirmed, boot) != sending.confirmed.0 {
-                    sending.confirmed = ((confirmed, boot), now);
-                }
-                let stuck =
-                    now - sending.confirmed.1 > self.election().saturating_mul(STUCK_WITHIN);
-                if stuck && self.strict.demands(Demand::Supply) {
-                    self.broken(n, "a snapshot gets nowhere, and is sent on and on");
-                }
+                self.report(n, Fact::ChunkSent { id, to, confirmed });
                 self.post_chunk(n, to, message);
             }
             SenderOutput::Sent(id) => {
@@ -257,13 +239,7 @@ impl World<'_> {
         match output {
             ReceiverOutput::Send { to, message } => self.post_chunk(n, to, message),
             ReceiverOutput::Open { stage, meta } => {
-                let again = self.hosts[n].transfers.given_up.take().is_some_and(|it| it == *meta);
-                if again && self.strict.demands(Demand::Supply) {
-                    self.broken(
-                        n,
-                        "it throws the beginning of a snapshot away, and begins it anew",
-                    );
-                }
+                self.report(n, Fact::ReceiveStarted(&meta));
                 self.hosts[n].disk.part = Some(Part { stage, meta: *meta, bytes: Vec::new() });
             }
             ReceiverOutput::Write { stage, offset, bytes } => {
@@ -271,9 +247,9 @@ impl World<'_> {
             }
             ReceiverOutput::Finish { stage } => self.write_piece(n, Piece::Finished(stage)),
             ReceiverOutput::Discard(stage) => {
-                let host = &mut self.hosts[n];
-                let part = host.disk.part.take_if(|part| part.stage == stage);
-                host.transfers.given_up = part.filter(|it| !it.bytes.is_empty()).map(|it| it.meta);
+                let part = self.hosts[n].disk.part.take_if(|part| part.stage == stage);
+                let part = part.as_ref().map(|part| (&part.meta, part.bytes.len()));
+                self.report(n, Fact::ReceiveDiscarded(part));
             }
             ReceiverOutput::Received(received) => self.take_whole(n, *received),
             _ => {}
@@ -309,19 +285,19 @@ impl World<'_> {
         let Some(Event::Piece { piece, .. }) = self.put_off(n, Hanging::Disk, event) else {
             return false;
         };
-        self.begin(25, "piece", n);
+        self.begin("piece", n);
         self.take_piece(n, *piece);
         true
     }
 
     /// Pieces wait in their order while the disk hangs, and time goes on.
     fn on_piece_in_turn(&mut self, n: usize, piece: Piece) -> bool {
-        self.begin(25, "piece", n);
+        self.begin("piece", n);
         match piece {
             Piece::Due => self.take_piece(n, piece),
             _ => self.hosts[n].transfers.held.push_back(piece),
         }
-        while !self.hosts[n].special.disk_hangs(self.watch.now)
+        while !self.hosts[n].condition.disk_hangs(self.watch.now)
             && let Some(piece) = self.hosts[n].transfers.held.pop_front()
         {
             self.take_piece(n, piece);
@@ -400,7 +376,7 @@ impl World<'_> {
     pub(crate) fn on_chunk(&mut self, flight: Flight<ChunkMessage>) -> bool {
         let Some(flight) = self.arrives(flight, Event::chunk) else { return false };
         let (f, n, number) = (usize::from(flight.from), usize::from(flight.to), flight.number);
-        self.begin(24, "chunk", n);
+        self.begin("chunk", n);
         self.watch.digest.word(flight.link() << 8 | u64::from(flight.copy));
         let busy = matches!(flight.message, ChunkMessage::Offer { .. }) && self.is_busy(n, number);
         let host = &mut self.hosts[n];
@@ -437,9 +413,7 @@ impl World<'_> {
             held.meta == meta && part.as_ref().is_some_and(same)
         };
         let Some(snapshot) = self.shelf.iter().find(sent).cloned() else {
-            let how = "a snapshot is called whole that is not what was sent";
-            self.watch.see(Observation::ContractBroken { node, how });
-            return;
+            return self.report(n, Fact::ReceiveMismatched { meta: &meta, from });
         };
         self.watch.see(Observation::Met { mark: Mark::SnapshotInChunks });
         let sender = self.place(from).map_or(n, usize::from);

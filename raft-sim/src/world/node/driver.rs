@@ -1,20 +1,15 @@
-//! What drivers tell their nodes beside inputs of the protocol, and what is owed for it.
+//! What drivers report to their nodes in addition to the inputs of the protocol.
 //!
 //! A store that is full stays full across restarts, so its node is told again at
-//! every start; a node out of service finds that on its own disk. Each has a promise that can be
-//! held against it on the spot: no new write while the store takes none, no word while out of
-//! service, and no label lost on the way.
+//! every start; a node out of service finds that on its own disk.
 
 use raft_core::{DisableReason, LogIndex, Role};
 
 use crate::{
-    oracle::{Observation, coverage::Mark},
-    process::{Entry, Input, erased::Erased},
+    oracle::{Fact, Observation, coverage::Mark},
+    process::{Input, erased::Erased},
     schedule::{Expectation, Operation, driver::ROOMY, strike::Demand},
-    world::{
-        World,
-        node::host::{Host, Lane},
-    },
+    world::{World, node::host::Host},
 };
 
 /// Why a node is to halt although its disk is intact.
@@ -113,8 +108,7 @@ impl World<'_> {
         let host = &mut self.hosts[n];
         // What strikes in this very step ends it as well.
         if host.halts.take().is_some() && host.process.is_some() {
-            let (node, how) = (host.id, format!("it goes on although it was to halt: {halts:?}"));
-            self.watch.see(Observation::ContractBroken { node, how: &how });
+            self.report(n, Fact::SurvivedHalt { write_failed: halts == Halts::WriteFailed });
         }
         let mark = match halts {
             Halts::Asked => Mark::ShutDown,
@@ -132,35 +126,13 @@ impl World<'_> {
         }
     }
 
-    /// Node `n` has halted: everything it had accepted has ended, or was handed out for apply.
-    pub(crate) fn check_all_ended(&mut self, n: usize) {
-        let host = &self.hosts[n];
-        let handed = host.lane.iter().filter_map(|work| match work {
-            Lane::Apply { entries, first_ticket: Some(first), .. } => {
-                Some(*first..first.saturating_add(entries.len() as u64))
-            }
-            _ => None,
-        });
-        let handed = handed.flatten().filter(|ticket| host.tickets.contains_key(ticket)).count();
-        // Clients of the layer are gone with their node.
-        let asked = if self.layer.is_some() { handed } else { host.tickets.len() };
-        let reads = if self.layer.is_some() { 0 } else { host.reads.len() };
-        let open = asked - handed + reads + host.operations.len();
-        if open > 0 {
-            let (node, how) = (host.id, format!("it has halted and left {open} requests open"));
-            self.watch.see(Observation::ContractBroken { node, how: &how });
-        }
-    }
-
     /// Node `n` took what it was told, and `begun` something that will end.
     pub(crate) fn has_been_told(&mut self, n: usize, what: &Operation, begun: bool) {
+        if begun {
+            self.report(n, Fact::OperationStarted(what));
+        }
         let mark = match *what {
-            Operation::Conditional { expect, .. } if begun && !expect.holds() => {
-                let node = self.hosts[n].id;
-                let how = "it changes a configuration that is not the expected one";
-                self.watch.see(Observation::ContractBroken { node, how });
-                return;
-            }
+            Operation::Conditional { expect, .. } if begun && !expect.holds() => return,
             Operation::Conditional { expect, force, .. } if begun => {
                 if force {
                     self.watch.see(Observation::Met { mark: Mark::ChangeForced });
@@ -172,8 +144,8 @@ impl World<'_> {
             }
             Operation::TakeSnapshot => Mark::SnapshotAsked,
             Operation::Eligibility { priority, can_lead } => {
-                self.hosts[n].special.passive = priority == 0;
-                self.hosts[n].special.barred = !can_lead;
+                self.hosts[n].condition.passive = priority == 0;
+                self.hosts[n].condition.barred = !can_lead;
                 return;
             }
             Operation::Unreachable { peer } if self.hosts[n].view.role == Role::Leader => {
@@ -182,7 +154,7 @@ impl World<'_> {
             }
             Operation::Disable { off } => {
                 self.hosts[n].disabled = off;
-                self.hosts[n].special.back_in_service = !off;
+                self.hosts[n].condition.back_in_service = !off;
                 if off { Mark::TakenOutOfService } else { Mark::PutBackIntoService }
             }
             _ => return,
@@ -195,7 +167,7 @@ impl World<'_> {
         if matches!(self.hosts[n].disk.image.hard.disabled, Some(DisableReason::Operator(_))) {
             self.watch.see(Observation::Met { mark: Mark::OutOfServiceAfterRestart });
             if !self.in_chaos() {
-                self.hosts[n].special.back_in_service = true;
+                self.hosts[n].condition.back_in_service = true;
                 self.step(n, Input::Operate(Operation::Disable { off: false }), None);
             }
         }
@@ -219,7 +191,7 @@ impl World<'_> {
             self.step(n, Input::Operate(Operation::Capacity { level: ROOMY }), None);
         }
         if was_off {
-            self.hosts[n].special.back_in_service = true;
+            self.hosts[n].condition.back_in_service = true;
             self.step(n, Input::Operate(Operation::Disable { off: false }), None);
         }
     }
@@ -228,48 +200,13 @@ impl World<'_> {
     pub(crate) fn note_refusal(&mut self, n: usize, op: u64, why: &'static str) {
         let host = &self.hosts[n];
         let (node, full) = (host.id, host.capacity < ROOMY);
-        if host.view.role == Role::Leader && !self.history.is_read(op) {
-            self.at_work.refused();
-        }
+
         self.watch.see(Observation::OpDeclined { op, node, why });
-        if why == "queue-full" && !self.history.is_read(op) {
-            self.check_full(n);
+        if !self.history.is_read(op) {
+            self.report(n, Fact::WriteRejected(why));
         }
         if full && why == "commit-stalled" {
             self.watch.see(Observation::Met { mark: Mark::StoreWasFull });
-        }
-    }
-
-    /// Node `n` takes a write, or appends one that waited.
-    pub(crate) fn check_room(&mut self, n: usize) {
-        let host = &self.hosts[n];
-        // The layer keeps what its clients ask for, and offers it again.
-        if host.capacity < ROOMY && self.layer.is_none() {
-            let node = host.id;
-            let how = "a write is taken although the store takes none";
-            self.watch.see(Observation::ContractBroken { node, how });
-        }
-    }
-
-    /// An entry is applied: labels go on from the last one, or stay.
-    pub(crate) fn check_label(&mut self, n: usize, entry: &Entry) {
-        let host = &mut self.hosts[n];
-        let before = core::mem::replace(&mut host.label, entry.label);
-        if entry.label < before {
-            let (node, index, label) = (host.id, entry.position.index, entry.label);
-            let how = format!("label {label} of entry {index} comes after label {before}");
-            self.watch.see(Observation::ContractBroken { node, how: &how });
-        }
-    }
-
-    /// Node `n` says something.
-    pub(crate) fn check_in_service(&mut self, n: usize) {
-        let host = &self.hosts[n];
-        let stored = host.disk.image.hard.disabled.is_some() && !host.special.back_in_service;
-        if host.disabled || stored {
-            let node = host.id;
-            let how = "it speaks although it is out of service";
-            self.watch.see(Observation::ContractBroken { node, how });
         }
     }
 }

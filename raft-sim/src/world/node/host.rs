@@ -9,18 +9,13 @@ use std::collections::VecDeque;
 use raft_core::{LogIndex, NodeId, PeerStatus, Role, SnapshotMeta, Term};
 
 use crate::world::{
-    Event, World,
-    clock::Clock,
-    node::chunks::Transfers,
-    node::driver::Halts,
-    node::overrides::Special,
-    observe::{Watch, differ},
-    queue::Class,
+    Event, World, clock::Clock, faults::member::Condition, node::chunks::Transfers,
+    node::driver::Halts, node::overrides::NodeOverrides, observe::differ, queue::Class,
 };
 use crate::{
     collections::FixedMap,
-    disk::{Disk, Write, latency},
-    oracle::{Observation, Published, coverage::Mark},
+    disk::{Disk, latency},
+    oracle::{Fact, Observation, RequestKind, coverage::Mark},
     process::{
         Answer, Changed, Effect, Ending, Entry, Input, NodeView, Stepped,
         erased::{Erased, Running},
@@ -77,8 +72,8 @@ pub(crate) struct Host {
     pub(crate) clock: Clock,
     pub(crate) disk: Disk<u64>,
     pub(crate) machine: Machine,
-    /// The label of the last entry applied.
-    pub(crate) label: u64,
+    /// Entries that its durable machine was told to skip.
+    pub(crate) skipped: Vec<LogIndex>,
     /// The machine stands still at an entry it cannot apply.
     pub(crate) machine_failed: bool,
     /// Which life of its disk this is, from 1.
@@ -116,7 +111,9 @@ pub(crate) struct Host {
     /// Confirmed reads that wait for the machine.
     pub(crate) ready: Vec<(LogIndex, Asked)>,
     /// In what it is unlike the others.
-    pub(crate) special: Special,
+    pub(crate) overrides: NodeOverrides,
+    /// The lasting effects of faults and operator requests on this node.
+    pub(crate) condition: Condition,
     /// Snapshots in chunks, on their way out and in.
     pub(crate) transfers: Transfers,
 }
@@ -136,7 +133,7 @@ impl Host {
             clock,
             disk: Disk::new(),
             machine: Machine::new(),
-            label: 0,
+            skipped: Vec::new(),
             machine_failed: false,
             life: 1,
             gone: false,
@@ -159,7 +156,8 @@ impl Host {
             operations: Vec::new(),
             transfer: None,
             ready: Vec::new(),
-            special: Special::default(),
+            overrides: NodeOverrides::default(),
+            condition: Condition::default(),
             transfers: Transfers::default(),
         }
     }
@@ -171,7 +169,7 @@ impl Host {
 
     /// Whether the disk by which the group knows it is lost.
     pub(crate) const fn is_lost(&self) -> bool {
-        self.gone || self.special.seat.unannounced.is_some()
+        self.gone || self.condition.unannounced
     }
 
     /// Whether it could not give a vote, or could not when it went down.
@@ -182,25 +180,6 @@ impl Host {
     /// What it knows of its peers, if it leads.
     pub(crate) fn peers(&self) -> Vec<PeerStatus> {
         self.process.as_ref().map_or_else(Vec::new, |it| it.peers())
-    }
-
-    /// A write joined what every crash leaves: tell it and make it part of the disk.
-    pub(crate) fn publish(&mut self, watch: &mut Watch, write: Write<u64>) {
-        watch.see(Observation::PersistDurable {
-            node: self.id,
-            sequence: write.sequence,
-            hard: write.hard,
-            truncate_from: write.truncate_from,
-            entries: &write.ids,
-            snapshot: write.snapshot.as_ref().map(|(snapshot, keep_log)| Published {
-                index: snapshot.index(),
-                ids: &snapshot.ids,
-                keep_log: *keep_log,
-            }),
-        });
-        self.disk.publish(write);
-        let longest = &mut self.special.seat.longest;
-        *longest = self.disk.image.last().max(*longest);
     }
 
     /// Timer events in the queue no longer count.
@@ -215,6 +194,31 @@ impl Host {
         self.applying && self.batch == batch
     }
 
+    /// The index of a snapshot that waits in the apply queue to be installed.
+    fn pending_install(&self) -> Option<LogIndex> {
+        self.lane.iter().find_map(|work| match work {
+            Lane::Install(meta) => Some(meta.index()),
+            _ => None,
+        })
+    }
+
+    /// The index of the last entry in the apply queue, if the queue ends with entries.
+    fn last_to_apply(&self) -> Option<LogIndex> {
+        let Lane::Apply { entries, .. } = self.lane.back()? else { return None };
+        Some(entries.last()?.position.index)
+    }
+
+    /// The number of pending proposals whose entries are in the apply queue.
+    fn proposals_in_apply_queue(&self) -> usize {
+        let tickets = self.lane.iter().filter_map(|work| match work {
+            Lane::Apply { entries, first_ticket: Some(first), .. } => {
+                Some(*first..first.saturating_add(entries.len() as u64))
+            }
+            _ => None,
+        });
+        tickets.flatten().filter(|ticket| self.tickets.contains_key(ticket)).count()
+    }
+
     /// Nothing waits to be applied.
     pub(crate) fn lane_empty(&self) -> bool {
         self.lane.is_empty()
@@ -223,6 +227,8 @@ impl Host {
 
 /// More outputs of one step than any system can mean.
 const OUTPUTS_MAX: usize = 100_000;
+/// Checks that scan all pending requests run in one of this many events.
+const SAMPLE_EVERY: u64 = 16;
 
 impl World<'_> {
     /// Gives `input` to node `n` and carries out what follows.
@@ -255,9 +261,7 @@ impl World<'_> {
         let mut effects = core::mem::take(&mut self.effects);
         process.poll_into(&mut effects, OUTPUTS_MAX);
         if effects.len() == OUTPUTS_MAX {
-            let how = "it hands out work without end: `poll` never runs dry";
-            self.watch.see(Observation::ContractBroken { node: host.id, how });
-            return;
+            return self.report(n, Fact::OutputsCutOff(OUTPUTS_MAX));
         }
         let settled = process.settled();
         stepped.changed = stepped.changed.and(settled.changed);
@@ -304,8 +308,8 @@ impl World<'_> {
             }
         }
         self.effects = effects;
-        if self.strict.on {
-            self.check_ages(n);
+        if self.strict.on && self.watch.events.is_multiple_of(SAMPLE_EVERY) {
+            self.report(n, Fact::Sampled);
         }
         if let Some(armed) = struck {
             self.strike(n, armed);
@@ -363,27 +367,12 @@ impl World<'_> {
         }
         if before.role != after.role {
             self.net.nth[n].clear();
-            host.special.role_since = self.watch.now;
         }
         self.progress |= changed.any(Changed::COMMIT.and(Changed::APPLIED).and(Changed::LOG));
         self.watch.digest_view(node, changed, after);
         self.watch.see(Observation::View { node, boot: host.boot, changed, before, after });
-        if !self.strict.on {
-            return;
-        }
-        if changed.any(Changed::COMMIT) {
-            host.special.commits.push((self.watch.now, after.commit));
-            self.at_work.committed(after.commit, self.watch.now);
-            self.check_data_copies(n);
-            self.check_leaving(n);
-            self.check_readiness(n);
-        }
-        if changed.any(Changed::CONFIGURATION.and(Changed::LOG)) {
-            self.check_voice(n);
-            self.check_witness_appends(n);
-        }
-        if changed.any(Changed::PEERS) {
-            self.check_portions(n);
+        if self.strict.on {
+            self.report(n, Fact::ViewChanged(changed));
         }
     }
 
@@ -393,7 +382,7 @@ impl World<'_> {
             Answer::Accepted(ticket) => {
                 let read = self.history.is_read(asked.op);
                 if !read {
-                    self.check_room(n);
+                    self.report(n, Fact::WriteAccepted);
                     if matches!(self.hosts[n].view.role, Role::Candidate | Role::PreCandidate) {
                         self.watch.see(Observation::Met { mark: Mark::ProposalKept });
                     }
@@ -403,8 +392,7 @@ impl World<'_> {
                 let taken = open.insert(ticket, asked).is_some();
                 let node = host.id;
                 if taken {
-                    let how = format!("ticket {ticket} was given out twice");
-                    self.watch.see(Observation::ContractBroken { node, how: &how });
+                    self.report(n, Fact::TicketReissued(ticket));
                 }
                 self.watch.note(|| format!("operation {} accepted", asked.op));
                 if read && asked.how.level == Level::Lease {
@@ -425,16 +413,15 @@ impl World<'_> {
         match effect {
             Effect::Persist { ack, hard, truncate_from, entries, snapshot } => {
                 if let Some(publish) = &snapshot {
-                    // A witness describes its snapshot by itself; one that was sent must be new enough.
-                    let (own, index) = (publish.stage.is_none(), publish.meta.index());
-                    self.hosts[n].special.owes_snapshot.take_if(|owed| own || index >= *owed);
+                    let (meta, received) = (&publish.meta, publish.stage.is_some());
+                    self.report(n, Fact::SnapshotPublished { meta, received });
                 }
                 let snapshot = snapshot.and_then(|publish| self.published(n, *publish));
                 self.hand_to_disk(n, ack, hard, truncate_from, entries, snapshot);
             }
             Effect::TakeSnapshot { id, meta } => {
                 self.note_wanted(n, meta.index());
-                self.hosts[n].special.owes_snapshot = None;
+                self.report(n, Fact::SnapshotRequested);
                 self.hosts[n].lane.push_back(Lane::Take { id, meta });
                 self.run_lane(n);
             }
@@ -451,7 +438,7 @@ impl World<'_> {
             Effect::CompactTo(index) => self.compact(n, index),
             Effect::Admitted { deferred, ticket } => {
                 let Some(asked) = self.end_ticket(n, deferred, false) else { return };
-                self.check_room(n);
+                self.report(n, Fact::WriteAccepted);
                 self.watch.see(Observation::Met { mark: Mark::ProposalWaited });
                 self.hosts[n].tickets.insert(ticket, asked);
             }
@@ -463,11 +450,12 @@ impl World<'_> {
                 let host = &mut self.hosts[n];
                 self.watch.note(|| format!("apply {first} to {last}"));
                 self.watch.see(Observation::ApplyHanded { node: host.id, first, last });
-                if self.strict.on && host.lane.iter().any(|work| matches!(work, Lane::Install(_))) {
-                    let how = "it hands out entries before the snapshot below them is installed";
-                    self.watch.see(Observation::ContractBroken { node: host.id, how });
+                if self.strict.on
+                    && let Some(install) = host.pending_install()
+                {
+                    self.report(n, Fact::ApplyDuringInstall { first, install });
                 }
-                host.lane.push_back(Lane::Apply { entries, first_ticket, skipped });
+                self.hosts[n].lane.push_back(Lane::Apply { entries, first_ticket, skipped });
                 self.run_lane(n);
             }
             Effect::RoleChanged { role, term } => {
@@ -498,8 +486,8 @@ impl World<'_> {
                 }
             }
             Effect::ReadEntries { id, first, last, bytes_max } => {
-                self.count_read(n, id);
-                self.check_piece(n, first, last);
+                let applying = self.hosts[n].last_to_apply();
+                self.report(n, Fact::DiskRead { id, first, last, applying });
                 let host = &mut self.hosts[n];
                 self.watch.see(Observation::ReadEntries { node: host.id, first, last });
                 let op = host.disk.identify(host.id.0, host.boot, latency::READ, first.0, last.0);
@@ -517,7 +505,8 @@ impl World<'_> {
             Effect::Halted(why) => {
                 let reason = self.hosts[n].halts.take();
                 if reason.is_some() {
-                    self.check_all_ended(n);
+                    let applying = self.hosts[n].proposals_in_apply_queue();
+                    self.report(n, Fact::Halted { applying });
                 } else {
                     let node = self.hosts[n].id;
                     self.watch.see(Observation::Stopped { node, why: &why });
@@ -538,10 +527,8 @@ impl World<'_> {
         let open = if read { &mut host.reads } else { &mut host.tickets };
         let asked = open.remove(&ticket);
         if asked.is_none() {
-            let what = if read { "read" } else { "proposal" };
-            let how = format!("{what} ticket {ticket} ended although it is not open");
-            let node = host.id;
-            self.watch.see(Observation::ContractBroken { node, how: &how });
+            let kind = if read { RequestKind::Read } else { RequestKind::Proposal };
+            self.report(n, Fact::UnknownTicketCompleted(kind, ticket));
         }
         asked
     }
@@ -577,7 +564,7 @@ impl World<'_> {
             self.arm_timer(n);
             return false;
         }
-        self.begin(2, "timer", n);
+        self.begin("timer", n);
         self.step(n, Input::Tick, None);
         // A process that does not move its deadline is asked again a little later, not for ever
         // at the same instant.

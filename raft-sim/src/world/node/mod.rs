@@ -4,6 +4,7 @@ pub(super) mod boots;
 pub(super) mod chunks;
 pub(super) mod driver;
 pub(super) mod host;
+pub(super) mod log_bytes;
 pub(super) mod overrides;
 pub(super) mod queues;
 pub(super) mod shadow;

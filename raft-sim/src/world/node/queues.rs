@@ -7,8 +7,8 @@ use raft_core::{Configuration, EntryKind, LogIndex};
 
 use crate::world::{Event, World, node::host::Lane, queue::Class};
 use crate::{
-    disk::latency,
-    oracle::{Observation, Published},
+    disk::{Write, latency},
+    oracle::{Fact, Observation, Published},
     process::{Effect, Entry, EntryId, Input, Snapshot, erased::Erased},
     schedule::DiskOpId,
     units::Ns,
@@ -26,18 +26,16 @@ impl World<'_> {
         entries: Vec<Entry>,
         snapshot: Option<(Snapshot, bool)>,
     ) {
-        let host = &mut self.hosts[n];
-        let node = host.id;
         let ends = |entry: Option<&Entry>| entry.map_or(0, |entry| entry.position.index.0);
         let (first, last) = (ends(entries.first()), ends(entries.last()));
-        let covered = snapshot.as_ref().map_or(0, |(snapshot, _)| snapshot.index().0);
-        if self.strict.on && first > 0 && first <= covered {
-            let how = "a write appends entries that the snapshot it publishes stands for";
-            self.watch.see(Observation::ContractBroken { node, how });
+        if let Some((snapshot, _)) = &snapshot {
+            let (first, snapshot) = (LogIndex(first), snapshot.index());
+            self.report(n, Fact::WriteWithSnapshot { first, snapshot });
         }
-        if let Err(how) = host.disk.hand_out(ack, hard, truncate_from, entries, snapshot) {
-            self.watch.see(Observation::ContractBroken { node, how: &how });
-            return;
+        let host = &mut self.hosts[n];
+        let node = host.id;
+        if let Err(why) = host.disk.hand_out(ack, hard, truncate_from, entries, snapshot) {
+            return self.report(n, Fact::WriteImpossible(&why));
         }
         let words = hard.and(host.process.as_mut()).and_then(|process| process.words(ack));
         if let Some(write) = host.disk.open.back_mut() {
@@ -78,7 +76,8 @@ impl World<'_> {
                     continue;
                 }
                 let Ok(told) = Configuration::decode(entry.payload.clone()) else { continue };
-                self.note_witnesses(n, entry.position.index, &told);
+                let index = entry.position.index;
+                self.report(n, Fact::ConfigurationWritten { index, configuration: &told });
                 let (voters, outgoing) = (told.voters(), told.outgoing());
                 let (entry, lives) = (entry.id(), &told.parts().incarnations[..]);
                 let seen = Observation::ConfigurationWritten { entry, voters, outgoing, lives };
@@ -104,10 +103,10 @@ impl World<'_> {
             self.reordered += 1;
         }
         self.watch.digest.word(sequence);
-        while let Some(write) = host.disk.next_durable() {
-            host.publish(&mut self.watch, write);
+        while let Some(write) = self.hosts[n].disk.next_durable() {
+            self.publish(n, write);
         }
-        self.check_plan_again();
+        self.try_replanning();
         let host = &self.hosts[n];
         if host.paused_until > self.watch.now {
             let (at, boot) = (host.paused_until, host.boot);
@@ -116,6 +115,24 @@ impl World<'_> {
         } else {
             self.step(n, Input::Persisted(ack), None);
         }
+    }
+
+    /// A write joined what every crash leaves: tell it and make it part of the disk.
+    pub(crate) fn publish(&mut self, n: usize, write: Write<u64>) {
+        self.watch.see(Observation::PersistDurable {
+            node: self.hosts[n].id,
+            sequence: write.sequence,
+            hard: write.hard,
+            truncate_from: write.truncate_from,
+            entries: &write.ids,
+            snapshot: write.snapshot.as_ref().map(|(snapshot, keep_log)| Published {
+                index: snapshot.index(),
+                ids: &snapshot.ids,
+                keep_log: *keep_log,
+            }),
+        });
+        self.hosts[n].disk.publish(write);
+        self.report(n, Fact::WriteDurable);
     }
 
     /// Disks are quick from here on: what is under way on node `n` completes soon as well.
@@ -190,7 +207,7 @@ impl World<'_> {
             Some(Lane::Apply { entries, first_ticket, skipped }) => {
                 (entries, first_ticket, skipped)
             }
-            Some(Lane::Install(meta)) if host.special.install_fails(meta.index()) => {
+            Some(Lane::Install(meta)) if host.install_fails(meta.index()) => {
                 self.watch.note(|| format!("the install of {} fails", meta.index()));
                 self.run_lane(n);
                 self.step(n, Input::ApplyFailed(meta.index()), None);
@@ -247,11 +264,10 @@ impl World<'_> {
     }
 
     fn apply_entry(&mut self, n: usize, entry: &Entry, ticket: Option<u64>, skipped: bool) {
-        self.check_known(n, entry);
-        self.check_label(n, entry);
+        self.report(n, Fact::Applying { entry, level: self.level(n) });
         if skipped {
             self.note_skipped(entry.position.index);
-            self.hosts[n].special.skipped.push(entry.position.index);
+            self.hosts[n].skipped.push(entry.position.index);
         }
         let host = &mut self.hosts[n];
         let index = entry.position.index;

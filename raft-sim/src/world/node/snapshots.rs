@@ -11,7 +11,7 @@ use raft_core::{LogIndex, NodeId, Origin, SnapshotMeta, Term};
 
 use crate::{
     disk::latency,
-    oracle::Observation,
+    oracle::{Fact, Observation},
     process::{EntryId, Input, MessageKind, MessageLabel, Publish, Snapshot},
     schedule::{MessageId, plan::Axis},
     units::Ns,
@@ -46,12 +46,10 @@ impl World<'_> {
     /// The machine of node `n` stands where a snapshot is wanted: capture it and write it in the
     /// background.
     pub(crate) fn capture(&mut self, n: usize, id: u64, meta: &SnapshotMeta) {
+        self.report(n, Fact::SnapshotDue(meta.index()));
         let host = &mut self.hosts[n];
         let (node, index) = (host.id, meta.index());
         if host.machine.applied() != index {
-            let at = host.machine.applied();
-            let how = format!("it wants a snapshot of {index} while its machine stands at {at}");
-            self.watch.see(Observation::ContractBroken { node, how: &how });
             return;
         }
         let ids: Vec<EntryId> = host.disk.ids.iter().take(index.0 as usize).copied().collect();
@@ -90,7 +88,7 @@ impl World<'_> {
         let host = &mut self.hosts[n];
         if snapshot.index() > newest {
             host.disk.image.snapshot = Some(snapshot);
-            host.special.restarts = 0;
+            self.report(n, Fact::SnapshotStored);
         }
         self.snapshots_taken += 1;
         self.step(n, Input::SnapshotTaken { id, digest, size_bytes }, None);
@@ -118,7 +116,7 @@ impl World<'_> {
         (term, origin): (Term, Origin),
         meta: &SnapshotMeta,
     ) {
-        self.note_supply(n, id, to, meta.index());
+        self.report(n, Fact::TransferRequested { id, to, index: meta.index() });
         let host = &self.hosts[n];
         let (from, boot) = (host.id, host.boot);
         let Some(t) = self.place(to) else { return };
@@ -179,6 +177,37 @@ impl World<'_> {
         self.push(at, Class::Network, link, id, Event::SnapshotArrives(Box::new(shipment)));
     }
 
+    /// The transfer `id` of node `n` has brought its snapshot.
+    pub(crate) fn report_sent(&mut self, n: usize, id: u64) {
+        self.report(n, Fact::TransferEnded { id, delivered: true });
+        self.step(n, Input::SnapshotSent { id }, None);
+    }
+
+    /// Tells node `n` that its transfer `id` has failed.
+    pub(crate) fn report_unsent(&mut self, n: usize, id: u64, overloaded: bool) {
+        self.report(n, Fact::TransferEnded { id, delivered: false });
+        self.step(n, Input::SnapshotSendFailed { id, overloaded }, None);
+    }
+
+    /// The sender learns that its transfer `id` failed. Returns whether the sender is still running.
+    pub(crate) fn on_ship_failed(
+        &mut self,
+        node: u8,
+        boot: u64,
+        id: u64,
+        overloaded: bool,
+    ) -> bool {
+        let n = usize::from(node);
+        if !self.is_boot(n, boot) {
+            return false;
+        }
+        // An arrival that fails counts as this kind of event too.
+        self.event_code = Event::ShipFailed { node, boot, id }.code();
+        self.begin("ship-failed", n);
+        self.report_unsent(n, id, overloaded);
+        true
+    }
+
     /// A snapshot arrives at a peer, which stages it.
     pub(crate) fn on_snapshot_arrives(&mut self, shipment: Box<Shipment>) -> bool {
         let n = usize::from(shipment.to);
@@ -191,25 +220,15 @@ impl World<'_> {
         let Shipment { from, boot, id, term, origin, copy, snapshot, .. } = *shipment;
         let (f, sender) = (usize::from(from), self.hosts[usize::from(from)].id);
         if self.hosts[n].process.is_none() || self.net.links.is_cut(f, n) {
-            if !copy && self.is_boot(f, boot) {
-                self.begin(17, "ship-failed", f);
-                self.report_unsent(f, id, false);
-                return true;
-            }
-            return false;
+            return !copy && self.on_ship_failed(from, boot, id, false);
         }
         let key = self.hosts[n].id.0 << 32 ^ snapshot.index().0 << 8 ^ id;
         let refuse = self.schedule.plan.snapshots.refuse_one_in;
         if !copy && self.goes_wrong(CHOOSE_REFUSE, key, refuse) {
             self.axes[Axis::Snapshots as usize].injected += 1;
-            if self.is_boot(f, boot) {
-                self.begin(17, "ship-failed", f);
-                self.report_unsent(f, id, true);
-                return true;
-            }
-            return false;
+            return self.on_ship_failed(from, boot, id, true);
         }
-        self.begin(16, "snapshot-arrives", n);
+        self.begin("snapshot-arrives", n);
         self.watch.digest.word(snapshot.index().0);
         let label = MessageLabel::plain(MessageKind::SNAPSHOT, term);
         let node = self.hosts[n].id;
@@ -232,16 +251,11 @@ impl World<'_> {
     /// is committed at its index and holds an empty machine.
     pub(crate) fn published(&mut self, n: usize, publish: Publish) -> Option<(Snapshot, bool)> {
         let Publish { stage, meta, keep_log } = publish;
-        if meta.lacks_data() {
-            self.check_letting_go(n);
-        }
+
         let snapshot = match stage {
             Some(stage) => {
-                let host = &mut self.hosts[n];
-                let node = host.id;
-                let Some(staged) = host.disk.unstage(stage) else {
-                    let how = format!("it publishes stage {stage}, which is not there");
-                    self.watch.see(Observation::ContractBroken { node, how: &how });
+                let Some(staged) = self.hosts[n].disk.unstage(stage) else {
+                    self.report(n, Fact::StageMissing(stage));
                     return None;
                 };
                 staged
@@ -265,26 +279,22 @@ impl World<'_> {
         };
         let held = self.shelf.iter().find(same).cloned();
         if held.is_none() {
-            let (node, at) = (self.hosts[n].id, meta.position);
-            let how = format!("it installs a snapshot of {at} with data that nobody took there");
-            self.watch.see(Observation::ContractBroken { node, how: &how });
+            self.report(n, Fact::SnapshotUnknown(meta));
         }
         held.map(|held| Snapshot { meta: meta.clone(), ..held })
     }
 
     /// Node `n` needs its log no longer up to `index`.
     pub(crate) fn compact(&mut self, n: usize, index: LogIndex) {
-        let host = &mut self.hosts[n];
-        let node = host.id;
         self.watch.note(|| format!("compact to {index}"));
         self.note_let_go(n, index);
-        self.check_retention(n, index);
+        self.report(n, Fact::Compacting(index));
         let host = &mut self.hosts[n];
-        if host.special.keeps_all {
+        if host.overrides.keeps_all {
             return;
         }
-        if let Err(how) = host.disk.compact_to(index) {
-            self.watch.see(Observation::ContractBroken { node, how: &how });
+        if host.disk.compact_to(index).is_err() {
+            self.report(n, Fact::CompactionImpossible(index));
         }
     }
 
@@ -299,20 +309,20 @@ impl World<'_> {
                 // A newer one has taken its place while this waited, and is next.
                 return false;
             }
-            let how = format!("it installs a snapshot of {index} that its disk does not hold");
-            self.watch.see(Observation::ContractBroken { node, how: &how });
+            self.report(n, Fact::SnapshotMissing(index));
             return false;
         };
         let from = host.machine.applied();
         host.machine = (*snapshot.machine).clone();
-        host.label = meta.label;
+
         host.machine_failed = false;
-        host.special.machine_replaced();
-        host.special.hollow_machine = meta.lacks_data();
+        host.condition.machine_replaced();
+        host.condition.hollow_machine = meta.lacks_data();
         // Without data there is no state to compare.
         let machine = (!meta.lacks_data()).then(|| host.machine.digest());
         self.snapshots_installed += 1;
         self.watch.see(Observation::Installed { node, index, machine });
+        self.report(n, Fact::SnapshotInstalled(meta));
         self.install_above(n, from, meta);
         true
     }

@@ -67,7 +67,7 @@ impl World<'_> {
     /// group is founded once.
     fn is_unfounded(&self, n: usize) -> bool {
         let host = &self.hosts[n];
-        !host.special.emptied
+        !host.condition.emptied
             && n < self.voters.len()
             && host.life == 1
             && host.disk.image.hard.cluster == ClusterId(0)
@@ -84,7 +84,7 @@ impl World<'_> {
             self.push(at, Class::World, 5 << 32 | n as u64, boot, event);
             return false;
         }
-        self.begin(21, "found", n);
+        self.begin("found", n);
         self.axes[Axis::Founding as usize].injected += 1;
         self.operated = false;
         self.step(n, Input::Found { voters: self.voters.clone(), after }, None);

@@ -8,7 +8,7 @@ use raft_core::{Incarnation, LogIndex, SnapshotMeta};
 
 use crate::{
     disk::Disk,
-    oracle::{Observation, coverage::Mark},
+    oracle::{Fact, Observation, coverage::Mark},
     process::{
         Effect, Entry, Input, Snapshot, Start,
         erased::{Erased, Family, Running},
@@ -33,14 +33,11 @@ impl World<'_> {
     /// Forks the disk of node `n`, which has applied everything that is committed.
     pub(crate) fn fork(&mut self, n: usize) {
         let host = &self.hosts[n];
-        let (node, upto, state) = (host.id, host.machine.applied(), host.machine.digest());
+        let (upto, state) = (host.machine.applied(), host.machine.digest());
         let alone = Alone::of(self.family, &self.start_of(n));
         match alone.and_then(|alone| alone.reaches(upto, state)) {
             Ok(()) => self.watch.see(Observation::Met { mark: Mark::DiskForked }),
-            Err(why) => {
-                let how = format!("a fork of its disk {why}");
-                self.watch.see(Observation::ContractBroken { node, how: &how });
-            }
+            Err(why) => self.report(n, Fact::ForkFailed(&why)),
         }
     }
 }
@@ -69,26 +66,26 @@ impl Alone {
         while self.machine.applied() < upto {
             steps += 1;
             if steps > STEPS_MAX {
-                return Err(format!("stands still at {} of {upto}", self.machine.applied()));
+                return Err(format!("stalls at index {} of {upto}", self.machine.applied()));
             }
             match self.process.poll() {
                 Some(effect) => self.execute(effect, upto)?,
                 None => {
                     let deadline = self.process.deadline();
-                    self.now = deadline.ok_or("waits for nothing")?.max(self.now);
+                    self.now = deadline.ok_or("has no timer set")?.max(self.now);
                     self.process.step(self.now, Input::Tick);
                 }
             }
         }
         let same = self.machine.applied() == upto && self.machine.digest() == state;
-        if same { Ok(()) } else { Err(format!("is in another state at {upto}")) }
+        if same { Ok(()) } else { Err(format!("has a different state at index {upto}")) }
     }
 
     fn execute(&mut self, effect: Effect<Erased>, upto: LogIndex) -> Result<(), String> {
         let input = match effect {
             Effect::Persist { ack, hard, truncate_from, entries, snapshot } => {
                 if snapshot.is_some() {
-                    return Err("publishes a snapshot that nobody sent".to_owned());
+                    return Err("publishes a snapshot that it never received".to_owned());
                 }
                 self.disk.hand_out(ack, hard, truncate_from, entries, None)?;
                 self.disk.complete(self.disk.sequence);
@@ -112,7 +109,7 @@ impl Alone {
             }
             Effect::TakeSnapshot { id, .. } => Input::SnapshotFailed { id },
             Effect::Halted(why) => return Err(format!("halts: {why}")),
-            Effect::Rebuild => return Err("wants its machine made anew".to_owned()),
+            Effect::Rebuild => return Err("asks to rebuild its state machine".to_owned()),
             Effect::CompactTo(index) => return self.disk.compact_to(index),
             _ => return Ok(()),
         };
@@ -187,7 +184,7 @@ mod tests {
         };
         assert_eq!(reaches(&start, machine.digest()), Ok(()));
         let other = reaches(&start, machine.digest() ^ 1).unwrap_err();
-        assert_eq!(other, "is in another state at 4");
+        assert_eq!(other, "has a different state at index 4");
         let less = DiskImage { entries: (1..=3).map(entry).collect(), ..image.clone() };
         let less = reaches(&Start { image: &less, ..start }, machine.digest());
         assert!(less.is_err(), "its own decree stands at 4");

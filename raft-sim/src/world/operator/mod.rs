@@ -4,3 +4,4 @@ pub(super) mod bootstrap;
 pub(super) mod fork;
 pub(super) mod recover;
 pub(super) mod replace_disk;
+pub(super) mod upkeep;

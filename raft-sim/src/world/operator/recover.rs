@@ -10,8 +10,9 @@
 use raft_core::{LogIndex, RecoveryPlan};
 
 use crate::{
-    oracle::{Observation, coverage::Mark},
+    oracle::{Fact, Observation, coverage::Mark},
     process::{Input, Start},
+    schedule::strike::Demand,
     units::Ns,
     world::{Event, World, phases::Stage, queue::Class},
 };
@@ -93,7 +94,7 @@ impl World<'_> {
         if self.stage == Stage::Over || self.recovering.lost.is_empty() {
             return false;
         }
-        self.watch.begin(20, "given-up", 0);
+        self.watch.begin(self.event_code, "given-up", 0);
         // A survivor that is out of service already is no help.
         for n in 0..self.hosts.len() {
             if !self.is_lost(n) {
@@ -140,16 +141,20 @@ impl World<'_> {
         (self.family.plan_recovery)(&starts, plan_id)
     }
 
-    /// The keeper, and what an operator would get who inspects all survivors once more, while the plan has
-    /// reached only some of their disks.
-    pub(crate) fn plan_again(&self) -> Option<(usize, Result<RecoveryPlan, String>)> {
-        let plan = self.recovering.plan.as_ref()?;
+    /// Plans the recovery a second time while the first plan has reached only some of the disks, as
+    /// an operator would after an interruption. The result is discarded.
+    pub(crate) fn try_replanning(&mut self) {
+        let Some(plan) = &self.recovering.plan else { return };
         let survivors = (0..self.hosts.len()).filter(|n| !self.is_lost(*n));
         let mut disks = survivors.map(|n| &self.hosts[n].disk.image.hard);
-        let half_done = disks.clone().any(|hard| hard.epoch != plan.epoch);
-        let keeper = self.place(plan.keep)?.into();
-        (half_done && disks.all(|hard| hard.disabled.is_none()))
-            .then(|| (keeper, self.plan_recovery(2)))
+        if self.strict.demands(Demand::Reasons)
+            && disks.clone().any(|hard| hard.epoch != plan.epoch)
+            && disks.all(|hard| hard.disabled.is_none())
+            && let Some(keeper) = self.place(plan.keep)
+            && let Err(why) = self.plan_recovery(2)
+        {
+            self.report(keeper.into(), Fact::ReplanFailed(&why));
+        }
     }
 
     /// Everybody of the epoch that ends is down or was given up, and every connection broken.

@@ -10,7 +10,7 @@ use raft_core::{Incarnation, LogIndex, Membership, Term};
 
 use crate::{
     disk::Disk,
-    oracle::{Observation, coverage::Mark},
+    oracle::{Fact, Observation, coverage::Mark},
     schedule::{Operation, strike::Demand},
     units::Ns,
     workload::kv::Machine,
@@ -95,19 +95,20 @@ impl World<'_> {
         let host = &mut self.hosts[n];
         host.disk = Disk::new();
         host.machine = Machine::new();
-        host.special.hollow_machine = false;
-        host.special.skipped.clear();
-        host.special.emptied = false;
+        host.condition.hollow_machine = false;
+        host.skipped.clear();
+        host.condition.emptied = false;
         host.life += 1;
-        host.gone = !host.special.hasty;
-        host.special.end_hangs();
-        host.special.seat.disk_replaced();
-        host.special.seat.unannounced = host.special.hasty.then_some(0);
+        host.gone = !host.overrides.hasty;
+        host.condition.end_hangs();
+
+        host.condition.unannounced = host.overrides.hasty;
         let (node, life) = (host.id, host.life);
         self.watch.note(|| format!("{node} has lost its disk; its next life is {life}"));
         self.watch.see(Observation::DiskLost { node });
+        self.report(n, Fact::DiskLost);
         let mut noticed_at = self.watch.now;
-        if self.hosts[n].special.hasty {
+        if self.hosts[n].overrides.hasty {
             self.boot_soon(n);
             noticed_at = noticed_at.saturating_add(self.election().saturating_mul(UNNOTICED));
         }
@@ -135,9 +136,9 @@ impl World<'_> {
         let host = &mut self.hosts[n];
         host.disk = Disk::new();
         host.machine = Machine::new();
-        host.special.hollow_machine = false;
-        host.special.skipped.clear();
-        host.special.emptied = true;
+        host.condition.hollow_machine = false;
+        host.skipped.clear();
+        host.condition.emptied = true;
         let node = host.id;
         self.watch.note(|| format!("the disk of {node} is emptied"));
         self.watch.see(Observation::DiskEmptied { node });
@@ -153,7 +154,7 @@ impl World<'_> {
         }
         self.call_operator();
         let Some(leader) = self.asked(0) else { return false };
-        self.begin(19, "operator", leader);
+        self.begin("operator", leader);
         self.try_skip(leader);
         self.skip_poison(leader);
         self.replace(leader);
@@ -179,7 +180,7 @@ impl World<'_> {
         match step {
             // It had no vote, and was taken for the new disk that it is.
             Step::Remove(_) if voter && view.lives.contains(&(id, Incarnation(life))) => {
-                self.hosts[n].special.seat.unannounced = None;
+                self.hosts[n].condition.unannounced = false;
                 self.replacing.0 = None;
                 self.progress = true;
             }
@@ -188,7 +189,7 @@ impl World<'_> {
                 self.operate(0, &Operation::Remove { member: id.0 });
             }
             Step::Remove(_) => {
-                self.hosts[n].special.seat.unannounced = None;
+                self.hosts[n].condition.unannounced = false;
                 self.replacing.0 = Some((n, Step::Add(Term::ZERO, index)));
                 self.hosts[n].gone = false;
                 self.boot_soon(n);

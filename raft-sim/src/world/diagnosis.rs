@@ -1,13 +1,9 @@
-//! What a group looked like when a phase ended without its goal, in kind.
-//!
-//! Runs that fail for one reason differ in ids, terms and indexes, and in what each node was doing
-//! at that very moment. What they share is what the group as a whole could not do: a finding is
-//! named by that.
+//! Finds the step at which the group is stuck when a phase times out.
 
 use raft_core::Role;
 
 use super::{World, node::host::Host, phases::Stage};
-use crate::{process::MessageKind, units::Ns};
+use crate::{oracle::Stall, process::MessageKind, units::Ns};
 
 /// Votes that were asked for within so many election timeouts are still being asked for.
 const LATELY: u64 = 10;
@@ -27,50 +23,46 @@ impl Campaigns {
 
 impl World<'_> {
     /// What the present phase waits for, in words without a number.
-    pub(super) fn missing_in_kind(&self) -> &'static str {
+    pub(super) fn missing_in_kind(&self) -> Stall {
         let alive = self.core().filter(|host| host.process.is_some());
         let leader = alive.filter(|host| host.view.role == Role::Leader);
         let Some(leader) = leader.max_by_key(|host| host.view.term) else {
             let since = self.watch.now.saturating_sub(self.campaigns.0);
             return if since > self.election().saturating_mul(LATELY) {
-                "nobody leads or asks for votes"
+                Stall::NoCandidate
             } else {
-                "nobody wins an election"
+                Stall::NoWinner
             };
         };
         let view = &leader.view;
         if view.commit < view.last.index {
-            return if view.outgoing.is_empty() {
-                "somebody leads and nothing commits"
-            } else {
-                "nothing commits in a joint configuration"
-            };
+            return if view.outgoing.is_empty() { Stall::NoCommit } else { Stall::NoJointCommit };
         }
         if self.stage == Stage::Quiesce {
             return self.unquiet_in_kind(leader);
         }
         let open = self.clients.iter().filter_map(|client| client.open.as_ref());
         if open.clone().any(|open| !open.call.is_read()) {
-            "a write is not answered"
+            Stall::WritePending
         } else if open.count() > 0 {
-            "a read is not answered"
+            Stall::ReadPending
         } else {
-            "members are not done"
+            Stall::MembersBusy
         }
     }
 
-    fn unquiet_in_kind(&self, leader: &Host) -> &'static str {
+    fn unquiet_in_kind(&self, leader: &Host) -> Stall {
         let commit = leader.view.commit;
         if self.replacing.is_open() {
-            "a lost disk is not replaced"
+            Stall::DiskNotReplaced
         } else if self.members().any(|host| host.process.is_none()) {
-            "a member is down"
+            Stall::MemberDown
         } else if self.members().any(|host| host.view.last.index < commit) {
-            "a member lags or has no data"
+            Stall::MemberLags
         } else if self.members().any(|host| host.view.commit < commit) {
-            "a member does not hear what is committed"
+            Stall::CommitUnknown
         } else {
-            "a member does not apply what is committed"
+            Stall::NotApplied
         }
     }
 }

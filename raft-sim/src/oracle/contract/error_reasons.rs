@@ -1,0 +1,73 @@
+//! `error-reasons-true`: the reason that a node gives for rejecting a request is true.
+
+use raft_core::PeerStatus;
+
+use crate::{
+    oracle::{Check, Cluster, Defect},
+    schedule::strike::Demand,
+};
+
+/// Bytes of low priority that may still count when they are applied, beside one entry.
+const COUNTED_LATE: u64 = 16 << 10;
+
+/// A node that rejects a write because a queue is full must have a queue that is nearly full.
+pub(crate) fn on_write_rejected(c: &impl Cluster, n: usize, why: &str) -> Check {
+    if !c.demands(Demand::Reasons) || why != "queue-full" || c.has_layer() {
+        return Ok(());
+    }
+    let node = c.node(n);
+    let (id, view, limits) = (node.id, node.view, &node.plan.admission);
+    let count = view.last.index.since(view.applied) + view.loads.deferred.0;
+    let unapplied = view.applied.next()..=view.durable;
+    let written = node.disk.entries.iter().filter(|it| unapplied.contains(&it.position.index));
+    let written: usize = written.map(|it| it.payload.len()).sum();
+    // Those that are not written, the refused one, and one that counts late: each at its largest.
+    let others = (view.last.index.since(view.durable) + 2).saturating_mul(c.command_bytes_max());
+    let bytes = written as u64 + others + view.loads.deferred_bytes.0 + COUNTED_LATE;
+    let (count_max, bytes_max) = (limits.deferred.min(limits.proposals), limits.deferred_bytes);
+    if count >= u64::from(count_max) || bytes >= bytes_max {
+        return Ok(());
+    }
+    Defect::QueueNotFull.at(
+        id,
+        format!(
+            "{id} rejected a write because its queue is full, but it holds {count} of {count_max} \
+             proposals and at most {bytes} of {bytes_max} bytes"
+        ),
+    )
+}
+
+/// Node `n` has committed more. However much is on its way, the voter that is furthest and holds all
+/// that is committed is ready to lead.
+pub(crate) fn check_lagging(c: &impl Cluster, n: usize) -> Check {
+    let node = c.node(n);
+    let (id, view) = (node.id, node.view);
+    let lag = match node.tuning.ready_lag {
+        0 => u64::from(c.schedule().plan.conditions.ready_lag),
+        own => own,
+    };
+    let busy = lag > 0 && view.last.index.since(view.commit) >= lag;
+    let steady = node.is_leader() && view.outgoing.is_empty();
+    if !busy || !steady || !c.demands(Demand::Reasons) {
+        return Ok(());
+    }
+    let peers = c.peers(n);
+    let furthest = peers.iter().map(|peer| peer.applied).max();
+    let keeps_up = |peer: &&PeerStatus| {
+        view.voters.contains(&peer.peer)
+            && view.members.contains(&peer.peer)
+            && peer.matched >= view.commit.max(view.configuration)
+            && Some(peer.applied) == furthest
+    };
+    let Some(peer) = peers.iter().filter(keeps_up).find(|it| c.reports_lagging(n, it.peer)) else {
+        return Ok(());
+    };
+    Defect::VoterNotLagging.at(
+        id,
+        format!(
+            "{id} reports {} as lagging, but that voter matches index {} (commit index {}) and no \
+             peer has applied more than its {}",
+            peer.peer, peer.matched, view.commit, peer.applied
+        ),
+    )
+}

@@ -1,0 +1,36 @@
+//! `labels-monotone`: the labels of the applied entries never decrease.
+
+use raft_core::SnapshotMeta;
+
+use crate::{
+    oracle::{Check, Cluster, Defect},
+    process::Entry,
+};
+
+/// For each node, the label of the last entry that it applied.
+#[derive(Debug)]
+pub(crate) struct Labels(Vec<u64>);
+
+impl Labels {
+    pub(crate) fn new(nodes: usize) -> Self {
+        Self(vec![0; nodes])
+    }
+
+    pub(crate) fn on_start(&mut self, c: &impl Cluster, n: usize) {
+        self.0[n] = c.node(n).disk.snapshot.as_ref().map_or(0, |snapshot| snapshot.meta.label);
+    }
+
+    pub(crate) fn on_installed(&mut self, n: usize, meta: &SnapshotMeta) {
+        self.0[n] = meta.label;
+    }
+
+    pub(crate) fn on_applying(&mut self, c: &impl Cluster, n: usize, entry: &Entry) -> Check {
+        let before = core::mem::replace(&mut self.0[n], entry.label);
+        if entry.label >= before {
+            return Ok(());
+        }
+        let (id, index, label) = (c.node(n).id, entry.position.index, entry.label);
+        Defect::LabelDecreased
+            .at(id, format!("{id} applied entry {index} with label {label} after label {before}"))
+    }
+}

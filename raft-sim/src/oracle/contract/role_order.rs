@@ -1,0 +1,39 @@
+//! `role-order`: a node reports its role changes in the order in which they happened.
+
+use raft_core::{NodeId, Role, Term};
+
+use crate::oracle::{Check, Defect, mirrors::NODES_MAX};
+
+/// For each node, the last role that it reported.
+#[derive(Clone, Debug)]
+pub(crate) struct RoleOrder(Vec<(Term, Role)>);
+
+impl Default for RoleOrder {
+    fn default() -> Self {
+        Self(vec![Default::default(); NODES_MAX])
+    }
+}
+
+impl RoleOrder {
+    pub(crate) fn on_boot(&mut self, slot: usize, term: Term) {
+        self.0[slot] = (term, Role::Follower);
+    }
+
+    /// A role was announced.
+    pub(crate) fn on_role(&mut self, slot: usize, node: NodeId, role: Role, term: Term) -> Check {
+        let (old_term, old_role) = core::mem::replace(&mut self.0[slot], (term, role));
+        if term < old_term {
+            let details = format!("{node} reports term {term} after term {old_term}");
+            return Defect::RoleOfOldTerm.ending_in(role, node, &details);
+        }
+        // Within a term a leader can only become a follower (and then ask for a next term).
+        if term == old_term
+            && old_role == Role::Leader
+            && matches!(role, Role::Leader | Role::Candidate)
+        {
+            let details = format!("{node} has already been the leader of term {term}");
+            return Defect::RoleAfterLeading.ending_in(role, node, &details);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,144 @@
+//! `status-accuracy`: the status that a node reports agrees with what the node knows.
+
+use raft_core::{LogIndex, Membership, PeerStatus, Term};
+
+use crate::{
+    oracle::{Check, Cluster, Defect},
+    process::{MessageKind, MessageLabel},
+    schedule::{Operation, strike::Demand},
+};
+
+/// So many messages of its leader a disk that nobody announced may hear, and say nothing of it.
+const UNANNOUNCED_MAX: u8 = 4;
+
+#[derive(Clone, Copy, Debug, Default)]
+struct NodeRecord {
+    /// In which term it last told somebody to campaign, and where its log ended then.
+    last_transfer: Option<(Term, LogIndex)>,
+    /// Consecutive heartbeats for the node's previous incarnation that it has not reacted to.
+    misaddressed: u8,
+}
+
+#[derive(Debug)]
+pub(crate) struct StatusAccuracy(Vec<NodeRecord>);
+
+impl StatusAccuracy {
+    pub(crate) fn new(nodes: usize) -> Self {
+        Self(vec![NodeRecord::default(); nodes])
+    }
+
+    pub(crate) fn on_disk_lost(&mut self, n: usize) {
+        self.0[n].misaddressed = 0;
+    }
+
+    pub(crate) fn on_sent(&mut self, n: usize, label: &MessageLabel) {
+        if label.kind == MessageKind::TIMEOUT_NOW {
+            self.0[n].last_transfer = Some((label.term, label.last));
+        }
+    }
+
+    /// Checks what node `n` reports about its lag and its lease. `highest` is the highest commit
+    /// index of any node, which avoids asking for the status of a node that cannot be lagging.
+    pub(crate) fn survey(&self, c: &impl Cluster, n: usize, highest: LogIndex) -> Check {
+        let node = c.node(n);
+        let (id, view, limit) = (node.id, node.view, node.tuning.lagging_entries);
+        let behind = limit > 0 && highest.since(view.applied) > limit;
+        let overtaken = self.0[n]
+            .last_transfer
+            .filter(|(term, last)| node.is_leader() && *term == view.term && view.commit > *last);
+        if !c.demands(Demand::Truth) || !behind && overtaken.is_none() {
+            return Ok(());
+        }
+        let Some(status) = c.status(n) else { return Ok(()) };
+        if behind && !status.lagging && status.known_commit.since(view.applied) > limit {
+            return Defect::LagNotReported.at(
+                id,
+                format!(
+                    "{id} has applied index {} and knows that {} is committed, which exceeds its \
+                     limit of {limit} entries, but it does not report that it lags",
+                    view.applied, status.known_commit
+                ),
+            );
+        }
+        match overtaken {
+            Some((term, last)) if status.fears_a_target => Defect::LeaseWithheld.at(
+                id,
+                format!(
+                    "{id} reports that the target of its transfer in term {term} may still win, \
+                     but that transfer was for index {last} and {} is now committed",
+                    view.commit
+                ),
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    /// Node `n` has heard `from`. If that leads and takes it for the disk that was lost, it says that it
+    /// takes no part: an operator must be able to see it.
+    pub(crate) fn on_heartbeat(&mut self, c: &impl Cluster, n: usize, from: usize) -> Check {
+        let node = c.node(n);
+        if !node.faults.unannounced || !c.node(from).up {
+            return Ok(());
+        }
+        let Some(status) = c.status(n) else { return Ok(()) };
+        let is_old = |peer: &PeerStatus| {
+            peer.peer == node.id && (1..node.incarnation).contains(&peer.incarnation.0)
+        };
+        // The oldest protocol level has no word for whom a message is meant, and a leader may name nobody.
+        let addressed = c.peers(from).iter().any(is_old) && node.view.term == Term::ZERO;
+        let unaware = addressed
+            && c.all_upgraded()
+            && status.running
+            && status.membership == Membership::Blank;
+        let count = &mut self.0[n].misaddressed;
+        *count = if unaware { count.saturating_add(1) } else { 0 };
+        if *count <= UNANNOUNCED_MAX {
+            return Ok(());
+        }
+        let (id, leader, incarnation) = (node.id, c.node(from).id, node.incarnation);
+        Defect::ReplacedDiskNotReported.at(
+            id,
+            format!(
+                "{id} is incarnation {incarnation} and received {count} heartbeats from {leader} \
+                 for an earlier incarnation, but still reports that it is running normally"
+            ),
+        )
+    }
+}
+
+/// Node `n` has accepted `what`. If that is to keep the lead where it is, it goes nowhere else.
+pub(crate) fn on_accepted(c: &impl Cluster, n: usize, what: &Operation) -> Check {
+    let node = c.node(n);
+    let (id, term) = (node.id, node.view.term);
+    let to_itself = matches!(what, Operation::Transfer { to, .. } if *to == id.0);
+    if !to_itself || !c.demands(Demand::Truth) || !c.status(n).is_some_and(|it| it.hands_over) {
+        return Ok(());
+    }
+    Defect::TransferNotCancelled.at(
+        id,
+        format!(
+            "{id} accepted a transfer to itself in term {term}, but is still transferring the \
+             leadership to another node"
+        ),
+    )
+}
+
+/// Leader `n` is sending to a peer that has replied to everything, so the peer is not silent.
+pub(crate) fn on_idle_peer(c: &impl Cluster, n: usize, to: usize) -> Check {
+    // Only a reply timeout below the heartbeat interval can expire while nothing is in flight.
+    if !c.node(n).tuning.impatient {
+        return Ok(());
+    }
+    let (id, to) = (c.node(n).id, c.node(to).id);
+    let Some(peer) = c.peers(n).into_iter().find(|peer| peer.peer == to && peer.silent) else {
+        return Ok(());
+    };
+    Defect::PeerNotSilent.at(
+        id,
+        format!(
+            "{id} reports {to} as silent, but {to} has replied to every message and matches index \
+             {}",
+            peer.matched
+        ),
+    )
+}

@@ -1,0 +1,41 @@
+//! `storage-requests-valid`: a node refers only to entries and snapshots that its storage holds.
+
+use raft_core::{LogIndex, NodeId};
+
+use crate::oracle::{Check, Cluster, Defect};
+
+/// Entries were asked for from a disk that is durable up to `durable`.
+pub(crate) fn on_read(node: NodeId, first: LogIndex, last: LogIndex, durable: LogIndex) -> Check {
+    if first > LogIndex::ZERO && first <= last && last <= durable {
+        return Ok(());
+    }
+    Defect::ReadOfMissingEntries.at(
+        node,
+        format!(
+            "{node} asks for entries {first} to {last}, but its disk is durable up to {durable}"
+        ),
+    )
+}
+
+pub(crate) fn compaction_beyond_snapshot(c: &impl Cluster, n: usize, index: LogIndex) -> Check {
+    missing(c, n, &format!("compacts its log up to index {index}"))
+}
+
+pub(crate) fn missing_snapshot(c: &impl Cluster, n: usize, index: LogIndex) -> Check {
+    missing(c, n, &format!("installs a snapshot at index {index}"))
+}
+
+pub(crate) fn missing_stage(c: &impl Cluster, n: usize, stage: u64) -> Check {
+    missing(c, n, &format!("publishes staged snapshot {stage}"))
+}
+
+fn missing(c: &impl Cluster, n: usize, request: &str) -> Check {
+    let (id, newest) = (c.node(n).id, c.node(n).snapshot_index());
+    Defect::MissingSnapshot.at(
+        id,
+        format!(
+            "{id} {request}, but its disk does not hold the snapshot for that; its newest snapshot \
+             is at index {newest}"
+        ),
+    )
+}

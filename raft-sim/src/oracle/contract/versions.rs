@@ -1,0 +1,47 @@
+//! `version-compatibility`: a node respects the limits of each protocol level.
+
+use raft_core::EntryKind;
+
+use crate::{
+    oracle::{Check, Cluster, Defect},
+    process::{Entry, MessageLabel},
+    schedule::strike::Demand,
+};
+
+/// An entry is handed out at node `n`, whose level must know it.
+pub(crate) fn on_applying(c: &impl Cluster, n: usize, entry: &Entry, level: Option<u8>) -> Check {
+    let Some(level) = level.filter(|level| !EntryKind(entry.kind).is_known(*level)) else {
+        return Ok(());
+    };
+    let (id, index, kind) = (c.node(n).id, entry.position.index, entry.kind);
+    Defect::UnsupportedEntryApplied.at(
+        id,
+        format!(
+            "{id} applied entry {index} of kind {kind}, which its protocol level {level} does not \
+             support"
+        ),
+    )
+}
+
+/// A vote request that follows a leadership transfer must say so, or voters that have promised
+/// their vote to the old leader ignore it. An older wire version has no field for that.
+pub(crate) fn on_first_contact(
+    c: &impl Cluster,
+    n: usize,
+    to: usize,
+    label: &MessageLabel,
+    version: u8,
+    common: u8,
+) -> Check {
+    if version >= common || label.authority.is_none() || !c.demands(Demand::Promptness) {
+        return Ok(());
+    }
+    let (id, to, term) = (c.node(n).id, c.node(to).id, label.term);
+    Defect::VersionTooOld.at(
+        id,
+        format!(
+            "{id} requested the vote of {to} for term {term} in version {version}, which cannot \
+             mark a leadership transfer, although both nodes support version {common}"
+        ),
+    )
+}

@@ -1,0 +1,185 @@
+//! The different ways to break a rule, each with the headline that starts its message.
+//!
+//! [`Violation`](super::Violation), findings and stored reports cannot gain a field without breaking
+//! their users. The headline therefore identifies the rule wherever the message goes.
+
+use raft_core::NodeId;
+
+use super::{Broken, Check, OracleId, Rule};
+
+macro_rules! defects {
+    ($($variant:ident, $rule:ident, $headline:literal;)+) => {
+        /// One way to break a rule.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum Defect { $($variant),+ }
+
+        impl Defect {
+            pub(crate) const ALL: &'static [Self] = &[$(Self::$variant),+];
+
+            pub(crate) const fn rule(self) -> Rule {
+                match self { $(Self::$variant => Rule::$rule),+ }
+            }
+
+            /// The words that start the message. They contain no numbers, because the fingerprint
+            /// of a failure is computed from them.
+            pub(crate) const fn headline(self) -> &'static str {
+                match self { $(Self::$variant => $headline),+ }
+            }
+        }
+    };
+}
+
+defects! {
+    WriteSequenceGap, LaneOrder, "gap in the write sequence";
+    TruncationBeyondLog, LaneOrder, "truncation outside the log";
+    TruncationOfCommitted, LaneOrder, "truncation of committed entries";
+    AppendGap, LaneOrder, "gap between written entries";
+    ApplyGap, LaneOrder, "apply out of order";
+    WriteRejectedByDisk, LaneOrder, "write does not continue the log";
+    WriteOverlapsSnapshot, LaneOrder, "write overlaps its snapshot";
+    ApplyBeforeInstall, LaneOrder, "apply before snapshot install";
+    SnapshotOutOfOrder, LaneOrder, "snapshot requested out of order";
+    RoleOfOldTerm, RoleOrder, "outdated role change to";
+    RoleAfterLeading, RoleOrder, "role change from leader to";
+    ReadOfMissingEntries, StorageRequestsValid, "read of entries that are not durable";
+    MissingSnapshot, StorageRequestsValid, "missing snapshot";
+    TicketMisused, RequestCompletion, "invalid ticket";
+    PendingAfterHalt, RequestCompletion, "requests pending after halt";
+    PendingAfterFailure, RequestCompletion, "proposals pending on a failed state machine";
+    EndlessOutput, PollTerminates, "endless output";
+    ShutdownIgnored, DriverObeyed, "shutdown ignored";
+    WriteFailureIgnored, DriverObeyed, "failed write ignored";
+    SentWhileDisabled, DriverObeyed, "message from a disabled node";
+    AcceptedWhileFull, DriverObeyed, "write accepted with a full store";
+    ReportedByHost, DriverContract, "driver contract violated";
+    StateMachineStopped, StateMachineRuns, "state machine layer failed";
+    LabelDecreased, LabelsMonotone, "label decreased";
+    UnsupportedEntryApplied, VersionCompatibility, "unsupported entry applied";
+    VersionTooOld, VersionCompatibility, "wire version too old";
+    ReadWithoutData, ReadAfterApply, "read from a state machine without data";
+    ReadBeforeApply, ReadAfterApply, "read released before apply";
+    UnconfirmedRead, ReadQuorumConfirmed, "unconfirmed read";
+    StaleLocalRead, ReadStalenessBound, "stale local read";
+    TooFewCopies, MembershipRoleSafety, "commit with a single copy of the data";
+    WitnessAhead, MembershipRoleSafety, "witness ahead of the data";
+    WitnessLeaderAppends, MembershipRoleSafety, "witness appends as leader";
+    WitnessStepsDownEarly, MembershipRoleSafety, "witness stepped down too early";
+    DataDroppedEarly, MembershipRoleSafety, "data dropped too early";
+    VotesBeforeCatchUp, MembershipRoleSafety, "new member can vote too early";
+    ChangeLosesQuorum, UnsafeChangeRejected, "membership change loses the quorum";
+    PreconditionIgnored, UnsafeChangeRejected, "precondition ignored";
+    SkippedEntrySent, SkipSafety, "skipped command replicated";
+    AppliedEntrySkipped, SkipSafety, "applied command skipped";
+    UnknownSnapshotData, SnapshotTransferIntact, "unknown snapshot data";
+    CorruptTransfer, SnapshotTransferIntact, "corrupt snapshot transfer";
+    RecoveryNotRepeatable, RecoveryPossible, "interrupted recovery cannot be restarted";
+    ForkFailed, RecoveryPossible, "a fork of the disk";
+    QueueNotFull, ErrorReasonsTrue, "false queue-full error";
+    VoterNotLagging, ErrorReasonsTrue, "false lagging-voter error";
+    LagNotReported, StatusAccuracy, "lag not reported";
+    LeaseWithheld, StatusAccuracy, "lease withheld without cause";
+    TransferNotCancelled, StatusAccuracy, "leadership transfer not cancelled";
+    PeerNotSilent, StatusAccuracy, "responsive peer reported as silent";
+    ReplacedDiskNotReported, StatusAccuracy, "replaced disk not reported";
+    DiskReadRepeated, NoRedundantRetransmit, "disk read repeated";
+    LogResent, NoRedundantRetransmit, "log sent repeatedly";
+    EntriesResent, NoRedundantRetransmit, "entries retransmitted without cause";
+    WindowTooLarge, FlowControl, "too many bytes in flight";
+    ReadsTooSmall, FlowControl, "log read in small batches";
+    LogDroppedDuringTransfer, SnapshotSupply, "log compacted during a snapshot transfer";
+    SnapshotNotRetried, SnapshotSupply, "snapshot not retried";
+    VoterServedLast, SnapshotSupply, "voter served after learners";
+    TransferStalled, SnapshotSupply, "stalled snapshot transfer";
+    TransferRestarted, SnapshotSupply, "snapshot transfer restarted";
+    SoleVoterWaits, SoleVoterElects, "sole voter waits";
+    ReadOverdue, RequestDeadline, "read overdue";
+    ProposalOverdue, RequestDeadline, "proposal overdue";
+    NoProgress, ProgressUnderFaults, "no progress with a working majority";
+    PromiseTooLong, PromiseExpiry, "outdated vote promise";
+    SnapshotNotTaken, RequestedSnapshotTaken, "requested snapshot not taken";
+    LogTooLarge, LogSizeBound, "log too large";
+    NoLeader, Healthy, "the group has no leader";
+    LeaderDeposed, Healthy, "leader deposed without cause";
+    FaultyLeader, Healthy, "faulty member keeps the leadership";
+    LeaveJointIgnored, Healthy, "request to leave the joint configuration ignored";
+    StuckInJoint, Healthy, "stuck in a joint configuration";
+    ChangeNotCommitted, Healthy, "membership change not committed";
+    NoLease, Healthy, "the leader has no lease";
+    MemberDown, Healthy, "a member is down";
+    RequestsPending, Healthy, "requests still pending";
+    OperationResultMissing, Healthy, "operation result never reported";
+    ProposalResultMissing, Healthy, "proposal result never reported";
+    ReadResultMissing, Healthy, "read result never reported";
+    RemovalUnnoticed, Healthy, "a removed member still acts as a";
+    WrongMembership, Healthy, "a member that is configured as a";
+    NotRunning, Healthy, "member not running";
+    NotFollowing, Healthy, "member does not follow the leader";
+    ConfigurationDiffers, Healthy, "configuration differs from the leader";
+    SettingsDiffer, Healthy, "settings differ from the leader";
+    StateDiffers, Healthy, "state machine differs from the leader";
+    FalseAlarm, Healthy, "healthy member reports a problem";
+    CannotJoin, Healthy, "a running node cannot join";
+    CannotTransfer, Healthy, "leadership cannot be transferred";
+    RestartFails, SameAfterRestart, "restart would fail";
+    NoCommitAfterHealing, Live, "no write committed after healing";
+    OperationsPending, Live, "operations still pending after healing";
+    NotConverged, Converges, "the healed nodes did not converge";
+}
+
+impl Defect {
+    /// Reports this defect with the message "headline: details".
+    #[cold]
+    pub(crate) fn at(self, node: impl Into<Option<NodeId>>, details: impl AsRef<str>) -> Check {
+        self.report(node.into(), format!("{}: {}", self.headline(), details.as_ref()))
+    }
+
+    /// Reports a defect whose headline is an unfinished phrase, with the message
+    /// "headline ending: details".
+    #[cold]
+    pub(crate) fn ending_in(self, ending: impl ToString, node: NodeId, details: &str) -> Check {
+        self.report(Some(node), format!("{} {}: {details}", self.headline(), ending.to_string()))
+    }
+
+    fn report(self, node: Option<NodeId>, reason: String) -> Check {
+        Err(Box::new(Broken { rule: self.rule(), node, reason }))
+    }
+
+    /// Whether `reason` is a message about this defect.
+    pub(crate) fn describes(self, reason: &str) -> bool {
+        reason.starts_with(self.headline())
+    }
+}
+
+impl Rule {
+    /// Returns the rule that a violation broke, given its `oracle` and its `reason`.
+    ///
+    /// A reason that an older release wrote yields the rule with the same id as `oracle`.
+    #[must_use]
+    pub fn broken_by(oracle: OracleId, reason: &str) -> Self {
+        let defect = Defect::ALL
+            .iter()
+            .find(|defect| defect.rule().oracle() == oracle && defect.describes(reason));
+        defect.map_or(Self::of(oracle), |defect| defect.rule())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_identifies_exactly_one_defect_and_its_rule() {
+        for defect in Defect::ALL {
+            let reason = defect.at(NodeId(1), "n1 is at index 7").unwrap_err().reason;
+            let matching: Vec<_> = Defect::ALL.iter().filter(|it| it.describes(&reason)).collect();
+            assert_eq!(matching, [defect]);
+            assert_eq!(Rule::broken_by(defect.rule().oracle(), &reason), defect.rule());
+        }
+    }
+
+    #[test]
+    fn a_stored_message_without_a_headline_keeps_its_oracle_id() {
+        let reason = "n2 broke the contract: it calls a queue full that has room";
+        assert_eq!(Rule::broken_by(OracleId::LaneOrder, reason), Rule::LaneOrder);
+    }
+}

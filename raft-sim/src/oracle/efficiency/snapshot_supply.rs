@@ -1,0 +1,278 @@
+//! `snapshot-supply`: a member that needs a snapshot receives one promptly, and no transfer is wasted.
+
+use raft_core::{LogIndex, NodeId, PeerStatus, ProgressState, SnapshotMeta, Term};
+
+use crate::{
+    oracle::{Check, Cluster, Defect},
+    schedule::strike::Demand,
+    units::{Ns, time},
+};
+
+/// At so many looks in a row a member that is back may be found waiting.
+const WAITS_MAX: u8 = 2;
+/// Election timeouts in which a transfer that gets nowhere ends: a little more than its options allow.
+const STUCK_WITHIN: u64 = 48;
+
+/// The last snapshot that a leader wanted brought to one peer.
+#[derive(Clone, Copy, Debug)]
+struct Transfer {
+    id: u64,
+    to: NodeId,
+    index: LogIndex,
+    /// The leader's term and configuration then: with either all begins anew.
+    scope: (Term, LogIndex),
+    state: State,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    /// It travels, and the log behind it is there.
+    InFlight,
+    /// The snapshot is in flight, but the leader has compacted the entries that follow it.
+    Outdated,
+    Failed,
+    /// It failed and the peer was silent; since then it was found waiting so often.
+    AwaitingRetry(u8),
+}
+
+impl Transfer {
+    const fn is_in_flight(&self) -> bool {
+        matches!(self.state, State::InFlight | State::Outdated)
+    }
+
+    /// The status of the receiver, if node `n` still leads in the same term and configuration.
+    fn receiver(&self, c: &impl Cluster, n: usize) -> Option<PeerStatus> {
+        let node = c.node(n);
+        let same = node.is_leader() && (node.view.term, node.view.configuration) == self.scope;
+        if !same || !node.view.members.contains(&self.to) {
+            return None;
+        }
+        c.peers(n).into_iter().find(|status| status.peer == self.to)
+    }
+}
+
+/// How far a transfer in chunks has come.
+#[derive(Clone, Copy, Debug)]
+struct ChunkProgress {
+    id: u64,
+    /// The number of confirmed bytes, and the receiver's boot in which they were confirmed.
+    confirmed: (u64, u64),
+    since: Ns,
+}
+
+#[derive(Clone, Debug, Default)]
+struct NodeRecord {
+    /// Snapshots that it wanted brought to peers in this boot.
+    transfers: Vec<Transfer>,
+    chunked: Vec<ChunkProgress>,
+    /// At so many looks in a row it left a voter without a snapshot, and served others.
+    voter_waited: u8,
+    /// The last incomplete snapshot that the node discarded, and how many bytes it had received.
+    discarded: Option<(SnapshotMeta, usize)>,
+}
+
+#[derive(Debug)]
+pub(crate) struct SnapshotSupply(Vec<NodeRecord>);
+
+impl SnapshotSupply {
+    pub(crate) fn new(nodes: usize) -> Self {
+        Self(vec![NodeRecord::default(); nodes])
+    }
+
+    pub(crate) fn on_start(&mut self, n: usize) {
+        self.0[n] = NodeRecord { voter_waited: self.0[n].voter_waited, ..NodeRecord::default() };
+    }
+
+    /// Node `n` wants the snapshot of `index` brought to `to`, perhaps once more under the same `id`.
+    pub(crate) fn on_requested(
+        &mut self,
+        c: &impl Cluster,
+        n: usize,
+        id: u64,
+        to: NodeId,
+        index: LogIndex,
+    ) {
+        let (transfers, view) = (&mut self.0[n].transfers, c.node(n).view);
+        if c.demands(Demand::Supply) && !transfers.iter().any(|known| known.id == id) {
+            let scope = (view.term, view.configuration);
+            transfers.retain(|known| known.to != to);
+            transfers.push(Transfer { id, to, index, scope, state: State::InFlight });
+        }
+    }
+
+    pub(crate) fn on_ended(&mut self, n: usize, id: u64, delivered: bool) {
+        let NodeRecord { transfers, chunked, .. } = &mut self.0[n];
+        chunked.retain(|progress| progress.id != id);
+        if delivered {
+            transfers.retain(|transfer| transfer.id != id);
+        } else if let Some(transfer) = transfers.iter_mut().find(|transfer| transfer.id == id) {
+            transfer.state = State::Failed;
+        }
+    }
+
+    pub(crate) fn on_chunking(&mut self, c: &impl Cluster, n: usize, id: u64) {
+        if c.demands(Demand::Supply) {
+            self.0[n].chunked.retain(|progress| progress.id != id);
+            self.0[n].chunked.push(ChunkProgress { id, confirmed: (0, 0), since: c.now() });
+        }
+    }
+
+    /// A sender must give up a transfer that makes no progress.
+    pub(crate) fn on_chunk(
+        &mut self,
+        c: &impl Cluster,
+        n: usize,
+        id: u64,
+        to: NodeId,
+        bytes: u64,
+    ) -> Check {
+        let Some(progress) = self.0[n].chunked.iter_mut().find(|it| it.id == id) else {
+            return Ok(());
+        };
+        let confirmed = (bytes, c.find(to).map_or(0, |node| node.boot));
+        if confirmed != progress.confirmed {
+            *progress = ChunkProgress { id, confirmed, since: c.now() };
+        }
+        let stalled = c.now() - progress.since;
+        let limit = c.election_timeout().saturating_mul(STUCK_WITHIN);
+        if stalled <= limit {
+            return Ok(());
+        }
+        let (node, stalled, limit) = (c.node(n).id, time(stalled), time(limit));
+        Defect::TransferStalled.at(
+            node,
+            format!(
+                "{node} still sends chunks to {to}, which has confirmed nothing beyond byte \
+                 {bytes} for {stalled}; the transfer must fail within {limit}"
+            ),
+        )
+    }
+
+    pub(crate) fn on_discarded(&mut self, n: usize, part: Option<(&SnapshotMeta, usize)>) {
+        let part = part.filter(|(_, bytes)| *bytes > 0);
+        self.0[n].discarded = part.map(|(meta, bytes)| (meta.clone(), bytes));
+    }
+
+    /// A receiver must resume a snapshot of which it already has a part.
+    pub(crate) fn on_receiving(
+        &mut self,
+        c: &impl Cluster,
+        n: usize,
+        meta: &SnapshotMeta,
+    ) -> Check {
+        match self.0[n].discarded.take() {
+            Some((discarded, bytes)) if discarded == *meta && c.demands(Demand::Supply) => {
+                let (id, index) = (c.node(n).id, meta.index());
+                Defect::TransferRestarted.at(
+                    id,
+                    format!(
+                        "{id} discarded {bytes} bytes of the snapshot at index {index}, and now \
+                         receives the same snapshot from the start"
+                    ),
+                )
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Node `n` lets go of its log up to `index`. Only a limit in bytes or terms, a full store or a skipped
+    /// command may take what a peer that answers will need behind its snapshot.
+    pub(crate) fn on_compacting(&mut self, c: &impl Cluster, n: usize, index: LogIndex) -> Check {
+        let node = c.node(n);
+        let forced = node.log_bytes.is_some()
+            || node.tuning.term_runs > 0
+            || node.faults.store_full
+            || c.skip_requested();
+        let mut check = Ok(());
+        for transfer in &mut self.0[n].transfers {
+            if transfer.state != State::InFlight || index <= transfer.index {
+                continue;
+            }
+            transfer.state = State::Outdated;
+            let (id, to, snapshot) = (node.id, transfer.to, transfer.index);
+            let needs = |peer: PeerStatus| !peer.silent && peer.matched < snapshot;
+            if !forced && transfer.receiver(c, n).is_some_and(needs) {
+                let details = format!(
+                    "{id} compacted its log up to index {index} while its snapshot at index \
+                     {snapshot} is in flight to {to}, which will need the entries in between"
+                );
+                check = check.and(Defect::LogDroppedDuringTransfer.at(id, details));
+            }
+        }
+        check
+    }
+
+    /// Whoever was away while its snapshot failed gets another as soon as it answers again.
+    pub(crate) fn survey_retries(&mut self, c: &impl Cluster, n: usize) -> Check {
+        let transfers = &mut self.0[n].transfers;
+        let free = can_send(c, n) && !transfers.iter().any(Transfer::is_in_flight);
+        let mut check = Ok(());
+        for transfer in transfers.iter_mut().filter(|transfer| !transfer.is_in_flight()) {
+            transfer.state = match (transfer.receiver(c, n), transfer.state) {
+                (Some(peer), _) if peer.silent => State::AwaitingRetry(0),
+                (Some(peer), State::AwaitingRetry(waits)) if free && needs_snapshot(c, &peer) => {
+                    State::AwaitingRetry(waits.saturating_add(1))
+                }
+                _ => State::Failed,
+            };
+            if transfer.state == State::AwaitingRetry(WAITS_MAX + 1) {
+                let (id, to, index) = (c.node(n).id, transfer.to, transfer.index);
+                let details = format!(
+                    "{id} failed to send its snapshot at index {index} while {to} was unreachable; \
+                     {to} has been responding for {} inspections, and no new transfer has started",
+                    WAITS_MAX + 1
+                );
+                check = check.and(Defect::SnapshotNotRetried.at(id, details));
+            }
+        }
+        check
+    }
+
+    /// A leader serves voters before learners, because only voters help it to commit.
+    pub(crate) fn survey_priority(&mut self, c: &impl Cluster, n: usize) -> Check {
+        let record = &mut self.0[n];
+        let Some(voter) = neglected_voter(c, n, &record.transfers) else {
+            record.voter_waited = 0;
+            return Ok(());
+        };
+        record.voter_waited = record.voter_waited.saturating_add(1);
+        let (id, waited) = (c.node(n).id, record.voter_waited);
+        if waited <= WAITS_MAX {
+            return Ok(());
+        }
+        Defect::VoterServedLast.at(
+            id,
+            format!(
+                "{id} sends snapshots only to learners, while voter {voter} has needed one for \
+                 {waited} inspections"
+            ),
+        )
+    }
+}
+
+/// A responsive voter that needs a snapshot and was never offered one, while node `n` sends
+/// snapshots to learners only.
+fn neglected_voter(c: &impl Cluster, n: usize, transfers: &[Transfer]) -> Option<NodeId> {
+    let view = c.node(n).view;
+    let mut in_flight = transfers.iter().filter(|transfer| transfer.is_in_flight()).peekable();
+    let votes = |peer: &NodeId| view.voters.contains(peer) || view.outgoing.contains(peer);
+    let only_learners = in_flight.peek().is_some() && !in_flight.any(|it| votes(&it.to));
+    if !only_learners || !c.demands(Demand::Reasons) || !can_send(c, n) {
+        return None;
+    }
+    let waits = |peer: &PeerStatus| {
+        let offered = transfers.iter().any(|transfer| transfer.to == peer.peer);
+        !offered && !peer.silent && votes(&peer.peer) && needs_snapshot(c, peer)
+    };
+    c.peers(n).into_iter().find(waits).map(|peer| peer.peer)
+}
+
+/// Whether `peer` waits for a snapshot and can use any. A peer without data may need a snapshot
+/// that has not been taken yet.
+fn needs_snapshot(c: &impl Cluster, peer: &PeerStatus) -> bool {
+    peer.state == ProgressState::Snapshot && c.find(peer.peer).is_some_and(|it| it.stores_data())
+}
+
+fn can_send(c: &impl Cluster, n: usize) -> bool {
+    c.node(n).faults.paused_until <= c.now() && !c.skip_requested()
+}

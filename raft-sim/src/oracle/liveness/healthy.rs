@@ -1,0 +1,311 @@
+//! `healthy` and `promise-expiry`: after healing, the group becomes healthy in every respect.
+//!
+//! An operator does one thing after the other, each when all is well again. Before the first and
+//! after each, somebody leads, every member has the part that the newest configuration gives it,
+//! all that was accepted has ended, leases are back, settings agree, and nobody says otherwise.
+
+use raft_core::{Membership, NodeId, Term};
+
+use super::snapshot_policy::SnapshotPolicy;
+use crate::{
+    oracle::{Broken, Check, Cluster, Defect, NodeState},
+    process::Standing,
+    schedule::{Operation, strike::Demand},
+    units::{Ns, time},
+};
+
+/// Election timeouts in which all is to be well.
+const DEADLINE_ROUNDS: u64 = 60;
+/// How often an accepted request may have no effect.
+const ATTEMPTS_MAX: u32 = 4;
+
+#[derive(Debug, Default)]
+pub(crate) struct Healthy {
+    /// When all must be well again.
+    deadline: Ns,
+    /// Who led when the last work began that needs no other leader.
+    stable_leader: Option<(usize, Term)>,
+    /// The last request, if it must have taken effect once the group is healthy, and its leader.
+    expected: Option<(Operation, usize)>,
+    /// How often in a row an expected request had no effect.
+    ineffective: u32,
+}
+
+impl Healthy {
+    /// Gives the group a new deadline to become healthy.
+    pub(crate) fn restart_deadline(&mut self, c: &impl Cluster) {
+        let allowed = c.strictness().round().saturating_mul(DEADLINE_ROUNDS);
+        self.deadline = c.now().saturating_add(allowed);
+    }
+
+    /// Whether `problem` is a violation now, or may still go away before the deadline.
+    pub(crate) fn is_final(&self, c: &impl Cluster, problem: &Broken) -> bool {
+        c.now() >= self.deadline || problem.is(Defect::LeaderDeposed)
+    }
+
+    /// The operator requested `what` while `leader` led in that term.
+    pub(crate) fn on_request(
+        &mut self,
+        c: &impl Cluster,
+        what: &Operation,
+        accepted: bool,
+        leader: Option<(usize, Term)>,
+    ) {
+        if accepted && must_take_effect(c, what) {
+            self.expected = leader.map(|(leader, _)| (what.clone(), leader));
+        }
+        self.stable_leader = leader.filter(|_| accepted && keeps_the_leader(c, what));
+        self.restart_deadline(c);
+    }
+
+    /// Returns the last request if it had no effect although the group is healthy, so that the
+    /// operator can repeat it. The check fails once that has happened too often.
+    pub(crate) fn ineffective_request(&mut self, c: &impl Cluster) -> Option<(Operation, Check)> {
+        let (what, before) = self.expected.take()?;
+        let leader = c.leader()?;
+        let (id, view) = (c.node(leader).id, c.node(leader).view);
+        let (done, defect, request) = match &what {
+            Operation::AddVoter { member, .. } => {
+                let member = NodeId(*member);
+                (view.voters.contains(&member), Defect::CannotJoin, format!("add voter {member}"))
+            }
+            _ => (leader != before, Defect::CannotTransfer, "transfer the leadership".to_owned()),
+        };
+        self.ineffective = if done { 0 } else { self.ineffective + 1 };
+        let check = match self.ineffective {
+            0 => return None,
+            1..ATTEMPTS_MAX => Ok(()),
+            count => defect
+                .at(id, format!("{id} accepted {count} requests to {request}, and none succeeded")),
+        };
+        Some((what, check))
+    }
+
+    /// Returns the first respect in which the group is not healthy at this moment.
+    pub(crate) fn check(&self, c: &impl Cluster, snapshots: &SnapshotPolicy) -> Check {
+        let healed = || (0..c.size()).filter(|n| !c.node(*n).faults.excluded);
+        let Some(leader) = c.leader().filter(|n| !c.node(*n).faults.excluded) else {
+            let term = healed().map(|n| c.node(n).view.term).max().unwrap_or_default();
+            return Defect::NoLeader.at(None, format!("the healed nodes have reached term {term}"));
+        };
+        self.check_leader(c, leader)?;
+        let Some(status) = c.status(leader) else { return Ok(()) };
+        let leader = c.node(leader);
+        check_leadership(c, &leader, &status)?;
+        let repaired = || healed().filter(|n| !c.node(*n).faults.unrepaired);
+        repaired().try_for_each(|n| check_member(c, n, &leader, &status))?;
+        for n in repaired() {
+            let (id, view) = (c.node(n).id, leader.view);
+            let removed =
+                ![&view.members, &view.voters, &view.outgoing].iter().any(|of| of.contains(&id));
+            let checks = [
+                snapshots.check_requested(c, n, removed),
+                if removed { Ok(()) } else { check_promise(c, n) },
+                snapshots.check_size(c, n, removed),
+            ];
+            // The operator would wait forever for a condition whose rule is disabled.
+            let mut problems = checks.into_iter().filter_map(Result::err);
+            problems.find(|problem| !c.ignores(problem.rule)).map_or(Ok(()), Err)?;
+        }
+        Ok(())
+    }
+
+    fn check_leader(&self, c: &impl Cluster, leader: usize) -> Check {
+        let node = c.node(leader);
+        let (id, term) = (node.id, node.view.term);
+        if let Some((before, old_term)) = self.stable_leader
+            && (before, old_term) != (leader, term)
+            // Who is not to lead while others can hands over to them.
+            && !c.node(before).faults.passive
+        {
+            let old = c.node(before).id;
+            return Defect::LeaderDeposed.at(
+                old,
+                format!(
+                    "{old} led term {old_term} and no fault occurred, but {id} now leads term {term}"
+                ),
+            );
+        }
+        if node.faults.unrepaired {
+            return Defect::FaultyLeader.at(
+                id,
+                format!(
+                    "{id} leads term {term} with a faulty disk or state machine, although the other \
+                     voters form a quorum"
+                ),
+            );
+        }
+        Ok(())
+    }
+}
+
+/// The leader has finished its membership changes and holds its lease.
+fn check_leadership(c: &impl Cluster, leader: &NodeState<'_>, status: &Standing) -> Check {
+    let (id, view) = (leader.id, leader.view);
+    let (index, commit) = (view.configuration, view.commit);
+    let unfinished = if view.outgoing.is_empty() {
+        (index > commit).then_some(Defect::ChangeNotCommitted)
+    } else {
+        Some(if status.waits_to_leave { Defect::LeaveJointIgnored } else { Defect::StuckInJoint })
+    };
+    if let Some(defect) = unfinished {
+        return defect.at(
+            id,
+            format!(
+                "leader {id} uses the configuration at index {index} and has committed {commit}"
+            ),
+        );
+    }
+    match &status.no_lease {
+        // Older releases know of no promises.
+        Some(why) if c.all_upgraded() => {
+            Defect::NoLease.at(id, format!("{why}: {id} leads term {}", view.term))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Node `n` has no requests pending, and agrees with the leader about its own membership.
+fn check_member(c: &impl Cluster, n: usize, leader: &NodeState<'_>, leading: &Standing) -> Check {
+    let node = c.node(n);
+    let id = node.id;
+    if !node.up {
+        return Defect::MemberDown.at(id, format!("{id} is not running"));
+    }
+    let Some(status) = c.status(n) else { return Ok(()) };
+    if status.open > 0 {
+        return Defect::RequestsPending
+            .at(id, format!("{id} still holds {} requests", status.open));
+    }
+    for (defect, count) in [
+        (Defect::OperationResultMissing, c.pending_operations(n)),
+        (Defect::ProposalResultMissing, c.pending_proposals(n).count()),
+        (Defect::ReadResultMissing, c.pending_reads(n).count()),
+    ] {
+        if count > 0 {
+            let details = format!("{id} has empty queues, but {count} callers still wait for it");
+            return defect.at(id, details);
+        }
+    }
+    let (view, own) = (leader.view, status.membership);
+    let votes = view.voters.contains(&id) || view.outgoing.contains(&id);
+    let details =
+        || format!("{id} disagrees with the configuration at index {}", view.configuration);
+    let configured = match (votes, view.members.contains(&id)) {
+        (true, true) => Membership::Voter,
+        (true, false) => Membership::Witness,
+        (false, true) => Membership::Learner,
+        // A learner without data is in neither list; it says so itself.
+        _ if matches!(own, Membership::Removed | Membership::Blank | Membership::Witness) => {
+            return Ok(());
+        }
+        _ => return Defect::RemovalUnnoticed.ending_in(own, id, &details()),
+    };
+    if own != configured {
+        let ending = format!("{configured} acts as a {own}");
+        return Defect::WrongMembership.ending_in(ending, id, &details());
+    }
+    check_caught_up(&node, &status, leader, leading)
+}
+
+/// A member follows the leader, has the leader's state, and reports that it is healthy.
+fn check_caught_up(
+    node: &NodeState<'_>,
+    status: &Standing,
+    leader: &NodeState<'_>,
+    leading: &Standing,
+) -> Check {
+    let (id, own, view) = (node.id, node.view, leader.view);
+    let differs = |defect: Defect, ours: String, theirs: String| {
+        defect.at(id, format!("{id} {ours}, but leader {} {theirs}", leader.id))
+    };
+    if !status.running {
+        let details = format!("{id} is a {} but reports that it is not running", status.membership);
+        return Defect::NotRunning.at(id, details);
+    }
+    if own.leader != Some(leader.id) || own.term != view.term {
+        let follows = own.leader.map_or_else(|| "no leader".to_owned(), |it| it.to_string());
+        let ours = format!("follows {follows} in term {}", own.term);
+        return differs(Defect::NotFollowing, ours, format!("leads term {}", view.term));
+    }
+    if own.configuration != view.configuration {
+        let uses = |index| format!("uses the configuration at index {index}");
+        let (ours, theirs) = (uses(own.configuration), uses(view.configuration));
+        return differs(Defect::ConfigurationDiffers, ours, theirs);
+    }
+    // The next leader tells those of the founding again.
+    let excused = node.omits_marks && leading.as_founded;
+    if status.settings != leading.settings && !excused {
+        let has = |status: &Standing| format!("has {:?}", status.settings);
+        return differs(Defect::SettingsDiffer, has(status), has(leading));
+    }
+    let has_data = view.members.contains(&id);
+    let ours = (node.machine.applied(), node.machine.digest());
+    let theirs = (view.commit, leader.machine.digest());
+    if has_data && ours != theirs {
+        let at = |(index, digest)| format!("is at index {index} with digest {digest:016x}");
+        return differs(Defect::StateDiffers, at(ours), at(theirs));
+    }
+    if !status.live || (status.lagging && has_data) {
+        let problem = if status.live { "lagging" } else { "not live" };
+        let details = format!("{id} has caught up to index {}, but reports {problem}", view.commit);
+        return Defect::FalseAlarm.at(id, details);
+    }
+    Ok(())
+}
+
+/// A node that restarts waits for the vote promise on its disk, so that promise must shrink again
+/// after the election timeout was shortened.
+fn check_promise(c: &impl Cluster, n: usize) -> Check {
+    let (id, stored) = (c.node(n).id, c.node(n).disk.hard.promise);
+    match c.status(n).map(|status| status.promise_ns) {
+        Some(current) if stored > current && c.demands(Demand::Promptness) => {
+            let (stored, current) = (time(stored), time(current));
+            Defect::PromiseTooLong.at(
+                id,
+                format!("{id} has a promise of {stored} on disk, but its settings need {current}"),
+            )
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether nothing stands in the way of `what`.
+fn must_take_effect(c: &impl Cluster, what: &Operation) -> bool {
+    // An emptied disk is not taken back under its old incarnation.
+    let usable = |node: &NodeState<'_>| {
+        node.up && !(node.faults.excluded || node.faults.unrepaired || node.faults.wiped)
+    };
+    match what {
+        Operation::AddVoter { member, witness: false, .. } => {
+            c.find(NodeId(*member)).is_some_and(|node| usable(&node))
+        }
+        Operation::Transfer { to: 0, .. } => c.leader().is_some_and(|leader| {
+            let NodeState { id, view, .. } = c.node(leader);
+            let with_data = view.voters.iter().filter(|voter| view.members.contains(voter));
+            let can_lead = |node: NodeState<'_>| {
+                node.id != id && usable(&node) && !node.faults.passive && !node.faults.store_full
+            };
+            view.outgoing.is_empty() && with_data.filter_map(|voter| c.find(*voter)).any(can_lead)
+        }),
+        _ => false,
+    }
+}
+
+/// Whether `what` is no reason for anybody else to lead.
+fn keeps_the_leader(c: &impl Cluster, what: &Operation) -> bool {
+    let knobs = &c.schedule().plan.knobs;
+    let stable = knobs.pre_vote && knobs.check_quorum;
+    stable
+        && match what {
+            Operation::Settings { .. } | Operation::TakeSnapshot | Operation::AddVoter { .. } => {
+                true
+            }
+            Operation::Remove { member }
+            | Operation::Demote { member }
+            | Operation::ToWitness { member } => {
+                c.leader().is_some_and(|n| c.node(n).id.0 != *member)
+            }
+            _ => false,
+        }
+}

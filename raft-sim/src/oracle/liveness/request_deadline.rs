@@ -1,0 +1,61 @@
+//! `request-deadline`: an accepted request completes in bounded time, even while faults last.
+
+use raft_core::{NodeId, Ticket};
+
+use crate::{
+    oracle::{Check, Cluster, Defect, NodeState, PendingRequest},
+    schedule::strike::Demand,
+    units::{Ns, time},
+};
+
+/// Election timeouts, and writes to a slow disk, in which a request ends, whatever happens.
+const ENDS_WITHIN: u64 = 100;
+/// Election timeouts in which a local read ends that waits for what is not committed: a little more than
+/// the options allow.
+const UNCOMMITTED_WITHIN: u64 = 9;
+
+/// While faults last: whatever node `n` has accepted ends in bounded time.
+pub(crate) fn check(c: &impl Cluster, n: usize) -> Check {
+    if !c.schedule().plan.knobs.check_quorum {
+        return Ok(());
+    }
+    let node = c.node(n);
+    let hang = node.faults.total_hang.max(quorum_hang(c, &node));
+    // On slow disks a voter that was just added may take each entry by itself.
+    let limit = c.strictness().round().saturating_mul(ENDS_WITHIN).saturating_add(hang);
+    let overdue = |defect: Defect, request: &PendingRequest, since: Ns, limit: Ns| {
+        let (id, ticket, age) = (node.id, request.ticket, c.now().saturating_sub(since));
+        if age <= limit {
+            return Ok(());
+        }
+        let (age, limit) = (time(age), time(limit));
+        defect.at(
+            id,
+            format!("{id} has left ticket {ticket} pending for {age}; the limit is {limit}"),
+        )
+    };
+    for read in c.pending_reads(n) {
+        overdue(Defect::ReadOverdue, &read, read.since, limit)?;
+        let uncommitted = read.local_read_at.is_some_and(|index| index > node.view.commit);
+        if uncommitted && c.demands(Demand::Promptness) {
+            let limit = node.plan.knobs.election_ns.saturating_mul(UNCOMMITTED_WITHIN);
+            overdue(Defect::ReadOverdue, &read, read.since.max(node.faults.paused_until), limit)?;
+        }
+    }
+    // What a candidate keeps waits for a leader, for ever if its client gave no deadline.
+    c.pending_proposals(n)
+        .filter(|proposal| node.is_leader() || !Ticket(proposal.ticket).is_deferred())
+        .try_for_each(|proposal| overdue(Defect::ProposalOverdue, &proposal, proposal.since, limit))
+}
+
+/// For how long hanging disks and state machines may have blocked a quorum of the voters of `node`.
+fn quorum_hang(c: &impl Cluster, node: &NodeState<'_>) -> Ns {
+    let hang = |voter: &NodeId| c.find(*voter).map_or(0, |voter| voter.faults.total_hang);
+    let of = |half: &[NodeId]| {
+        let mut hangs: Vec<Ns> = half.iter().map(hang).collect();
+        // As many as may be missed are: the longest of the others counts.
+        hangs.sort_unstable();
+        hangs.get(hangs.len() / 2).copied().unwrap_or(0)
+    };
+    of(&node.view.voters).max(of(&node.view.outgoing))
+}

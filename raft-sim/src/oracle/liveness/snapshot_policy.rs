@@ -1,0 +1,122 @@
+//! `requested-snapshot-taken` and `log-size-bound`: a node takes the snapshots that are due.
+
+use raft_core::LogIndex;
+
+use crate::{
+    oracle::{Check, Cluster, Defect},
+    schedule::{Operation, strike::Demand},
+};
+
+/// A snapshot counts as at least so large where the log's growth is measured by it.
+const SNAPSHOT_BYTES_MIN: u64 = 64 << 10;
+
+#[derive(Clone, Copy, Debug, Default)]
+struct NodeRecord {
+    /// It was asked for a snapshot of at least this index, and took none yet.
+    requested: Option<LogIndex>,
+    /// The value of `requested` to restore if the node rejects the current operator request.
+    requested_before: Option<LogIndex>,
+    /// Starts since it last took a snapshot.
+    restarts: u64,
+}
+
+#[derive(Debug)]
+pub(crate) struct SnapshotPolicy(Vec<NodeRecord>);
+
+impl SnapshotPolicy {
+    pub(crate) fn new(nodes: usize) -> Self {
+        Self(vec![NodeRecord::default(); nodes])
+    }
+
+    /// Whether node `n` has accepted a request for a snapshot that it has not taken yet.
+    pub(crate) fn is_requested(&self, n: usize) -> bool {
+        self.0[n].requested.is_some()
+    }
+
+    pub(crate) fn on_start(&mut self, n: usize) {
+        self.0[n].requested = None;
+        self.0[n].restarts += 1;
+    }
+
+    pub(crate) fn on_requested(&mut self, c: &impl Cluster, n: usize, what: &Operation) {
+        let record = &mut self.0[n];
+        record.requested_before = record.requested;
+        if matches!(what, Operation::TakeSnapshot) {
+            // It may be taken in the very step that promises it.
+            record.requested = Some(c.node(n).view.applied);
+        }
+    }
+
+    pub(crate) fn on_rejected(&mut self, n: usize) {
+        self.0[n].requested = self.0[n].requested_before;
+    }
+
+    pub(crate) fn on_taking(&mut self, n: usize) {
+        self.0[n].requested = None;
+    }
+
+    pub(crate) fn on_stored(&mut self, n: usize) {
+        self.0[n].restarts = 0;
+    }
+
+    pub(crate) fn on_published(&mut self, n: usize, index: LogIndex, received: bool) {
+        // A witness describes its snapshot by itself; one that was sent must be new enough.
+        self.0[n].requested.take_if(|requested| !received || index >= *requested);
+    }
+
+    /// Checks that node `n`, which may have been `removed` from the group, has no request pending.
+    pub(crate) fn check_requested(&self, c: &impl Cluster, n: usize, removed: bool) -> Check {
+        let node = c.node(n);
+        // Who left the group is sent nothing any more, not even a skip: where its machine failed it
+        // stands for good, and no snapshot can be taken between a command and a skip that is not decided.
+        let stuck = removed && (node.faults.machine_failed || c.skip_requested());
+        match self.0[n].requested {
+            Some(index) if c.demands(Demand::PromisedSnapshots) && !stuck => {
+                let (id, newest) = (node.id, node.snapshot_index());
+                Defect::SnapshotNotTaken.at(
+                    id,
+                    format!(
+                        "{id} accepted a request for a snapshot at index {index}, but has not \
+                         started one; its newest snapshot is at index {newest}"
+                    ),
+                )
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks how much node `n` has applied since its newest snapshot.
+    pub(crate) fn check_size(&self, c: &impl Cluster, n: usize, removed: bool) -> Check {
+        let (node, plan) = (c.node(n), &c.schedule().plan);
+        let (id, newest, applied) = (node.id, node.snapshot_index(), node.machine.applied());
+        let too_large = |size: u64, limit: u64, unit: &str| {
+            if size <= limit {
+                return Ok(());
+            }
+            Defect::LogTooLarge.at(
+                id,
+                format!(
+                    "{id} has applied {size} {unit} since its snapshot at index {newest} and takes \
+                     no new one; the limit is {limit}"
+                ),
+            )
+        };
+        let every = u64::from(plan.snapshots.every_entries);
+        if every > 0 {
+            let limit = every.saturating_mul(2).saturating_add(16);
+            too_large(applied.0.saturating_sub(newest.0), limit, "entries")?;
+        }
+        let growth = node.log_bytes.map_or(0, |own| u64::from(own.growth.max(plan.policy.growth)));
+        if growth == 0 || removed || !c.demands(Demand::Endurance) {
+            return Ok(());
+        }
+        let since = newest.next()..=applied;
+        let entries = node.disk.entries.iter().filter(|it| since.contains(&it.position.index));
+        let bytes: usize = entries.map(|entry| entry.payload.len()).sum();
+        let snapshot = node.disk.snapshot.as_ref().map_or(0, |held| held.meta.size_bytes);
+        // The log may exceed its limit by a quarter, plus an eighth for each restart, because a
+        // restart can lose that much of the node's count.
+        let limit = snapshot.max(SNAPSHOT_BYTES_MIN) * growth * (10 + self.0[n].restarts) / 8;
+        too_large(bytes as u64, limit, "bytes")
+    }
+}

@@ -1,0 +1,33 @@
+//! `sole-voter-elects`: the only voter of a group does not wait for another leader.
+
+use raft_core::{Membership, Role};
+
+use crate::{
+    oracle::{Check, Cluster, Defect},
+    schedule::strike::Demand,
+    units::time,
+};
+
+/// Node `n` has started. If it is the only voter, it waits for nothing but its own promise.
+pub(crate) fn on_started(c: &impl Cluster, n: usize) -> Check {
+    let node = c.node(n);
+    let (id, view, promise) = (node.id, node.view, node.disk.hard.promise);
+    let alone = view.voters == [id] && view.outgoing.is_empty();
+    if !alone || view.role != Role::Follower || !c.demands(Demand::Promptness) || !c.can_vote(n) {
+        return Ok(());
+    }
+    let eligible = c.status(n).is_some_and(|it| it.running && it.membership == Membership::Voter);
+    let wait = c.next_timer(n).map(|at| at.saturating_sub(c.local_time(n)));
+    if !eligible || wait.is_some_and(|wait| wait <= promise) {
+        return Ok(());
+    }
+    let wait = wait.map_or_else(|| "forever".to_owned(), time);
+    Defect::SoleVoterWaits.at(
+        id,
+        format!(
+            "{id} is the only voter and waits {wait} before an election, although its vote promise \
+             lasts only {}",
+            time(promise)
+        ),
+    )
+}

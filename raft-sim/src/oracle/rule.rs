@@ -1,0 +1,271 @@
+//! The rules that the oracles check.
+
+use core::fmt;
+
+use super::OracleId;
+
+macro_rules! rules {
+    ($($variant:ident, $id:literal, $oracle:ident, $statement:literal;)+) => {
+        /// A rule that the simulator checks. Later releases add rules, but an id never changes.
+        ///
+        /// Every rule belongs to one [`OracleId`], which is the fixed and coarser list that older
+        /// programs and reports use. Disabling an `OracleId` disables all of its rules.
+        ///
+        /// ```
+        /// use raft_sim::oracle::{OracleId, Rule};
+        ///
+        /// let rule = Rule::from_id("flow-control").unwrap();
+        /// assert_eq!(rule, Rule::FlowControl);
+        /// assert_eq!(rule.oracle(), OracleId::LaneOrder);
+        /// println!("{rule}: {}", rule.statement());
+        /// ```
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[non_exhaustive]
+        pub enum Rule { $(#[doc = $statement] $variant),+ }
+
+        impl Rule {
+            /// Every rule. The list starts with the rules that have the id of an [`OracleId`].
+            pub const ALL: &'static [Self] = &[$(Self::$variant),+];
+
+            /// Returns the id that reports, traces and `--without-oracle` use for this rule.
+            #[must_use]
+            pub const fn id(self) -> &'static str {
+                match self { $(Self::$variant => $id),+ }
+            }
+
+            /// Returns the rule as one sentence.
+            #[must_use]
+            pub const fn statement(self) -> &'static str {
+                match self { $(Self::$variant => $statement),+ }
+            }
+
+            /// Returns the value of [`Violation::oracle`](super::Violation::oracle) for a violation
+            /// of this rule.
+            #[must_use]
+            pub const fn oracle(self) -> OracleId {
+                match self { $(Self::$variant => OracleId::$oracle),+ }
+            }
+        }
+    };
+}
+
+rules! {
+    ElectionSafety, "election-safety", ElectionSafety,
+        "At most one leader is elected in a term, and a leader that restarts does not resume \
+         leading that term.";
+    OneVotePerTerm, "one-vote-per-term", OneVotePerTerm,
+        "A node votes for at most one candidate in a term, and remembers that vote across \
+         restarts.";
+    LeaderHoldsDurableQuorum, "leader-holds-durable-quorum", LeaderHoldsDurableQuorum,
+        "A node becomes leader only after a majority of the voters have persisted their votes for \
+         it.";
+    Monotone, "monotone", Monotone,
+        "The term never decreases, the commit and applied indexes never decrease while a node \
+         runs, and a follower's match index never decreases within a leader's term.";
+    LeaderAppendOnly, "leader-append-only", LeaderAppendOnly,
+        "A leader only appends to its log, and never removes or overwrites an entry.";
+    LogMatching, "log-matching", LogMatching,
+        "If two logs contain an entry with the same index and term, the logs are identical up to \
+         that entry.";
+    LeaderCompleteness, "leader-completeness", LeaderCompleteness,
+        "A leader's log contains every entry that was committed in an earlier term.";
+    CommittedImmutable, "committed-immutable", CommittedImmutable,
+        "Once an entry is committed at an index, no node removes it or commits a different entry \
+         at that index.";
+    CommittedDurable, "committed-durable", CommittedDurable,
+        "A committed entry is on the disks of a majority of the voters, so that it survives any \
+         crash.";
+    PersistBeforeSend, "persist-before-send", PersistBeforeSend,
+        "A node sends a message only after it has persisted the term, the vote and the entries \
+         that the message reports.";
+    ApplyOnceInOrder, "apply-once-in-order", ApplyOnceInOrder,
+        "Every state machine applies the committed entries exactly once and in log order, and \
+         reaches the same state at each index.";
+    SnapshotAgrees, "snapshot-agrees", SnapshotAgrees,
+        "A snapshot contains exactly the state that results from applying the committed log up to \
+         its index.";
+    ConfigurationSafety, "configuration-safety", ConfigurationSafety,
+        "The majorities of consecutive configurations overlap, and a leader starts a membership \
+         change only after the previous one is committed.";
+    OnlyVotersCount, "only-voters-count", OnlyVotersCount,
+        "A node wins an election or commits an entry only with replies from a majority of the \
+         voters in its configuration.";
+    LeaseBound, "lease-bound", LeaseBound,
+        "A leader serves lease reads only while a majority has promised not to vote for another \
+         candidate, and no voter breaks that promise.";
+    ReadFreshness, "read-freshness", ReadFreshness,
+        "A linearizable read sees every write that was acknowledged to any client before the read \
+         began.";
+    Bounded, "bounded", Bounded,
+        "Every queue and in-flight window of a node stays within its configured limit.";
+    LaneOrder, "lane-order", LaneOrder,
+        "A node emits its disk writes and its state machine work in log order, without gaps or \
+         overlaps.";
+    Pure, "pure", Pure,
+        "Two instances of a node that receive the same inputs produce the same outputs.";
+    Converges, "converges", Converges,
+        "After all faults are healed, every member stores and applies the same log.";
+    Live, "live", Live,
+        "After all faults are healed, a leader is elected and requests complete in bounded time.";
+    NothingLost, "nothing-lost", NothingLost,
+        "An acknowledged write is applied once, at the index reported to its client, and a \
+         rejected write is never applied.";
+    Linearizable, "linearizable", Linearizable,
+        "Each client operation appears to take effect at a single moment between its request and \
+         its response.";
+    Healthy, "healthy", Healthy,
+        "After all faults are healed, and again after each operator request, every member reaches \
+         the leader's configuration, settings and state in bounded time and completes its \
+         requests.";
+    SameAfterRestart, "same-after-restart", SameAfterRestart,
+        "Restarting an idle member from its disk does not change its term, vote, log, \
+         configuration or settings.";
+    Sessions, "sessions", Sessions,
+        "A session ends at the same log entry on every node, and expires in bounded time after \
+         its client is gone.";
+    EphemeralKeys, "ephemeral-keys", EphemeralKeys,
+        "A key that is owned by a session exists until it is deleted or the session ends, and no \
+         longer.";
+    Watches, "watches", Watches,
+        "A watch fires exactly once, either because the watched value changed or because the \
+         watch ended.";
+    RoleOrder, "role-order", LaneOrder,
+        "A node reports its role changes in the order in which they happened.";
+    StorageRequestsValid, "storage-requests-valid", LaneOrder,
+        "A node reads, publishes, installs or compacts only entries and snapshots that its \
+         storage holds.";
+    RequestCompletion, "request-completion", LaneOrder,
+        "Every accepted request has its own ticket and completes exactly once, at the latest when \
+         the node halts or its state machine fails.";
+    PollTerminates, "poll-terminates", LaneOrder,
+        "A node emits a finite number of outputs for each input.";
+    DriverObeyed, "driver-obeyed", LaneOrder,
+        "A node halts when it is shut down or a write fails, sends nothing while it is disabled, \
+         and accepts no write while its store is full.";
+    DriverContract, "driver-contract", LaneOrder,
+        "A node keeps the parts of the driver contract that a custom host checks by itself.";
+    StateMachineRuns, "state-machine-runs", LaneOrder,
+        "The state machine layer processes every entry and snapshot that the node gives it.";
+    LabelsMonotone, "labels-monotone", LaneOrder,
+        "The labels of the applied entries never decrease.";
+    VersionCompatibility, "version-compatibility", LaneOrder,
+        "A node applies only entries that its protocol level supports, and encodes a message in a \
+         version that can represent it.";
+    ReadAfterApply, "read-after-apply", LaneOrder,
+        "A node releases a read only when its state machine contains all entries up to the read \
+         index.";
+    ReadQuorumConfirmed, "read-quorum-confirmed", ReadFreshness,
+        "A leader releases a linearizable read only after a quorum has replied to a message that \
+         was sent after the read arrived.";
+    ReadStalenessBound, "read-staleness-bound", LaneOrder,
+        "If a local read reports a staleness of `d`, the state machine contains every entry that \
+         the node knew to be committed `d` ago.";
+    MembershipRoleSafety, "membership-role-safety", LaneOrder,
+        "A new member votes only after it has caught up, and a witness never takes the place of a \
+         copy of the data that the group still needs.";
+    UnsafeChangeRejected, "unsafe-change-rejected", LaneOrder,
+        "A leader rejects a membership change if its precondition is false or if the remaining \
+         voters could not form a quorum.";
+    SkipSafety, "skip-safety", LaneOrder,
+        "A command is either skipped by every state machine or applied by every state machine.";
+    SnapshotTransferIntact, "snapshot-transfer-intact", LaneOrder,
+        "A snapshot that a node receives is identical to a snapshot that another node took.";
+    RecoveryPossible, "recovery-possible", LaneOrder,
+        "An operator can restart an interrupted recovery, and can start a new group with the same \
+         state from a copy of any member's disk.";
+    ErrorReasonsTrue, "error-reasons-true", LaneOrder,
+        "The reason that a node gives for rejecting a request is true.";
+    StatusAccuracy, "status-accuracy", LaneOrder,
+        "The status that a node reports about itself and its peers agrees with what the node \
+         knows.";
+    NoRedundantRetransmit, "no-redundant-retransmit", LaneOrder,
+        "A node does not repeat a message or a disk read that is merely slow.";
+    FlowControl, "flow-control", LaneOrder,
+        "A node moves entries in batches that are small enough for the receiver to hold and large \
+         enough to be efficient.";
+    SnapshotSupply, "snapshot-supply", LaneOrder,
+        "A member that needs a snapshot receives one promptly, voters first, and no transfer is \
+         wasted or retried forever.";
+    SoleVoterElects, "sole-voter-elects", LaneOrder,
+        "The only voter of a group starts an election as soon as its vote promise allows, without \
+         waiting for an election timeout.";
+    RequestDeadline, "request-deadline", Healthy,
+        "An accepted request completes in bounded time, even while faults last.";
+    ProgressUnderFaults, "progress-under-faults", Healthy,
+        "While a majority of the voters is working and connected, client writes commit in bounded \
+         time, whatever happens to the other members.";
+    PromiseExpiry, "promise-expiry", Healthy,
+        "After all faults are healed, the vote promise on a node's disk is no longer than the \
+         current settings require.";
+    RequestedSnapshotTaken, "requested-snapshot-taken", Healthy,
+        "A node that accepts a request for a snapshot takes that snapshot.";
+    LogSizeBound, "log-size-bound", Healthy,
+        "A node takes a snapshot when its log exceeds the configured number of entries or bytes.";
+}
+
+impl Rule {
+    /// Returns the rule with this id, if there is one.
+    #[must_use]
+    pub fn from_id(id: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|rule| rule.id() == id)
+    }
+
+    /// Returns the rule that has the same id as `oracle`.
+    #[must_use]
+    pub const fn of(oracle: OracleId) -> Self {
+        Self::ALL[oracle as usize]
+    }
+
+    /// Whether this rule has the id of its oracle.
+    pub(crate) fn is_oracle(self) -> bool {
+        Self::of(self.oracle()) == self
+    }
+}
+
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.id())
+    }
+}
+
+/// A set of rules.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RuleSet(u128);
+
+const _: () = assert!(Rule::ALL.len() <= u128::BITS as usize);
+
+impl RuleSet {
+    pub(crate) fn with(self, rules: &[Rule]) -> Self {
+        Self(rules.iter().fold(self.0, |bits, rule| bits | 1 << *rule as u32))
+    }
+
+    pub(crate) const fn contains(self, rule: Rule) -> bool {
+        self.0 >> rule as u32 & 1 == 1
+    }
+
+    pub(crate) fn iter(self) -> impl Iterator<Item = Rule> {
+        Rule::ALL.iter().copied().filter(move |rule| self.contains(*rule))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_oracle_id_is_also_a_rule() {
+        for oracle in OracleId::ALL {
+            assert_eq!(
+                (Rule::of(*oracle).id(), Rule::of(*oracle).oracle()),
+                (oracle.name(), *oracle)
+            );
+        }
+    }
+
+    #[test]
+    fn ids_are_unique() {
+        for rule in Rule::ALL {
+            assert_eq!(Rule::from_id(rule.id()), Some(*rule));
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! What clients saw, judged at the end of a run: one order for each epoch.
+//!
+//! Where an operator went on without a majority, what was seen before and what was seen since are
+//! two histories, and each must be explained by itself. Herlihy and Wing 1990.
+
+use crate::{
+    lin::{self, history::Operation},
+    oracle::{OracleId, Violation},
+    units::Ns,
+};
+
+/// The result of checking one history.
+#[derive(Debug)]
+pub(crate) enum Linearizability {
+    /// The order of the log explains the history.
+    ByLogOrder,
+    /// A search found another order that explains the history.
+    BySearch,
+    Violated(Violation),
+    /// The search ran out of its budget.
+    Undecided(String),
+    /// The history is malformed, which is a bug in the simulator.
+    Malformed(String),
+}
+
+/// Checks the `history` of a run that ended with `event` at time `at`.
+pub(crate) fn check(history: &[Operation], event: u64, at: Ns) -> Linearizability {
+    match lin::check(history, &lin::Budget::default()).map(|report| report.verdict) {
+        Ok(lin::Verdict::Ok { how: lin::How::Witness }) => Linearizability::ByLogOrder,
+        Ok(lin::Verdict::Ok { .. }) => Linearizability::BySearch,
+        Ok(lin::Verdict::Illegal(illegal)) => {
+            let (oracle, reason) = (OracleId::Linearizable, illegal.to_string());
+            Linearizability::Violated(Violation { oracle, event, at, node: None, reason })
+        }
+        Ok(lin::Verdict::Unknown { key, exhausted }) => Linearizability::Undecided(format!(
+            "the search for an order on key {key} ran out of {exhausted}"
+        )),
+        Err(error) => Linearizability::Malformed(format!("history: {error}")),
+    }
+}

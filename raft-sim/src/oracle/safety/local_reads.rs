@@ -1,0 +1,76 @@
+//! `read-after-apply` and `read-staleness-bound`: a read sees the data that the node claims to have.
+
+use raft_core::LogIndex;
+
+use crate::{
+    oracle::{Check, Cluster, Defect},
+    schedule::strike::Demand,
+    units::{Ns, time},
+};
+
+/// For each node, the commit indexes that it has learned since it started, and when.
+#[derive(Debug)]
+pub(crate) struct StalenessBound(Vec<Vec<(Ns, LogIndex)>>);
+
+impl StalenessBound {
+    pub(crate) fn new(nodes: usize) -> Self {
+        Self(vec![Vec::new(); nodes])
+    }
+
+    pub(crate) fn on_start(&mut self, n: usize) {
+        self.0[n].clear();
+    }
+
+    pub(crate) fn on_commit(&mut self, c: &impl Cluster, n: usize) {
+        self.0[n].push((c.now(), c.node(n).view.commit));
+    }
+
+    /// Node `n` says that a local answer is at most so old: all that it knew to be committed then
+    /// is in its machine.
+    pub(crate) fn on_read(&self, c: &impl Cluster, n: usize, staleness: Option<Ns>) -> Check {
+        let Some(staleness) = staleness.filter(|_| c.demands(Demand::DataAge)) else {
+            return Ok(());
+        };
+        // Its clock may be slow, by twice as much as any is.
+        let drift = u64::from(c.schedule().plan.timed.drift_ppb).div_ceil(500);
+        let slack = staleness.div_ceil(1_000_000) * drift + 64;
+        let then = c.now().saturating_sub(staleness.saturating_add(slack));
+        let (id, applied) = (c.node(n).id, c.node(n).machine.applied());
+        match self.0[n].iter().rev().find(|(at, _)| *at <= then) {
+            Some((_, commit)) if *commit > applied => Defect::StaleLocalRead.at(
+                id,
+                format!(
+                    "{id} reported a staleness of at most {}, but it has applied only index \
+                     {applied} and knew at that time that {commit} was committed",
+                    time(staleness)
+                ),
+            ),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Node `n` released a read at `index`. A read that is `too_stale` for its client is not served.
+pub(crate) fn on_released(c: &impl Cluster, n: usize, index: LogIndex, too_stale: bool) -> Check {
+    if !c.strictness().on {
+        return Ok(());
+    }
+    let node = c.node(n);
+    let (id, applied) = (node.id, node.machine.applied());
+    if node.faults.machine_lacks_data {
+        return Defect::ReadWithoutData.at(
+            id,
+            format!(
+                "{id} released a read at index {index}, but its state machine was restored from a \
+                 witness snapshot"
+            ),
+        );
+    }
+    if too_stale || applied >= index {
+        return Ok(());
+    }
+    Defect::ReadBeforeApply.at(
+        id,
+        format!("{id} released a read at index {index}, but has applied only index {applied}"),
+    )
+}

@@ -1,0 +1,224 @@
+//! `membership-role-safety`: witnesses and new members never endanger committed data.
+//!
+//! A witness votes and acknowledges entries, but stores no data. If a witness gets ahead of every
+//! disk with data, it can block all candidates that could serve the group. A new member that votes
+//! before it has caught up may act on a configuration that is long obsolete.
+
+use raft_core::{Configuration, LogIndex, Role, SnapshotMeta};
+
+use crate::{
+    oracle::{Check, Cluster, Defect, NodeState},
+    process::{MessageKind, MessageLabel, NodeView},
+    schedule::strike::Demand,
+};
+
+/// What the world knows of one member's part.
+#[derive(Clone, Copy, Debug, Default)]
+struct Member {
+    /// The least that a leader had committed when it spoke to this disk.
+    commit_at_first_contact: Option<LogIndex>,
+    /// The lowest index at which anybody wrote that it is a witness.
+    witness_from: Option<LogIndex>,
+    /// The furthest that its log on disk ever reached.
+    longest_log: LogIndex,
+}
+
+#[derive(Debug)]
+pub(crate) struct MembershipRoles(Vec<Member>);
+
+fn lower(slot: &mut Option<LogIndex>, index: LogIndex) {
+    *slot = Some(slot.map_or(index, |before| before.min(index)));
+}
+
+impl MembershipRoles {
+    pub(crate) fn new(nodes: usize) -> Self {
+        Self(vec![Member::default(); nodes])
+    }
+
+    /// The member goes on with another disk.
+    pub(crate) fn on_disk_lost(&mut self, n: usize) {
+        self.0[n].commit_at_first_contact = None;
+    }
+
+    pub(crate) fn on_durable(&mut self, c: &impl Cluster, n: usize) {
+        self.0[n].longest_log = c.node(n).disk.last().max(self.0[n].longest_log);
+    }
+
+    /// Node `n` writes `configuration` at `index`.
+    pub(crate) fn on_configuration(
+        &mut self,
+        c: &impl Cluster,
+        n: usize,
+        index: LogIndex,
+        configuration: &Configuration,
+    ) {
+        let writer = c.node(n);
+        for (node, member) in c.nodes().zip(&mut self.0) {
+            if configuration.is_witness(node.id) {
+                // Nobody counts on the data of who comes from outside.
+                let outside = writer.is_leader() && !writer.view.members.contains(&node.id);
+                lower(&mut member.witness_from, if outside { LogIndex::ZERO } else { index });
+            }
+        }
+    }
+
+    /// A node replaces its data by a witness snapshot only after its change to a witness is
+    /// committed. `committed` is the highest commit index of any node.
+    pub(crate) fn on_published(
+        &self,
+        c: &impl Cluster,
+        n: usize,
+        meta: &SnapshotMeta,
+        committed: LogIndex,
+    ) -> Check {
+        let node = c.node(n);
+        let decided = self.0[n].witness_from.is_some_and(|from| from <= committed);
+        let checked = c.demands(Demand::Seats) && !c.majority_lost();
+        if !meta.lacks_data() || !checked || !node.stores_data() || decided {
+            return Ok(());
+        }
+        let (id, index) = (node.id, meta.index());
+        Defect::DataDroppedEarly.at(
+            id,
+            format!(
+                "{id} replaces its data by a witness snapshot at index {index}, but no \
+                 configuration up to the commit index {committed} makes it a witness"
+            ),
+        )
+    }
+
+    /// Leader `n` sends a witness only entries that enough voters hold with their data.
+    pub(crate) fn on_sent(
+        &mut self,
+        c: &impl Cluster,
+        n: usize,
+        to: usize,
+        label: &MessageLabel,
+    ) -> Check {
+        if !c.demands(Demand::Seats) {
+            return Ok(());
+        }
+        let (id, view, peer) = (c.node(n).id, c.node(n).view, c.node(to).id);
+        lower(&mut self.0[to].commit_at_first_contact, view.commit);
+        let settled = view.outgoing.is_empty() && view.configuration <= view.commit;
+        if label.kind != MessageKind::APPEND || !settled || !view.is_witness(peer) {
+            return Ok(());
+        }
+        let (last, stored) = (label.last, self.stored_with_data(c, view));
+        if last <= stored {
+            return Ok(());
+        }
+        Defect::WitnessAhead.at(
+            id,
+            format!(
+                "{id} sent entries up to {last} to witness {peer}, but enough voters hold the data \
+                 only up to {stored}"
+            ),
+        )
+    }
+
+    /// The highest index that one voter has ever stored with its data, or two voters if the plan
+    /// requires a second copy.
+    fn stored_with_data(&self, c: &impl Cluster, view: &NodeView) -> LogIndex {
+        let with_data = view.voters.iter().filter(|voter| view.members.contains(voter));
+        let (mut most, mut second) = (None, None);
+        for n in with_data.filter_map(|voter| c.position(*voter)) {
+            let copy = Some(self.0[n].longest_log);
+            second = second.max(most.min(copy));
+            most = most.max(copy);
+        }
+        let wanted = if c.schedule().plan.conditions.after_copy { second.or(most) } else { most };
+        wanted.unwrap_or_default().max(view.commit)
+    }
+
+    /// The log of node `n` has changed. If it has a voice and is no founder, it holds all that
+    /// was committed when a leader first spoke to it: what is older may be of a time when it was alone.
+    pub(crate) fn check_vote(&self, c: &impl Cluster, n: usize) -> Check {
+        let node = c.node(n);
+        let (id, last) = (node.id, node.view.last.index);
+        let Some(commit) = self.0[n].commit_at_first_contact.filter(|commit| last < *commit) else {
+            return Ok(());
+        };
+        let initial = id.0 <= u64::from(c.schedule().plan.voters) && node.incarnation == 1;
+        if initial || c.majority_lost() || node.view.voters.is_empty() || !c.can_vote(n) {
+            return Ok(());
+        }
+        Defect::VotesBeforeCatchUp.at(
+            id,
+            format!(
+                "{id} can vote although its log ends at {last}, and {commit} was already committed \
+                 when a leader first contacted it"
+            ),
+        )
+    }
+}
+
+/// Node `n` has committed more: where witnesses wait for data, two disks with data have it.
+pub(crate) fn check_copies(c: &impl Cluster, n: usize) -> Check {
+    let node = c.node(n);
+    let (id, view) = (node.id, node.view);
+    if !c.schedule().plan.conditions.after_copy || !node.is_leader() {
+        return Ok(());
+    }
+    let with_data = || view.voters.iter().filter(|voter| view.members.contains(voter));
+    if !(2..view.voters.len()).contains(&with_data().count())
+        || !view.outgoing.is_empty()
+        // What is in force and not decided yet had no part in this commit.
+        || view.configuration > view.commit
+    {
+        return Ok(());
+    }
+    let holds = |voter: &NodeState<'_>| voter.durable_ids.len() as u64 >= view.commit.0;
+    // A leader that is to be a witness has the data for as long as it leads.
+    let own = usize::from(!with_data().any(|voter| *voter == id));
+    let copies = own + with_data().filter_map(|voter| c.find(*voter)).filter(holds).count();
+    if copies >= 2 {
+        return Ok(());
+    }
+    Defect::TooFewCopies.at(
+        id,
+        format!(
+            "{id} committed index {} while {copies} disks hold its data, but the group requires 2",
+            view.commit
+        ),
+    )
+}
+
+/// Node `n` has committed more. If it learns by that that it is a witness, it does not leave the
+/// lead before a voter with data holds all that it has appended.
+pub(crate) fn check_step_down(c: &impl Cluster, n: usize) -> Check {
+    let NodeState { id, before, view, .. } = c.node(n);
+    let stepped_down =
+        before.role == Role::Leader && view.role != Role::Leader && before.term == view.term;
+    if !stepped_down || !view.is_witness(id) || !c.demands(Demand::Seats) {
+        return Ok(());
+    }
+    if c.nodes().any(|node| view.members.contains(&node.id) && node.view.last >= view.last) {
+        return Ok(());
+    }
+    Defect::WitnessStepsDownEarly.at(
+        id,
+        format!(
+            "{id} became a witness and stepped down, but no member with data has its last entry {}",
+            view.last
+        ),
+    )
+}
+
+/// The log of node `n` has changed. If it leads as a witness it has taken nothing that it could be cut
+/// off with.
+pub(crate) fn check_witness_log(c: &impl Cluster, n: usize) -> Check {
+    let NodeState { id, before, view, .. } = c.node(n);
+    let leads = |view: &NodeView| view.role == Role::Leader && view.is_witness(id);
+    let grown = before.term == view.term && view.last.index > before.last.index;
+    if !grown || !leads(before) || !leads(view) || !c.demands(Demand::Reasons) {
+        return Ok(());
+    }
+    Defect::WitnessLeaderAppends.at(
+        id,
+        format!(
+            "{id} leads term {} as a witness, but extended its log from index {} to {}",
+            view.term, before.last.index, view.last.index
+        ),
+    )
+}

@@ -1,0 +1,31 @@
+//! `same-after-restart`: restarting an idle member from its disk does not change its state.
+
+use raft_core::NodeId;
+
+use crate::oracle::{Check, Defect, OracleId, broken};
+
+/// The named values of a node that follow from its disk alone.
+type DurableState = [(&'static str, String)];
+
+/// Compares a running node with a copy that was started from its disk, or that failed to start.
+/// `omitted` names the values that the driver does not pass to a starting node.
+pub(crate) fn compare(
+    node: NodeId,
+    running: &DurableState,
+    restarted: Result<&DurableState, &str>,
+    omitted: &[&str],
+) -> Check {
+    let restarted = match restarted {
+        Ok(restarted) => restarted,
+        Err(why) => return Defect::RestartFails.at(node, format!("{why}: {node} must start")),
+    };
+    let mut pairs = running.iter().zip(restarted);
+    let Some(((name, before), (_, after))) =
+        pairs.find(|(before, after)| before != after && !omitted.contains(&before.0))
+    else {
+        return Ok(());
+    };
+    let reason =
+        format!("{node}: a restart would change its {name}: {before} before, {after} after");
+    broken(OracleId::SameAfterRestart, node, reason)
+}

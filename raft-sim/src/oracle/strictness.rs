@@ -1,0 +1,69 @@
+//! The optional checks that a schedule enables, and the time allowances that follow from it.
+
+use crate::{
+    schedule::{
+        Fault, Operation, Schedule,
+        strike::{Demand, Oddity},
+    },
+    units::Ns,
+};
+
+/// How strictly a run is checked.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Strictness {
+    /// Whether the schedule contains [`Fault::Strict`].
+    pub(crate) on: bool,
+    /// A bit for each demand.
+    demands: u32,
+    /// Every write takes so long at least.
+    pub(crate) write_ns: Ns,
+    /// The longest election timeout that anybody could have been given.
+    pub(crate) longest_election: Ns,
+}
+
+impl Strictness {
+    /// What `schedule` asks for.
+    pub(crate) fn of(schedule: &Schedule) -> Self {
+        let percent = longest_timeout_percent(schedule, Ns::MAX);
+        let longest_election = schedule.plan.knobs.election_ns.saturating_mul(percent) / 100;
+        let mut strict = Self { longest_election, ..Self::default() };
+        for timed in &schedule.faults {
+            match &timed.fault {
+                Fault::SlowDisks { write_ns } => strict.write_ns = strict.write_ns.max(*write_ns),
+                Fault::Strict { also } => {
+                    strict.on = true;
+                    strict.demands = also.iter().fold(0, |bits, it| bits | 1 << *it as u32);
+                }
+                _ => {}
+            }
+        }
+        strict
+    }
+
+    /// Whether the run is held to this as well.
+    pub(crate) const fn demands(&self, demand: Demand) -> bool {
+        self.demands >> demand as u32 & 1 == 1
+    }
+
+    /// The longest election timeout plus one slow write: the unit in which deadlines are measured.
+    pub(crate) const fn round(&self) -> Ns {
+        self.longest_election.saturating_add(self.write_ns)
+    }
+}
+
+/// The longest election timeouts that anybody could have been given until `then`, in percent of the
+/// plan's.
+pub(super) fn longest_timeout_percent(schedule: &Schedule, then: Ns) -> u64 {
+    let requested = |what: &Operation| match what {
+        Operation::Settings { election_percent, .. } => u64::from(*election_percent),
+        _ => 100,
+    };
+    let given = schedule.faults.iter().filter(|timed| timed.at_ns <= then);
+    let percent = given.map(|timed| match &timed.fault {
+        Fault::Operate { what: Operation::Conditional { what, .. }, .. } => requested(what),
+        Fault::Operate { what, .. } | Fault::Upkeep { what, .. } => requested(what),
+        Fault::Unlike { how: Oddity::Timeouts { percent }, .. } => u64::from(*percent),
+        _ => 100,
+    });
+    percent.max().unwrap_or(100).max(100)
+}

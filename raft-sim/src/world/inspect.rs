@@ -1,0 +1,198 @@
+//! Gives the oracles read-only access to the world, and reports facts to them.
+
+use raft_core::{LogIndex, NodeId, PeerStatus};
+
+use super::{Event, World, node::host::Asked, phases::Stage, queue::Class};
+use crate::{
+    oracle::{
+        Cluster, Fact, NodeFaults, NodeState, OracleId, PendingRequest, Progress, Rule, Strictness,
+    },
+    process::Standing,
+    schedule::{Schedule, driver::ROOMY},
+    units::Ns,
+    workload::reads::Level,
+};
+
+/// Election timeouts between two looks.
+const SURVEY_EVERY: u64 = 4;
+
+impl World<'_> {
+    /// Reports a fact about node `n` to the monitors.
+    pub(super) fn report(&mut self, n: usize, fact: Fact<'_>) {
+        let violations = self.monitors.borrow_mut().observe(self, n, fact);
+        violations.0.iter().for_each(|broken| self.watch.report(broken));
+    }
+
+    /// Tells the monitors that a fault has started or ended.
+    pub(super) fn note_faults(&self) {
+        self.monitors.borrow_mut().progress.on_faults_changed(self);
+    }
+
+    /// Schedules the next periodic check of the whole cluster, while faults last.
+    pub(super) fn schedule_survey(&mut self) {
+        if Progress::applies(self) && self.stage == Stage::Chaos {
+            let at = self.watch.now.saturating_add(self.election().saturating_mul(SURVEY_EVERY));
+            self.push(at, Class::World, 8 << 32, 0, Event::AtWork);
+        }
+    }
+
+    pub(super) fn on_survey(&mut self) {
+        if self.stage != Stage::Chaos {
+            return;
+        }
+        self.note_faults();
+        let violations = self.monitors.borrow_mut().survey(self);
+        violations.0.iter().for_each(|broken| self.watch.report(broken));
+        let progress = self.monitors.borrow_mut().progress.survey(self);
+        if let Some(check) = progress {
+            self.watch.record(OracleId::Healthy, check);
+        }
+        self.schedule_survey();
+    }
+}
+
+fn pending((ticket, request): (&u64, &Asked)) -> PendingRequest {
+    let local_read_at = (request.how.level == Level::Local).then_some(request.least);
+    PendingRequest { ticket: *ticket, since: request.at, local_read_at }
+}
+
+impl Cluster for World<'_> {
+    fn schedule(&self) -> &Schedule {
+        self.schedule
+    }
+
+    fn strictness(&self) -> &Strictness {
+        &self.strict
+    }
+
+    fn now(&self) -> Ns {
+        self.watch.now
+    }
+
+    fn size(&self) -> usize {
+        self.hosts.len()
+    }
+
+    // Each caller reads only a few fields, and inlining removes the work for the others.
+    #[inline(always)]
+    fn node(&self, n: usize) -> NodeState<'_> {
+        let host = &self.hosts[n];
+        NodeState {
+            id: host.id,
+            up: host.process.is_some(),
+            boot: host.boot,
+            incarnation: host.life,
+            view: &host.view,
+            before: &host.before,
+            disk: &host.disk.image,
+            durable_ids: &host.disk.ids,
+            machine: &host.machine,
+            plan: host.overrides.plan(&self.schedule.plan),
+            tuning: &host.overrides.tuning,
+            log_bytes: host.overrides.log_bytes,
+            omits_marks: host.overrides.no_marks,
+            faults: NodeFaults {
+                paused_until: host.paused_until,
+                total_hang: host.condition.longest_hang,
+                io_impaired: host.write_fails || host.condition.hangs(self.watch.now),
+                store_full: host.capacity < ROOMY,
+                machine_failed: host.machine_failed,
+                machine_broken: host.condition.broken,
+                machine_lacks_data: host.condition.hollow_machine,
+                disabled: host.disabled,
+                reenabled: host.condition.back_in_service,
+                passive: host.condition.passive,
+                barred: host.condition.barred,
+                wiped: host.condition.emptied,
+                unannounced: host.condition.unannounced,
+                excluded: host.outside,
+                unrepaired: host.condition.useless,
+            },
+        }
+    }
+
+    fn local_time(&self, n: usize) -> Ns {
+        self.hosts[n].clock.local(self.watch.now)
+    }
+
+    fn status(&self, n: usize) -> Option<Standing> {
+        self.hosts[n].process.as_ref()?.standing()
+    }
+
+    fn peers(&self, n: usize) -> Vec<PeerStatus> {
+        self.hosts[n].peers()
+    }
+
+    fn can_vote(&self, n: usize) -> bool {
+        !self.hosts[n].is_mute()
+    }
+
+    fn reports_lagging(&self, n: usize, peer: NodeId) -> bool {
+        self.hosts[n].process.as_ref().is_some_and(|process| process.calls_lagging(peer))
+    }
+
+    fn next_timer(&self, n: usize) -> Option<Ns> {
+        self.hosts[n].process.as_ref()?.deadline()
+    }
+
+    fn pending_proposals(&self, n: usize) -> impl Iterator<Item = PendingRequest> {
+        self.hosts[n].tickets.iter().map(pending)
+    }
+
+    fn pending_reads(&self, n: usize) -> impl Iterator<Item = PendingRequest> {
+        self.hosts[n].reads.iter().map(pending)
+    }
+
+    fn pending_operations(&self, n: usize) -> usize {
+        self.hosts[n].operations.len()
+    }
+
+    fn leader(&self) -> Option<usize> {
+        self.asked(0)
+    }
+
+    fn terms(&self) -> u64 {
+        self.watch.oracles.terms()
+    }
+
+    fn connected(&self, a: usize, b: usize) -> bool {
+        let (links, now) = (&self.net.links, self.watch.now);
+        links.carries(a, b, now) && links.carries(b, a, now)
+    }
+
+    fn write_pending(&self) -> bool {
+        self.clients.iter().filter_map(|client| client.open.as_ref()).any(|it| !it.call.is_read())
+    }
+
+    fn command_bytes_max(&self) -> u64 {
+        self.start_of(0).command_bytes_max
+    }
+
+    fn has_layer(&self) -> bool {
+        self.layer.is_some()
+    }
+
+    fn all_upgraded(&self) -> bool {
+        self.all_newest()
+    }
+
+    fn majority_lost(&self) -> bool {
+        self.recovering.has_begun()
+    }
+
+    fn under_repair(&self) -> bool {
+        self.replacing.is_open() || self.poison_is_open()
+    }
+
+    fn skip_requested(&self) -> bool {
+        self.poison.skip_asked
+    }
+
+    fn poisoned(&self) -> &[LogIndex] {
+        self.poison.at()
+    }
+
+    fn ignores(&self, rule: Rule) -> bool {
+        self.watch.oracles.ignores(rule)
+    }
+}

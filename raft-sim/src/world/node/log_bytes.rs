@@ -1,0 +1,54 @@
+//! Coverage points that show that a limit in bytes, rather than in entries, shortened the log.
+
+use raft_core::{LogIndex, Role};
+
+use crate::{
+    oracle::{Observation, coverage::Mark},
+    process::Snapshot,
+    schedule::driver::ROOMY,
+    world::World,
+};
+
+impl World<'_> {
+    fn bytes_decided(&mut self, mark: Mark) {
+        self.watch.see(Observation::Met { mark });
+    }
+
+    /// Node `n` wants a snapshot of `index`.
+    pub(crate) fn note_wanted(&mut self, n: usize, index: LogIndex) {
+        let host = &self.hosts[n];
+        let plan = host.overrides.plan(&self.schedule.plan);
+        let Some(limits) = host.overrides.log_bytes else { return };
+        let (every, grows) = (u64::from(plan.snapshots.every_entries), limits.growth > 0);
+        let newest = host.disk.image.snapshot.as_ref().map_or(0, |held| held.index().0);
+        let early = index.0 < newest.saturating_add(every)
+            && !self.monitors.borrow().snapshot_policy.is_requested(n);
+        self.bytes_decided(Mark::LogLimitedByBytes);
+        if grows && early {
+            self.bytes_decided(Mark::SnapshotForBytes);
+        }
+    }
+
+    /// Node `n` lets go of its log up to `index`.
+    pub(crate) fn note_let_go(&mut self, n: usize, index: LogIndex) {
+        let host = &self.hosts[n];
+        let plan = host.overrides.plan(&self.schedule.plan);
+        // In a full store nothing is kept, whatever the limits.
+        if host.overrides.log_bytes.is_none() || host.capacity < ROOMY {
+            return;
+        }
+        let keep = u64::from(plan.snapshots.keep_entries);
+        let newest = host.disk.image.snapshot.as_ref().map_or(LogIndex::ZERO, Snapshot::index);
+        let view = &host.view;
+        let lacks = view.peers.iter().any(|peer| peer.matched < index);
+        let own = Some(host.overrides.tuning.retained_entries).filter(|entries| *entries > 0);
+        let few = view.last.index.since(index) < own.unwrap_or_else(|| plan.retained_entries());
+        let left_behind = view.role == Role::Leader && lacks && few;
+        if index.0.saturating_add(keep) > newest.0 {
+            self.bytes_decided(Mark::LogCutForBytes);
+        }
+        if left_behind {
+            self.bytes_decided(Mark::LeftBehindForBytes);
+        }
+    }
+}

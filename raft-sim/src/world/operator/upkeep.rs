@@ -1,0 +1,169 @@
+//! Routine operations after healing, in strict runs.
+//!
+//! The operator waits until the group is healthy, makes one request, and waits again. When no
+//! request is left, the operator compares each member with a copy restarted from its disk.
+
+use std::collections::VecDeque;
+
+use crate::{
+    oracle::{Defect, OracleId, compare_restart},
+    schedule::{Fault, Operation, Schedule},
+    world::{Event, World, phases::Stage, queue::Class},
+};
+
+/// Times an operator asks for what is refused.
+const TRIES: u32 = 4;
+
+/// The requests that the operator has yet to make.
+#[derive(Debug)]
+pub(crate) struct Upkeep {
+    /// What is left to do, and who is asked.
+    requests: VecDeque<(u64, Operation)>,
+    /// How often the first request has been rejected.
+    tries: u32,
+}
+
+impl Upkeep {
+    pub(crate) fn of(schedule: &Schedule) -> Self {
+        let requests = schedule.faults.iter().filter_map(|timed| match &timed.fault {
+            Fault::Upkeep { node, what } => Some((*node, what.clone())),
+            _ => None,
+        });
+        Self { requests: requests.collect(), tries: 0 }
+    }
+
+    /// Whether somebody is still to join, or to get a part.
+    pub(crate) fn brings_in_members(&self) -> bool {
+        self.requests.iter().any(|(_, what)| !what.newcomers().is_empty())
+    }
+}
+
+impl World<'_> {
+    /// Everybody agrees: from here on everything is asked for.
+    pub(crate) fn begin_upkeep(&mut self) {
+        self.stage = Stage::Upkeep;
+        self.monitors.borrow_mut().healthy.restart_deadline(self);
+        self.schedule_inspection();
+    }
+
+    fn schedule_inspection(&mut self) {
+        let at = self.watch.now.saturating_add(self.schedule.plan.knobs.election_ns / 4 + 1);
+        self.push(at, Class::World, 7 << 32, 0, Event::Look);
+    }
+
+    /// The operator looks at the group. Whether that counts as an event.
+    pub(crate) fn on_look(&mut self) -> bool {
+        if self.stage != Stage::Upkeep {
+            return false;
+        }
+        self.watch.begin(self.event_code, "look", 0);
+        let health = self.monitors.borrow().health(self);
+        if let Err(problem) = health {
+            if problem.is(Defect::LeaveJointIgnored) {
+                self.operate(0, &Operation::LeaveJoint);
+            }
+            if self.monitors.borrow().healthy.is_final(self, &problem) {
+                self.watch.report(&problem);
+            } else {
+                self.schedule_inspection();
+            }
+            return true;
+        }
+        self.watch.record(OracleId::Healthy, Ok(()));
+        let ineffective = self.monitors.borrow_mut().healthy.ineffective_request(self);
+        if let Some((what, check)) = ineffective {
+            if let Err(problem) = check {
+                self.watch.report(&problem);
+                return true;
+            }
+            self.upkeep.requests.push_front((0, what));
+        }
+        if self.make_next_request() {
+            self.schedule_inspection();
+        } else {
+            self.compare_restarts();
+            self.read_all();
+        }
+        true
+    }
+
+    /// Asks for the next thing. Whether there was one.
+    fn make_next_request(&mut self) -> bool {
+        // Who was given up with a majority is not taken back by a few words.
+        let members = |what: &Operation| {
+            !matches!(what, Operation::TakeSnapshot | Operation::Settings { .. })
+        };
+        if self.recovering.has_begun() {
+            self.upkeep.requests.retain(|(_, what)| !members(what));
+        }
+        // Nor does anybody give work to a member that cannot do any.
+        let hosts = &self.hosts;
+        let faulty = |id: &u64| hosts.iter().any(|host| host.condition.useless && host.id.0 == *id);
+        self.upkeep.requests.retain(|(_, what)| !what.newcomers().iter().any(faulty));
+        // Nor takes one away whose vote is needed since another one's is lost.
+        while let Some((_, what)) = self.upkeep.requests.front()
+            && !self.leaves_a_quorum(what)
+        {
+            self.upkeep.requests.pop_front();
+        }
+        let Some((node, what)) = self.upkeep.requests.front().cloned() else { return false };
+        self.upkeep.tries += 1;
+        let leader = self.asked(0).map(|n| (n, self.hosts[n].view.term));
+        let accepted = self.operate(node, &what);
+        self.watch.note(|| format!("an operator asks for {what:?}: {accepted}"));
+        if accepted || self.upkeep.tries >= TRIES {
+            self.upkeep.requests.pop_front();
+            self.upkeep.tries = 0;
+        }
+        self.monitors.borrow_mut().healthy.on_request(self, &what, accepted, leader);
+        true
+    }
+
+    /// Whether the voters that would be left after `what` are a quorum without those that cannot work.
+    pub(crate) fn leaves_a_quorum(&self, what: &Operation) -> bool {
+        let Some(leader) = self.asked(0) else { return true };
+        let what = what.unconditional();
+        let gone = match what {
+            Operation::Remove { member }
+            | Operation::Demote { member }
+            | Operation::ToWitness { member } => Some(*member),
+            _ => None,
+        };
+        let voters = match what {
+            Operation::ReplaceVoters { voters, .. } => voters.clone(),
+            _ => self.hosts[leader].view.voters.iter().map(|node| node.0).collect(),
+        };
+        let left = voters.iter().filter(|voter| Some(**voter) != gone);
+        let cannot_work = |n: usize| self.hosts[n].condition.useless || self.hosts[n].is_lost();
+        let useless = |id: &&u64| self.node_at(**id).is_some_and(cannot_work);
+        let lost = left.clone().filter(useless).count();
+        let all = left.count();
+        lost == 0 || 2 * (all - lost) > all
+    }
+
+    /// Starts a copy of each member from a copy of its disk, and compares what follows from that
+    /// alone.
+    fn compare_restarts(&mut self) {
+        let Some(leader) = self.asked(0) else { return };
+        // Members first: what those who left know matters less.
+        let mut order: Vec<usize> = (0..self.hosts.len()).collect();
+        order.sort_by_key(|n| !self.hosts[leader].view.members.contains(&self.hosts[*n].id));
+        for n in order {
+            let host = &self.hosts[n];
+            let idle = !host.outside && !host.condition.useless && host.disk.open.is_empty();
+            let Some(process) = host.process.as_ref().filter(|_| idle) else { continue };
+            let Some(standing) = process.standing() else { continue };
+            let restarted = self.process_from_disk(n).map(|mut copy| {
+                while copy.poll().is_some() {}
+                copy.lasting()
+            });
+            // What a driver may leave out is unknown until a leader tells it.
+            let mut omitted = Vec::new();
+            omitted.extend(host.overrides.no_label.then_some("label"));
+            omitted.extend((host.overrides.no_marks && standing.as_founded).then_some("settings"));
+            let restarted = restarted.as_deref().map_err(|refused| refused.0.as_str());
+            let check = compare_restart(host.id, &process.lasting(), restarted, &omitted);
+            self.watch.record(OracleId::SameAfterRestart, check);
+        }
+    }
+}
