@@ -275,7 +275,7 @@ impl Mirrors {
             .filter(|(slot, _)| (set & quorum.all()) >> slot & 1 == 1)
             .map(|(_, n)| n.id.to_string())
             .collect();
-        if names.is_empty() { "nobody".to_owned() } else { names.join(", ") }
+        if names.is_empty() { "none".to_owned() } else { names.join(", ") }
     }
 
     /// `of 3 voters only n1, n2`, for reasons.
@@ -509,7 +509,7 @@ mod tests {
         let quorum = mirrors.nodes[0].quorum;
         assert_eq!(quorum.all().count_ones(), 5);
         assert_eq!(mirrors.names(quorum, 0b10_0001), "n1");
-        assert_eq!(mirrors.names(quorum, 0), "nobody");
+        assert_eq!(mirrors.names(quorum, 0), "none");
     }
 
     #[test]

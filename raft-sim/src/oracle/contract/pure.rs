@@ -25,7 +25,7 @@ impl Pure {
         broken(
             OracleId::Pure,
             node,
-            format!("a clone of {node} fed the same inputs differs in {what}"),
+            format!("a second instance of {node} received the same inputs, but differs in {what}"),
         )
     }
 }
@@ -46,7 +46,12 @@ mod tests {
         assert_eq!(kit.checks(Pure), 40);
         let differed = Observation::ShadowDiffered { node: NodeId(2), what: "deadline" };
         let seen = kit.see(differed);
-        kit.broke(seen, Pure, 2, "a clone of n2 fed the same inputs differs in deadline");
+        kit.broke(
+            seen,
+            Pure,
+            2,
+            "a second instance of n2 received the same inputs, but differs in deadline",
+        );
         let mut kit = Kit::with(3, Promises { pure: false, ..ALL }, &[]);
         kit.see(differed).unwrap();
     }

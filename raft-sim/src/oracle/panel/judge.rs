@@ -510,7 +510,10 @@ impl Oracles {
             return broken(
                 OracleId::SnapshotAgrees,
                 node,
-                format!("{node} stands on {base}, which no snapshot it was given stands for"),
+                format!(
+                    "the log of {node} starts after {base}, but {node} has received no \
+                         snapshot at that position"
+                ),
             );
         }
         if self.is_on(OracleId::LogMatching)

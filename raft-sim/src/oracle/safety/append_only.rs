@@ -23,7 +23,10 @@ impl AppendOnly {
         broken(
             OracleId::LeaderAppendOnly,
             node,
-            format!("leader {node} removed or rewrote its entries from {from} on (it had {last})"),
+            format!(
+                "leader {node} removed or rewrote its entries from index {from} on (its log \
+                     ended at {last})"
+            ),
         )
     }
 }
@@ -39,7 +42,12 @@ mod tests {
         kit.elect(1, 1, &[2]).unwrap();
         kit.append(1, 1, 3).unwrap();
         let seen = kit.log(1, 3, &[]);
-        kit.broke(seen, LeaderAppendOnly, 1, "removed or rewrote its entries from 3 on (it had 3)");
+        kit.broke(
+            seen,
+            LeaderAppendOnly,
+            1,
+            "removed or rewrote its entries from index 3 on (its log ended at 3)",
+        );
     }
 
     #[test]
@@ -48,7 +56,7 @@ mod tests {
         kit.elect(1, 1, &[2]).unwrap();
         kit.append(1, 1, 3).unwrap();
         let seen = kit.log(1, 3, &[entry(1, 3), entry(1, 4)]);
-        kit.broke(seen, LeaderAppendOnly, 1, "from 3 on");
+        kit.broke(seen, LeaderAppendOnly, 1, "from index 3 on");
     }
 
     #[test]

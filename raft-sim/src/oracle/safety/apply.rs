@@ -75,7 +75,10 @@ impl Apply {
         if index >= before {
             return Ok(());
         }
-        let how = format!("{node} installs a snapshot of {index} after handing out {before}");
+        let how = format!(
+            "{node} installs a snapshot at index {index}, but has already emitted entry \
+                 {before} for apply"
+        );
         broken(OracleId::ApplyOnceInOrder, node, how)
     }
 
@@ -99,7 +102,10 @@ impl Apply {
             return broken(
                 OracleId::ApplyOnceInOrder,
                 node.id,
-                format!("{} hands out {first} for apply after {before}", node.id),
+                format!(
+                    "{} emits entry {first} for apply, but the previous entry was {before}",
+                    node.id
+                ),
             );
         }
         self.handed[slot] = last;
@@ -108,7 +114,7 @@ impl Apply {
                 OracleId::ApplyOnceInOrder,
                 node.id,
                 format!(
-                    "{} hands out entry {last} for apply above its commit index {}",
+                    "{} emits entry {last} for apply, which is above its commit index {}",
                     node.id, node.commit
                 ),
             );
@@ -118,7 +124,7 @@ impl Apply {
                 OracleId::ApplyOnceInOrder,
                 node.id,
                 format!(
-                    "{} hands out entry {last} for apply, but its disk is durable up to {} only",
+                    "{} emits entry {last} for apply, but its disk is durable only up to {}",
                     node.id,
                     node.disk.last()
                 ),
@@ -142,7 +148,7 @@ impl Apply {
             return broken(
                 OracleId::ApplyOnceInOrder,
                 node,
-                format!("{node} applied {index} after {}", self.upto[slot]),
+                format!("{node} applied entry {index} directly after entry {}", self.upto[slot]),
             );
         }
         self.upto[slot] = index;
@@ -151,7 +157,7 @@ impl Apply {
                 OracleId::ApplyOnceInOrder,
                 node,
                 format!(
-                    "{node} applied {index}, which nobody committed (committed up to {})",
+                    "{node} applied entry {index}, but no node has committed beyond index {}",
                     mirrors.committed.last()
                 ),
             );
@@ -177,11 +183,14 @@ impl Apply {
                 if (seen_hash, seen_machine) == (hash, machine) {
                     return Ok(());
                 }
-                let what = if seen_hash == hash { "reached another state" } else { "differs" };
+                let what = if seen_hash == hash { "state" } else { "entry" };
                 broken(
                     OracleId::ApplyOnceInOrder,
                     node,
-                    format!("what {node} applied at {index} {what} than elsewhere or before"),
+                    format!(
+                        "{node} applied index {index}, and its {what} differs from an earlier \
+                             apply of that index"
+                    ),
                 )
             }
             // Applying is contiguous in each boot and machines start empty, so the first node to
@@ -216,10 +225,15 @@ mod tests {
     fn a_skipped_entry_is_seen() {
         let mut kit = Kit::settled(3);
         let seen = hand(&mut kit, 2, 2, 3);
-        kit.broke(seen, ApplyOnceInOrder, 2, "hands out 2 for apply after 0");
+        kit.broke(
+            seen,
+            ApplyOnceInOrder,
+            2,
+            "emits entry 2 for apply, but the previous entry was 0",
+        );
         let mut kit = Kit::settled(3);
         let seen = kit.applied(2, entry(1, 2), 0);
-        kit.broke(seen, ApplyOnceInOrder, 2, "n2 applied 2 after 0");
+        kit.broke(seen, ApplyOnceInOrder, 2, "n2 applied entry 2 directly after entry 0");
     }
 
     #[test]
@@ -227,7 +241,7 @@ mod tests {
         let mut kit = Kit::settled(3);
         kit.apply(2, 3).unwrap();
         let seen = kit.applied(2, entry(1, 3), 21);
-        kit.broke(seen, ApplyOnceInOrder, 2, "n2 applied 3 after 3");
+        kit.broke(seen, ApplyOnceInOrder, 2, "n2 applied entry 3 directly after entry 3");
     }
 
     #[test]
@@ -239,7 +253,7 @@ mod tests {
         kit.commit(2, 3).unwrap();
         kit.apply(2, 2).unwrap();
         let seen = kit.applied(2, entry(1, 3), 22);
-        kit.broke(seen, ApplyOnceInOrder, 2, "what n2 applied at 3 reached another state");
+        kit.broke(seen, ApplyOnceInOrder, 2, "n2 applied index 3, and its state differs");
     }
 
     #[test]
@@ -262,7 +276,7 @@ mod tests {
             "hands out entry 3 for apply above its commit index 2",
         );
         let seen = kit.applied(1, entry(1, 3), 21);
-        kit.broke(seen, ApplyOnceInOrder, 1, "applied 3, which nobody committed");
+        kit.broke(seen, ApplyOnceInOrder, 1, "applied entry 3, but no node has committed");
     }
 
     #[test]
@@ -279,7 +293,7 @@ mod tests {
             (kit, seen)
         };
         let (kit, seen) = go(ALL);
-        kit.broke(seen, ApplyOnceInOrder, 1, "its disk is durable up to 0 only");
+        kit.broke(seen, ApplyOnceInOrder, 1, "its disk is durable only up to 0");
         go(Promises { persist_before_send: false, ..ALL }).1.unwrap();
     }
 

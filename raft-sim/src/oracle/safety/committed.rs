@@ -72,7 +72,8 @@ impl Committed {
             OracleId::CommittedImmutable,
             node.id,
             format!(
-                "{} changed its log from {from} on, though it had committed up to {commit}",
+                "{} changed its log from index {from} on, although it had committed up to \
+                 {commit}",
                 node.id
             ),
         )

@@ -50,8 +50,8 @@ impl Completeness {
             OracleId::LeaderCompleteness,
             node.id,
             format!(
-                "{} leads term {term} without what was committed before it up to index {owed} \
-                 (its log ends at {})",
+                "{} leads term {term} without all entries up to index {owed}, which were \
+                 committed in earlier terms (its log ends at {})",
                 node.id,
                 node.memory.last()
             ),

@@ -58,8 +58,8 @@ impl ConfigurationSafety {
         }
         let (id, index, term) = (node.id, after.configuration, after.term);
         let how = format!(
-            "{id} changes the configuration at {index} before anything of its own term {term} is \
-             committed"
+            "{id} changes the configuration at index {index} before it has committed an entry of \
+             its own term {term}"
         );
         broken(OracleId::ConfigurationSafety, id, how)
     }
@@ -95,7 +95,8 @@ impl ConfigurationSafety {
                 OracleId::ConfigurationSafety,
                 node,
                 format!(
-                    "{node} goes from voters {:?} + {:?} to {:?} + {:?} in one step",
+                    "{node} changes the voters from {:?} + {:?} to {:?} + {:?} in one step, so \
+                     their majorities need not overlap",
                     before.voters, before.outgoing, after.voters, after.outgoing
                 ),
             );
@@ -106,8 +107,8 @@ impl ConfigurationSafety {
                 OracleId::ConfigurationSafety,
                 node,
                 format!(
-                    "{node} changes the configuration again while the one at {index} is not \
-                     committed (commit is {})",
+                    "{node} changes the configuration again while the configuration at index \
+                     {index} is not committed (its commit index is {})",
                     after.commit
                 ),
             );
@@ -157,7 +158,7 @@ mod tests {
             (&[1, 2], &[1, 2]),
         ] {
             let (kit, seen) = changed_to(voters, members);
-            kit.broke(seen, ConfigurationSafety, 1, "before anything of its own term 2");
+            kit.broke(seen, ConfigurationSafety, 1, "an entry of its own term 2");
         }
     }
 

@@ -110,8 +110,8 @@ impl crate::oracle::safety::completeness::Completeness {
             OracleId::LeaderCompleteness,
             keep,
             format!(
-                "the recovery goes on with the log of {keep}, which holds what was committed up \
-                 to {kept} only, though {survivor} held it up to {known}"
+                "the recovery keeps the log of {keep}, which holds committed entries only up to \
+                 {kept}, although {survivor} holds them up to {known}"
             ),
         )
     }
@@ -193,7 +193,12 @@ mod tests {
         kit.see(Observation::OpApplied { op: 9, index: LogIndex(3) }).unwrap();
         // What was kept stays where it is.
         let seen = kit.see(Observation::OpApplied { op: 9, index: LogIndex(2) });
-        kit.broke(seen, OracleId::NothingLost, None, "index 2 applied operation 9 here and 2");
+        kit.broke(
+            seen,
+            OracleId::NothingLost,
+            None,
+            "index 2 holds operation 9 on one node and operation 2",
+        );
     }
 
     #[test]

@@ -115,8 +115,8 @@ impl LeaseBound {
                     OracleId::LeaseBound,
                     node,
                     format!(
-                        "{node} asks for votes in term {} in the name of a leader of term {by} \
-                         that never asked it to",
+                        "{node} requests votes for term {} as the target of a leadership \
+                         transfer, but the leader of term {by} never started a transfer to it",
                         label.term
                     ),
                 )
@@ -139,7 +139,8 @@ impl LeaseBound {
                 OracleId::LeaseBound,
                 node.id,
                 format!(
-                    "{} states a promise of {} to {}, and its disk says {} less",
+                    "{} sends a vote promise of {} to {}, but the promise on its disk is {} \
+                     shorter",
                     node.id,
                     time(label.promise),
                     mirrors.nodes[to].id,
@@ -210,8 +211,8 @@ impl LeaseBound {
             OracleId::LeaseBound,
             node,
             format!(
-                "{node} votes for {vote} in term {}, {} before its promise to {leader}, leader \
-                 of term {}, is over",
+                "{node} votes for {vote} in term {}, {} before its promise to {leader}, leader of \
+                 term {}, expires",
                 after.term,
                 time(held.until - at),
                 held.term
@@ -274,7 +275,7 @@ impl LeaseBound {
             return broken(
                 OracleId::LeaseBound,
                 id,
-                format!("{id} reads by lease and is a {}", node.role),
+                format!("{id} serves a lease read, but is a {}", node.role),
             );
         }
         if mirrors.newest_reign > term {
@@ -282,7 +283,7 @@ impl LeaseBound {
                 OracleId::LeaseBound,
                 id,
                 format!(
-                    "{id} reads by its lease of term {term}, and term {} has a leader",
+                    "{id} serves a lease read in term {term}, but term {} already has a leader",
                     mirrors.newest_reign
                 ),
             );
@@ -293,7 +294,8 @@ impl LeaseBound {
                 OracleId::LeaseBound,
                 id,
                 format!(
-                    "{id} reads by its lease of term {term}, but {} gave a promise that surely holds",
+                    "{id} serves a lease read in term {term}, but {} gave a promise that is \
+                     certain to be still valid",
                     mirrors.of_voters(node.quorum, holders)
                 ),
             );
@@ -313,8 +315,8 @@ impl LeaseBound {
                 OracleId::LeaseBound,
                 id,
                 format!(
-                    "{id} reads by its lease of term {term}, and {} may still campaign in its \
-                     name: its log ends at or below {}",
+                    "{id} serves a lease read in term {term}, but its transfer target {} can \
+                     still win an election, because the log of {id} ends at or below {}",
                     mirrors.nodes[handed.to].id, handed.told
                 ),
             ),

@@ -73,8 +73,8 @@ impl LogMatching {
                     OracleId::LogMatching,
                     node,
                     format!(
-                        "terms fall along the log of {node} ({place}): {before} at {}, then {} \
-                         at {index}",
+                        "terms decrease along the log of {node} ({place}): term {before} at index \
+                         {}, then term {} at index {index}",
                         index.prev(),
                         link.term
                     ),
@@ -114,8 +114,8 @@ impl LogMatching {
             OracleId::LogMatching,
             node,
             format!(
-                "the log of {node} ({place}) has another entry or another prefix at index {index}, \
-                 term {}, than was seen there before",
+                "the log of {node} ({place}) differs at or before index {index}, term {}, from \
+                 another log that had an entry with this index and term",
                 link.term
             ),
         )
@@ -154,14 +154,14 @@ mod tests {
         let mut kit = Kit::new(3);
         kit.log(1, 1, &[entry(1, 1)]).unwrap();
         let seen = kit.write(1, None, None, &[other_entry(1, 1, 9)]);
-        kit.broke(seen, ID, 1, "(on disk) has another entry");
+        kit.broke(seen, ID, 1, "(on disk) differs at or before");
     }
 
     #[test]
     fn falling_terms_and_holes_are_seen() {
         let mut kit = Kit::new(3);
         let seen = kit.log(1, 1, &[entry(2, 1), entry(1, 2)]);
-        kit.broke(seen, ID, 1, "terms fall along the log of n1 (in memory): 2 at 1, then 1 at 2");
+        kit.broke(seen, ID, 1, "terms decrease along the log of n1 (in memory): term 2 at index 1, then term 1 at index 2");
         let mut kit = Kit::new(3);
         let seen = kit.log(1, 1, &[entry(1, 2)]);
         kit.broke(seen, ID, 1, "holds an entry with index 2 at index 1");

@@ -89,7 +89,8 @@ impl Monotone {
                     OracleId::Monotone,
                     node,
                     format!(
-                        "{node} would send {} entry {} next, which matched up to {} already",
+                        "{node} would send {} entry {} next, although that follower already \
+                         matches up to {}",
                         peer.peer, peer.next, peer.matched
                     ),
                 );
@@ -107,7 +108,7 @@ impl Monotone {
                     OracleId::Monotone,
                     node,
                     format!(
-                        "the match of {} at leader {node} fell from {} to {} within term {}",
+                        "the match index of {} at leader {node} fell from {} to {} within term {}",
                         peer.peer, old.matched, peer.matched, after.term
                     ),
                 );
@@ -120,7 +121,7 @@ impl Monotone {
     pub(crate) fn on_hard(&mut self, node: NodeId, before: Term, hard: HardRecord) -> Check {
         self.checks += 1;
         if hard.term < before {
-            return fell(node, "the term written", before.0, hard.term.0);
+            return fell(node, "the persisted term", before.0, hard.term.0);
         }
         Ok(())
     }
@@ -132,7 +133,10 @@ fn ordered(node: NodeId, view: &NodeView) -> Check {
         return broken(
             OracleId::Monotone,
             node,
-            format!("{node} applied {} above its commit index {}", view.applied, view.commit),
+            format!(
+                "{node} applied entry {}, which is above its commit index {}",
+                view.applied, view.commit
+            ),
         );
     }
     Ok(())
@@ -177,7 +181,7 @@ mod tests {
         let mut kit = Kit::new(3);
         kit.vote(1, 4, 0).unwrap();
         let seen = kit.hand(1, Some(hard(3, 0)), None, &[]);
-        kit.broke(seen, ID, 1, "the term written of n1 fell from 4 to 3");
+        kit.broke(seen, ID, 1, "the persisted term of n1 fell from 4 to 3");
     }
 
     #[test]
@@ -201,7 +205,7 @@ mod tests {
     fn applied_stays_below_commit() {
         let mut kit = Kit::settled(3);
         let seen = kit.view(2, |v| v.applied = LogIndex(4));
-        kit.broke(seen, ID, 2, "applied 4 above its commit index 3");
+        kit.broke(seen, ID, 2, "applied entry 4, which is above its commit index 3");
     }
 
     #[test]
@@ -221,7 +225,7 @@ mod tests {
         kit.view(1, |v| (v.peers[0].matched, v.peers[0].next) = (LogIndex(3), LogIndex(4)))
             .unwrap();
         let seen = kit.view(1, |v| v.peers[0].matched = LogIndex(2));
-        kit.broke(seen, ID, 1, "the match of n2 at leader n1 fell from 3 to 2 within term 1");
+        kit.broke(seen, ID, 1, "the match index of n2 at leader n1 fell from 3 to 2 within term 1");
     }
 
     #[test]
@@ -229,7 +233,12 @@ mod tests {
         let mut kit = Kit::settled(3);
         let seen =
             kit.view(1, |v| (v.peers[1].matched, v.peers[1].next) = (LogIndex(3), LogIndex(3)));
-        kit.broke(seen, ID, 1, "would send n3 entry 3 next, which matched up to 3 already");
+        kit.broke(
+            seen,
+            ID,
+            1,
+            "would send n3 entry 3 next, although that follower already matches up to 3",
+        );
     }
 
     #[test]

@@ -22,7 +22,10 @@ fn lost(node: Option<NodeId>, how: String) -> Check {
 
 /// `node` says that `op` has no effect, which was applied at `index`.
 pub(crate) fn declined_yet_applied(node: NodeId, op: u64, index: LogIndex) -> Check {
-    lost(Some(node), format!("operation {op} is refused for certain, but was applied at {index}"))
+    lost(
+        Some(node),
+        format!("operation {op} is rejected as having no effect, but was applied at index {index}"),
+    )
 }
 
 impl NothingLost {
@@ -35,7 +38,10 @@ impl NothingLost {
             Some(known) => {
                 return lost(
                     None,
-                    format!("index {index} applied operation {op} here and {known} elsewhere"),
+                    format!(
+                        "index {index} holds operation {op} on one node and operation {known} \
+                             on another"
+                    ),
                 );
             }
             None => {}
@@ -45,26 +51,36 @@ impl NothingLost {
         if let Some(first) = fate.applied
             && first != index
         {
-            return lost(None, format!("operation {op} was applied at {first} and at {index}"));
+            return lost(
+                None,
+                format!("operation {op} was applied twice, at index {first} and at index {index}"),
+            );
         }
         if refused {
             return lost(
                 None,
-                format!("operation {op} was refused for certain, yet applied at {index}"),
+                format!(
+                    "operation {op} was rejected as having no effect, and then applied at \
+                         index {index}"
+                ),
             );
         }
         if fate.declined {
             return lost(
                 None,
                 format!(
-                    "operation {op} was applied at {index}, yet every node it was sent to refused it"
+                    "operation {op} was applied at index {index}, although every node that \
+                     received it rejected it"
                 ),
             );
         }
         match fate.returned {
             Some(told) if told != index => lost(
                 None,
-                format!("operation {op} was acknowledged at {told}, but applied at {index}"),
+                format!(
+                    "operation {op} was acknowledged at index {told}, but applied at index \
+                         {index}"
+                ),
             ),
             _ => Ok(()),
         }
@@ -76,10 +92,13 @@ impl NothingLost {
         let applied = ops.fate(op).applied;
         if applied != Some(index) {
             let how = match applied {
-                Some(other) => format!("it was applied at {other}"),
-                None => "nobody has applied it".to_owned(),
+                Some(other) => format!("it was applied at index {other}"),
+                None => "no node has applied it".to_owned(),
             };
-            return lost(None, format!("operation {op} was acknowledged at {index}, but {how}"));
+            return lost(
+                None,
+                format!("operation {op} was acknowledged at index {index}, but {how}"),
+            );
         }
         if self.highest.is_none_or(|(highest, _)| highest < index) {
             self.highest = Some((index, op));
@@ -93,7 +112,10 @@ impl NothingLost {
         match ops.fate(op).applied {
             Some(index) => lost(
                 None,
-                format!("operation {op} was refused for certain, but applied at {index} before"),
+                format!(
+                    "operation {op} was rejected as having no effect, but had been applied at \
+                         index {index}"
+                ),
             ),
             None => Ok(()),
         }
@@ -121,8 +143,8 @@ impl NothingLost {
             return lost(
                 Some(node),
                 format!(
-                    "operation {op} was acknowledged at {index}, but {node} ends with {applied} \
-                     applied (committed up to {committed})"
+                    "operation {op} was acknowledged at index {index}, but {node} has applied \
+                     only up to {applied} at the end of the run (the commit index is {committed})"
                 ),
             );
         }
@@ -164,7 +186,12 @@ mod tests {
         let mut kit = Kit::settled(5);
         applied(&mut kit, 9, 2).unwrap();
         let seen = applied(&mut kit, 9, 4);
-        kit.broke(seen, NothingLost, None, "operation 9 was applied at 2 and at 4");
+        kit.broke(
+            seen,
+            NothingLost,
+            None,
+            "operation 9 was applied twice, at index 2 and at index 4",
+        );
     }
 
     #[test]
@@ -172,7 +199,12 @@ mod tests {
         let mut kit = Kit::settled(5);
         applied(&mut kit, 9, 2).unwrap();
         let seen = applied(&mut kit, 8, 2);
-        kit.broke(seen, NothingLost, None, "index 2 applied operation 8 here and 9 elsewhere");
+        kit.broke(
+            seen,
+            NothingLost,
+            None,
+            "index 2 holds operation 8 on one node and operation 9 on another",
+        );
     }
 
     #[test]
@@ -180,11 +212,16 @@ mod tests {
         let mut kit = Kit::settled(5);
         kit.see(Observation::OpRefused { op: 9 }).unwrap();
         let seen = applied(&mut kit, 9, 2);
-        kit.broke(seen, NothingLost, None, "operation 9 was refused for certain, yet applied at 2");
+        kit.broke(
+            seen,
+            NothingLost,
+            None,
+            "operation 9 was rejected as having no effect, and then applied at index 2",
+        );
         let mut kit = Kit::settled(5);
         applied(&mut kit, 9, 2).unwrap();
         let seen = kit.see(Observation::OpRefused { op: 9 });
-        kit.broke(seen, NothingLost, None, "refused for certain, but applied at 2 before");
+        kit.broke(seen, NothingLost, None, "no effect, but had been applied at index 2");
     }
 
     #[test]
@@ -195,24 +232,34 @@ mod tests {
         kit.see(Observation::OpAccepted { op: 9, node }).unwrap();
         kit.see(declined).unwrap();
         let seen = applied(&mut kit, 9, 2);
-        kit.broke(seen, NothingLost, None, "yet every node it was sent to refused it");
+        kit.broke(seen, NothingLost, None, "every node that received it rejected it");
         let mut kit = Kit::settled(5);
         kit.see(declined).unwrap();
         kit.see(Observation::OpAccepted { op: 9, node }).unwrap();
         applied(&mut kit, 9, 2).unwrap();
         let seen = kit.see(declined);
-        kit.broke(seen, NothingLost, 2, "operation 9 is refused for certain, but was applied at 2");
+        kit.broke(
+            seen,
+            NothingLost,
+            2,
+            "operation 9 is rejected as having no effect, but was applied at index 2",
+        );
     }
 
     #[test]
     fn an_acknowledgement_without_effect_is_seen() {
         let mut kit = Kit::settled(5);
         let seen = returned(&mut kit, 9, 2);
-        kit.broke(seen, NothingLost, None, "acknowledged at 2, but nobody has applied it");
+        kit.broke(seen, NothingLost, None, "acknowledged at index 2, but no node has applied it");
         let mut kit = Kit::settled(5);
         applied(&mut kit, 9, 3).unwrap();
         let seen = returned(&mut kit, 9, 2);
-        kit.broke(seen, NothingLost, None, "acknowledged at 2, but it was applied at 3");
+        kit.broke(
+            seen,
+            NothingLost,
+            None,
+            "acknowledged at index 2, but it was applied at index 3",
+        );
     }
 
     #[test]
@@ -221,7 +268,12 @@ mod tests {
         applied(&mut kit, 9, 5).unwrap();
         returned(&mut kit, 9, 5).unwrap();
         let seen = last_words(&mut kit, 2, 4);
-        kit.broke(seen, NothingLost, 2, "operation 9 was acknowledged at 5, but n2 ends with 4");
+        kit.broke(
+            seen,
+            NothingLost,
+            2,
+            "operation 9 was acknowledged at index 5, but n2 has applied only up to 4",
+        );
     }
 
     #[test]

@@ -115,7 +115,8 @@ impl OnlyVoters {
             OracleId::OnlyVotersCount,
             node.id,
             format!(
-                "{} counts {}, and the newest configuration of its log, at {}, has {}",
+                "{} uses the voters {}, but the newest configuration in its log, at index {}, has \
+                 {}",
                 node.id,
                 names(node.quorum),
                 entry.position,
@@ -203,7 +204,7 @@ impl OnlyVoters {
                 OracleId::OnlyVotersCount,
                 node.id,
                 format!(
-                    "{} commits up to {commit} as a {}, and no leader has committed beyond {}",
+                    "{} commits up to {commit} as a {}, but no leader has committed beyond {}",
                     node.id, after.role, self.backed
                 ),
             );
@@ -228,7 +229,7 @@ impl OnlyVoters {
             OracleId::OnlyVotersCount,
             node.id,
             format!(
-                "{} commits up to {commit}, but {} told it to have that{}",
+                "{} commits up to {commit}, but {} acknowledged that index{}",
                 node.id,
                 mirrors.of_voters(node.quorum, holders),
                 others(mirrors, node.quorum, holders)
@@ -245,7 +246,10 @@ fn others(mirrors: &Mirrors, quorum: Quorum, set: u64) -> String {
     }
     let everyone = Quorum { incoming: outside, outgoing: 0 };
     let verb = if outside.count_ones() == 1 { "does" } else { "do" };
-    format!("; {} said it too and {verb} not count", mirrors.names(everyone, outside))
+    format!(
+        "; {} also replied, but {verb} not count towards the quorum",
+        mirrors.names(everyone, outside)
+    )
 }
 
 #[cfg(test)]

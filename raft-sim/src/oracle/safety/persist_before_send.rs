@@ -100,8 +100,8 @@ impl PersistBeforeSend {
                 let own = node.disk.link(first).map(|link| link.term).unwrap_or_default();
                 let theirs = match leader.memory.link(first) {
                     None => "none".to_owned(),
-                    Some(link) if link.term == own => "another one".to_owned(),
-                    Some(link) => format!("that of term {}", link.term),
+                    Some(link) if link.term == own => "a different entry".to_owned(),
+                    Some(link) => format!("the entry of term {}", link.term),
                 };
                 broken(
                     OracleId::PersistBeforeSend,
@@ -109,7 +109,7 @@ impl PersistBeforeSend {
                     format!(
                         "{} acknowledges up to {upto} to {}, leader of term {}, but its disk \
                          differs from the leader's log there: it holds entry {first} of term \
-                         {own}, and the leader {theirs}",
+                         {own}, and the leader holds {theirs}",
                         node.id, leader.id, label.term
                     ),
                 )
@@ -123,7 +123,7 @@ impl PersistBeforeSend {
         broken(
             OracleId::PersistBeforeSend,
             node,
-            format!("{} of {node} left before {what} was durable", label.kind.name()),
+            format!("{} of {node} was sent before {what} was durable", label.kind.name()),
         )
     }
 }
@@ -140,7 +140,7 @@ mod tests {
         let mut kit = Kit::new(3);
         kit.view(1, |v| v.term = Term(2)).unwrap();
         let seen = kit.send(1, 2, Claim::Term);
-        kit.broke(seen, ID, 1, "append of n1 left before its term 2 (durable: 0) was durable");
+        kit.broke(seen, ID, 1, "append of n1 was sent before its term 2 (durable: 0) was durable");
         let mut kit = Kit::new(3);
         kit.vote(1, 2, 0).unwrap();
         kit.send(1, 2, Claim::Term).unwrap();
@@ -152,7 +152,7 @@ mod tests {
         kit.vote(1, 2, 0).unwrap();
         kit.view(1, |v| (v.vote, v.role) = (Some(NodeId(1)), Role::Candidate)).unwrap();
         let seen = kit.send(1, 2, Claim::Candidacy(LogPosition::ZERO));
-        kit.broke(seen, ID, 1, "request-vote of n1 left before its own vote in term 2");
+        kit.broke(seen, ID, 1, "request-vote of n1 was sent before its own vote in term 2");
     }
 
     #[test]
@@ -176,7 +176,7 @@ mod tests {
         kit.view(1, |v| v.vote = Some(NodeId(2))).unwrap();
         kit.hand(1, Some(hard(2, 2)), None, &[]).unwrap();
         let seen = kit.send(1, 2, Claim::Vote(NodeId(2)));
-        kit.broke(seen, ID, 1, "vote-reply of n1 left before its vote for n2 in term 2");
+        kit.broke(seen, ID, 1, "vote-reply of n1 was sent before its vote for n2 in term 2");
         let mut kit = Kit::new(3);
         kit.vote(1, 2, 2).unwrap();
         kit.send(1, 2, Claim::Vote(NodeId(2))).unwrap();
@@ -197,7 +197,7 @@ mod tests {
         kit.append(1, 1, 2).unwrap();
         kit.append(2, 1, 2).unwrap();
         let seen = kit.send(2, 1, Claim::Match(LogIndex(2)));
-        kit.broke(seen, ID, 2, "append-reply of n2 left before the log up to 2 (durable: 0)");
+        kit.broke(seen, ID, 2, "append-reply of n2 was sent before the log up to 2 (durable: 0)");
         let mut kit = Kit::new(3);
         kit.elect(1, 1, &[2, 3]).unwrap();
         kit.append(1, 1, 2).unwrap();

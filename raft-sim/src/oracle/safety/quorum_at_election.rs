@@ -32,7 +32,7 @@ impl QuorumAtElection {
             OracleId::LeaderHoldsDurableQuorum,
             node,
             format!(
-                "{node} leads term {term}, but {} ever held that vote durably",
+                "{node} leads term {term}, but {} ever persisted a vote for it",
                 mirrors.of_voters(quorum, holders)
             ),
         )
@@ -50,7 +50,7 @@ mod tests {
     fn too_few_votes_are_seen() {
         let mut kit = Kit::new(3);
         let seen = kit.elect(1, 2, &[]);
-        kit.broke(seen, LeaderHoldsDurableQuorum, 1, "of 3 voters only n1 ever held that vote");
+        kit.broke(seen, LeaderHoldsDurableQuorum, 1, "of 3 voters only n1 ever persisted a vote");
     }
 
     #[test]

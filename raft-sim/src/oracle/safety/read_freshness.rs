@@ -98,7 +98,10 @@ impl ReadFreshness {
             return broken(
                 OracleId::ReadFreshness,
                 node,
-                format!("{node} answers read {op} at index {index}, and it asked for {least}"),
+                format!(
+                    "{node} serves read {op} at index {index}, but the client asked for at \
+                         least {least}"
+                ),
             );
         }
         if level != Level::Local {
@@ -118,13 +121,14 @@ impl ReadFreshness {
             node,
             match age {
                 Some(age) => format!(
-                    "{node} says that what read {op} sees is {} old at most, and it last was in \
-                     touch {} before that",
+                    "{node} reports a staleness of at most {} for read {op}, but its last contact \
+                     with a leader or quorum was {} earlier than that",
                     time(claimed),
                     time(age - claimed)
                 ),
                 None => format!(
-                    "{node} says that what read {op} sees is {} old at most, and it never was in touch",
+                    "{node} reports a staleness of at most {} for read {op}, but it has had no \
+                     contact with a leader since it started",
                     time(claimed)
                 ),
             },
@@ -140,8 +144,8 @@ impl ReadFreshness {
                     OracleId::ReadFreshness,
                     None,
                     format!(
-                        "read {op} saw the state of index {index}, but {floor} was acknowledged \
-                         before it began"
+                        "read {op} saw the state at index {index}, but {floor} was acknowledged \
+                         before the read began"
                     ),
                 );
             }
@@ -278,7 +282,7 @@ mod tests {
             if asked_anew {
                 seen.unwrap();
             } else {
-                kit.broke(seen, ReadFreshness, 1, "only what it said 2 µs before");
+                kit.broke(seen, ReadFreshness, 1, "sent 2 µs before the read arrived");
             }
         }
     }

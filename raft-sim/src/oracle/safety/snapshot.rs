@@ -44,8 +44,8 @@ impl SnapshotAgrees {
                 node,
                 match committed {
                     Some(term) => format!(
-                        "{node} takes a snapshot that says it ends with entry {index} of term {}, and \
-                         that entry is of term {term}",
+                        "{node} takes a snapshot whose metadata gives entry {index} the term {}, \
+                         but that entry has term {term}",
                         meta.position.term
                     ),
                     None => format!(
@@ -59,7 +59,10 @@ impl SnapshotAgrees {
             Some(said) if said != meta => broken(
                 OracleId::SnapshotAgrees,
                 node,
-                format!("{node} says {meta:?} of its snapshot, another node said {said:?}"),
+                format!(
+                    "the snapshot of {node} has the metadata {meta:?}, but another node \
+                         recorded {said:?}"
+                ),
             ),
             Some(_) => Ok(()),
             None => {
@@ -94,7 +97,10 @@ impl SnapshotAgrees {
         broken(
             OracleId::SnapshotAgrees,
             node,
-            format!("the snapshot of {index} at {node} is not the state that the log leads to"),
+            format!(
+                "the snapshot of {node} at index {index} differs from the state that results \
+                     from applying the log"
+            ),
         )
     }
 }

@@ -57,13 +57,13 @@ impl World<'_> {
         let differs = |at: &usize| !twins.get(*at).is_some_and(|twin| is_same(&effects[*at], twin));
         let mut what = (0..effects.len())
             .find(differs)
-            .map(|at| format!("output {:?} against {:?}", effects[at], twins.get(at)));
+            .map(|at| format!("an output: {:?} instead of {:?}", effects[at], twins.get(at)));
         if let Some(extra) = twins.get(effects.len()) {
-            what.get_or_insert(format!("one output more: {extra:?}"));
+            what.get_or_insert(format!("an additional output: {extra:?}"));
         }
         twins.clear();
         if !process.names_writes_as(&**shadow) {
-            what.get_or_insert("the name of a write".to_owned());
+            what.get_or_insert("the id of a write".to_owned());
         }
         process.view(own);
         shadow.view(view);

@@ -114,7 +114,7 @@ fn too_few_promises_are_no_lease() {
     Story::broke(story.reads(3_000), "only n1, n2 gave a promise");
     let mut story = Story::leased();
     story.0.view(1, |view| view.role = Role::Follower).unwrap();
-    Story::broke(story.reads(3_000), "reads by lease and is a Follower");
+    Story::broke(story.reads(3_000), "serves a lease read, but is a Follower");
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn a_restart_frees_nobody() {
     story.0.crash(2).unwrap();
     story.0.boot(2).unwrap();
     let seen = story.votes(100_000, 2, 4, 2);
-    Story::broke(seen, "before its promise to n1, leader of term 1, is over");
+    Story::broke(seen, "before its promise to n1, leader of term 1, expires");
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn a_transfer_frees_voters_for_its_target_in_the_next_term_alone() {
     };
     let mut story = Story::leased();
     asked(&mut story, 0);
-    Story::broke(story.reads(2_500), "n4 may still campaign in its name");
+    Story::broke(story.reads(2_500), "n4 can still win an election");
 
     let mut story = Story::leased();
     asked(&mut story, 0);
@@ -186,7 +186,7 @@ fn a_transfer_frees_voters_for_its_target_in_the_next_term_alone() {
 
     // Nor does one that says what is not so.
     let mut story = Story::leased();
-    Story::broke(campaigns(&mut story, Some(Term(1))), "that never asked it to");
+    Story::broke(campaigns(&mut story, Some(Term(1))), "never started a transfer to it");
 }
 
 #[test]
@@ -257,7 +257,7 @@ fn a_lease_is_over_once_a_later_term_has_a_leader() {
         story.0.tell(voter, 4, Claim::Vote(NodeId(4))).unwrap();
     }
     story.0.lead_untold(4).unwrap();
-    Story::broke(story.reads(1_000 + SURE - 50), "and term 2 has a leader");
+    Story::broke(story.reads(1_000 + SURE - 50), "but term 2 already has a leader");
 }
 
 #[test]
@@ -266,7 +266,7 @@ fn a_promise_is_on_disk_before_it_is_stated_and_never_shortened() {
     kit.elect(1, 1, &[2]).unwrap();
     let mut story = Story(kit);
     story.speaks(1_000, 2, 7);
-    Story::broke(story.promises(2_000, 2, 7), "states a promise of 1.0 ms to n1");
+    Story::broke(story.promises(2_000, 2, 7), "sends a vote promise of 1.0 ms to n1");
     let mut story = Story::new();
     story.speaks(1_000, 2, 7);
     story.promises(2_000, 2, 7).unwrap();

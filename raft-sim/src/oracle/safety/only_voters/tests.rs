@@ -71,7 +71,12 @@ fn a_vote_of_somebody_else_fills_no_gap() {
         assert!(kit.node(voter).view.term == Term(1), "n{voter} voted, and could be asked");
     }
     let seen = kit.lead_untold(1);
-    kit.broke(seen, OnlyVotersCount, 1, "only n1 voted for it; n2 said it too and does not count");
+    kit.broke(
+        seen,
+        OnlyVotersCount,
+        1,
+        "only n1 voted for it; n2 also replied, but does not count",
+    );
 }
 
 #[test]
@@ -87,7 +92,7 @@ fn while_joint_both_halves_must_have_spoken() {
     settle(&mut kit);
     kit.tell(2, 1, Claim::Match(LogIndex(2))).unwrap();
     let seen = kit.commit_untold(1, 2);
-    kit.broke(seen, OnlyVotersCount, 1, "of 3 voters only n1, n2 told it to have that");
+    kit.broke(seen, OnlyVotersCount, 1, "of 3 voters only n1, n2 acknowledged that index");
 }
 
 /// A step that changes nothing of the configuration.
@@ -102,7 +107,7 @@ fn settle(kit: &mut Kit) {
 fn what_is_on_disks_and_was_not_said_commits_nothing() {
     let mut kit = stored();
     let seen = kit.commit_untold(1, 2);
-    kit.broke(seen, OnlyVotersCount, 1, "of 3 voters only n1 told it to have that");
+    kit.broke(seen, OnlyVotersCount, 1, "of 3 voters only n1 acknowledged that index");
     let mut kit = stored();
     kit.tell(2, 1, Claim::Match(LogIndex(1))).unwrap();
     kit.tell(3, 1, Claim::Match(LogIndex(2))).unwrap();
@@ -119,14 +124,14 @@ fn an_answer_of_an_earlier_term_commits_nothing() {
     let late = Observation::Delivered { node: NodeId(1), from: NodeId(2), label: &label };
     kit.see(late).unwrap();
     let seen = kit.commit_untold(1, 2);
-    kit.broke(seen, OnlyVotersCount, 1, "only n1 told it to have that");
+    kit.broke(seen, OnlyVotersCount, 1, "only n1 acknowledged that index");
 }
 
 #[test]
 fn a_follower_commits_what_a_leader_has() {
     let mut kit = stored();
     let seen = kit.commit_untold(2, 2);
-    kit.broke(seen, OnlyVotersCount, 2, "as a Follower, and no leader has committed beyond 0");
+    kit.broke(seen, OnlyVotersCount, 2, "as a Follower, but no leader has committed beyond 0");
     let mut kit = stored();
     kit.commit(1, 2).unwrap();
     kit.commit_untold(2, 2).unwrap();
@@ -162,7 +167,7 @@ fn what_another_life_of_a_disk_said_does_not_count() {
     said(&mut kit, 1, 2);
     said(&mut kit, 2, 0);
     let seen = kit.commit_untold(1, 2);
-    kit.broke(seen, OnlyVotersCount, 1, "only n1 told it to have that");
+    kit.broke(seen, OnlyVotersCount, 1, "only n1 acknowledged that index");
     let mut kit = stored();
     said(&mut kit, 1, 2);
     said(&mut kit, 1, 0);
@@ -208,7 +213,7 @@ fn a_lost_disk_stays_the_member_that_it_was_and_its_successor_is_another() {
         if counts {
             seen.unwrap();
         } else {
-            kit.broke(seen, OnlyVotersCount, 1, "n3 said it too and does not count");
+            kit.broke(seen, OnlyVotersCount, 1, "n3 also replied, but does not count");
         }
     }
 }
