@@ -264,3 +264,8 @@ impl Monitors {
         self.progress.highest_commit()
     }
 }
+
+#[cfg(test)]
+mod fake;
+#[cfg(test)]
+mod tests;

@@ -53,7 +53,7 @@ fn a_vote_that_is_forgotten() {
                  397 ms  n1 stores entry 1 of term 1 in its log
 
             BROKEN: a node voted twice in one term.
-              Rule:  a node gives its vote to one candidate in a term and never forgets whom it gave it to
+              Rule:  A node votes for at most one candidate in a term, and remembers that vote across restarts.
                      (one-vote-per-term; thesis §3.4 and §3.8)
               Seen:  n1 forgot its vote for n1 within term 1
         "#]],
@@ -70,10 +70,11 @@ fn a_leader_that_counts_its_vote_too_early() {
                  233 ms  n1 wins term 1 with its own vote alone, which is not yet durable
                  233 ms  n1 appends entry 1 of term 1 to its log
 
-            BROKEN: a node led without a majority of votes that are on disk.
-              Rule:  a leader needs the votes of a majority of the voters, and each of them on disk
+            BROKEN: a node became leader without a majority of persisted votes.
+              Rule:  A node becomes leader only after a majority of the voters have persisted their votes for
+                     it.
                      (leader-holds-durable-quorum; thesis §3.4 and §3.8)
-              Seen:  n1 leads term 1, but of 1 voter nobody ever held that vote durably
+              Seen:  n1 leads term 1, but of 1 voter none ever persisted a vote for it
         "#]],
     );
 }
@@ -105,9 +106,10 @@ fn a_read_at_a_leader_that_was_deposed() {
                   7.7 s  fault injection stops and existing faults are healed
 
             BROKEN: a read returned an old value.
-              Rule:  a read sees everything that was acknowledged to any client before it began
+              Rule:  A linearizable read sees every write that was acknowledged to any client before the read
+                     began.
                      (read-freshness; thesis §6.4)
-              Seen:  read 27 saw the state of index 12, but 21 was acknowledged before it began
+              Seen:  read 27 saw the state at index 12, but 21 was acknowledged before the read began
         "#]],
     );
 }

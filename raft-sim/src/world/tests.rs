@@ -386,3 +386,17 @@ fn drawn_calm_runs_leave_nothing_unknown() {
     }
     assert!(calm >= 10, "{calm} calm runs of 400");
 }
+
+#[test]
+fn a_layer_that_stops_breaks_a_rule_of_its_own() {
+    use crate::{
+        oracle::{Rule, RuleSet},
+        process::{Kind, core::Core, erased::Family},
+    };
+
+    let (schedule, options) = (calm(1), RunOptions::default());
+    let (family, kind) = (Family::of::<Core>(), Kind::of::<Core>(0));
+    let mut world = super::World::new(&schedule, &options, family, kind, RuleSet::default());
+    world.record_layer_check(crate::layer::Rule::Works, Some(NodeId(1)), Some("a gap"));
+    assert_eq!(world.watch.violation.unwrap().rule(), Rule::StateMachineRuns);
+}

@@ -20,6 +20,7 @@ mod own_model;
 mod own_raft;
 mod pipe;
 mod recipes;
+mod rules;
 mod seed_tokens;
 mod settings;
 mod shards;

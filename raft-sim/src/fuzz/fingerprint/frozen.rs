@@ -10,6 +10,28 @@ use crate::oracle::{Defect, Stall};
 /// `{n}` stands for word `n` of the rest of the part; without it the whole rest is appended.
 #[rustfmt::skip]
 const FROZEN: &[(&str, &str)] = &[
+    ("too many entries in memory",
+        "has entries in memory, more than its limit of"),
+    ("too many bytes in memory",
+        "has bytes in memory, more than its limit of"),
+    ("too many pending writes",
+        "has open writes, more than its limit of"),
+    ("too many pending reads",
+        "has open reads, more than its limit of"),
+    ("too many entries being applied",
+        "has entries at apply, more than its limit of"),
+    ("too many appends in flight to one peer",
+        "has appends on their way to one peer, more than its limit of"),
+    ("too many queued outputs",
+        "has outputs waiting, more than its limit of"),
+    ("too many pending proposals",
+        "has open proposals, more than its limit of"),
+    ("too many deferred proposals",
+        "has proposals that wait, more than its limit of"),
+    ("too many bytes of deferred proposals",
+        "has bytes of proposals that wait, more than its limit of"),
+    ("too many pending operator requests",
+        "has open operations, more than its limit of"),
     ("a fork of the disk has no timer set",
         "broke the contract: a fork of its disk waits for nothing"),
     ("a fork of the disk publishes a snapshot that it never received",
@@ -174,6 +196,81 @@ fn translate(part: &str) -> String {
         Some((rest, frozen)) => {
             let words = rest.split_whitespace().enumerate();
             words.fold(frozen.to_owned(), |text, (n, word)| text.replace(&format!("{{{n}}}"), word))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::NodeId;
+
+    use super::*;
+    use crate::{
+        fuzz::fingerprint::of_violation,
+        oracle::{Check, OracleId, Violation},
+    };
+
+    fn fingerprint(oracle: OracleId, reason: &str) -> String {
+        let violation =
+            Violation { oracle, event: 0, at: 0, node: None, reason: reason.to_owned() };
+        of_violation(&violation, &[]).to_string()
+    }
+
+    #[test]
+    fn a_reworded_message_has_the_fingerprint_of_the_stored_one() {
+        let n2 = NodeId(2);
+        let cases: [(Check, &str); 7] = [
+            (
+                Defect::QueueNotFull.at(n2, "n2 holds 7 of 8"),
+                "n1 broke the contract: it calls a queue full that has room",
+            ),
+            (
+                Defect::LabelDecreased.at(n2, "n2 applied 3"),
+                "n1 broke the contract: label 4 of entry 3 comes after label 5",
+            ),
+            (
+                Defect::ForkFailed.ending_in("halts: gap", n2, "n2 is at 3"),
+                "n1 broke the contract: a fork of its disk halts: gap",
+            ),
+            (
+                Defect::RoleOfOldTerm.ending_in("Leader", n2, "n2 reports term 2"),
+                "n1 announces Leader of term 2 after term 3",
+            ),
+            (
+                Defect::WrongMembership.ending_in("Voter acts as a Learner", n2, "n2 disagrees"),
+                "it is a Voter and takes itself for a Learner: n1",
+            ),
+            (
+                Defect::StateMachineStopped.at(n2, "the machine stops: gap at 3"),
+                "the machine stops: gap at 9",
+            ),
+            (
+                Defect::RestartFails.at(n2, "no label: n2 must start"),
+                "n1 would not start again: no label",
+            ),
+        ];
+        for (check, stored) in cases {
+            let broken = check.unwrap_err();
+            let oracle = broken.rule.oracle();
+            assert_eq!(
+                fingerprint(oracle, &broken.reason),
+                fingerprint(oracle, stored),
+                "{stored}"
+            );
+        }
+    }
+
+    #[test]
+    fn published_fingerprints_are_unchanged() {
+        let stuck =
+            |defect: Defect, stall: Stall| format!("{}: {}: n1", defect.headline(), stall.text());
+        for (oracle, reason, published) in [
+            (OracleId::Live, stuck(Defect::NoCommitAfterHealing, Stall::NoWinner), "d1f24c54"),
+            (OracleId::Live, stuck(Defect::NoCommitAfterHealing, Stall::NoCandidate), "a1c57251"),
+            (OracleId::Converges, stuck(Defect::NotConverged, Stall::MemberLags), "9e098d5c"),
+            (OracleId::Bounded, "too many appends in flight to one peer: n4".into(), "dc520fb2"),
+        ] {
+            assert_eq!(fingerprint(oracle, &reason), published, "{reason}");
         }
     }
 }

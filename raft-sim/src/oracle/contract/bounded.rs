@@ -41,24 +41,25 @@ impl Bounded {
 
 #[cold]
 fn over(node: NodeId, loads: &Loads) -> Check {
+    // These names are part of the fingerprint; see `fuzz::fingerprint` before changing one.
     let all = [
         ("entries in memory", loads.tail_entries),
         ("bytes in memory", loads.tail_bytes),
-        ("open writes", loads.persists),
-        ("open reads", loads.reads),
-        ("entries at apply", loads.applying),
-        ("appends on their way to one peer", loads.inflight),
-        ("outputs waiting", loads.outbox),
-        ("open proposals", loads.proposals),
-        ("proposals that wait", loads.deferred),
-        ("bytes of proposals that wait", loads.deferred_bytes),
-        ("open operations", loads.operations),
+        ("pending writes", loads.persists),
+        ("pending reads", loads.reads),
+        ("entries being applied", loads.applying),
+        ("appends in flight to one peer", loads.inflight),
+        ("queued outputs", loads.outbox),
+        ("pending proposals", loads.proposals),
+        ("deferred proposals", loads.deferred),
+        ("bytes of deferred proposals", loads.deferred_bytes),
+        ("pending operator requests", loads.operations),
     ];
     match all.iter().find(|(_, (size, limit))| size > limit) {
         Some((what, (size, limit))) => broken(
             OracleId::Bounded,
             node,
-            format!("{node} has {size} {what}, more than its limit of {limit}"),
+            format!("too many {what}: {node} has {size}, and its limit is {limit}"),
         ),
         None => Ok(()),
     }
@@ -73,17 +74,17 @@ mod tests {
     fn each_load_over_its_limit_is_seen() {
         type Set = fn(&mut crate::process::view::Loads);
         let sets: [(Set, &str); 11] = [
-            (|l| l.tail_entries = (3, 2), "3 entries in memory"),
-            (|l| l.tail_bytes = (3, 2), "3 bytes in memory"),
-            (|l| l.persists = (3, 2), "3 open writes"),
-            (|l| l.reads = (3, 2), "3 open reads"),
-            (|l| l.applying = (3, 2), "3 entries at apply"),
-            (|l| l.inflight = (3, 2), "3 appends on their way to one peer"),
-            (|l| l.outbox = (3, 2), "3 outputs waiting, more than its limit of 2"),
-            (|l| l.proposals = (3, 2), "3 open proposals"),
-            (|l| l.deferred = (3, 2), "3 proposals that wait"),
-            (|l| l.deferred_bytes = (3, 2), "3 bytes of proposals that wait"),
-            (|l| l.operations = (3, 2), "3 open operations"),
+            (|l| l.tail_entries = (3, 2), "too many entries in memory: n2 has 3"),
+            (|l| l.tail_bytes = (3, 2), "too many bytes in memory: n2 has 3"),
+            (|l| l.persists = (3, 2), "too many pending writes: n2 has 3"),
+            (|l| l.reads = (3, 2), "too many pending reads: n2 has 3"),
+            (|l| l.applying = (3, 2), "too many entries being applied: n2 has 3"),
+            (|l| l.inflight = (3, 2), "too many appends in flight to one peer: n2 has 3"),
+            (|l| l.outbox = (3, 2), "too many queued outputs: n2 has 3, and its limit is 2"),
+            (|l| l.proposals = (3, 2), "too many pending proposals: n2 has 3"),
+            (|l| l.deferred = (3, 2), "too many deferred proposals: n2 has 3"),
+            (|l| l.deferred_bytes = (3, 2), "too many bytes of deferred proposals: n2 has 3"),
+            (|l| l.operations = (3, 2), "too many pending operator requests: n2 has 3"),
         ];
         for (set, reason) in sets {
             let mut kit = Kit::new(3);

@@ -273,7 +273,7 @@ mod tests {
             seen,
             ApplyOnceInOrder,
             1,
-            "hands out entry 3 for apply above its commit index 2",
+            "emits entry 3 for apply, which is above its commit index 2",
         );
         let seen = kit.applied(1, entry(1, 3), 21);
         kit.broke(seen, ApplyOnceInOrder, 1, "applied entry 3, but no node has committed");

@@ -118,7 +118,7 @@ mod tests {
             seen,
             CommittedImmutable,
             2,
-            "changed its log from 3 on, though it had committed up to 3",
+            "changed its log from index 3 on, although it had committed up to 3",
         );
     }
 

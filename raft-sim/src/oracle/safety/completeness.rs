@@ -79,12 +79,7 @@ mod tests {
     fn a_leader_without_a_committed_entry_is_seen() {
         let mut kit = two_of_three();
         let seen = kit.elect(3, 2, &[2]);
-        kit.broke(
-            seen,
-            LeaderCompleteness,
-            3,
-            "without what was committed before it up to index 2",
-        );
+        kit.broke(seen, LeaderCompleteness, 3, "without all entries up to index 2");
     }
 
     #[test]

@@ -205,7 +205,7 @@ mod tests {
     fn a_plan_that_keeps_less_than_a_survivor_knew_is_seen() {
         let mut kit = settled(2);
         let seen = recover(&mut kit, 3, &[2, 3]);
-        let reason = "holds what was committed up to 2 only, though n2 held it up to 3";
+        let reason = "only up to 2, although n2 holds them up to 3";
         kit.broke(seen, OracleId::LeaderCompleteness, 3, reason);
     }
 

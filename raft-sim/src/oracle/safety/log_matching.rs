@@ -133,12 +133,7 @@ mod tests {
         let mut kit = Kit::new(3);
         kit.log(1, 1, &[entry(1, 1)]).unwrap();
         let seen = kit.log(2, 1, &[other_entry(1, 1, 9)]);
-        kit.broke(
-            seen,
-            ID,
-            2,
-            "(in memory) has another entry or another prefix at index 1, term 1",
-        );
+        kit.broke(seen, ID, 2, "(in memory) differs at or before index 1, term 1");
     }
 
     #[test]
@@ -146,7 +141,7 @@ mod tests {
         let mut kit = Kit::new(3);
         kit.log(1, 1, &[entry(1, 1), entry(2, 2), entry(3, 3)]).unwrap();
         let seen = kit.log(2, 1, &[entry(1, 1), entry(1, 2), entry(3, 3)]);
-        kit.broke(seen, ID, 2, "at index 3, term 3");
+        kit.broke(seen, ID, 2, "before index 3, term 3");
     }
 
     #[test]
@@ -205,7 +200,7 @@ mod tests {
             let at = draw(bad.len() as u64) as usize;
             bad[at].hash ^= 1 << 60;
             let seen = kit.log(1, 1, &bad);
-            kit.broke(seen, ID, 1, &format!("at index {}", at + 1));
+            kit.broke(seen, ID, 1, &format!("index {}", at + 1));
         }
     }
 }

@@ -115,7 +115,7 @@ impl OnlyVoters {
             OracleId::OnlyVotersCount,
             node.id,
             format!(
-                "{} uses the voters {}, but the newest configuration in its log, at index {}, has \
+                "{} uses the voters {}, but the newest configuration in its log, at {}, has \
                  {}",
                 node.id,
                 names(node.quorum),

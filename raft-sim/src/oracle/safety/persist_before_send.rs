@@ -219,7 +219,7 @@ mod tests {
             ID,
             2,
             "acknowledges up to 3 to n1, leader of term 2, but its disk differs from the leader's \
-             log there: it holds entry 3 of term 1, and the leader that of term 2",
+             log there: it holds entry 3 of term 1, and the leader holds the entry of term 2",
         );
         // Below the difference it may.
         kit.send(2, 1, Claim::Match(LogIndex(2))).unwrap();

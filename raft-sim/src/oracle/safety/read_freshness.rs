@@ -187,7 +187,7 @@ mod tests {
             seen,
             ReadFreshness,
             None,
-            "read 2 saw the state of index 3, but 4 was acknowledged",
+            "read 2 saw the state at index 3, but 4 was acknowledged",
         );
     }
 
@@ -244,7 +244,7 @@ mod tests {
             seen,
             ReadFreshness,
             1,
-            "2 µs old at most, and it last was in touch 12 µs before",
+            "2 µs for read 2, but its last contact with a leader or quorum was 12 µs earlier",
         );
     }
 

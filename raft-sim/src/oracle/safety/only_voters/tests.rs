@@ -187,8 +187,7 @@ fn the_newest_configuration_of_the_own_log_decides() {
     written(&mut kit, &[1, 2]);
     kit.tell(2, 1, Claim::Match(LogIndex(2))).unwrap();
     let seen = kit.commit_untold(1, 2);
-    let reason =
-        "n1 counts n1, n2, n3, and the newest configuration of its log, at 1/2, has n1, n2";
+    let reason = "n1 uses the voters n1, n2, n3, but the newest configuration in its log, at 1/2, has n1, n2";
     kit.broke(seen, OnlyVotersCount, 1, reason);
     let mut kit = stored();
     written(&mut kit, &[1, 2, 3]);
