@@ -105,12 +105,23 @@ pub enum Never {
 impl fmt::Display for Never {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TooLarge { max } => write!(f, "the command is larger than {max} bytes"),
-            Self::Unwritable => f.write_str("the command cannot be written in its format"),
+            Self::TooLarge { max } => write!(
+                f,
+                "the request, or the result of the query, is larger than {max} bytes; split \
+                 it into smaller requests"
+            ),
+            Self::Unwritable => f.write_str(
+                "the request, or the result of the query, cannot be encoded or sent; check \
+                 its size, its nesting depth and its serde attributes",
+            ),
             Self::Version { needs, version } => {
-                write!(f, "version {needs} of the application is needed, the group has {version}")
+                write!(
+                    f,
+                    "the request needs application version {needs}, but the cluster runs \
+                     version {version}; upgrade all nodes and call `raise_version`"
+                )
             }
-            Self::Limits => f.write_str("the limits contradict each other"),
+            Self::Limits => f.write_str("the session limits are invalid; see `Limits::check`"),
             Self::Change(error) => error.fmt(f),
         }
     }

@@ -92,12 +92,19 @@ impl fmt::Display for NoAnswer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Failed(failure) => failure.fmt(f),
-            Self::Ended(end) => write!(f, "the session is over: {end}"),
+            Self::Ended(end) => write!(f, "the session has ended: {end}"),
             Self::Refused(refusal) => refusal.fmt(f),
-            Self::Skipped => f.write_str("the group agreed to pass over the command"),
-            Self::ReplyLost => f.write_str("the command ran, and its reply is lost"),
+            Self::Skipped => {
+                f.write_str("the command was skipped by the cluster and has no effect")
+            }
+            Self::ReplyLost => f.write_str(
+                "the command was applied, but its reply was too large to return; read the \
+                 state instead of retrying",
+            ),
             Self::NotArmed(why) => why.fmt(f),
-            Self::Silent(node) => write!(f, "{node} does not answer"),
+            Self::Silent(node) => {
+                write!(f, "{node} does not respond; check that it is running and reachable")
+            }
             Self::TurnedDown(why) => f.write_str(why),
         }
     }

@@ -69,14 +69,30 @@ pub enum Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unknown => f.write_str("it may have taken effect, or may still"),
-            Self::TimedOut => f.write_str("no time was left; it had no effect"),
+            Self::Unknown => f.write_str(
+                "the outcome is unknown: the request may have taken effect, or may take \
+                 effect later",
+            ),
+            Self::TimedOut => f.write_str(
+                "the request timed out and had no effect; check that the cluster has a leader",
+            ),
             Self::AllFailed(peers) => {
-                write!(f, "none of {} servers answers; it had no effect", peers.len())
+                write!(
+                    f,
+                    "none of the {} known servers responds; the request had no effect",
+                    peers.len()
+                )
             }
             Self::Never(never) => never.fmt(f),
-            Self::QueueFull => f.write_str("too many requests are open; it had no effect"),
-            Self::SessionOver => f.write_str("the session is over; it had no effect"),
+            Self::QueueFull => write!(
+                f,
+                "the client already has {CALLS_MAX} pending requests, so this one had no \
+                 effect; retry when some have completed"
+            ),
+            Self::SessionOver => f.write_str(
+                "the session has ended, so the request had no effect; any locks and \
+                 ephemeral keys of the session are lost",
+            ),
         }
     }
 }

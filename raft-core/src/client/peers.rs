@@ -70,7 +70,7 @@ pub struct NoPeers;
 
 impl fmt::Display for NoPeers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("name at least one server")
+        f.write_str("the list of servers is empty; specify at least one server")
     }
 }
 

@@ -48,9 +48,18 @@ pub enum Stranger {
 impl fmt::Display for Stranger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::OtherCluster(name) => write!(f, "it is of cluster {name:?}"),
-            Self::OtherNode(Some(node)) => write!(f, "it is {node}"),
-            Self::OtherNode(None) => f.write_str("it is no node"),
+            Self::OtherCluster(name) => write!(
+                f,
+                "the peer belongs to another cluster, {name:?}; check its address and the \
+                 cluster name"
+            ),
+            Self::OtherNode(Some(node)) => write!(
+                f,
+                "the peer at this address is {node}, not the expected node; check the address"
+            ),
+            Self::OtherNode(None) => {
+                f.write_str("the peer is a client, not a server; check the address")
+            }
         }
     }
 }
@@ -149,8 +158,12 @@ pub enum Garbage {
 impl fmt::Display for Garbage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TooLong(length) => write!(f, "a frame of {length} bytes is longer than any"),
-            Self::Meaningless => f.write_str("a frame without meaning, or of a newer release"),
+            Self::TooLong(length) => {
+                write!(f, "a frame of {length} bytes exceeds the frame size limit")
+            }
+            Self::Meaningless => f.write_str(
+                "the frame is malformed, is nested too deeply, or comes from a newer release",
+            ),
         }
     }
 }

@@ -32,10 +32,16 @@ pub enum SessionEnd {
 impl fmt::Display for SessionEnd {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Expired => "client and group have not heard of each other for its time to live",
-            Self::Closed => "its client closed it",
-            Self::NotOpened => "no server opened it in time",
-            Self::TooMany => "the group has as many sessions as it takes",
+            Self::Expired => {
+                "the session expired because it was not renewed within its time to live"
+            }
+            Self::Closed => "the client closed the session",
+            Self::NotOpened => {
+                "no server opened the session in time; check that the cluster has a leader"
+            }
+            Self::TooMany => {
+                "the cluster has too many sessions; close some, or raise `Limits::sessions_max`"
+            }
         })
     }
 }

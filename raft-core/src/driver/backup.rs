@@ -19,8 +19,8 @@ pub enum NoBackup {
 impl fmt::Display for NoBackup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Unknown => "this is no backup that this release can read",
-            Self::Damaged => "the backup is damaged or not whole: take another one",
+            Self::Unknown => "the file is not a backup in a format that this release supports",
+            Self::Damaged => "the backup is corrupt or truncated; use another backup",
         })
     }
 }

@@ -77,21 +77,26 @@ pub enum End {
 
 impl fmt::Display for End {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let unknown = "it may have taken effect, or may still";
+        let unknown = "the request may have taken effect, or may take effect later";
         match self {
             Self::Readable { index, .. } => write!(f, "readable at {index}"),
-            Self::Unreadable(why) => write!(f, "not readable ({why:?}); ask again"),
-            Self::Skipped => f.write_str("skipped: the group agreed to pass over it"),
-            Self::NotApplied(Outcome::Superseded) => {
-                f.write_str("superseded: it has no effect, ask the new leader")
+            Self::Unreadable(why) => write!(f, "the read failed ({why:?}); retry it"),
+            Self::Skipped => {
+                f.write_str("the command was skipped by the cluster and has no effect")
             }
+            Self::NotApplied(Outcome::Superseded) => f.write_str(
+                "the command was overwritten by a new leader and has no effect; retry it at \
+                 the new leader",
+            ),
             Self::NotApplied(Outcome::Refused(why)) => {
-                write!(f, "refused ({why:?}): it has no effect")
+                write!(f, "the command was rejected ({why:?}) and has no effect")
             }
-            Self::NotApplied(Outcome::Unknown(why)) => write!(f, "unknown ({why:?}): {unknown}"),
-            Self::Done(index) => write!(f, "done at {index}"),
-            Self::Failed(why) => write!(f, "failed: {why:?}"),
-            Self::Gone => write!(f, "the node is gone: {unknown}"),
+            Self::NotApplied(Outcome::Unknown(why)) => {
+                write!(f, "the outcome is unknown ({why:?}): {unknown}")
+            }
+            Self::Done(index) => write!(f, "the operation completed at index {index}"),
+            Self::Failed(why) => write!(f, "the operation failed: {why:?}"),
+            Self::Gone => write!(f, "the node has stopped: {unknown}"),
         }
     }
 }
@@ -120,9 +125,11 @@ impl<C> fmt::Debug for TurnedAway<C> {
 impl<C> fmt::Display for TurnedAway<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.taken {
-            "somebody waits for this ticket already: make new Callers for each boot"
+            "a caller is already waiting for this ticket; create a new `Callers` for \
+             each boot"
         } else {
-            "too many wait: take out those whose commands are applied"
+            "more callers are waiting than the node can accept; remove the callers of \
+             applied commands with `Callers::applied`"
         })
     }
 }

@@ -74,37 +74,66 @@ pub enum Mistake {
 impl fmt::Display for Mistake {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::OtherNode => f.write_str("the write is of another node or boot than this log"),
+            Self::OtherNode => f.write_str(
+                "the write belongs to another node or boot; keep one log per node and boot \
+                 the node from it",
+            ),
             Self::Order { expected, found } => {
-                write!(f, "write {found} is out of its turn; {expected} is next")
+                write!(
+                    f,
+                    "write {found} is out of order: expected write {expected}; persist each \
+                     write once, in the order of `poll`"
+                )
             }
             Self::Gap { after, found } => {
-                write!(f, "entries from {found} on do not follow a log that ends at {after}")
+                write!(
+                    f,
+                    "the new entries start at {found}, but the log ends at {after}; an earlier \
+                     write is missing"
+                )
             }
             Self::Cut { from, covered } => {
-                write!(f, "a cut at {from} reaches below the snapshot at {covered}")
+                write!(
+                    f,
+                    "cannot truncate the log from index {from}, because the snapshot covers it \
+                     up to index {covered}"
+                )
             }
             Self::Snapshot { position } => {
-                write!(f, "the log does not connect with the snapshot at {position}")
+                write!(
+                    f,
+                    "the log does not contain the snapshot's last entry {position}; part of the \
+                     log is missing, or the snapshot belongs to another log"
+                )
             }
-            Self::SizeUnknown => {
-                f.write_str("fill in size and digest of the snapshot before it is kept")
-            }
+            Self::SizeUnknown => f.write_str(
+                "the snapshot's size is unknown; set `size_bytes` and `digest` before \
+                 storing the snapshot",
+            ),
             Self::OldTerm { durable, found } => {
-                write!(f, "the hard state of term {found} is older than the one of {durable} here")
+                write!(
+                    f,
+                    "the hard state has term {found}, but term {durable} is already persisted; \
+                     persist writes in the order of `poll`"
+                )
             }
             Self::NotCovered { upto, snapshot } => write!(
                 f,
-                "the newest snapshot known here ends at {snapshot}, so nothing up to {upto} may go; \
-                 tell of each snapshot with snapshot_taken"
+                "cannot compact the log up to index {upto}, because the newest snapshot \
+                 ends at index {snapshot}; report each snapshot with `snapshot_taken`"
             ),
-            Self::BootNotDurable => {
-                f.write_str("write the first batch of the journal before anything else")
-            }
-            Self::BootedAlready => {
-                f.write_str("a node was started from this journal; open it again from its file")
-            }
-            Self::OtherBatch => f.write_str("the batch is not the one under way in this journal"),
+            Self::BootNotDurable => f.write_str(
+                "the boot number is not durable yet; write and sync the journal's first \
+                 batch first",
+            ),
+            Self::BootedAlready => f.write_str(
+                "a node has already been booted from this journal; call `Journal::open` \
+                 again to restart it",
+            ),
+            Self::OtherBatch => f.write_str(
+                "the batch is not in flight in this journal; pass each batch to `synced` \
+                 once, on the journal that returned it",
+            ),
         }
     }
 }
@@ -151,18 +180,26 @@ impl fmt::Display for JournalError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Empty => f.write_str(
-                "the journal is empty: add the node to its group again as a new incarnation",
+                "the journal file is empty, so the disk has lost data; remove the node from \
+                 the cluster and add it again as a new incarnation",
             ),
             Self::Damaged { at } => write!(
                 f,
-                "the journal is damaged at byte {at}, where it was durable: restore what the disk \
-                 held, or add the node to its group again as a new incarnation"
+                "the journal is damaged: durable data at byte {at} is corrupt or missing; \
+                 restore the file, or remove the node from the cluster and add it again as \
+                 a new incarnation"
             ),
-            Self::Unreadable { at, why } => write!(f, "record at byte {at}: {why}"),
+            Self::Unreadable { at, why } => write!(f, "invalid journal record at byte {at}: {why}"),
             Self::OutOfOrder { at } => {
-                write!(f, "the record at byte {at} is not the next one of this journal")
+                write!(
+                    f,
+                    "the journal record at byte {at} is out of sequence; check that no journal \
+                     file is missing or comes from another disk"
+                )
             }
-            Self::Contradiction { at, why } => write!(f, "record at byte {at}: {why}"),
+            Self::Contradiction { at, why } => {
+                write!(f, "invalid journal record at byte {at}: {why}")
+            }
         }
     }
 }

@@ -128,17 +128,22 @@ pub enum RecordingError {
 impl fmt::Display for RecordingError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotOne => f.write_str("this is no part of a recording"),
+            Self::NotOne => f.write_str(
+                "the file is not part of a recording, because it does not start with a \
+                 checkpoint",
+            ),
             Self::Release { found } => write!(
                 f,
-                "it was recorded with release {found:?} of raft-core, and this is {RELEASE}: replay \
-                 it with that one"
+                "the recording was written by release {found:?} of raft-core, but this is \
+                 release {RELEASE}; replay it with the release that wrote it"
             ),
-            Self::Damaged { at } => write!(f, "the recording is damaged at byte {at}"),
+            Self::Damaged { at } => {
+                write!(f, "the recording is damaged: the record at byte {at} is corrupt")
+            }
             Self::Unknown { at } => write!(
                 f,
-                "the record at byte {at} means nothing here: replay it with the program that \
-                 belongs to the server"
+                "cannot decode the record at byte {at}; replay the recording with a build \
+                 that matches the server's"
             ),
         }
     }

@@ -53,19 +53,32 @@ impl fmt::Display for Stop {
         match self {
             Self::NewerVersion { version, known } => write!(
                 f,
-                "the group works at version {version} of the application, and this is {known}: \
-                 start newer code"
+                "the cluster runs application version {version}, but this node supports \
+                 only version {known}; upgrade this node"
             ),
             Self::UnknownEntry { index, kind } => write!(
                 f,
-                "entry {index} is of kind {kind}, which this release does not know: start a newer one"
+                "entry {index} has kind {kind}, which this release of raft-core does not \
+                 support; upgrade this node"
             ),
             Self::Host { index, failure } => {
-                write!(f, "the host failed at entry {index}: {failure}; start the node again")
+                write!(
+                    f,
+                    "the host could not apply entry {index}: {failure}; fix the cause and \
+                     restart the node"
+                )
             }
-            Self::Panicked { index } => write!(f, "the machine panicked at entry {index}"),
+            Self::Panicked { index } => write!(
+                f,
+                "the state machine panicked at entry {index}; fix the bug, or skip the \
+                 entry with `skip_entry`"
+            ),
             Self::Gap { expected, found } => {
-                write!(f, "entry {found} came where {expected} is next: start the node again")
+                write!(
+                    f,
+                    "the state machine expected entry {expected} but received entry {found}; \
+                     run every job in order, and restart the node"
+                )
             }
         }
     }
@@ -115,20 +128,35 @@ impl From<CursorError> for ImageError {
 impl fmt::Display for ImageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Damaged => f.write_str("the image is damaged"),
+            Self::Damaged => f.write_str("the snapshot data is corrupt or truncated"),
             Self::Format(format) => {
-                write!(f, "the image has format {format}, which this release does not know")
+                write!(
+                    f,
+                    "the snapshot data has the unsupported format {format}; upgrade this node"
+                )
             }
-            Self::WrongMachine { found } => write!(f, "the image is of machine {found}"),
+            Self::WrongMachine { found } => write!(
+                f,
+                "the snapshot belongs to state machine {found}; check `Options::machine_id`"
+            ),
             Self::WrongIndex { found, expected } => {
-                write!(f, "the image stands at index {found}, the snapshot at {expected}")
+                write!(
+                    f,
+                    "the snapshot data is for index {found}, but the metadata is for index \
+                     {expected}; pass the matching data"
+                )
             }
             Self::NewerVersion { version, known } => write!(
                 f,
-                "the image needs version {version} of the application, and this is {known}"
+                "the snapshot needs application version {version}, but this node supports \
+                 only version {known}; upgrade this node"
             ),
-            Self::State(error) => write!(f, "the machine's state cannot be read: {error}"),
-            Self::NotAskedFor => f.write_str("nobody waits for this image"),
+            Self::State(error) => {
+                write!(f, "cannot decode the state machine's state in the snapshot: {error}")
+            }
+            Self::NotAskedFor => f.write_str(
+                "this snapshot was not requested; call `install` only after `Event::Load`",
+            ),
         }
     }
 }
@@ -169,12 +197,23 @@ impl fmt::Display for StartError {
         match self {
             Self::Boot(error) => error.fmt(f),
             Self::ImageMissing { index } => {
-                write!(f, "the log stands on a snapshot at {index}: give its image")
+                write!(
+                    f,
+                    "missing snapshot data: the log starts after the snapshot at index {index}; \
+                     pass that snapshot's data to `Replica::boot`"
+                )
             }
-            Self::NoSnapshot => f.write_str("there is an image, and no snapshot that it is of"),
+            Self::NoSnapshot => f.write_str(
+                "snapshot data was passed, but the disk has no snapshot with data; pass \
+                 `None` to `Replica::boot`",
+            ),
             Self::Image(error) => error.fmt(f),
             Self::Applied { applied } => {
-                write!(f, "the machine is in memory, and cannot stand at {applied} already")
+                write!(
+                    f,
+                    "`Boot::applied` is {applied}, but the state machine is rebuilt from its \
+                     snapshot; do not call `Boot::with_applied`"
+                )
             }
         }
     }

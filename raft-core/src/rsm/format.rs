@@ -85,7 +85,10 @@ impl fmt::Display for FormatError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Bytes(error) => error.fmt(f),
-            Self::Unsupported => f.write_str("the format cannot hold this value"),
+            Self::Unsupported => f.write_str(
+                "the format cannot represent this value; check its nesting depth and its \
+                 serde attributes",
+            ),
         }
     }
 }

@@ -72,8 +72,8 @@ impl fmt::Display for LimitsError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Zero => "sessions_max and window must be at least 1",
-            Self::Ttl => "ttl_min_ns must be at least 1 and not above ttl_max_ns",
-            Self::Election => "ttl_min_ns must be above election_max_ns of the leader's options",
+            Self::Ttl => "ttl_min_ns must be between 1 and ttl_max_ns",
+            Self::Election => "ttl_min_ns must be greater than the leader's election_max_ns",
         })
     }
 }

@@ -74,11 +74,16 @@ impl fmt::Display for WriteError {
             Self::Node(error) => error.fmt(f),
             Self::Format(error) => error.fmt(f),
             Self::Version { needs, version } => {
-                write!(f, "version {needs} of the application is needed, and this is {version}")
+                write!(
+                    f,
+                    "the write needs application version {needs}, but only version {version} is \
+                     available; upgrade all nodes, then call `raise_version`"
+                )
             }
             Self::VersionUnknown { needs } => write!(
                 f,
-                "version {needs} of the application is needed, and the group's is not known yet"
+                "the write needs application version {needs}, and the new leader does not \
+                 know the cluster's version yet; retry shortly"
             ),
             Self::Limits(error) => error.fmt(f),
         }

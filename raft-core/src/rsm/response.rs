@@ -90,17 +90,37 @@ impl<R> Response<R> {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::SessionEnded => f.write_str("the session is over"),
-            Self::NoSuchSession => f.write_str("there never was such a session"),
-            Self::AlreadyAcknowledged => f.write_str("the reply to this serial was acknowledged"),
-            Self::InvalidSerial => f.write_str("serials begin with 1, above what is acknowledged"),
-            Self::WindowExceeded { highest } => {
-                write!(f, "wait for earlier replies; now {highest} is the highest serial")
+            Self::SessionEnded => {
+                f.write_str("the session has expired or was closed; open a new session")
             }
-            Self::TooManySessions => f.write_str("too many sessions are open"),
-            Self::Malformed => f.write_str("the bytes are no command of this machine"),
+            Self::NoSuchSession => {
+                f.write_str("the session does not exist in this cluster; open a new session")
+            }
+            Self::AlreadyAcknowledged => f.write_str(
+                "the client has already acknowledged the reply to this serial; use a new \
+                 serial for each command",
+            ),
+            Self::InvalidSerial => f.write_str("the serial must be greater than `acknowledged`"),
+            Self::WindowExceeded { highest } => {
+                write!(
+                    f,
+                    "the serial exceeds {highest}, the end of the session's window; wait for \
+                     earlier replies"
+                )
+            }
+            Self::TooManySessions => f.write_str(
+                "too many sessions are open; close some, or raise `Limits::sessions_max`",
+            ),
+            Self::Malformed => f.write_str("the state machine cannot decode the command"),
+            Self::NeedsVersion { needs: u32::MAX, .. } => {
+                f.write_str("the leader rejected an earlier copy of this command")
+            }
             Self::NeedsVersion { needs, version } => {
-                write!(f, "the command needs version {needs}, the group works at {version}")
+                write!(
+                    f,
+                    "the command needs application version {needs}, but the cluster runs \
+                     version {version}; upgrade all nodes and call `raise_version`"
+                )
             }
             Self::Limits(error) => error.fmt(f),
         }

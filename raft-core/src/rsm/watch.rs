@@ -100,11 +100,18 @@ pub enum NotArmed {
 impl fmt::Display for NotArmed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NeedsSession => "a watch needs a live session",
-            Self::NeedsStrongRead => "a watch needs a linearizable read",
-            Self::NotLeading => "only the leader keeps watches",
-            Self::Exists => "a watch of this name is armed",
-            Self::TooMany => "too many watches are armed here",
+            Self::NeedsSession => {
+                "cannot register the watch, because its session has ended; open a new session"
+            }
+            Self::NeedsStrongRead => {
+                "cannot register a watch with a lease or local read; use a linearizable read"
+            }
+            Self::NotLeading => {
+                "cannot register the watch, because this node is not the leader; retry at \
+                 the leader"
+            }
+            Self::Exists => "a watch with this id is already registered; use a new number",
+            Self::TooMany => "the leader has too many watches; cancel some",
         })
     }
 }

@@ -52,9 +52,9 @@ impl<M: Format, C: Clone> Server<M, C> {
         let disk = |node| disks.get(&node).copied().filter(|disk| *disk != Incarnation(0));
         let is_another = disk(me).is_some_and(|known| known != self.disk_of(me));
         if is_another {
-            let how = "take the node out of its group and in again, if that one is lost";
+            let how = "if that disk is lost, remove the node from the cluster and add it again";
             self.say(format!(
-                "the group knows another disk of {me}, so this one has no vote: {how}"
+                "the cluster knows another disk of {me}, so this node cannot vote; {how}"
             ));
         }
         if is_another || works {

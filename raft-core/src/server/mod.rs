@@ -352,7 +352,7 @@ impl<M: Format, C: Clone> Server<M, C> {
                 self.update_hello();
                 return Ok(Some(Todo::Greet(self.hello.clone())));
             } else if let Some(missing) = self.who_is_missing(now) {
-                let why = "a group is founded when all its servers are there";
+                let why = "the cluster is bootstrapped once all initial members are running";
                 return Ok(Some(Todo::Say(format!("waiting for {missing}: {why}"))));
             } else if !self.found_if_all_are_there(now)? {
                 // While one is being written, what follows gathers for the next: many writes, one sync.
@@ -380,25 +380,46 @@ impl<M: Format, C: Clone> Server<M, C> {
         let leads = u64::from(node.role() == Role::Leader);
         let entries = node.last().index.since(node.log_base().index);
         [
-            ("term", "Term of the node.", false, node.term().0),
-            ("leader", "1 while it leads.", false, leads),
-            ("commit_index", "Last entry known to be committed.", false, node.commit().0),
-            ("applied_index", "Last entry that the machine holds.", false, node.applied().0),
+            ("term", "The node's current term.", false, node.term().0),
+            ("leader", "1 while this node is the leader.", false, leads),
+            (
+                "commit_index",
+                "The index of the last entry known to be committed.",
+                false,
+                node.commit().0,
+            ),
+            (
+                "applied_index",
+                "The index of the last entry applied to the state machine.",
+                false,
+                node.applied().0,
+            ),
             ("log_entries", "Entries in the log.", false, entries),
-            ("elections", "Elections begun here.", true, node.counters().elections_started),
-            ("entries", "Entries appended here.", true, node.counters().entries_appended),
+            (
+                "elections",
+                "Elections started by this node.",
+                true,
+                node.counters().elections_started,
+            ),
+            (
+                "entries",
+                "Entries appended to this node's log.",
+                true,
+                node.counters().entries_appended,
+            ),
             ("snapshots", "Snapshots taken.", true, counts.snapshots),
-            ("requests", "Requests of clients.", true, counts.requests),
+            ("requests", "Client requests received.", true, counts.requests),
             ("disk_low", "1 while the disk is nearly full.", false, self.is_full.into()),
             (
                 "refused_frames",
-                "Messages that nodes sent and that were damaged or made no sense.",
+                "Frames that were dropped because they were corrupt or invalid.",
                 true,
                 counts.unreadable,
             ),
             (
                 "refused_messages",
-                "Messages that were whole and not for this node: another group, an old disk.",
+                "Valid messages that were rejected, for example those for another cluster \
+                 or an earlier disk.",
                 true,
                 counts.misdirected,
             ),
@@ -494,10 +515,11 @@ impl<M: Format, C: Clone> Server<M, C> {
             }
             Some(event) => {
                 match &event {
-                    Event::Stopped(why) => self.say(format!("the machine stands still: {why}")),
-                    Event::Unwritable(why) => {
-                        self.say(format!("no snapshot can be written: {why}"))
+                    Event::Stopped(why) => {
+                        self.say(format!("the state machine has stopped: {why}"))
                     }
+                    Event::Unwritable(why) => self
+                        .say(format!("cannot serialize the state machine for a snapshot: {why}")),
                     _ => {}
                 }
                 Todo::Tell(event)
@@ -550,7 +572,9 @@ impl<M: Format, C: Clone> Server<M, C> {
                 self.say(format!("{me} is {lifecycle}{why}"));
                 if *lifecycle == Lifecycle::Quarantined {
                     self.say(
-                        "its disk has lost data: take it out, and in again with a new one".into(),
+                        "this node's disk has lost data; remove the node from the cluster and add \
+                         it again with an empty disk"
+                            .into(),
                     );
                 }
             }

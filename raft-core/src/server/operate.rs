@@ -28,7 +28,7 @@ impl<M: Format, C: Clone> Server<M, C> {
                 begun.map_or_else(|why| refused(why.to_string()), |_| Operated::Begun)
             }
             Operate::Snapshot(index) => self.snapshot(now, index),
-            Operate::Piece(..) => refused("pieces are read from files".into()),
+            Operate::Piece(..) => refused("snapshot pieces are read by the file task".into()),
         }
     }
 

@@ -124,7 +124,7 @@ impl fmt::Display for Halted {
         match self {
             Self::Node(reason) => reason.fmt(f),
             Self::Mistake(mistake) => mistake.fmt(f),
-            Self::Founding(error) => write!(f, "no group can be founded: {error}"),
+            Self::Founding(error) => write!(f, "cannot bootstrap the cluster: {error}"),
         }
     }
 }

@@ -40,7 +40,7 @@ pub struct NoSnapshotFile;
 
 impl fmt::Display for NoSnapshotFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("this is not the name of a snapshot's file")
+        f.write_str("invalid snapshot file name; expected `snapshot-` followed by a number")
     }
 }
 

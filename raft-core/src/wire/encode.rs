@@ -72,12 +72,19 @@ impl fmt::Display for EncodeError {
         match self {
             Self::NotInVersion(what) => what.fmt(f),
             Self::Version { version, speaks } => {
-                write!(f, "cannot write version {version} and claim to read {speaks}")
+                write!(
+                    f,
+                    "cannot encode wire version {version} while announcing {speaks} as the \
+                     newest supported version; use a version that this node supports"
+                )
             }
             Self::TooLarge => f.write_str(
-                "message does not fit the frame; begin another, or lower the append limits",
+                "the message exceeds the frame size limit; start a new frame, or lower \
+                 `append_bytes_max` and `entry_bytes_max`",
             ),
-            Self::Empty => f.write_str("batch holds no envelope"),
+            Self::Empty => {
+                f.write_str("the batch is empty; push at least one envelope before finishing it")
+            }
         }
     }
 }

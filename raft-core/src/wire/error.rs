@@ -74,19 +74,27 @@ impl DecodeError {
 impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Frame(error) => write!(f, "frame: {error}"),
+            Self::Frame(error) => write!(f, "invalid frame: {error}"),
             Self::Version { found, speaks } => {
                 write!(
                     f,
-                    "frame is in version {found} of a sender that reads {speaks}; send an older one"
+                    "the frame uses wire version {found}, which this node does not support (the \
+                     sender supports up to {speaks}); upgrade this node, or send an older \
+                     version"
                 )
             }
-            Self::Flags { unknown } => write!(f, "frame has unknown flags {unknown:#06x}"),
-            Self::UnknownMessage { kind, at } => {
-                write!(f, "message kind {kind} at byte {at} is not known")
+            Self::Flags { unknown } => {
+                write!(f, "the frame has unknown flags {unknown:#06x}; upgrade this node")
             }
-            Self::NotInVersion(what) => write!(f, "frame contradicts its version: {what}"),
-            Self::Field { part, at, fault } => write!(f, "{part} at byte {at}: {fault}"),
+            Self::UnknownMessage { kind, at } => {
+                write!(f, "unknown message kind {kind} at byte {at}; upgrade this node")
+            }
+            Self::NotInVersion(what) => {
+                write!(f, "the frame is invalid for its wire version: {what}")
+            }
+            Self::Field { part, at, fault } => {
+                write!(f, "invalid field {part} at byte {at}: {fault}")
+            }
         }
     }
 }

@@ -90,15 +90,34 @@ pub enum FrameError {
 impl fmt::Display for FrameError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Magic => f.write_str("the bytes do not begin like a frame"),
-            Self::Short { needed, found } => write!(f, "frame needs {needed} bytes, {found} given"),
-            Self::Trailing { frame, found } => {
-                write!(f, "frame has {frame} bytes, {found} given")
+            Self::Magic => f.write_str(
+                "the data does not start with the frame magic; check that the peer uses \
+                 this protocol",
+            ),
+            Self::Short { needed, found } => {
+                write!(f, "the frame is truncated: expected {needed} bytes, found {found}")
             }
-            Self::TooLong { body, max } => write!(f, "body of {body} bytes, the limit is {max}"),
-            Self::Checksum => f.write_str("checksum does not fit: the frame was damaged"),
+            Self::Trailing { frame, found } => {
+                write!(
+                    f,
+                    "the frame is {frame} bytes long, but {found} bytes were passed; pass \
+                     exactly one frame"
+                )
+            }
+            Self::TooLong { body, max } => write!(
+                f,
+                "the frame body is {body} bytes long, which exceeds the limit of {max}; \
+                 raise `wire::Limits::body_bytes_max`, or lower the sender's append limits"
+            ),
+            Self::Checksum => {
+                f.write_str("checksum mismatch: the frame is corrupt; close the connection")
+            }
             Self::Versions { version, speaks } => {
-                write!(f, "frame is in version {version} of a sender that reads only {speaks}")
+                write!(
+                    f,
+                    "the frame uses wire version {version}, but its header claims that the \
+                     sender supports only versions up to {speaks}"
+                )
             }
         }
     }

@@ -88,19 +88,32 @@ impl fmt::Display for RecordError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Short { needed, found } => {
-                write!(f, "record needs {needed} bytes, {found} given")
+                write!(f, "the record is truncated: expected {needed} bytes, found {found}")
             }
             Self::Trailing { record, found } => {
-                write!(f, "record has {record} bytes, {found} given")
+                write!(
+                    f,
+                    "the record is {record} bytes long, but {found} bytes were passed; pass \
+                     exactly one record"
+                )
             }
             Self::Tag { found } => {
-                write!(f, "record begins with {found:#04x}, which is not expected")
+                write!(
+                    f,
+                    "the record has the unexpected tag {found:#04x}; it is corrupt or of \
+                     another type"
+                )
             }
-            Self::Checksum => f.write_str("checksum does not fit: the record was damaged"),
+            Self::Checksum => f.write_str("checksum mismatch: the record is corrupt"),
             Self::Format { found } => {
-                write!(f, "record is in format {found}; start the release that wrote it")
+                write!(
+                    f,
+                    "the record has the unsupported format {found}; run the release that wrote it"
+                )
             }
-            Self::Field { part, at, fault } => write!(f, "{part} at byte {at}: {fault}"),
+            Self::Field { part, at, fault } => {
+                write!(f, "invalid field {part} at byte {at}: {fault}")
+            }
         }
     }
 }

@@ -38,12 +38,16 @@ impl fmt::Display for NotInVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Message { kind, version } => {
-                write!(f, "version {version} has no message of kind {kind}; upgrade the peer")
+                write!(
+                    f,
+                    "wire version {version} does not support message kind {kind}; upgrade the peer"
+                )
             }
             Self::Entry { index, kind, version } => {
                 write!(
                     f,
-                    "version {version} has no entry kind {kind} (entry {index}); upgrade the peer"
+                    "wire version {version} does not support entry kind {kind} (entry {index}); \
+                     upgrade the peer"
                 )
             }
         }
