@@ -29,6 +29,10 @@ pub use answer::{Answer, Never, Request};
 pub use blocking::{BlockingClient, NoAnswer, Wires};
 pub use create::{CreateStep, Created, Found, GroupCreator};
 pub use desk::Desk;
+/// Another name for [`Desk`], which handles the requests of clients at a server.
+pub use desk::Desk as RequestHandler;
+/// Another name for [`LightSession`], which is a client without a session.
+pub use light::LightSession as SessionlessClient;
 pub use light::{Action, CallId, Failure, LightSession, Repeat, Tag};
 pub use peers::{NoPeers, Peers, Target, Trouble};
 pub use session::SessionClient;

@@ -103,6 +103,8 @@ pub use crate::server::{
 pub use crate::snapshot::stored::{NoSnapshotFile, SnapshotFile, StoredSnapshot};
 pub use backup::NoBackup;
 pub use callers::{AnyTicket, Callers, End, TurnedAway};
+/// Another name for [`Mistake`], the error returned when a driver violates its contract.
+pub use error::Mistake as DriverError;
 pub use error::{JournalError, Mistake};
 pub use journal::{Batch, Journal};
 pub use log::MemoryLog;

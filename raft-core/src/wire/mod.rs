@@ -48,13 +48,20 @@ mod version;
 
 pub use crate::base::cursor::CursorError;
 pub use decode::{Decoded, Limits, decode, decode_within};
-pub use encode::{Batch, EncodeError, Explained, encode, explain};
+pub use encode::{Batch, EncodeError, encode};
 pub use entries::ENTRIES_MAX;
 pub use error::{DecodeError, Refusal};
-pub use frame::{Flags, FrameError, HEADER_BYTES, Header, MAGIC, frame_bytes, reseal};
-pub use message::MESSAGE_KINDS;
+pub use frame::{Flags, FrameError, HEADER_BYTES, Header, MAGIC, frame_bytes};
 pub use peers::{Peers, Versions};
 pub use record::{RECORD_HEADER_BYTES, RecordError, decode_entry, encode_entry};
 #[cfg(feature = "postcard")]
 pub(crate) use record::{has_corrupt_length, judge_record, put_record};
 pub use version::{NotInVersion, VERSION_MAX, VERSION_MIN};
+
+// These items serve this project's own tests and format documents.
+#[doc(hidden)]
+pub use {
+    encode::{Explained, explain},
+    frame::reseal,
+    message::MESSAGE_KINDS,
+};

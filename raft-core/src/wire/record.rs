@@ -342,6 +342,7 @@ impl HardState {
     /// The fields with their bytes: what stands behind the record's header. For documents and
     /// debugging.
     #[must_use]
+    #[doc(hidden)]
     pub fn explain(&self) -> Explained {
         explain(self.format(), self)
     }
@@ -367,6 +368,7 @@ impl SnapshotMeta {
     /// The fields with their bytes: what stands behind the record's header. For documents and
     /// debugging.
     #[must_use]
+    #[doc(hidden)]
     pub fn explain(&self) -> Explained {
         explain(FORMAT, self)
     }
