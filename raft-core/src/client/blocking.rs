@@ -151,8 +151,8 @@ pub struct BlockingClient<M: Machine, W> {
     fired: bool,
     ended: Option<SessionEnd>,
     /// Who was asked for what only he knows, and under which number.
-    asked: Option<(NodeId, u64)>,
-    said: Option<Operated>,
+    pending_operation: Option<(NodeId, u64)>,
+    operation_result: Option<Operated>,
 }
 
 impl<M: Machine, W: Wires<M>> BlockingClient<M, W>
@@ -182,8 +182,8 @@ where
             done: None,
             fired: false,
             ended: None,
-            asked: None,
-            said: None,
+            pending_operation: None,
+            operation_result: None,
         })
     }
 
@@ -312,16 +312,16 @@ where
     ) -> Result<Operated, NoAnswer> {
         let now = self.wires.now();
         self.operation = self.operation.wrapping_add(1);
-        (self.asked, self.said) = (Some((to, self.operation)), None);
+        (self.pending_operation, self.operation_result) = (Some((to, self.operation)), None);
         let is_transfer = matches!(what, Operate::Transfer(_));
         let was_sent = self.wires.send(to, Frame::Operate(self.operation, what));
         if was_sent {
-            self.run(now.plus(wait_ns), |client| client.asked.is_none());
+            self.run(now.plus(wait_ns), |client| client.pending_operation.is_none());
         }
-        match self.said.take() {
+        match self.operation_result.take() {
             Some(Operated::Refused(why)) => Err(NoAnswer::TurnedDown(why)),
             None if was_sent && is_transfer => Err(NoAnswer::Failed(Failure::Unknown)),
-            said => said.ok_or(NoAnswer::Silent(to)),
+            operation_result => operation_result.ok_or(NoAnswer::Silent(to)),
         }
     }
 
@@ -365,26 +365,26 @@ where
     }
 
     /// Does what the session wants, until it is enough or the time is over.
-    fn run(&mut self, until: Instant, enough: impl Fn(&Self) -> bool) {
+    fn run(&mut self, until: Instant, is_done: impl Fn(&Self) -> bool) {
         loop {
             // What has come counts before the time that has passed: this process may have been stopped.
             while let Some((from, frame)) = self.wires.receive(Instant(0)) {
-                self.hear(from, frame);
+                self.on_frame(from, frame);
             }
             while let Some(action) = self.session.poll(self.wires.now()) {
-                self.act(action);
+                self.on_action(action);
             }
-            if enough(self) || until <= self.wires.now() {
+            if is_done(self) || until <= self.wires.now() {
                 return;
             }
             let due = self.session.deadline().map_or(until, |due| due.min(until));
             if let Some((from, frame)) = self.wires.receive(due) {
-                self.hear(from, frame);
+                self.on_frame(from, frame);
             }
         }
     }
 
-    fn act(&mut self, action: SessionAction<M, ()>) {
+    fn on_action(&mut self, action: SessionAction<M, ()>) {
         match action {
             SessionAction::Send { to, tag, request } => self.send(to, tag, request),
             SessionAction::Done { result, .. } => self.done = Some(result),
@@ -416,16 +416,18 @@ where
         self.session.answer(self.wires.now(), tag, answer);
     }
 
-    fn hear(&mut self, from: NodeId, frame: Option<FrameOf<M>>) {
+    fn on_frame(&mut self, from: NodeId, frame: Option<FrameOf<M>>) {
         let now = self.wires.now();
         match frame {
             Some(Frame::Answer(tag, answer)) => self.session.answer(now, tag, *answer),
-            Some(Frame::Operated(number, said)) if self.asked == Some((from, number)) => {
-                (self.asked, self.said) = (None, Some(*said));
+            Some(Frame::Operated(number, operation_result))
+                if self.pending_operation == Some((from, number)) =>
+            {
+                (self.pending_operation, self.operation_result) = (None, Some(*operation_result));
             }
             Some(_) => {}
             None => {
-                self.asked.take_if(|asked| asked.0 == from);
+                self.pending_operation.take_if(|pending_operation| pending_operation.0 == from);
                 self.session.hung_up(now, from);
             }
         }

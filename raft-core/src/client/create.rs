@@ -77,9 +77,9 @@ pub struct GroupCreator<E> {
     nonce: u128,
     nodes: Vec<(NodeId, State)>,
     todo: VecDeque<(NodeId, CreateStep)>,
-    under_way: Option<(NodeId, CreateStep)>,
+    in_flight: Option<(NodeId, CreateStep)>,
     /// While looking: who stands in the way.
-    unfit: Vec<(NodeId, Option<E>)>,
+    unusable: Vec<(NodeId, Option<E>)>,
     /// While removing: why, and what could not be removed.
     failed: Option<(NodeId, E)>,
     left: Vec<NodeId>,
@@ -98,8 +98,8 @@ impl<E> GroupCreator<E> {
             nonce,
             nodes,
             todo,
-            under_way: None,
-            unfit: Vec::new(),
+            in_flight: None,
+            unusable: Vec::new(),
             failed: None,
             left: Vec::new(),
             created,
@@ -108,11 +108,11 @@ impl<E> GroupCreator<E> {
 
     /// What to do next, one step at a time. `None` while one is under way, and at the end.
     pub fn poll(&mut self) -> Option<(NodeId, CreateStep)> {
-        if self.under_way.is_some() {
+        if self.in_flight.is_some() {
             return None;
         }
-        self.under_way = self.todo.pop_front();
-        self.under_way
+        self.in_flight = self.todo.pop_front();
+        self.in_flight
     }
 
     /// How it ended, once it has.
@@ -122,39 +122,41 @@ impl<E> GroupCreator<E> {
 
     /// What a look found.
     pub fn found(&mut self, found: Result<Found, E>) {
-        let Some((node, CreateStep::Look)) = self.under_way else { return };
-        self.under_way = None;
+        let Some((node, CreateStep::Look)) = self.in_flight else { return };
+        self.in_flight = None;
         match found {
             Ok(Found::Nothing) => {}
-            Ok(Found::Started(nonce)) if nonce == self.nonce => self.is_now(node, State::Started),
-            Ok(Found::Member(nonce)) if nonce == self.nonce => self.is_now(node, State::Member),
-            Ok(_) => self.unfit.push((node, None)),
-            Err(error) => self.unfit.push((node, Some(error))),
+            Ok(Found::Started(nonce)) if nonce == self.nonce => {
+                self.set_state(node, State::Started)
+            }
+            Ok(Found::Member(nonce)) if nonce == self.nonce => self.set_state(node, State::Member),
+            Ok(_) => self.unusable.push((node, None)),
+            Err(error) => self.unusable.push((node, Some(error))),
         }
         if !self.todo.is_empty() {
             return;
         }
-        if self.unfit.is_empty() {
-            self.go_on();
+        if self.unusable.is_empty() {
+            self.start_next_phase();
         } else {
-            self.created = Some(Created::NotBegun(core::mem::take(&mut self.unfit)));
+            self.created = Some(Created::NotBegun(core::mem::take(&mut self.unusable)));
         }
     }
 
     /// How a step other than a look went. `Ok` if the server is as wanted, whoever made it so.
     pub fn done(&mut self, result: Result<(), E>) {
-        let Some((node, step)) = self.under_way.filter(|(_, step)| *step != CreateStep::Look)
+        let Some((node, step)) = self.in_flight.filter(|(_, step)| *step != CreateStep::Look)
         else {
             return;
         };
-        self.under_way = None;
+        self.in_flight = None;
         match (step, result) {
-            (CreateStep::Start, Ok(())) => self.is_now(node, State::Started),
-            (CreateStep::Remove, Ok(())) => self.is_now(node, State::Nothing),
+            (CreateStep::Start, Ok(())) => self.set_state(node, State::Started),
+            (CreateStep::Remove, Ok(())) => self.set_state(node, State::Nothing),
             (CreateStep::Look | CreateStep::Bootstrap | CreateStep::Join, Ok(())) => {
-                self.is_now(node, State::Member);
+                self.set_state(node, State::Member);
             }
-            (CreateStep::Start, Err(error)) => self.take_back(node, error),
+            (CreateStep::Start, Err(error)) => self.roll_back(node, error),
             (CreateStep::Remove, Err(_)) => self.left.push(node),
             (CreateStep::Look | CreateStep::Bootstrap, Err(error)) => {
                 self.created = Some(Created::NotFounded(error));
@@ -164,11 +166,11 @@ impl<E> GroupCreator<E> {
             }
         }
         if self.todo.is_empty() && self.created.is_none() {
-            self.go_on();
+            self.start_next_phase();
         }
     }
 
-    fn is_now(&mut self, node: NodeId, state: State) {
+    fn set_state(&mut self, node: NodeId, state: State) {
         for (_, old) in self.nodes.iter_mut().filter(|(id, _)| *id == node) {
             *old = state;
         }
@@ -176,20 +178,20 @@ impl<E> GroupCreator<E> {
 
     /// One could not be started: the others go too, unless the group is there already. It may have
     /// been started after all, so it is among them.
-    fn take_back(&mut self, node: NodeId, error: E) {
+    fn roll_back(&mut self, node: NodeId, error: E) {
         self.todo.clear();
         if self.nodes.iter().any(|(_, state)| *state == State::Member) {
             self.created = Some(Created::NotJoined { node, error });
             return;
         }
-        self.is_now(node, State::Started);
+        self.set_state(node, State::Started);
         let started = self.nodes.iter().filter(|(_, state)| *state == State::Started);
         self.todo = started.map(|(id, _)| (*id, CreateStep::Remove)).collect();
         self.failed = Some((node, error));
     }
 
     /// The next phase.
-    fn go_on(&mut self) {
+    fn start_next_phase(&mut self) {
         if let Some((node, error)) = self.failed.take() {
             let left = core::mem::take(&mut self.left);
             self.created = Some(Created::NotStarted { node, error, left });

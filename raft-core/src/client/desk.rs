@@ -17,21 +17,25 @@ type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
 
 /// What somebody waits for.
 #[derive(Clone, PartialEq, Eq)]
-enum Wish {
+enum Expectation {
     /// An answer, however long it takes.
     Plain,
     /// An answer and an event.
     Watch(WatchId),
     /// An answer of the leader by a time of his own choice: if there is none, that says nothing of the
     /// leader.
-    Bound,
+    ResponseByDeadline,
     /// The rejection of a session's write, once the log has made it final.
     Rejection(Never),
 }
 
-impl Wish {
+impl Expectation {
     fn of(how: &ReadRequest, node: &Node) -> Self {
-        if how.deadline.is_some() && leads(node) { Self::Bound } else { Self::Plain }
+        if how.deadline.is_some() && is_leader(node) {
+            Self::ResponseByDeadline
+        } else {
+            Self::Plain
+        }
     }
 }
 
@@ -41,7 +45,7 @@ impl Wish {
 /// Give it each request by [`Desk::ask`] and each event by [`Desk::pass`]; what comes back is for the
 /// driver. Then send the answers.
 pub struct Desk<M: Machine, C> {
-    callers: Callers<(C, Wish)>,
+    callers: Callers<(C, Expectation)>,
     /// Of each armed watch: who is to be told, and since which index.
     watchers: BTreeMap<WatchId, (C, LogIndex)>,
     /// For each watch that has not been cancelled, the number of pending requests to arm it.
@@ -84,56 +88,56 @@ impl<M: Format, C: Clone> Desk<M, C> {
         let term = replica.node().term();
         let cannot_read = |replica: &ProtocolHalf<M>, error| match error {
             // The leader is less behind.
-            ReadError::IndexTooFarAhead { .. } if !leads(replica.node()) => {
+            ReadError::IndexTooFarAhead { .. } if !is_leader(replica.node()) => {
                 Err(not_leader(replica.node()))
             }
             error => Err(Answer::of_read_error(error, term)),
         };
         let result = match request {
             Request::Write(write) => match replica.write(now, &write) {
-                Ok(ticket) => Ok((AnyTicket::from(ticket), Wish::Plain)),
+                Ok(ticket) => Ok((AnyTicket::from(ticket), Expectation::Plain)),
                 Err(error) => reject(now, replica, &write, Answer::of_write_error(error, term)),
             },
             // It could wait for ever, and the client would take the leader for silent.
             Request::Read(how, _)
-                if leads(replica.node()) && how.min_index > replica.node().last().index =>
+                if is_leader(replica.node()) && how.min_index > replica.node().last().index =>
             {
                 Err(Answer::Busy)
             }
             Request::Read(how, query) => match replica.read(now, how, query, None) {
-                Ok(ticket) => Ok((ticket.into(), Wish::of(&how, replica.node()))),
+                Ok(ticket) => Ok((ticket.into(), Expectation::of(&how, replica.node()))),
                 Err(error) => cannot_read(replica, error),
             },
             Request::Watch(watch, query) => match replica.watch_again(now, watch, query) {
                 Ok(ticket) => {
                     let pending = self.arming.entry(watch).or_default();
                     *pending = pending.saturating_add(1);
-                    Ok((ticket.into(), Wish::Watch(watch)))
+                    Ok((ticket.into(), Expectation::Watch(watch)))
                 }
                 Err(error) => cannot_read(replica, error),
             },
             Request::Unwatch(watch) => {
                 let was_armed = self.unwatch(replica, watch);
-                if was_armed || leads(replica.node()) {
+                if was_armed || is_leader(replica.node()) {
                     Err(Answer::Unwatched { was_armed })
                 } else {
                     Err(not_leader(replica.node()))
                 }
             }
             Request::Change(change) => match replica.change(now, *change) {
-                Ok(Change::Begun(ticket)) => Ok((ticket.into(), Wish::Plain)),
+                Ok(Change::Begun(ticket)) => Ok((ticket.into(), Expectation::Plain)),
                 Ok(Change::Unchanged(index)) => Err(Answer::Changed { index, already: true }),
                 Err(error) => Err(Answer::of_change_error(error, term)),
             },
             // Others keep no watches, and may have missed who left.
-            Request::CheckWatches(_) | Request::Members if !leads(replica.node()) => {
+            Request::CheckWatches(_) | Request::Members if !is_leader(replica.node()) => {
                 Err(not_leader(replica.node()))
             }
-            Request::CheckWatches(watches) => Err(Answer::WatchesOver(self.over(watches))),
+            Request::CheckWatches(watches) => Err(Answer::WatchesOver(self.unarmed(watches))),
             Request::Members => Err(Answer::Members(members(replica.node()))),
         };
         let answer = match result {
-            Ok((ticket, wish)) => match self.callers.wait(ticket, (caller, wish)) {
+            Ok((ticket, expectation)) => match self.callers.wait(ticket, (caller, expectation)) {
                 Ok(()) => return,
                 Err(away) => {
                     self.end_arming(&away.caller.1);
@@ -154,8 +158,8 @@ impl<M: Format, C: Clone> Desk<M, C> {
     }
 
     /// Records that a request has ended. Returns its watch, unless that was cancelled meanwhile.
-    fn end_arming(&mut self, wish: &Wish) -> Option<WatchId> {
-        let Wish::Watch(watch) = wish else { return None };
+    fn end_arming(&mut self, expectation: &Expectation) -> Option<WatchId> {
+        let Expectation::Watch(watch) = expectation else { return None };
         let pending = self.arming.remove(watch)?;
         if pending > 1 {
             self.arming.insert(*watch, pending.saturating_sub(1));
@@ -164,7 +168,7 @@ impl<M: Format, C: Clone> Desk<M, C> {
     }
 
     /// Those that are not armed since their answer without a gap.
-    fn over(&self, watches: Vec<(WatchId, LogIndex)>) -> Vec<WatchId> {
+    fn unarmed(&self, watches: Vec<(WatchId, LogIndex)>) -> Vec<WatchId> {
         let is_over = |(id, answered): &(WatchId, LogIndex)| {
             self.watchers.get(id).is_none_or(|(_, since)| since > answered)
         };
@@ -177,10 +181,10 @@ impl<M: Format, C: Clone> Desk<M, C> {
     pub fn pass(&mut self, event: Event<M>) -> Option<Event<M>> {
         match event {
             Event::Written { ticket, index, response } => match self.callers.take(ticket) {
-                Some((caller, wish)) => {
-                    let answer = match (wish, response) {
+                Some((caller, expectation)) => {
+                    let answer = match (expectation, response) {
                         (
-                            Wish::Rejection(never),
+                            Expectation::Rejection(never),
                             Response::Refused(Refusal::NeedsVersion { .. }),
                         ) => Answer::Never(never),
                         (_, response) => Answer::Written(response),
@@ -190,10 +194,10 @@ impl<M: Format, C: Clone> Desk<M, C> {
                 None => return Some(Event::Written { ticket, index, response }),
             },
             Event::Answered { ticket, index, level, staleness_ns, answer } => {
-                let Some((caller, wish)) = self.callers.take(ticket) else {
+                let Some((caller, expectation)) = self.callers.take(ticket) else {
                     return Some(Event::Answered { ticket, index, level, staleness_ns, answer });
                 };
-                if let Some(watch) = self.end_arming(&wish) {
+                if let Some(watch) = self.end_arming(&expectation) {
                     // Asked again while it is armed, it goes on without a gap.
                     let since = self.watchers.get(&watch).map_or(index, |(_, since)| *since);
                     self.watchers.insert(watch, (caller.clone(), since));
@@ -201,8 +205,8 @@ impl<M: Format, C: Clone> Desk<M, C> {
                 self.answers.push_back((caller, Answer::Read { answer, index }));
             }
             Event::NotArmed { ticket, why } => match self.callers.take(ticket) {
-                Some((caller, wish)) => {
-                    self.end_arming(&wish);
+                Some((caller, expectation)) => {
+                    self.end_arming(&expectation);
                     self.answers.push_back((caller, Answer::NotArmed(why)));
                 }
                 None => return Some(Event::NotArmed { ticket, why }),
@@ -212,9 +216,9 @@ impl<M: Format, C: Clone> Desk<M, C> {
                 None => return Some(Event::Fired { watch, fired }),
             },
             Event::Output(output) => {
-                for ((caller, wish), end) in self.callers.ended(&output) {
-                    self.end_arming(&wish);
-                    self.answers.push_back((caller, answer(end, &wish)));
+                for ((caller, expectation), end) in self.callers.ended(&output) {
+                    self.end_arming(&expectation);
+                    self.answers.push_back((caller, answer(end, &expectation)));
                 }
                 return Some(Event::Output(output));
             }
@@ -230,8 +234,8 @@ impl<M: Format, C: Clone> Desk<M, C> {
 
     /// Everybody who still waits when a replica ends without having halted.
     pub fn end(&mut self) {
-        for ((caller, wish), end) in self.callers.end_all() {
-            self.answers.push_back((caller, answer(end, &wish)));
+        for ((caller, expectation), end) in self.callers.end_all() {
+            self.answers.push_back((caller, answer(end, &expectation)));
         }
     }
 }
@@ -245,11 +249,11 @@ fn reject<M: Format>(
     replica: &mut ProtocolHalf<M>,
     write: &Write<M::Command>,
     answer: AnswerOf<M>,
-) -> Result<(AnyTicket, Wish), AnswerOf<M>> {
+) -> Result<(AnyTicket, Expectation), AnswerOf<M>> {
     match (write, answer) {
         (Write::InSession { session, serial, acknowledged, .. }, Answer::Never(never)) => {
             match replica.write_tombstone(now, *session, (*serial, *acknowledged)) {
-                Ok(ticket) => Ok((ticket.into(), Wish::Rejection(never))),
+                Ok(ticket) => Ok((ticket.into(), Expectation::Rejection(never))),
                 Err(error) => Err(Answer::of_write_error(error, replica.node().term())),
             }
         }
@@ -257,7 +261,7 @@ fn reject<M: Format>(
     }
 }
 
-fn leads(node: &Node) -> bool {
+fn is_leader(node: &Node) -> bool {
     node.role() == Role::Leader && node.halted().is_none()
 }
 
@@ -273,9 +277,13 @@ fn members(node: &Node) -> Vec<NodeId> {
 }
 
 /// How a request ended that never reached the machine here.
-fn answer<R, A>(end: End, wish: &Wish) -> Answer<R, A> {
+fn answer<R, A>(end: End, expectation: &Expectation) -> Answer<R, A> {
     match end {
-        End::Unreadable(ReadFailure::DeadlinePassed) if *wish == Wish::Bound => Answer::Busy,
+        End::Unreadable(ReadFailure::DeadlinePassed)
+            if *expectation == Expectation::ResponseByDeadline =>
+        {
+            Answer::Busy
+        }
         // The query is at fault, so the client must keep sending its other requests here.
         End::Unreadable(ReadFailure::Panicked) => Answer::Busy,
         End::Unreadable(ReadFailure::Halted) => Answer::OutOfService,

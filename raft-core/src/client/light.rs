@@ -74,24 +74,24 @@ impl fmt::Display for Failure {
                  effect later",
             ),
             Self::TimedOut => f.write_str(
-                "the request timed out and had no effect; check that the cluster has a leader",
+                "the request timed out, and it had no effect; check that there is a leader",
             ),
             Self::AllFailed(peers) => {
                 write!(
                     f,
-                    "none of the {} known servers responds; the request had no effect",
+                    "none of the {} known servers responds to the request; it had no effect",
                     peers.len()
                 )
             }
             Self::Never(never) => never.fmt(f),
             Self::QueueFull => write!(
                 f,
-                "the client already has {CALLS_MAX} pending requests, so this one had no \
-                 effect; retry when some have completed"
+                "the request was not sent, so it had no effect: {CALLS_MAX} requests are already \
+                 pending; retry when some have completed"
             ),
             Self::SessionOver => f.write_str(
-                "the session has ended, so the request had no effect; any locks and \
-                 ephemeral keys of the session are lost",
+                "the request was not sent, so it had no effect: the session has ended, and its \
+                 locks and ephemeral keys are lost",
             ),
         }
     }
@@ -134,7 +134,7 @@ struct Call<M: Machine> {
     /// The number of attempts that the transport did not report as unsendable.
     transmissions: u32,
     /// When it left for the first time, and when for the last.
-    left: (Instant, Instant),
+    sent_at: (Instant, Instant),
     /// To whom it is on its way, and until when an answer is waited for.
     sent: Option<(NodeId, Instant)>,
     /// Not to be sent before.
@@ -175,7 +175,7 @@ pub struct LightSession<M: Machine> {
     /// Longest wait for one answer.
     answer_ns: u64,
     /// How long a server that is busy is left alone.
-    pause_ns: u64,
+    backoff_ns: u64,
     calls: BTreeMap<CallId, Call<M>>,
     /// Every call, ordered by [`Call::due`].
     timers: BTreeSet<(Instant, CallId)>,
@@ -205,7 +205,7 @@ where
         Self {
             peers,
             answer_ns,
-            pause_ns: answer_ns / 16,
+            backoff_ns: answer_ns / 16,
             calls: BTreeMap::new(),
             timers: BTreeSet::new(),
             next: 0,
@@ -250,7 +250,7 @@ where
 
     /// The same for what a session needs for itself, which is never much: there is always room for it.
     /// The request is retried until `deadline`, at intervals of at most `timeout_max_ns`.
-    pub(super) fn ask_for_session(
+    pub(super) fn start_internal(
         &mut self,
         request: RequestOf<M>,
         deadline: Option<Instant>,
@@ -284,7 +284,7 @@ where
             timeout_max_ns: u64::MAX,
             attempts: None,
             transmissions: 0,
-            left: Default::default(),
+            sent_at: Default::default(),
             sent: None,
             not_before: Instant::default(),
             repeated: false,
@@ -306,7 +306,7 @@ where
     }
 
     /// Takes a request out that is to be asked in another form later.
-    pub(super) fn take_back(&mut self, call: CallId) -> Option<RequestOf<M>> {
+    pub(super) fn withdraw(&mut self, call: CallId) -> Option<RequestOf<M>> {
         self.remove(call).map(|call| call.request)
     }
 
@@ -327,7 +327,7 @@ where
                 self.answered_by = Some(from);
             }
             // Of an attempt in between nobody remembers when it was: that is as good as the first.
-            let (first, last) = call.left;
+            let (first, last) = call.sent_at;
             self.answered_since = if is_latest { last } else { first };
             let latency_ns = now.since(self.answered_since);
             self.latency_ns = if from.is_none() {
@@ -344,7 +344,7 @@ where
                 let term = self.peers.term();
                 self.peers.redirect(now, from, leader);
                 if self.peers.term() > term {
-                    self.ask_the_new_leader();
+                    self.resend_to_new_leader();
                 }
             }
             Answer::NotArmed(_) => self.peers.redirect(now, from, None),
@@ -358,11 +358,11 @@ where
                 );
             }
             answer => {
-                call.not_before = now.plus(self.pause_ns.max(1));
+                call.not_before = now.plus(self.backoff_ns.max(1));
                 // The change that keeps the leader busy may be a duplicate of this one.
                 call.repeated |= matches!(call.request, Request::Change(_));
                 if matches!(answer, Answer::Unknown) {
-                    self.no_answer(tag.call);
+                    self.on_unknown_outcome(tag.call);
                 }
             }
         }
@@ -383,7 +383,7 @@ where
     pub fn lost(&mut self, now: Instant, tag: Tag) {
         if let Some(to) = self.take_sent(tag) {
             self.peers.failure(now, to, Trouble::Silent);
-            self.no_answer(tag.call);
+            self.on_unknown_outcome(tag.call);
         }
     }
 
@@ -472,7 +472,7 @@ where
     }
 
     /// It is not known what became of the last attempt.
-    fn no_answer(&mut self, id: CallId) {
+    fn on_unknown_outcome(&mut self, id: CallId) {
         let Some(call) = self.calls.get_mut(&id) else { return };
         match call.repeat {
             Repeat::Safe => call.repeated = true,
@@ -481,7 +481,7 @@ where
     }
 
     /// There is a leader of a newer term: whatever waits for an older one is sent to it, once.
-    fn ask_the_new_leader(&mut self) {
+    fn resend_to_new_leader(&mut self) {
         for call in self.calls.values_mut().filter(|call| call.repeat == Repeat::Safe) {
             call.repeated |= call.sent.take().is_some();
             call.timer = call.due();
@@ -502,13 +502,13 @@ where
         let mut due: Vec<CallId> = due.map(|(_, id)| *id).collect();
         due.sort_unstable(); // oldest request first
         for id in due {
-            self.give_up_waiting(now, id);
+            self.handle_timeouts(now, id);
             self.send(now, id);
             self.reschedule(id);
         }
     }
 
-    fn give_up_waiting(&mut self, now: Instant, id: CallId) {
+    fn handle_timeouts(&mut self, now: Instant, id: CallId) {
         let Some(call) = self.calls.get_mut(&id) else { return };
         if call.deadline.is_some_and(|at| at <= now) {
             let unknown = call.may_take_effect();
@@ -519,7 +519,7 @@ where
             // The server may only be slow, and its response is still welcome.
             (call.sent, call.outlasts_outage) = (None, true);
             self.peers.failure(now, to, Trouble::Silent);
-            self.no_answer(id);
+            self.on_unknown_outcome(id);
         }
     }
 
@@ -533,12 +533,12 @@ where
                 let (first, attempt) = match call.attempts {
                     Some((first, latest)) => (first, latest.saturating_add(1)),
                     None => {
-                        call.left.0 = now;
+                        call.sent_at.0 = now;
                         let first = if self.has_nonce { 1 } else { first_attempt_at(now) };
                         (first, first)
                     }
                 };
-                (call.attempts, call.left.1) = (Some((first, attempt)), now);
+                (call.attempts, call.sent_at.1) = (Some((first, attempt)), now);
                 call.transmissions = call.transmissions.saturating_add(1);
                 let longest_ns = self.answer_ns.saturating_mul(TIMEOUT_FACTOR_MAX);
                 let timeout_ns =

@@ -22,7 +22,7 @@ mod peers;
 pub mod protocol;
 mod session;
 mod session_action;
-mod watching;
+mod watches;
 mod writes;
 
 pub use answer::{Answer, Never, Request};

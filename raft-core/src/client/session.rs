@@ -20,7 +20,7 @@ use super::{
     light::{Action, CALLS_MAX, CallId, Failure, LightSession, Repeat, Tag},
     peers::Peers,
     session_action::{SessionAction, SessionEnd},
-    watching::Watching,
+    watches::WatchTable,
     writes::{Abandoned, Writes},
 };
 use crate::{
@@ -36,7 +36,7 @@ const UNWATCH_CALLS_MAX: usize = 64;
 const CANCELLED_MAX: usize = 65_536;
 
 /// What is asked on behalf of the session itself, or of a caller.
-enum Errand<K> {
+enum Purpose<K> {
     Open,
     KeepAlive,
     Close,
@@ -48,7 +48,7 @@ enum Errand<K> {
 }
 
 /// A watch that waits for the session.
-struct Unasked<M: Machine, K> {
+struct QueuedWatch<M: Machine, K> {
     number: u64,
     caller: K,
     /// The same: who asked is told the answer, and the watch stays his.
@@ -73,7 +73,7 @@ pub struct SessionClient<M: Machine, K> {
     light: LightSession<M>,
     state: State,
     ttl_ns: u64,
-    errands: BTreeMap<CallId, Errand<K>>,
+    purposes: BTreeMap<CallId, Purpose<K>>,
     /// The pending keep-alive or close request. In an outage one is enough.
     lifecycle_call: Option<CallId>,
     /// Whether a `CheckWatches` request is pending.
@@ -84,14 +84,14 @@ pub struct SessionClient<M: Machine, K> {
     /// Watches that the leader may still hold although they have ended here.
     cancelled: VecDeque<u64>,
     unwatch_calls: usize,
-    unasked: Vec<Unasked<M, K>>,
-    watching: Watching<K>,
+    queued_watches: Vec<QueuedWatch<M, K>>,
+    watches: WatchTable<K>,
     /// When it was last asked what is armed still.
-    checked: Instant,
+    checked_at: Instant,
     /// When the latest keep-alive was due.
-    kept_alive: Instant,
+    keep_alive_sent_at: Instant,
     /// When the client sent the newest request that is known to have renewed the session.
-    heard: Instant,
+    renewed_at: Instant,
     actions: VecDeque<SessionAction<M, K>>,
 }
 
@@ -127,36 +127,36 @@ where
             light: LightSession::new(peers, answer_ns).with_nonce(nonce),
             state: State::Idle(nonce, open_ns),
             ttl_ns,
-            errands: BTreeMap::new(),
+            purposes: BTreeMap::new(),
             lifecycle_call: None,
             is_checking: false,
             was_disconnected: false,
             writes: Writes::new(numbering_base(nonce)),
             cancelled: VecDeque::new(),
             unwatch_calls: 0,
-            unasked: Vec::new(),
-            watching: Watching::new(numbering_base(nonce)),
-            checked: Instant(0),
-            kept_alive: Instant(0),
-            heard: Instant(0),
+            queued_watches: Vec::new(),
+            watches: WatchTable::new(numbering_base(nonce)),
+            checked_at: Instant(0),
+            keep_alive_sent_at: Instant(0),
+            renewed_at: Instant(0),
             actions: VecDeque::new(),
         }
     }
 
     fn begin(&mut self, nonce: u128, (now, until): (Instant, Instant)) {
-        (self.state, self.kept_alive) = (State::Opening(until), now);
+        (self.state, self.keep_alive_sent_at) = (State::Opening(until), now);
         let open = Request::Write(Write::Open { nonce, ttl_ns: self.ttl_ns });
         // The request outlives `until`, so that a session that opens too late can be closed.
-        self.ask_for_session(Errand::Open, open, Some(until.plus(self.ttl_ns)));
+        self.start_internal(Purpose::Open, open, Some(until.plus(self.ttl_ns)));
     }
 
     /// Runs a command once. The caller is told by the deadline at the latest; the command may still
     /// run after that.
     pub fn write(&mut self, caller: K, command: M::Command, deadline: Option<Instant>) {
         if matches!(self.state, State::Closing(_) | State::Ended(_)) {
-            self.tell(caller, Err(Failure::SessionOver));
+            self.complete(caller, Err(Failure::SessionOver));
         } else if self.writes.queued() >= CALLS_MAX {
-            self.tell(caller, Err(Failure::QueueFull));
+            self.complete(caller, Err(Failure::QueueFull));
         } else {
             self.writes.push(caller, command, deadline);
         }
@@ -165,20 +165,20 @@ where
     /// Asks the machine. It needs no session, and goes on after its end.
     pub fn read(&mut self, caller: K, how: ReadRequest, query: M::Query, deadline: Instant) {
         let call = self.light.ask(Request::Read(how, query), Repeat::Safe, Some(deadline));
-        self.errands.insert(call, Errand::Read(Some(caller)));
+        self.purposes.insert(call, Purpose::Read(Some(caller)));
     }
 
     /// Changes the group's members or settings. Asked twice, it is done once; it needs no session.
     pub fn change(&mut self, caller: K, change: ConfigChange, deadline: Instant) {
         let request = Request::Change(Box::new(change));
         let call = self.light.ask(request, Repeat::Safe, Some(deadline));
-        self.errands.insert(call, Errand::Read(Some(caller)));
+        self.purposes.insert(call, Purpose::Read(Some(caller)));
     }
 
     /// Asks who the group's members are; it needs no session.
     pub fn members(&mut self, caller: K, deadline: Instant) {
         let call = self.light.ask(Request::Members, Repeat::Safe, Some(deadline));
-        self.errands.insert(call, Errand::Read(Some(caller)));
+        self.purposes.insert(call, Purpose::Read(Some(caller)));
     }
 
     /// Asks the machine, and watches what the answer depends on. [`SessionAction::Fired`] comes once
@@ -187,48 +187,50 @@ where
     where
         K: Clone,
     {
-        let number = self.watching.next_number();
+        let number = self.watches.next_number();
         let owner = caller.clone();
-        let unasked = Unasked { number, caller, owner, deadline, query };
+        let queued_watch = QueuedWatch { number, caller, owner, deadline, query };
         match self.state {
-            State::Live(session) => self.ask_watch(session, unasked),
-            _ if self.unasked.len() >= CALLS_MAX => {
-                self.tell(unasked.caller, Err(Failure::QueueFull));
+            State::Live(session) => self.send_watch(session, queued_watch),
+            _ if self.queued_watches.len() >= CALLS_MAX => {
+                self.complete(queued_watch.caller, Err(Failure::QueueFull));
             }
-            State::Idle(..) | State::Opening(_) => self.unasked.push(unasked),
+            State::Idle(..) | State::Opening(_) => self.queued_watches.push(queued_watch),
             State::Closing(_) | State::Ended(_) => {
-                self.tell(unasked.caller, Err(Failure::SessionOver))
+                self.complete(queued_watch.caller, Err(Failure::SessionOver))
             }
         }
         number
     }
 
-    fn ask_watch(&mut self, session: SessionId, unasked: Unasked<M, K>) {
-        let Unasked { number, caller, owner, deadline, query } = unasked;
+    fn send_watch(&mut self, session: SessionId, queued_watch: QueuedWatch<M, K>) {
+        let QueuedWatch { number, caller, owner, deadline, query } = queued_watch;
         let request = Request::Watch(WatchId { session, number }, query);
         let call = self.light.ask(request, Repeat::Safe, Some(deadline));
-        self.errands.insert(call, Errand::Watch(number, Some(caller)));
-        self.watching.asked(number, owner, call);
+        self.purposes.insert(call, Purpose::Watch(number, Some(caller)));
+        self.watches.asked(number, owner, call);
     }
 
     /// Takes a watch back: after this it does not fire.
     pub fn unwatch(&mut self, _now: Instant, number: u64) {
-        if let Some(at) = self.unasked.iter().position(|unasked| unasked.number == number) {
+        if let Some(at) =
+            self.queued_watches.iter().position(|queued_watch| queued_watch.number == number)
+        {
             // The question is still to be answered.
-            let Unasked { caller, deadline, query, .. } = self.unasked.remove(at);
+            let QueuedWatch { caller, deadline, query, .. } = self.queued_watches.remove(at);
             return self.read(caller, ReadRequest::default(), query, deadline);
         }
-        self.take_back(number);
+        self.cancel_watch(number);
     }
 
-    fn take_back(&mut self, number: u64) {
+    fn cancel_watch(&mut self, number: u64) {
         // An `Unwatch` could overtake the request that registers the watch, so a watch that is not
         // armed yet is cancelled when that request ends.
-        if self.watching.is_armed(number) {
+        if self.watches.is_armed(number) {
             self.cancel_at_leader(number);
         }
         // Also while the session closes: its end would fire what is left.
-        self.watching.remove(number);
+        self.watches.remove(number);
     }
 
     fn cancel_at_leader(&mut self, number: u64) {
@@ -243,7 +245,7 @@ where
         {
             // If nobody answers, it fires there some day and is dropped here.
             let request = Request::Unwatch(WatchId { session, number });
-            self.ask_for_session(Errand::Unwatch, request, Some(now.plus(self.ttl_ns)));
+            self.start_internal(Purpose::Unwatch, request, Some(now.plus(self.ttl_ns)));
             self.unwatch_calls = self.unwatch_calls.saturating_add(1);
         }
     }
@@ -265,7 +267,7 @@ where
     }
 
     fn leader_changed(&mut self, lost: impl Fn(NodeId) -> bool) {
-        for watch in self.watching.lost(lost) {
+        for watch in self.watches.lost(lost) {
             // The server may still lead, for example if only the connection broke.
             self.cancel_at_leader(watch);
             self.actions.push_back(SessionAction::Fired { watch, fired: Fired::LeaderChanged });
@@ -293,12 +295,12 @@ where
         K: PartialEq,
     {
         self.writes.forget(caller);
-        self.unasked.retain(|unasked| unasked.caller != *caller);
-        for number in self.watching.of(caller) {
-            self.take_back(number);
+        self.queued_watches.retain(|queued_watch| queued_watch.caller != *caller);
+        for number in self.watches.of(caller) {
+            self.cancel_watch(number);
         }
-        let reads = self.errands.values_mut().filter_map(|errand| match errand {
-            Errand::Read(caller) | Errand::Watch(_, caller) => Some(caller),
+        let reads = self.purposes.values_mut().filter_map(|purpose| match purpose {
+            Purpose::Read(caller) | Purpose::Watch(_, caller) => Some(caller),
             _ => None,
         });
         reads.filter(|it| it.as_ref() == Some(caller)).for_each(|it| *it = None);
@@ -307,7 +309,7 @@ where
     /// A server has answered.
     pub fn answer(&mut self, now: Instant, tag: Tag, answer: AnswerOf<M>) {
         if let Answer::Fired(fired) = answer {
-            if let Some((watch, fired)) = self.watching.fired(tag.call, fired) {
+            if let Some((watch, fired)) = self.watches.fired(tag.call, fired) {
                 self.actions.push_back(SessionAction::Fired { watch, fired });
             }
             return;
@@ -380,24 +382,24 @@ where
             State::Closing(_) => Some(self.expires_at()),
             State::Idle(..) | State::Ended(_) => None,
         };
-        let unasked = self.unasked.iter().map(|unasked| unasked.deadline);
+        let queued_watch = self.queued_watches.iter().map(|queued_watch| queued_watch.deadline);
         let own = own.into_iter().chain(self.light.deadline());
-        own.chain(unasked).chain(self.writes.deadline()).min()
+        own.chain(queued_watch).chain(self.writes.deadline()).min()
     }
 
     /// Only a confirmed write postpones the keep-alive, because the leader may reject a write
     /// without renewing the session.
     fn keep_alive_at(&self) -> Instant {
-        self.kept_alive.max(self.heard).plus(self.pause_ns())
+        self.keep_alive_sent_at.max(self.renewed_at).plus(self.keep_alive_interval_ns())
     }
 
     /// When to ask next what is armed still.
     fn check_at(&self) -> Option<Instant> {
-        (!self.watching.is_empty()).then(|| self.checked.plus(self.pause_ns()))
+        (!self.watches.is_empty()).then(|| self.checked_at.plus(self.keep_alive_interval_ns()))
     }
 
     /// Between two requests of the session's own. Never 0, or the next one would be due at once.
-    fn pause_ns(&self) -> u64 {
+    fn keep_alive_interval_ns(&self) -> u64 {
         (self.ttl_ns / 3).max(1)
     }
 
@@ -414,51 +416,53 @@ where
 
     const fn expires_at(&self) -> Instant {
         // The rest is for clocks that drift, and for the stopping.
-        self.heard.plus(self.ttl_ns.saturating_sub(self.ttl_ns / 16))
+        self.renewed_at.plus(self.ttl_ns.saturating_sub(self.ttl_ns / 16))
     }
 
-    fn ask_for_session(
+    fn start_internal(
         &mut self,
-        errand: Errand<K>,
+        purpose: Purpose<K>,
         request: Request<M::Command, M::Query>,
         deadline: Option<Instant>,
     ) -> CallId {
         // A lost keep-alive must be retried twice before the session expires.
-        let is_urgent = matches!(errand, Errand::KeepAlive);
+        let is_urgent = matches!(purpose, Purpose::KeepAlive);
         let timeout_max_ns = if is_urgent { self.ttl_ns / 4 } else { u64::MAX };
-        let call = self.light.ask_for_session(request, deadline, timeout_max_ns);
-        self.errands.insert(call, errand);
+        let call = self.light.start_internal(request, deadline, timeout_max_ns);
+        self.purposes.insert(call, purpose);
         call
     }
 
     /// Sends a keep-alive or close request, unless one is pending.
-    fn send_lifecycle(&mut self, errand: Errand<K>, write: Write<M::Command>) {
+    fn send_lifecycle(&mut self, purpose: Purpose<K>, write: Write<M::Command>) {
         if self.lifecycle_call.is_none() {
-            self.lifecycle_call = Some(self.ask_for_session(errand, Request::Write(write), None));
+            self.lifecycle_call = Some(self.start_internal(purpose, Request::Write(write), None));
         }
     }
 
     fn keep_alive(&mut self, session: SessionId) {
         let acknowledged = self.writes.acknowledged();
-        self.send_lifecycle(Errand::KeepAlive, Write::KeepAlive { session, acknowledged });
+        self.send_lifecycle(Purpose::KeepAlive, Write::KeepAlive { session, acknowledged });
     }
 
     fn cancel_lifecycle_call(&mut self) {
         if let Some(call) = self.lifecycle_call.take() {
             self.light.cancel(call);
-            self.errands.remove(&call);
+            self.purposes.remove(&call);
         }
     }
 
-    fn tell(&mut self, caller: K, result: Result<AnswerOf<M>, Failure>) {
+    fn complete(&mut self, caller: K, result: Result<AnswerOf<M>, Failure>) {
         self.actions.push_back(SessionAction::Done { caller, result });
     }
 
     /// Does what is due.
     fn advance(&mut self, now: Instant) {
-        self.tell_the_impatient(now);
+        self.expire_deadlines(now);
         match self.state {
-            State::Idle(nonce, open_ns) if self.writes.queued() > 0 || !self.unasked.is_empty() => {
+            State::Idle(nonce, open_ns)
+                if self.writes.queued() > 0 || !self.queued_watches.is_empty() =>
+            {
                 self.begin(nonce, (now, now.plus(open_ns)));
             }
             State::Opening(until) if until <= now => self.end(SessionEnd::NotOpened),
@@ -466,27 +470,29 @@ where
                 self.end(SessionEnd::Expired);
             }
             State::Live(session) => {
-                self.number(session);
+                self.send_writes(session);
                 self.send_cancellations(now, session);
                 if self.keep_alive_at() <= now {
-                    self.kept_alive = now;
+                    self.keep_alive_sent_at = now;
                     self.keep_alive(session);
                 }
                 if self.check_at().is_some_and(|at| at <= now) {
-                    self.checked = now;
+                    self.checked_at = now;
                     self.check_watches(session);
                 }
             }
             // The cluster may have been replaced by one in which another client has this session
             // id. A close request does not prove who sends it, but a keep-alive does.
             State::Closing(session) if self.was_disconnected => self.keep_alive(session),
-            State::Closing(session) => self.send_lifecycle(Errand::Close, Write::Close { session }),
+            State::Closing(session) => {
+                self.send_lifecycle(Purpose::Close, Write::Close { session })
+            }
             _ => {}
         }
     }
 
     /// Callers whose time is over are told so; their commands keep their places.
-    fn tell_the_impatient(&mut self, now: Instant) {
+    fn expire_deadlines(&mut self, now: Instant) {
         while let Some(write) = self.writes.pop_expired(now) {
             // A command that never left, for example because it is too large for the transport,
             // cannot be applied. It must not occupy the window forever.
@@ -494,15 +500,15 @@ where
             self.fail(write, Failure::TimedOut);
             if let Some((serial, call)) = unsent {
                 self.light.cancel(call);
-                self.errands.remove(&call);
+                self.purposes.remove(&call);
                 self.writes.complete(serial);
             }
         }
-        for unasked in core::mem::take(&mut self.unasked) {
-            if unasked.deadline <= now {
-                self.tell(unasked.caller, Err(Failure::TimedOut));
+        for queued_watch in core::mem::take(&mut self.queued_watches) {
+            if queued_watch.deadline <= now {
+                self.complete(queued_watch.caller, Err(Failure::TimedOut));
             } else {
-                self.unasked.push(unasked);
+                self.queued_watches.push(queued_watch);
             }
         }
     }
@@ -515,7 +521,7 @@ where
     /// Reports `definite` to the caller, or `Unknown` if the write may have reached a server.
     fn fail(&mut self, write: Abandoned<K>, definite: Failure) {
         let failure = if self.may_be_applied(&write) { Failure::Unknown } else { definite };
-        self.tell(write.caller, Err(failure));
+        self.complete(write.caller, Err(failure));
     }
 
     /// An event may be lost though no connection breaks. Who keeps the watches knows what is armed.
@@ -523,23 +529,23 @@ where
         if self.is_checking {
             return;
         }
-        let watches = self.watching.next_to_check().into_iter();
+        let watches = self.watches.next_to_check().into_iter();
         let watches: Vec<_> =
             watches.map(|(number, since)| (WatchId { session, number }, since)).collect();
         if !watches.is_empty() {
-            self.ask_for_session(Errand::CheckWatches, Request::CheckWatches(watches), None);
+            self.start_internal(Purpose::CheckWatches, Request::CheckWatches(watches), None);
             self.is_checking = true;
         }
     }
 
     /// Sends commands in the order in which they came, as far as the window goes.
-    fn number(&mut self, session: SessionId) {
+    fn send_writes(&mut self, session: SessionId) {
         while self.light.has_room()
             && let Some((serial, command)) = self.writes.next_command()
         {
             let acknowledged = self.writes.acknowledged();
             let write = Write::InSession { session, serial, acknowledged, command };
-            let call = self.ask_for_session(Errand::Write(serial), Request::Write(write), None);
+            let call = self.start_internal(Purpose::Write(serial), Request::Write(write), None);
             self.writes.sent(serial, call);
         }
     }
@@ -547,76 +553,78 @@ where
     /// The group's window became narrower. The command keeps its serial, and is sent again when the
     /// replies before it are there.
     fn hold(&mut self, call: CallId, highest: u64) {
-        if let Some(Errand::Write(serial)) = self.errands.get(&call)
-            && let Some(Request::Write(write)) = self.light.take_back(call)
+        if let Some(Purpose::Write(serial)) = self.purposes.get(&call)
+            && let Some(Request::Write(write)) = self.light.withdraw(call)
             && let Write::InSession { acknowledged, command, .. } = write
         {
             self.writes.set_window(highest.saturating_sub(acknowledged));
             self.writes.hold(*serial, command);
-            self.errands.remove(&call);
+            self.purposes.remove(&call);
         }
     }
 
     fn finish(&mut self, call: CallId, result: Result<AnswerOf<M>, Failure>) {
-        if reached_the_machine(&result) {
-            self.heard = self.heard.max(self.light.answered_since());
+        if renewed_session(&result) {
+            self.renewed_at = self.renewed_at.max(self.light.answered_since());
             self.was_disconnected = false;
         }
         self.lifecycle_call.take_if(|pending| *pending == call);
-        match self.errands.remove(&call) {
-            Some(Errand::Read(Some(caller))) => self.tell(caller, result),
-            Some(Errand::Watch(number, caller)) => self.watched((call, number), caller, result),
-            Some(Errand::Unwatch) => self.unwatch_calls = self.unwatch_calls.saturating_sub(1),
-            Some(Errand::Write(serial)) => self.written(serial, result),
-            Some(Errand::Open) => self.opened(result),
-            Some(Errand::Close) => self.end(SessionEnd::Closed),
-            Some(Errand::CheckWatches) => {
+        match self.purposes.remove(&call) {
+            Some(Purpose::Read(Some(caller))) => self.complete(caller, result),
+            Some(Purpose::Watch(number, caller)) => {
+                self.on_watch_done((call, number), caller, result)
+            }
+            Some(Purpose::Unwatch) => self.unwatch_calls = self.unwatch_calls.saturating_sub(1),
+            Some(Purpose::Write(serial)) => self.on_write_done(serial, result),
+            Some(Purpose::Open) => self.on_open_done(result),
+            Some(Purpose::Close) => self.end(SessionEnd::Closed),
+            Some(Purpose::CheckWatches) => {
                 self.is_checking = false;
                 if let Ok(Answer::WatchesOver(over)) = result {
-                    self.missed(&over);
-                    if let Some(session) = self.session().filter(|_| self.watching.is_mid_round()) {
+                    self.on_watches_lost(&over);
+                    if let Some(session) = self.session().filter(|_| self.watches.is_mid_round()) {
                         self.check_watches(session);
                     }
                 }
             }
-            Some(Errand::KeepAlive) if ends_session(&result) => self.end(SessionEnd::Expired),
+            Some(Purpose::KeepAlive) if ends_session(&result) => self.end(SessionEnd::Expired),
             _ => {}
         }
     }
 
-    fn watched(
+    fn on_watch_done(
         &mut self,
         (call, number): (CallId, u64),
         caller: Option<K>,
         result: Result<AnswerOf<M>, Failure>,
     ) {
         let since = match &result {
-            Ok(Answer::Read { index, .. }) if self.watching.contains(number) => Some(*index),
+            Ok(Answer::Read { index, .. }) if self.watches.contains(number) => Some(*index),
             _ => None,
         };
         let was_sent = !matches!(result, Err(Failure::QueueFull));
         if let Some(caller) = caller {
-            self.tell(caller, result);
+            self.complete(caller, result);
         }
         let Some(since) = since else {
             // The watch was cancelled or has failed, but the leader may have armed it.
-            self.watching.remove(number);
+            self.watches.remove(number);
             if was_sent {
                 self.cancel_at_leader(number);
             }
             return;
         };
         let at = self.light.answered_by();
-        if let Some((watch, fired)) = self.watching.armed(call, at, since) {
+        if let Some((watch, fired)) = self.watches.armed(call, at, since) {
             self.actions.push_back(SessionAction::Fired { watch, fired });
         }
         self.end_watches();
     }
 
     /// What was said of these did not arrive.
-    fn missed(&mut self, over: &[WatchId]) {
+    fn on_watches_lost(&mut self, over: &[WatchId]) {
         for watch in over.iter().map(|watch| watch.number) {
-            if self.watching.remove(watch) {
+            if self.watches.remove(watch) {
                 self.actions.push_back(SessionAction::Fired { watch, fired: Fired::LeaderChanged });
             }
         }
@@ -625,13 +633,13 @@ where
     /// Nobody else tells the watches of a session that is over.
     fn end_watches(&mut self) {
         let State::Ended(ended) = self.state else { return };
-        for watch in self.watching.lost(|_| true) {
+        for watch in self.watches.lost(|_| true) {
             let fired = Fired::SessionEnded(ended);
             self.actions.push_back(SessionAction::Fired { watch, fired });
         }
     }
 
-    fn opened(&mut self, result: Result<AnswerOf<M>, Failure>) {
+    fn on_open_done(&mut self, result: Result<AnswerOf<M>, Failure>) {
         match (result, &self.state) {
             (
                 Ok(Answer::Written(Response::Opened { session, ttl_ns, window })),
@@ -640,14 +648,14 @@ where
                 (self.state, self.ttl_ns) = (State::Live(session), ttl_ns);
                 self.writes.set_window(window);
                 self.actions.push_back(SessionAction::Opened(session));
-                for unasked in core::mem::take(&mut self.unasked) {
-                    self.ask_watch(session, unasked);
+                for queued_watch in core::mem::take(&mut self.queued_watches) {
+                    self.send_watch(session, queued_watch);
                 }
             }
             // Nobody wants it any more.
             (Ok(Answer::Written(Response::Opened { session, ttl_ns, .. })), _) => {
                 let close = Request::Write(Write::Close { session });
-                self.ask_for_session(Errand::Close, close, Some(self.heard.plus(ttl_ns)));
+                self.start_internal(Purpose::Close, close, Some(self.renewed_at.plus(ttl_ns)));
             }
             (Ok(Answer::Written(Response::Refused(Refusal::TooManySessions))), _) => {
                 self.end(SessionEnd::TooMany);
@@ -657,7 +665,7 @@ where
     }
 
     /// The fate of a command is known.
-    fn written(&mut self, serial: u64, result: Result<AnswerOf<M>, Failure>) {
+    fn on_write_done(&mut self, serial: u64, result: Result<AnswerOf<M>, Failure>) {
         let over = ends_session(&result);
         let result = match result {
             // This copy of it came too late. An earlier one may have run, if only one that the network
@@ -666,7 +674,7 @@ where
             other => other,
         };
         if let Some(caller) = self.writes.complete(serial) {
-            self.tell(caller, result);
+            self.complete(caller, result);
         }
         if over {
             self.end(SessionEnd::Expired);
@@ -682,12 +690,12 @@ where
         for write in self.writes.abandon_all() {
             self.fail(write, Failure::SessionOver);
         }
-        for unasked in core::mem::take(&mut self.unasked) {
-            self.tell(unasked.caller, Err(Failure::SessionOver));
+        for queued_watch in core::mem::take(&mut self.queued_watches) {
+            self.complete(queued_watch.caller, Err(Failure::SessionOver));
         }
         // Reads go on, and a session that is still opened must be closed.
-        self.errands.retain(|call, errand| {
-            let stays = matches!(errand, Errand::Read(_) | Errand::Watch(..) | Errand::Open);
+        self.purposes.retain(|call, purpose| {
+            let stays = matches!(purpose, Purpose::Read(_) | Purpose::Watch(..) | Purpose::Open);
             if !stays {
                 self.light.cancel(*call);
             }
@@ -700,7 +708,7 @@ where
 }
 
 /// Whether the group has heard of the session by this request.
-fn reached_the_machine<R, A>(result: &Result<Answer<R, A>, Failure>) -> bool {
+fn renewed_session<R, A>(result: &Result<Answer<R, A>, Failure>) -> bool {
     match result {
         Ok(Answer::Written(response)) => !matches!(response, Response::Skipped),
         _ => false,

@@ -66,7 +66,8 @@ pub struct Journal {
     snapshots: Snapshots,
     /// The newest snapshot that is durable, and the newest of which the node knows that.
     durable: LogIndex,
-    told: LogIndex,
+    #[cfg_attr(feature = "serde", serde(rename = "told"))]
+    reported: LogIndex,
     /// No crash leaves a log that begins further below than this index.
     base: LogIndex,
     /// The machine has passed this index: no older snapshot will be installed.
@@ -77,19 +78,23 @@ pub struct Journal {
     /// The next number for a snapshot.
     stages: u64,
     /// Carried out in memory, and not yet part of a batch.
-    fresh: Vec<JournalWrite>,
+    #[cfg_attr(feature = "serde", serde(rename = "fresh"))]
+    unbatched: Vec<JournalWrite>,
     /// What the node is told when they are durable.
     reports: Vec<Input>,
     /// The next batch begins a new file.
-    anew: bool,
+    #[cfg_attr(feature = "serde", serde(rename = "anew"))]
+    needs_new_file: bool,
     /// Batches so far, and the one that is being written.
     batches: u64,
-    under_way: Option<u64>,
+    #[cfg_attr(feature = "serde", serde(rename = "under_way"))]
+    in_flight: Option<u64>,
     #[cfg_attr(feature = "serde", serde(skip))]
-    opened: Opened,
+    instance: InstanceId,
     /// Number of the last record of the file, the batch under way included.
     number: u64,
-    begun: Begun,
+    #[cfg_attr(feature = "serde", serde(rename = "begun"))]
+    boot_phase: BootPhase,
     /// About how large the file is.
     file_bytes: u64,
     torn_bytes: u64,
@@ -132,13 +137,13 @@ pub struct Batch {
     snapshot: LogIndex,
     number: u64,
     #[cfg_attr(feature = "serde", serde(skip))]
-    opened: Opened,
+    instance: InstanceId,
 }
 
 /// How far the start of the node has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-enum Begun {
+enum BootPhase {
     No,
     /// The number of this boot is durable.
     Durable,
@@ -150,9 +155,9 @@ enum Begun {
 /// batch of the one before. It is no part of what they hold, and those that serde brings back have
 /// none.
 #[derive(Clone, Debug, Default)]
-struct Opened(Option<Arc<()>>);
+struct InstanceId(Option<Arc<()>>);
 
-impl Opened {
+impl InstanceId {
     fn is(&self, other: &Self) -> bool {
         match (&self.0, &other.0) {
             (Some(this), Some(other)) => Arc::ptr_eq(this, other),
@@ -161,13 +166,13 @@ impl Opened {
     }
 }
 
-impl PartialEq for Opened {
+impl PartialEq for InstanceId {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl Eq for Opened {}
+impl Eq for InstanceId {}
 
 impl Batch {
     /// Whether the pieces make a new file, which then takes the place of the old one: write it under
@@ -260,7 +265,7 @@ impl Journal {
         self.log.fork(options, to)?;
         // The original goes on too.
         self.file = mix(self.file, to.plan_id);
-        self.anew = true;
+        self.needs_new_file = true;
         Ok(self)
     }
 
@@ -269,7 +274,7 @@ impl Journal {
     fn begin(log: MemoryLog, snapshots: Snapshots, boot: BootId, file: u64) -> Self {
         Self {
             durable: LogIndex::ZERO,
-            told: LogIndex::ZERO,
+            reported: LogIndex::ZERO,
             base: LogIndex::ZERO,
             passed: log.snapshot().map(SnapshotMeta::index).unwrap_or_default(),
             log,
@@ -277,14 +282,14 @@ impl Journal {
             boot,
             file,
             stages: boot.0 << STAGES_BITS,
-            fresh: Vec::new(),
+            unbatched: Vec::new(),
             reports: Vec::new(),
-            anew: true,
+            needs_new_file: true,
             batches: 0,
-            under_way: None,
-            opened: Opened(Some(Arc::new(()))),
+            in_flight: None,
+            instance: InstanceId(Some(Arc::new(()))),
             number: 0,
-            begun: Begun::No,
+            boot_phase: BootPhase::No,
             file_bytes: 0,
             torn_bytes: 0,
             segment_bytes: 0,
@@ -321,10 +326,10 @@ impl Journal {
     /// that nobody remembers could be taken for an answer to the next one. [`Mistake::BootedAlready`]
     /// the second time.
     pub fn boot(&mut self) -> Result<Boot, Mistake> {
-        match self.begun {
-            Begun::No => return Err(Mistake::BootNotDurable),
-            Begun::Durable => self.begun = Begun::Booted,
-            Begun::Booted => return Err(Mistake::BootedAlready),
+        match self.boot_phase {
+            BootPhase::No => return Err(Mistake::BootNotDurable),
+            BootPhase::Durable => self.boot_phase = BootPhase::Booted,
+            BootPhase::Booted => return Err(Mistake::BootedAlready),
         }
         // The file's number is random and anew in each boot: groups whose members have the same ids, and
         // restarted together, would else draw the same election timeouts.
@@ -338,7 +343,7 @@ impl Journal {
     /// [`Mistake`]: nothing changed. The write is of another node or out of its turn.
     pub fn write(&mut self, write: &Persist) -> Result<(), Mistake> {
         let change = JournalWrite::of(write);
-        self.log.carry_out_in_turn(write.ack, &change)?;
+        self.log.apply_in_order(write.ack, &change)?;
         self.add(change);
         self.reports.push(Input::Persisted(write.ack));
         Ok(())
@@ -354,7 +359,7 @@ impl Journal {
         } else if let Some(cut) = change.cut {
             self.written = self.written.min(cut.prev());
         }
-        self.fresh.push(change);
+        self.unbatched.push(change);
     }
 
     /// A snapshot of the own machine is durable in the file of `stage`, a [`Journal::new_stage`]. Call
@@ -379,7 +384,7 @@ impl Journal {
             self.snapshots.add(snapshot);
         } else {
             let change = JournalWrite { snapshot: Some(snapshot), ..JournalWrite::default() };
-            self.log.carry_out(&change)?;
+            self.log.apply(&change)?;
             self.add(change);
         }
         self.passed = self.passed.max(passed);
@@ -410,13 +415,13 @@ impl Journal {
     /// if there is nothing, or if a batch is still under way: they are written one after the other.
     #[must_use = "write it, sync the file, and give it back to `Journal::synced`"]
     pub fn next_batch(&mut self) -> Option<Batch> {
-        if self.under_way.is_some() {
+        if self.in_flight.is_some() {
             return None;
         }
         // The reports of the last batch were passed on before another one is asked for.
-        self.told = self.durable;
-        let goes_on = self.segment_bytes > 0 && self.begun != Begun::No;
-        self.anew |= if goes_on {
+        self.reported = self.durable;
+        let goes_on = self.segment_bytes > 0 && self.boot_phase != BootPhase::No;
+        self.needs_new_file |= if goes_on {
             // No file changes what another one holds.
             self.file_bytes >= self.segment_bytes || self.written < self.file_base
         } else {
@@ -424,15 +429,15 @@ impl Journal {
             let live = self.log.bytes().saturating_add(WASTE_BYTES_MIN);
             self.file_bytes >= live.saturating_mul(2)
         };
-        if !self.anew && self.fresh.is_empty() && self.reports.is_empty() {
+        if !self.needs_new_file && self.unbatched.is_empty() && self.reports.is_empty() {
             return None;
         }
-        self.snapshots.drop_unneeded(self.told, self.base, self.passed);
-        let fresh = core::mem::take(&mut self.fresh);
-        let anew = core::mem::take(&mut self.anew);
+        self.snapshots.drop_unneeded(self.reported, self.base, self.passed);
+        let unbatched = core::mem::take(&mut self.unbatched);
+        let needs_new_file = core::mem::take(&mut self.needs_new_file);
         let mut writes = Vec::new();
         let (base, previous_writes) = (self.log.first().prev(), self.number);
-        if anew {
+        if needs_new_file {
             self.file_base = if goes_on { self.written.max(base) } else { base };
             let first = self.file_base.next();
             let runs = self.log.runs().filter_map(|run| run.suffix(first));
@@ -444,15 +449,15 @@ impl Journal {
             (self.number, self.file_bytes) = (0, 0);
             self.file = mix(self.file, self.boot.0);
         } else {
-            fresh.into_iter().for_each(|write| split(write, &mut writes));
+            unbatched.into_iter().for_each(|write| split(write, &mut writes));
         }
         self.count(&mut writes);
-        if let Some(first) = writes.first_mut().filter(|_| anew && goes_on) {
+        if let Some(first) = writes.first_mut().filter(|_| needs_new_file && goes_on) {
             // This lets a reader notice if the previous segment is truncated later.
             first.after = previous_writes;
         }
         self.written = self.log.last().index;
-        let head = anew.then(|| JournalHead {
+        let head = needs_new_file.then(|| JournalHead {
             file: self.file,
             boot: self.boot,
             configuration: self.log.configuration().clone(),
@@ -462,11 +467,11 @@ impl Journal {
             writes: writes.len() as u64,
         });
         let number = self.batches.saturating_add(1);
-        (self.batches, self.under_way) = (number, Some(number));
-        let opened = self.opened.clone();
+        (self.batches, self.in_flight) = (number, Some(number));
+        let instance = self.instance.clone();
         let reports = core::mem::take(&mut self.reports);
         let snapshot = self.log.snapshot().map(SnapshotMeta::index).unwrap_or_default();
-        Some(Batch { head, goes_on, writes, reports, base, snapshot, number, opened })
+        Some(Batch { head, goes_on, writes, reports, base, snapshot, number, instance })
     }
 
     /// Numbers the records of a batch. Everything before it is durable.
@@ -487,12 +492,12 @@ impl Journal {
     /// # Errors
     /// [`Mistake::OtherBatch`] if it is not the one under way here; nothing changed.
     pub fn synced(&mut self, batch: Batch) -> Result<Vec<Input>, Mistake> {
-        if self.under_way != Some(batch.number) || !self.opened.is(&batch.opened) {
+        if self.in_flight != Some(batch.number) || !self.instance.is(&batch.instance) {
             return Err(Mistake::OtherBatch);
         }
-        self.under_way = None;
-        if self.begun == Begun::No {
-            self.begun = Begun::Durable;
+        self.in_flight = None;
+        if self.boot_phase == BootPhase::No {
+            self.boot_phase = BootPhase::Durable;
         }
         self.base = self.base.max(batch.base);
         self.durable = self.durable.max(batch.snapshot);
@@ -540,7 +545,7 @@ impl Journal {
         }
         let older = self.snapshots.known.last().map(|known| known.meta.clone());
         self.log.fall_back_to(older);
-        self.anew = true;
+        self.needs_new_file = true;
         Ok(())
     }
 
@@ -563,7 +568,7 @@ impl Journal {
     }
 
     fn take_stages(&mut self, count: u64) -> Result<u64, Mistake> {
-        if self.begun == Begun::No {
+        if self.boot_phase == BootPhase::No {
             return Err(Mistake::BootNotDurable);
         }
         let first = self.stages;
@@ -613,7 +618,7 @@ impl Journal {
     /// returned only after the transfer has ended. If you send snapshots yourself, keep the file
     /// open or report that the send failed.
     pub fn take_garbage(&mut self) -> Vec<SnapshotFile> {
-        self.snapshots.drop_unneeded(self.told, self.base, self.passed);
+        self.snapshots.drop_unneeded(self.reported, self.base, self.passed);
         let garbage = core::mem::take(&mut self.snapshots.garbage).into_iter();
         let (sending, unused) = garbage.partition(|file| self.sending.contains(file));
         self.snapshots.garbage = sending;

@@ -135,7 +135,7 @@ impl MemoryLog {
 
     /// Another file goes on above `base`, with this hard state and newest snapshot. What is missing
     /// below is found by [`MemoryLog::check`].
-    pub(super) fn go_on(
+    pub(super) fn continue_with_segment(
         &mut self,
         hard_state: HardState,
         snapshot: Option<SnapshotMeta>,
@@ -166,11 +166,11 @@ impl MemoryLog {
     /// # Errors
     /// [`Mistake`]: nothing changed. The write is of another node or out of its turn.
     pub fn write(&mut self, write: &Persist) -> Result<(), Mistake> {
-        self.carry_out_in_turn(write.ack, &JournalWrite::of(write))
+        self.apply_in_order(write.ack, &JournalWrite::of(write))
     }
 
     /// Refuses a write of another node or boot, and one out of its turn; else it is carried out.
-    pub(super) fn carry_out_in_turn(
+    pub(super) fn apply_in_order(
         &mut self,
         ack: PersistAck,
         write: &JournalWrite,
@@ -183,14 +183,14 @@ impl MemoryLog {
         if found != expected {
             return Err(Mistake::Order { expected, found });
         }
-        self.carry_out(write)?;
+        self.apply(write)?;
         self.newest = Some(ack);
         Ok(())
     }
 
     /// Carries out all parts of `write`, or none.
-    pub(super) fn carry_out(&mut self, write: &JournalWrite) -> Result<(), Mistake> {
-        self.judge(write)?;
+    pub(super) fn apply(&mut self, write: &JournalWrite) -> Result<(), Mistake> {
+        self.validate(write)?;
         if let Some(snapshot) = &write.snapshot {
             if write.empty_log {
                 self.runs.clear();
@@ -209,7 +209,7 @@ impl MemoryLog {
         Ok(())
     }
 
-    fn judge(&self, write: &JournalWrite) -> Result<(), Mistake> {
+    fn validate(&self, write: &JournalWrite) -> Result<(), Mistake> {
         let (old, new) = (&self.hard_state, write.hard_state.as_ref().unwrap_or(&self.hard_state));
         if (old.node, old.group, old.incarnation) != (new.node, new.group, new.incarnation) {
             return Err(Mistake::OtherNode);
@@ -262,7 +262,7 @@ impl MemoryLog {
     }
 
     /// Counts only what goes, so that no entry is looked at twice.
-    fn uncount(&mut self, gone: Option<Run>) {
+    fn subtract_bytes(&mut self, gone: Option<Run>) {
         let bytes = gone.as_ref().map_or(0, run_bytes);
         self.bytes = self.bytes.saturating_sub(bytes);
     }
@@ -270,7 +270,7 @@ impl MemoryLog {
     /// Removes `from` and everything above it.
     fn cut(&mut self, from: LogIndex) {
         while let Some(run) = self.runs.pop_back() {
-            self.uncount(run.suffix(from));
+            self.subtract_bytes(run.suffix(from));
             if let Some(kept) = run.prefix(from.prev()) {
                 self.runs.push_back(kept);
                 return;
@@ -289,7 +289,7 @@ impl MemoryLog {
             return Ok(());
         }
         let snapshot = Some(super::StoredSnapshot { stage: None, meta });
-        self.carry_out(&JournalWrite { snapshot, ..JournalWrite::default() })
+        self.apply(&JournalWrite { snapshot, ..JournalWrite::default() })
     }
 
     /// Drops everything up to and including `upto`, as [`crate::Output::CompactTo`] asks.
@@ -302,7 +302,7 @@ impl MemoryLog {
             return Err(Mistake::NotCovered { upto, snapshot });
         }
         while let Some(run) = self.runs.pop_front() {
-            self.uncount(run.prefix(upto));
+            self.subtract_bytes(run.prefix(upto));
             if let Some(kept) = run.suffix(upto.next()) {
                 self.runs.push_front(kept);
                 break;
@@ -491,13 +491,13 @@ mod tests {
             let run = Run::seal(Term(1), first, some).unwrap();
             let mut entries = Entries::EMPTY;
             entries.push(run).unwrap();
-            log.carry_out(&JournalWrite { entries, ..JournalWrite::default() }).unwrap();
+            log.apply(&JournalWrite { entries, ..JournalWrite::default() }).unwrap();
         };
         for round in 1..40 {
             add(&mut log, round % 7 + 1);
             add(&mut log, 3);
             let from = LogIndex(log.last().index.0 - 3);
-            log.carry_out(&JournalWrite { cut: Some(from), ..JournalWrite::default() }).unwrap();
+            log.apply(&JournalWrite { cut: Some(from), ..JournalWrite::default() }).unwrap();
             if round % 5 == 0 {
                 let position = log.position_at(LogIndex(log.last().index.0 - 2)).unwrap();
                 let meta = SnapshotMeta::empty(position, voters.clone(), settings, 0);

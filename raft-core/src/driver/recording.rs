@@ -17,7 +17,7 @@ use crate::{
     Node,
     log::{Entries, stub::stubs},
     types::Instant,
-    wire::{RECORD_HEADER_BYTES, RecordError, has_corrupt_length, judge_record, put_record},
+    wire::{RECORD_HEADER_BYTES, RecordError, has_corrupt_length, put_record, validate_record},
 };
 
 const CHECKPOINT: u8 = b'C';
@@ -198,7 +198,7 @@ impl Part {
         let rest = self.bytes.slice(self.at.min(self.bytes.len())..);
         let is_blank =
             |from: usize| rest.get(from..).unwrap_or_default().iter().all(|byte| *byte == 0);
-        let end = match judge_record(tag, &rest) {
+        let end = match validate_record(tag, &rest) {
             Ok((_, end)) => end,
             Err(RecordError::Short { .. } | RecordError::Checksum)
                 if has_corrupt_length(&rest, RECORD) =>

@@ -14,7 +14,7 @@ use crate::{
     snapshot::meta::SnapshotMeta,
     types::BootId,
     wire::journal::{
-        ALIGNMENT, BODY_AT, FRAME_BYTES, JournalHead, JournalRecord, JournalWrite, Unread,
+        ALIGNMENT, BODY_AT, FRAME_BYTES, FrameReadError, JournalHead, JournalRecord, JournalWrite,
     },
 };
 
@@ -42,8 +42,8 @@ pub(super) fn replay(file: &[u8]) -> Result<Replay, JournalError> {
     let (mut head, mut at) = match JournalRecord::read(file, 0) {
         Ok((JournalRecord::Head(head), end)) => (*head, end.next_multiple_of(ALIGNMENT)),
         Ok((JournalRecord::Write(_), _)) => return Err(JournalError::OutOfOrder { at: 0 }),
-        Err(Unread::Broken { .. }) => return Err(JournalError::Damaged { at: 0 }),
-        Err(Unread::Unknown(why)) => return Err(JournalError::Unreadable { at: 0, why }),
+        Err(FrameReadError::Broken { .. }) => return Err(JournalError::Damaged { at: 0 }),
+        Err(FrameReadError::Unknown(why)) => return Err(JournalError::Unreadable { at: 0, why }),
     };
     let newest = head.snapshots.last().map(|snapshot| snapshot.meta.clone());
     let (hard, configuration) = (head.hard_state.clone(), head.configuration.clone());
@@ -71,15 +71,17 @@ pub(super) fn replay(file: &[u8]) -> Result<Replay, JournalError> {
                 }
                 (head, segment_at, previous_writes) = (*next, at, Some(number));
                 let newest = head.snapshots.last().map(|snapshot| snapshot.meta.clone());
-                log.go_on(head.hard_state.clone(), newest, head.base);
+                log.continue_with_segment(head.hard_state.clone(), newest, head.base);
                 snapshots.known.clone_from(&head.snapshots);
                 (mark, number) = (JournalWrite::mark_of(head.file), 0);
                 at = end.next_multiple_of(ALIGNMENT);
                 good = at;
                 continue;
             }
-            Err(Unread::Unknown(why)) => return Err(JournalError::Unreadable { at: here, why }),
-            Err(Unread::Broken { end }) => {
+            Err(FrameReadError::Unknown(why)) => {
+                return Err(JournalError::Unreadable { at: here, why });
+            }
+            Err(FrameReadError::Broken { end }) => {
                 // The file got its name when all that it begins with was durable.
                 let next = number.saturating_add(1);
                 let following = JournalWrite::mark_of(next_file(&head));
@@ -89,7 +91,7 @@ pub(super) fn replay(file: &[u8]) -> Result<Replay, JournalError> {
                 if number >= head.writes
                     && !JournalRecord::is_head(file, at)
                     && is_torn(segment, within(at), end.map(within), (&mark, next))
-                    && !is_vouched_for(file, at, (&following, 0))
+                    && !is_proven_durable(file, at, (&following, 0))
                 {
                     break;
                 }
@@ -112,7 +114,7 @@ pub(super) fn replay(file: &[u8]) -> Result<Replay, JournalError> {
             continue;
         }
         let contradiction = |why| JournalError::Contradiction { at: good as u64, why };
-        log.carry_out(&whole).map_err(contradiction)?;
+        log.apply(&whole).map_err(contradiction)?;
         if let Some(snapshot) = whole.snapshot {
             snapshots.add(snapshot);
         }
@@ -155,11 +157,11 @@ type Wanted<'a> = (&'a [u8], u64);
 fn is_torn(file: &[u8], at: usize, end: Option<usize>, wanted: Wanted<'_>) -> bool {
     match end {
         Some(end) if end > file.len() => true,
-        Some(end) => has_gap(file, at, end) && !is_vouched_for(file, end, wanted),
+        Some(end) => has_gap(file, at, end) && !is_proven_durable(file, end, wanted),
         None => {
             let sector_end = at.saturating_add(1).next_multiple_of(SECTOR_BYTES).min(file.len());
             has_gap(file, at, sector_end)
-                && !is_vouched_for(file, at.saturating_add(FRAME_BYTES), wanted)
+                && !is_proven_durable(file, at.saturating_add(FRAME_BYTES), wanted)
         }
     }
 }
@@ -180,7 +182,7 @@ fn has_gap(file: &[u8], from: usize, to: usize) -> bool {
 
 /// Whether a record from `from` on says that the record `wanted` was durable before it. Payloads may
 /// hold whole journals, and whatever else looks like records: only this file's have its mark.
-fn is_vouched_for(file: &[u8], from: usize, (mark, number): Wanted<'_>) -> bool {
+fn is_proven_durable(file: &[u8], from: usize, (mark, number): Wanted<'_>) -> bool {
     let mut at = from.next_multiple_of(ALIGNMENT);
     // Records do not overlap. Where they seem to, somebody who knows the mark has made them.
     let mut effort = file.len().saturating_mul(16);
@@ -194,8 +196,8 @@ fn is_vouched_for(file: &[u8], from: usize, (mark, number): Wanted<'_>) -> bool 
             // Only one of another file is looked for without a number.
             Ok((JournalRecord::Head(_), _)) if number == 0 => return true,
             Ok((JournalRecord::Write(write), _)) if write.after >= number => return true,
-            Err(Unread::Broken { end: None }) => {}
-            Ok((_, end)) | Err(Unread::Broken { end: Some(end) }) if end <= file.len() => {
+            Err(FrameReadError::Broken { end: None }) => {}
+            Ok((_, end)) | Err(FrameReadError::Broken { end: Some(end) }) if end <= file.len() => {
                 // What was not looked at may vouch for it.
                 let Some(left) = effort.checked_sub(end.saturating_sub(at)) else { return true };
                 effort = left;

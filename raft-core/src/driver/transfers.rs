@@ -235,7 +235,7 @@ impl Transfers {
     /// The transfers of another node said something.
     pub fn receive(&mut self, now: Instant, from: NodeId, message: ChunkMessage) {
         if message.stream().leader == self.me {
-            self.tell_sender(now, from, SenderInput::Message(message));
+            self.step_sender(now, from, SenderInput::Message(message));
         } else {
             self.receiver.step(now, ReceiverInput::Message { from, message });
         }
@@ -252,7 +252,7 @@ impl Transfers {
                     self.corrupt = source.file;
                 }
                 let read = |bytes| SenderInput::Read { offset, bytes };
-                return self.tell_sender(now, to, bytes.map_or(SenderInput::ReadFailed, read));
+                return self.step_sender(now, to, bytes.map_or(SenderInput::ReadFailed, read));
             }
             FileReport::Written(SnapshotFile(stage), upto) => {
                 ReceiverInput::Written { stage, upto }
@@ -270,7 +270,7 @@ impl Transfers {
         self.corrupt.take()
     }
 
-    fn tell_sender(&mut self, now: Instant, to: NodeId, input: SenderInput) {
+    fn step_sender(&mut self, now: Instant, to: NodeId, input: SenderInput) {
         if let Some(sender) = self.senders.iter_mut().find(|sender| sender.to() == to) {
             sender.step(now, input);
         }
@@ -293,8 +293,8 @@ impl Transfers {
         journal.set_sending(self.sources.iter().filter_map(|source| source.file));
         let known = (origin, term, commit);
         // What the node threw away is said again to be missing, or it would never come again.
-        let threw_away = replace(&mut self.discards, journal.discards()) != self.discards;
-        if self.known.replace(known) != Some(known) || threw_away {
+        let has_discarded = replace(&mut self.discards, journal.discards()) != self.discards;
+        if self.known.replace(known) != Some(known) || has_discarded {
             self.receiver.step(now, ReceiverInput::Known { origin, term, commit });
         }
         self.receiver.step(now, ReceiverInput::Tick);

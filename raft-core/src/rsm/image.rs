@@ -14,7 +14,7 @@ use super::{
     error::ImageError,
     format::{Format, FormatError},
     limits::Limits,
-    sessions::{Frozen, Sessions},
+    sessions::{Sessions, SessionsSnapshot},
     state::State,
 };
 use crate::{
@@ -43,7 +43,7 @@ codec!(struct Head { machine_id, index, clock, written_by, version, limits });
 /// The image of a machine and its sessions at one index: an iterator over its pieces, to be written
 /// one after the other. It is detached from the machine, which goes on meanwhile.
 pub struct Image<M: Format> {
-    head: Option<(Head, Frozen)>,
+    head: Option<(Head, SessionsSnapshot)>,
     state: M::Capture,
     digest: SnapshotDigest,
     done: bool,

@@ -129,22 +129,22 @@ pub struct Applying {
     pub version: u32,
     /// The session that wrote it, if one did.
     pub session: Option<SessionId>,
-    pub(super) touched: RefCell<Touched>,
+    pub(super) touched: RefCell<ChangedKeys>,
 }
 
 /// What an entry changed, as far as the machine said so.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) enum Touched {
+pub(super) enum ChangedKeys {
     /// Nobody watches here.
     #[default]
     Unwatched,
     /// It said nothing: everything may have changed.
-    Unsaid,
+    Unspecified,
     /// These keys.
     Keys(Vec<(Bytes, Cause)>),
 }
 
-impl Touched {
+impl ChangedKeys {
     pub(super) fn take(&mut self) -> Self {
         core::mem::take(self)
     }
@@ -177,17 +177,17 @@ impl Applying {
     /// Tells that the command changed nothing.
     pub fn unchanged(&self) {
         let mut touched = self.touched.borrow_mut();
-        if *touched == Touched::Unsaid {
-            *touched = Touched::Keys(Vec::new());
+        if *touched == ChangedKeys::Unspecified {
+            *touched = ChangedKeys::Keys(Vec::new());
         }
     }
 
     fn touch(&self, key: &Bytes, cause: Cause) {
         match &mut *self.touched.borrow_mut() {
-            Touched::Unwatched => {}
-            Touched::Keys(keys) => keys.push((key.clone(), cause)),
-            unsaid @ Touched::Unsaid => {
-                *unsaid = Touched::Keys(alloc::vec![(key.clone(), cause)]);
+            ChangedKeys::Unwatched => {}
+            ChangedKeys::Keys(keys) => keys.push((key.clone(), cause)),
+            unsaid @ ChangedKeys::Unspecified => {
+                *unsaid = ChangedKeys::Keys(alloc::vec![(key.clone(), cause)]);
             }
         }
     }

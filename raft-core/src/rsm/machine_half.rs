@@ -7,13 +7,13 @@ use bytes::Bytes;
 use super::{
     error::{ImageError, Stop},
     event::{Event, Save},
+    event_queue::EventQueue,
     format::Format,
     image::Image,
     machine::Applying,
-    ran::Untold,
+    ran::UnreportedCommands,
     response::Response,
     state::State,
-    waiting::Waiting,
     watch::{Fired, NotArmed, Scope, WatchId, Watches},
 };
 use crate::{
@@ -45,7 +45,7 @@ pub(super) enum Task<M: Format> {
         meta: Box<SnapshotMeta>,
     },
     Install(Box<SnapshotMeta>),
-    Answer(Question<M>),
+    Answer(ReadyQuery<M>),
     /// The node leads this term and takes requests, or it does not.
     Lead(Option<Term>),
     /// A watch was taken back.
@@ -53,25 +53,25 @@ pub(super) enum Task<M: Format> {
 }
 
 /// A read that may be answered.
-pub(super) struct Question<M: Format> {
+pub(super) struct ReadyQuery<M: Format> {
     pub(super) ticket: ReadTicket,
     pub(super) term: Term,
     pub(super) level: ReadLevel,
     pub(super) staleness_ns: Option<u64>,
     pub(super) query: M::Query,
-    pub(super) watch: Option<Arming>,
+    pub(super) watch: Option<WatchRequest>,
 }
 
 /// A watch to be armed.
 #[derive(Clone, Copy)]
-pub(super) enum Arming {
+pub(super) enum WatchRequest {
     /// Refused if one of its name is armed.
     New(WatchId),
     /// In the place of the one of its name, if that is still armed.
     Again(WatchId),
 }
 
-impl Arming {
+impl WatchRequest {
     pub(super) const fn id(self) -> WatchId {
         let (Self::New(watch) | Self::Again(watch)) = self;
         watch
@@ -115,7 +115,7 @@ pub struct MachineHalf<M: Format> {
     state: State<M>,
     machine_id: u64,
     /// Only a panic leaves a call here.
-    called: Option<Call>,
+    active_call: Option<Call>,
     current: Option<Apply>,
     /// The snapshot whose image is to come, and the work behind it.
     loading: Option<Box<SnapshotMeta>>,
@@ -127,11 +127,11 @@ pub struct MachineHalf<M: Format> {
     lead: Option<Term>,
     watches: Watches,
     /// Only if the host wants to hear of commands.
-    untold: Option<Box<Untold>>,
-    events: Waiting<M>,
+    unreported: Option<Box<UnreportedCommands>>,
+    events: EventQueue<M>,
     reported: Option<Report>,
     /// Something was done since the last report.
-    news: bool,
+    has_changed: bool,
     /// A snapshot that could not be captured, not reported yet.
     lost: Option<SnapshotId>,
 }
@@ -141,7 +141,7 @@ impl<M: Format> MachineHalf<M> {
         Self {
             state,
             machine_id,
-            called: None,
+            active_call: None,
             current: None,
             loading: None,
             queue: VecDeque::new(),
@@ -150,10 +150,10 @@ impl<M: Format> MachineHalf<M> {
             stopped: None,
             lead: None,
             watches: Watches::default(),
-            untold: None,
-            events: Waiting::new(),
+            unreported: None,
+            events: EventQueue::new(),
             reported: None,
-            news: true,
+            has_changed: true,
             lost: None,
         }
     }
@@ -161,11 +161,11 @@ impl<M: Format> MachineHalf<M> {
     /// Does a piece of work, or keeps it until the image before it has come.
     pub fn run(&mut self, job: Job<M>) {
         self.recover();
-        self.news = true;
+        self.has_changed = true;
         match job.0 {
             Task::Install(meta) if self.loading.is_some() => self.install_newer(meta),
             task if self.loading.is_some() => self.queue.push_back(task),
-            task => self.carry_out(task),
+            task => self.execute(task),
         }
     }
 
@@ -178,7 +178,7 @@ impl<M: Format> MachineHalf<M> {
     /// What the protocol half must know now, if there is news.
     pub fn report(&mut self) -> Option<Report> {
         self.recover();
-        if !core::mem::take(&mut self.news) {
+        if !core::mem::take(&mut self.has_changed) {
             return None;
         }
         let State { index, version, clock, sessions, .. } = &self.state;
@@ -211,18 +211,18 @@ impl<M: Format> MachineHalf<M> {
             return if is_superseded { Ok(()) } else { Err(ImageError::NotAskedFor) };
         }
         self.state.load(image, self.machine_id, meta)?;
-        self.news = true;
+        self.has_changed = true;
         (self.loading, self.stopped) = (None, None);
-        self.catch_up();
+        self.run_queued();
         Ok(())
     }
 
     /// Does what waited for an image, or was left behind by a panic in the midst of that.
-    fn catch_up(&mut self) {
+    fn run_queued(&mut self) {
         while self.loading.is_none()
             && let Some(task) = self.queue.pop_front()
         {
-            self.carry_out(task);
+            self.execute(task);
         }
     }
 
@@ -253,23 +253,23 @@ impl<M: Format> MachineHalf<M> {
         self.stopped.as_ref()
     }
 
-    fn carry_out(&mut self, task: Task<M>) {
+    fn execute(&mut self, task: Task<M>) {
         if self.stopped.is_some() {
             match task {
                 // The group went on without this machine. Another state takes the place of the one at
                 // which it stopped, so it works again.
-                Task::Install(meta) if meta.size_bytes > 0 => self.install_or_ask(meta),
-                task => self.give_up(task),
+                Task::Install(meta) if meta.size_bytes > 0 => self.request_snapshot(meta),
+                task => self.fail_task(task),
             }
             return;
         }
         match task {
             Task::Apply(apply) => self.apply(apply),
-            Task::Install(meta) => self.install_or_ask(meta),
+            Task::Install(meta) => self.request_snapshot(meta),
             Task::Capture { id, meta } => {
-                self.called = Some(Call::Capture(id));
+                self.active_call = Some(Call::Capture(id));
                 let image = Image::of(&self.state, self.machine_id);
-                self.called = None;
+                self.active_call = None;
                 let event = match image {
                     Ok(image) => Event::Save(Box::new(Save { id, meta: *meta, image })),
                     Err(error) => {
@@ -279,16 +279,16 @@ impl<M: Format> MachineHalf<M> {
                 };
                 self.events.push_back(event);
             }
-            Task::Answer(question) => self.answer(question),
+            Task::Answer(ready) => self.answer(ready),
             Task::Lead(lead) => self.lead(lead),
             Task::Unwatch(watch) => _ = self.cancel_watch(watch),
         }
     }
 
-    fn answer(&mut self, question: Question<M>) {
-        let Question { ticket, term, level, staleness_ns, query, watch } = question;
+    fn answer(&mut self, ready: ReadyQuery<M>) {
+        let ReadyQuery { ticket, term, level, staleness_ns, query, watch } = ready;
         self.queries_done = self.queries_done.saturating_add(1);
-        self.called = Some(Call::Answer(ticket, watch.map(Arming::id)));
+        self.active_call = Some(Call::Answer(ticket, watch.map(WatchRequest::id)));
         let armed = watch.map_or(Ok(()), |watch| self.arm(watch, M::scope(&query), (term, level)));
         let event = match armed {
             Err(why) => Event::NotArmed { ticket, why },
@@ -300,14 +300,14 @@ impl<M: Format> MachineHalf<M> {
                 answer: self.state.machine.query(query),
             },
         };
-        self.called = None;
+        self.active_call = None;
         self.events.push_back(event);
     }
 
     /// Arms a watch at the very index at which its question is answered.
     fn arm(
         &mut self,
-        arming: Arming,
+        arming: WatchRequest,
         scope: Scope,
         (term, level): (Term, ReadLevel),
     ) -> Result<(), NotArmed> {
@@ -322,7 +322,7 @@ impl<M: Format> MachineHalf<M> {
         if !sessions.is_live(watch.session) || sessions.is_foreign(watch.session, watch.number) {
             return Err(NotArmed::NeedsSession);
         }
-        if let Arming::Again(watch) = arming {
+        if let WatchRequest::Again(watch) = arming {
             self.watches.cancel(watch);
         }
         self.watches.arm(watch, scope)?;
@@ -337,13 +337,13 @@ impl<M: Format> MachineHalf<M> {
 
     /// Tells the host of commands from here on; see [`Replica::tell_commands`](super::Replica::tell_commands).
     pub(super) fn tell_commands(&mut self, again: usize, begun: LogPosition) {
-        self.untold = Some(Box::new(Untold::new(again, begun)));
+        self.unreported = Some(Box::new(UnreportedCommands::new(again, begun)));
     }
 
     #[cold]
-    fn tell_ran(&mut self) {
-        if let (Some(term), Some(untold)) = (self.lead, &mut self.untold) {
-            while let Some(ran) = untold.next(term) {
+    fn report_commands(&mut self) {
+        if let (Some(term), Some(unreported)) = (self.lead, &mut self.unreported) {
+            while let Some(ran) = unreported.next(term) {
                 self.events.push_back(Event::Ran(Box::new(ran)));
             }
         }
@@ -355,12 +355,12 @@ impl<M: Format> MachineHalf<M> {
             for watch in self.watches.clear() {
                 self.events.push_back(Event::Fired { watch, fired: Fired::LeaderChanged });
             }
-            self.tell_ran();
+            self.report_commands();
         }
     }
 
     /// Tells whom an entry concerns beside its proposer, and before him.
-    fn tell_watchers(&mut self, index: LogIndex) {
+    fn notify_watchers(&mut self, index: LogIndex) {
         let effects = &mut self.state.effects;
         let (touched, ended) = (effects.touched.take(), core::mem::take(&mut effects.ended));
         for (session, why) in ended {
@@ -382,14 +382,14 @@ impl<M: Format> MachineHalf<M> {
         let (entries, skipped) = (apply.entries.clone(), apply.skipped);
         let mut ticket = apply.first_ticket;
         let mut stopped = None;
-        let is_plain = !skipped && self.untold.is_none();
+        let is_plain = !skipped && self.unreported.is_none();
         let mut at = Applying::default();
         // For whoever waits, should the machine panic.
         self.current = Some(apply);
         for entry in entries.iter() {
             let index = entry.position.index;
-            self.called = Some(Call::Apply(index));
-            if is_plain && let Some(result) = self.state.apply_plainly(entry, &mut at) {
+            self.active_call = Some(Call::Apply(index));
+            if is_plain && let Some(result) = self.state.apply_fast(entry, &mut at) {
                 match (result, &mut ticket) {
                     (Ok(reply), Some(ticket)) => {
                         self.events.written(*ticket, index, Response::Reply(reply));
@@ -406,14 +406,14 @@ impl<M: Format> MachineHalf<M> {
             match self.state.apply(entry, skipped) {
                 Ok(response) => {
                     if self.state.effects.any() {
-                        self.tell_watchers(index);
+                        self.notify_watchers(index);
                     }
-                    if let Some(untold) = &mut self.untold
+                    if let Some(unreported) = &mut self.unreported
                         && let Some(Response::Reply(reply)) = &response
                     {
                         let leads = self.lead.is_some();
-                        untold.keep::<M>(entry.position, &entry.entry.payload, reply, leads);
-                        self.tell_ran();
+                        unreported.keep::<M>(entry.position, &entry.entry.payload, reply, leads);
+                        self.report_commands();
                     }
                     if let Some(ticket) = ticket
                         && let Some(response) = response
@@ -428,7 +428,7 @@ impl<M: Format> MachineHalf<M> {
             }
             ticket = ticket.map(|ticket| Ticket(ticket.0.saturating_add(1)));
         }
-        self.called = None;
+        self.active_call = None;
         match stopped {
             Some(stop) => self.stop(stop),
             None => self.current = None,
@@ -436,7 +436,7 @@ impl<M: Format> MachineHalf<M> {
     }
 
     fn recover(&mut self) {
-        if let Some(call) = self.called.take() {
+        if let Some(call) = self.active_call.take() {
             self.panicked(call);
         }
     }
@@ -444,7 +444,7 @@ impl<M: Format> MachineHalf<M> {
     /// A panic got out of the machine.
     #[cold]
     fn panicked(&mut self, call: Call) {
-        self.news = true;
+        self.has_changed = true;
         match call {
             Call::Apply(index) => {
                 // Also if it panicked only over writing its reply.
@@ -458,16 +458,16 @@ impl<M: Format> MachineHalf<M> {
             }
             Call::Capture(id) => self.lost = Some(id),
         }
-        self.catch_up();
+        self.run_queued();
     }
 
     #[cold]
     fn stop(&mut self, stop: Stop) {
-        self.news = true;
+        self.has_changed = true;
         self.stopped = Some(stop.clone());
         self.events.push_back(Event::Stopped(stop));
         if let Some(apply) = self.current.take() {
-            self.give_up(Task::Apply(apply));
+            self.fail_task(Task::Apply(apply));
         }
     }
 
@@ -479,12 +479,12 @@ impl<M: Format> MachineHalf<M> {
             .partition(|task| matches!(task, Task::Answer(_) | Task::Lead(_) | Task::Unwatch(_)));
         self.queue = reads;
         self.superseded = self.loading.as_ref().map(|older| older.index());
-        rest.into_iter().for_each(|task| self.give_up(task));
-        self.install_or_ask(meta);
+        rest.into_iter().for_each(|task| self.fail_task(task));
+        self.request_snapshot(meta);
     }
 
     /// Whoever waits for this will not hear it from here.
-    fn give_up(&mut self, task: Task<M>) {
+    fn fail_task(&mut self, task: Task<M>) {
         let output = match task {
             Task::Apply(Apply { entries, first_ticket: Some(first), .. }) => {
                 let past = entries.first().map_or(0, |first| self.state.index.next().since(first));
@@ -498,7 +498,7 @@ impl<M: Format> MachineHalf<M> {
                 self.cancel_watch(watch);
                 return;
             }
-            Task::Answer(Question { ticket, .. }) => {
+            Task::Answer(ReadyQuery { ticket, .. }) => {
                 self.queries_done = self.queries_done.saturating_add(1);
                 Output::ReadFailed { ticket, reason: ReadFailure::Halted }
             }
@@ -511,7 +511,7 @@ impl<M: Format> MachineHalf<M> {
         self.events.push_back(Event::Output(output));
     }
 
-    fn install_or_ask(&mut self, meta: Box<SnapshotMeta>) {
+    fn request_snapshot(&mut self, meta: Box<SnapshotMeta>) {
         // A group that was founded without data begins with the machine as it was given, and a
         // witness has none.
         if meta.lacks_data() || meta.size_bytes == 0 && self.state.index == LogIndex::ZERO {

@@ -76,6 +76,7 @@
 mod codec;
 mod error;
 mod event;
+mod event_queue;
 mod format;
 mod image;
 mod limits;
@@ -88,14 +89,13 @@ mod pages;
 mod protocol_half;
 mod ran;
 mod ranges;
+mod recorded_node;
 mod replica;
 mod response;
 #[cfg(feature = "postcard")]
 mod serde;
 mod sessions;
 mod state;
-mod taped;
-mod waiting;
 mod watch;
 mod write;
 

@@ -12,9 +12,9 @@ use super::{
     format::{Format, FormatError},
     limits::LimitsError,
     machine::SessionId,
-    machine_half::{Arming, Job, Question, Report, Task},
+    machine_half::{Job, ReadyQuery, Report, Task, WatchRequest},
+    recorded_node::RecordedNode,
     state::FIRST_VERSION,
-    taped::Taped,
     watch::WatchId,
     write::{Write, clock_entry, tombstone},
 };
@@ -94,8 +94,8 @@ impl core::error::Error for WriteError {}
 
 /// The node, and who waits for the machine.
 pub struct ProtocolHalf<M: Format> {
-    pub(super) node: Taped,
-    queries: BTreeMap<ReadTicket, (M::Query, Option<Arming>)>,
+    pub(super) node: RecordedNode,
+    queries: BTreeMap<ReadTicket, (M::Query, Option<WatchRequest>)>,
     /// The number of queries passed to the machine half, and of those that it has completed.
     queries_sent: u64,
     queries_done: u64,
@@ -114,7 +114,7 @@ pub struct ProtocolHalf<M: Format> {
     /// The newest such entry; another one waits until it is applied, or the term is over.
     clock_entry: Option<LogPosition>,
     /// While it may not lead because its machine failed: whether the operator lets it otherwise.
-    stepped_back: Option<bool>,
+    saved_can_lead: Option<bool>,
     now: Instant,
     /// Where payloads are put together, so that each is allocated once and in its size.
     scratch: Vec<u8>,
@@ -125,7 +125,7 @@ impl<M: Format> ProtocolHalf<M> {
         let queries = BTreeMap::new();
         let (applied, version) = (LogIndex::ZERO, FIRST_VERSION);
         Self {
-            node: Taped::new(node),
+            node: RecordedNode::new(node),
             queries,
             queries_sent: 0,
             queries_done: 0,
@@ -137,7 +137,7 @@ impl<M: Format> ProtocolHalf<M> {
             clock_at: None,
             expiry: (0, None),
             clock_entry: None,
-            stepped_back: None,
+            saved_can_lead: None,
             now,
             scratch: Vec::new(),
         }
@@ -180,10 +180,10 @@ impl<M: Format> ProtocolHalf<M> {
             Input::Applied(upto) if upto > self.applied => return Err(Rejected::Malformed),
             Input::Tick => self.tick_clock(now),
             // It holds once the machine works again.
-            Input::SetEligibility { priority, can_lead } if self.stepped_back.is_some() => {
+            Input::SetEligibility { priority, can_lead } if self.saved_can_lead.is_some() => {
                 let input = Input::SetEligibility { priority, can_lead: false };
                 let accepted = self.node.step(now, input)?;
-                self.stepped_back = Some(can_lead);
+                self.saved_can_lead = Some(can_lead);
                 return Ok(accepted);
             }
             _ => {}
@@ -223,7 +223,7 @@ impl<M: Format> ProtocolHalf<M> {
                 match self.queries.remove(&ticket) {
                     Some((query, watch)) => {
                         self.queries_sent = self.queries_sent.saturating_add(1);
-                        Task::Answer(Question { ticket, term, level, staleness_ns, query, watch })
+                        Task::Answer(ReadyQuery { ticket, term, level, staleness_ns, query, watch })
                     }
                     None => return Some(Work::Output(output)),
                 }
@@ -264,14 +264,14 @@ impl<M: Format> ProtocolHalf<M> {
                     let _halted = self.node.step(self.now, Input::ApplyFailed(index));
                 }
                 // Others can go on with this entry: let them lead.
-                if !poison && self.stepped_back.is_none() {
-                    self.stepped_back = Some(self.node.options().can_lead);
-                    self.let_lead(false);
+                if !poison && self.saved_can_lead.is_none() {
+                    self.saved_can_lead = Some(self.node.options().can_lead);
+                    self.set_can_lead(false);
                 }
             }
             None => {
-                if let Some(can_lead) = self.stepped_back.take() {
-                    self.let_lead(can_lead);
+                if let Some(can_lead) = self.saved_can_lead.take() {
+                    self.set_can_lead(can_lead);
                 }
             }
             Some(_) => {}
@@ -289,7 +289,7 @@ impl<M: Format> ProtocolHalf<M> {
         }
     }
 
-    fn let_lead(&mut self, can_lead: bool) {
+    fn set_can_lead(&mut self, can_lead: bool) {
         let priority = self.node.options().priority;
         let _halted = self.node.step(self.now, Input::SetEligibility { priority, can_lead });
     }
@@ -355,7 +355,7 @@ impl<M: Format> ProtocolHalf<M> {
         query: M::Query,
         watch: Option<WatchId>,
     ) -> Result<ReadTicket, ReadError> {
-        self.ask(now, how, query, watch.map(Arming::New))
+        self.ask(now, how, query, watch.map(WatchRequest::New))
     }
 
     /// The same for a watch that may be armed already, since its answer was lost or the question came
@@ -366,7 +366,7 @@ impl<M: Format> ProtocolHalf<M> {
         watch: WatchId,
         query: M::Query,
     ) -> Result<ReadTicket, ReadError> {
-        self.ask(now, ReadRequest::default(), query, Some(Arming::Again(watch)))
+        self.ask(now, ReadRequest::default(), query, Some(WatchRequest::Again(watch)))
     }
 
     fn ask(
@@ -374,7 +374,7 @@ impl<M: Format> ProtocolHalf<M> {
         now: Instant,
         how: ReadRequest,
         query: M::Query,
-        watch: Option<Arming>,
+        watch: Option<WatchRequest>,
     ) -> Result<ReadTicket, ReadError> {
         self.now = self.now.max(now);
         // The node stops counting a read once it is ready, but it may then wait for the machine half.
@@ -407,7 +407,7 @@ impl<M: Format> ProtocolHalf<M> {
     fn encode(&mut self, write: &Write<M::Command>) -> Result<Bytes, WriteError> {
         match write {
             Write::RaiseVersion(version) if *version > M::VERSION => {
-                return Err(self.refuse_version(*version, M::VERSION));
+                return Err(self.version_error(*version, M::VERSION));
             }
             Write::InSession { session, .. } | Write::KeepAlive { session, .. }
                 if self.is_inherited(*session) =>
@@ -425,11 +425,11 @@ impl<M: Format> ProtocolHalf<M> {
             _ => {}
         }
         match write.command().map(M::needs) {
-            Some(needs) if needs > self.version => Err(self.refuse_version(needs, self.version)),
+            Some(needs) if needs > self.version => Err(self.version_error(needs, self.version)),
             _ => {
                 self.scratch.clear();
                 write.encode::<M>(&mut self.scratch).map_err(WriteError::Format)?;
-                Ok(Small::payload(&mut self.scratch))
+                Ok(SmallPayload::payload(&mut self.scratch))
             }
         }
     }
@@ -437,7 +437,7 @@ impl<M: Format> ProtocolHalf<M> {
     /// Only a leader speaks for its group, and only once its machine has come to an entry of its own
     /// term: below that the version may have been raised.
     #[cold]
-    fn refuse_version(&self, needs: u32, version: u32) -> WriteError {
+    fn version_error(&self, needs: u32, version: u32) -> WriteError {
         let node = &self.node;
         if let Some(refusal) = node.refusal() {
             WriteError::Node(refusal)
@@ -465,12 +465,12 @@ impl<M: Format> ProtocolHalf<M> {
 
 /// A payload beside its own count of references: `Bytes` allocates a second time for that when it is
 /// first shared, and every entry is.
-struct Small {
+struct SmallPayload {
     length: u8,
     bytes: [u8; Self::BYTES_MAX],
 }
 
-impl Small {
+impl SmallPayload {
     const BYTES_MAX: usize = 39;
 
     /// The payload that stands in `scratch`, which is free again afterwards.
@@ -486,7 +486,7 @@ impl Small {
     }
 }
 
-impl AsRef<[u8]> for Small {
+impl AsRef<[u8]> for SmallPayload {
     fn as_ref(&self) -> &[u8] {
         self.bytes.get(..usize::from(self.length)).unwrap_or_default()
     }

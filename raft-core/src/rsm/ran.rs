@@ -31,25 +31,25 @@ pub struct Ran<M: Format> {
     pub reply: M::Reply,
 }
 
-struct Kept {
+struct AppliedCommand {
     index: LogIndex,
     payload: Bytes,
     reply: Bytes,
 }
 
 /// Commands that this node has run and not told.
-pub(super) struct Untold {
-    kept: VecDeque<Kept>,
+pub(super) struct UnreportedCommands {
+    commands: VecDeque<AppliedCommand>,
     /// Most that are kept while another node leads.
-    most: usize,
+    capacity: usize,
     /// The log went so far when this began: what is in it was told, or is told by nobody. What a later
     /// leader put in the place of it is new.
-    begun: LogPosition,
+    log_end_at_start: LogPosition,
 }
 
-impl Untold {
-    pub(super) const fn new(most: usize, begun: LogPosition) -> Self {
-        Self { kept: VecDeque::new(), most, begun }
+impl UnreportedCommands {
+    pub(super) const fn new(capacity: usize, log_end_at_start: LogPosition) -> Self {
+        Self { commands: VecDeque::new(), capacity, log_end_at_start }
     }
 
     /// An entry's command ran, and this is its reply. One whose reply cannot be written is not told.
@@ -61,25 +61,25 @@ impl Untold {
         leads: bool,
     ) {
         let mut bytes = Vec::new();
-        let old = at.index <= self.begun.index && at.term <= self.begun.term;
+        let old = at.index <= self.log_end_at_start.index && at.term <= self.log_end_at_start.term;
         if old || M::write_reply(reply, &mut bytes).is_err() {
             return;
         }
-        self.kept.push_back(Kept {
+        self.commands.push_back(AppliedCommand {
             index: at.index,
             // A slice would keep a whole network message alive.
             payload: Bytes::copy_from_slice(payload),
             reply: bytes.into(),
         });
-        if !leads && self.kept.len() > self.most {
-            self.kept.pop_front();
+        if !leads && self.commands.len() > self.capacity {
+            self.commands.pop_front();
         }
     }
 
     /// The next one to tell in this term.
     pub(super) fn next<M: Format>(&mut self, term: Term) -> Option<Ran<M>> {
         loop {
-            let Kept { index, payload, reply } = self.kept.pop_front()?;
+            let AppliedCommand { index, payload, reply } = self.commands.pop_front()?;
             let (session, mut command) = match Record::read(&payload) {
                 Ok(Record::Write(Write::Run(command))) => (None, command),
                 Ok(Record::Write(Write::InSession { session, command, .. })) => {

@@ -39,7 +39,7 @@ pub(crate) const fn numbering_base(nonce: u128) -> u64 {
 
 /// The reply to a write that ran.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Kept {
+pub(super) enum CachedReply {
     Reply(Bytes),
     /// It was too large; its digest, or 0 if it could not be written.
     Lost(u64),
@@ -54,7 +54,7 @@ pub(super) enum Kept {
     },
 }
 
-codec!(enum Kept {
+codec!(enum CachedReply {
     0 Reply(bytes),
     1 Lost(digest),
     2 Skipped {},
@@ -62,7 +62,7 @@ codec!(enum Kept {
     4 NeedsVersion { needs, version },
 });
 
-impl Kept {
+impl CachedReply {
     /// Of a command that the machine did not get.
     pub(super) const fn refused(refusal: Refusal) -> Self {
         match refusal {
@@ -86,7 +86,7 @@ struct Session {
     deadline: u64,
     acknowledged: u64,
     /// By serial, ascending; all above `acknowledged`.
-    replies: Vec<(u64, Kept)>,
+    replies: Vec<(u64, CachedReply)>,
 }
 
 codec!(struct Session { nonce, ttl_ns, deadline, acknowledged, replies });
@@ -99,15 +99,15 @@ impl Session {
     }
 
     fn bytes(&self) -> u64 {
-        self.replies.iter().map(|(_, kept)| kept.len()).fold(0, u64::saturating_add)
+        self.replies.iter().map(|(_, cached)| cached.len()).fold(0, u64::saturating_add)
     }
 }
 
 /// What becomes of a session's write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Door {
+pub(super) enum Admission {
     Run,
-    Replay(Kept),
+    Replay(CachedReply),
 }
 
 /// All open sessions.
@@ -121,7 +121,7 @@ pub(super) struct Sessions {
 
 /// The table as it stood at one moment.
 #[derive(Clone, Debug)]
-pub(super) struct Frozen(Pages<SessionId, Session>);
+pub(super) struct SessionsSnapshot(Pages<SessionId, Session>);
 
 impl Sessions {
     pub(super) const fn len(&self) -> u64 {
@@ -198,13 +198,13 @@ impl Sessions {
     }
 
     /// Judges a write of a live session. Changes nothing.
-    pub(super) fn judge(
+    pub(super) fn admit(
         &self,
         id: SessionId,
         serial: u64,
         acknowledged: u64,
         limits: &Limits,
-    ) -> Result<Door, Refusal> {
+    ) -> Result<Admission, Refusal> {
         let session = self.table.get(&id).ok_or(Refusal::SessionEnded)?;
         if acknowledged >= serial {
             return Err(Refusal::InvalidSerial);
@@ -213,31 +213,31 @@ impl Sessions {
             return Err(Refusal::AlreadyAcknowledged);
         }
         if let Ok(at) = session.replies.binary_search_by_key(&serial, |(serial, _)| *serial)
-            && let Some((_, kept)) = session.replies.get(at)
+            && let Some((_, cached)) = session.replies.get(at)
         {
-            return Ok(Door::Replay(kept.clone()));
+            return Ok(Admission::Replay(cached.clone()));
         }
         let highest = session.acknowledged.max(acknowledged).saturating_add(limits.window);
-        if serial > highest { Err(Refusal::WindowExceeded { highest }) } else { Ok(Door::Run) }
+        if serial > highest { Err(Refusal::WindowExceeded { highest }) } else { Ok(Admission::Run) }
     }
 
     /// Keeps the reply to a write that was judged to run.
-    pub(super) fn keep(
+    pub(super) fn cache_reply(
         &mut self,
         id: SessionId,
         (serial, acknowledged): (u64, u64),
-        kept: Kept,
+        cached: CachedReply,
         limits: &Limits,
     ) {
         let Some(session) = self.table.get_mut(&id) else { return };
         session.acknowledge(acknowledged);
-        let fits = session.bytes().saturating_add(kept.len()) <= limits.replies_bytes_max;
-        let kept = match kept {
-            Kept::Reply(bytes) if !fits => Kept::Lost(SnapshotDigest::of(&bytes)),
-            kept => kept,
+        let fits = session.bytes().saturating_add(cached.len()) <= limits.replies_bytes_max;
+        let cached = match cached {
+            CachedReply::Reply(bytes) if !fits => CachedReply::Lost(SnapshotDigest::of(&bytes)),
+            cached => cached,
         };
         let at = session.replies.partition_point(|(other, _)| *other < serial);
-        session.replies.insert(at, (serial, kept));
+        session.replies.insert(at, (serial, cached));
     }
 
     /// Ends a session. Whether it was live.
@@ -248,12 +248,12 @@ impl Sessions {
         true
     }
 
-    pub(super) fn freeze(&self) -> Frozen {
-        Frozen(self.table.clone())
+    pub(super) fn freeze(&self) -> SessionsSnapshot {
+        SessionsSnapshot(self.table.clone())
     }
 }
 
-impl Frozen {
+impl SessionsSnapshot {
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         self.0.len().write(out);
         for (id, session) in self.0.iter() {

@@ -12,11 +12,11 @@ use super::{
     error::Stop,
     format::Format,
     limits::Limits,
-    machine::{Applying, SessionId, Touched},
+    machine::{Applying, ChangedKeys, SessionId},
     response::{Refusal, Response},
-    sessions::{Door, Kept, Sessions},
+    sessions::{Admission, CachedReply, Sessions},
     watch::{Cause, Effects, Ended},
-    write::{Encoded, NoRecord, Record, Write, calls_machine, plain_command},
+    write::{EncodedCommand, Record, RecordError, Write, calls_machine, plain_command},
 };
 use crate::{
     log::{Entry, EntryKind, EntryRef},
@@ -88,7 +88,7 @@ impl<M: Format> State<M> {
             };
             if self.is_due(self.clock) {
                 if skipped {
-                    self.pass_over_sessions(entry.entry, before);
+                    self.expire_at_skipped_entry(entry.entry, before);
                 } else {
                     self.expire(&at, before);
                 }
@@ -105,7 +105,7 @@ impl<M: Format> State<M> {
     /// over and nobody watches. `None` leaves it to [`apply`](Self::apply), which would do the same. `at`
     /// serves many calls.
     #[inline]
-    pub(super) fn apply_plainly(
+    pub(super) fn apply_fast(
         &mut self,
         entry: EntryRef<'_>,
         at: &mut Applying,
@@ -151,7 +151,7 @@ impl<M: Format> State<M> {
     /// to blame, if any is: the only one at a skipped entry without a command. It ends without the
     /// machine.
     #[cold]
-    fn pass_over_sessions(&mut self, entry: &Entry, before: u64) {
+    fn expire_at_skipped_entry(&mut self, entry: &Entry, before: u64) {
         let command = entry.kind == EntryKind::COMMAND && calls_machine(&entry.payload);
         let alone = self.is_due(before) || self.sessions.due(self.clock) == 1;
         if !command
@@ -172,15 +172,15 @@ impl<M: Format> State<M> {
         match Record::read(payload) {
             Ok(Record::Write(write)) => self.write(at, write, skipped).map(Some),
             Ok(Record::Clock) => Ok(None),
-            Err(NoRecord::Malformed) => Ok(Some(Response::Refused(Refusal::Malformed))),
-            Err(NoRecord::Unknown(kind)) => Err(Stop::UnknownEntry { index: at.index, kind }),
+            Err(RecordError::Malformed) => Ok(Some(Response::Refused(Refusal::Malformed))),
+            Err(RecordError::Unknown(kind)) => Err(Stop::UnknownEntry { index: at.index, kind }),
         }
     }
 
     fn write(
         &mut self,
         at: &mut Applying,
-        write: Write<Encoded<'_>>,
+        write: Write<EncodedCommand<'_>>,
         skipped: bool,
     ) -> Result<Response<M::Reply>, Stop> {
         let result = match write {
@@ -210,7 +210,7 @@ impl<M: Format> State<M> {
                     Response::Opened { session, ttl_ns, window }
                 }),
             Write::KeepAlive { session, acknowledged } => {
-                self.heard_of(session, acknowledged).map(|()| {
+                self.renew_session(session, acknowledged).map(|()| {
                     self.sessions.acknowledge(session, acknowledged);
                     Response::KeptAlive
                 })
@@ -241,7 +241,7 @@ impl<M: Format> State<M> {
         self.begin(at);
         self.machine.session_ended(at, session);
         let mut touched = at.touched.take();
-        if let Touched::Keys(keys) = &mut touched {
+        if let ChangedKeys::Keys(keys) = &mut touched {
             keys.iter_mut().for_each(|(_, cause)| *cause = Cause::OwnerEnded);
         }
         self.effects.add(touched);
@@ -251,12 +251,12 @@ impl<M: Format> State<M> {
     /// The machine is about to be called.
     fn begin(&self, at: &Applying) {
         if self.effects.watched {
-            at.touched.replace(Touched::Unsaid);
+            at.touched.replace(ChangedKeys::Unspecified);
         }
     }
 
     /// A session's entry reached the machine: it lives on, if it is live.
-    fn heard_of(&mut self, session: SessionId, acknowledged: u64) -> Result<(), Refusal> {
+    fn renew_session(&mut self, session: SessionId, acknowledged: u64) -> Result<(), Refusal> {
         if self.sessions.is_foreign(session, acknowledged) {
             return Err(Refusal::NoSuchSession);
         }
@@ -270,38 +270,38 @@ impl<M: Format> State<M> {
         at: &mut Applying,
         session: SessionId,
         (serial, acknowledged): (u64, u64),
-        command: Encoded<'_>,
+        command: EncodedCommand<'_>,
         skipped: bool,
     ) -> Result<Response<M::Reply>, Stop> {
-        let door = self
-            .heard_of(session, acknowledged)
-            .and_then(|()| self.sessions.judge(session, serial, acknowledged, &self.limits));
-        let (response, kept) = match door {
+        let admission = self
+            .renew_session(session, acknowledged)
+            .and_then(|()| self.sessions.admit(session, serial, acknowledged, &self.limits));
+        let (response, cached) = match admission {
             Err(refusal) => return Ok(Response::Refused(refusal)),
-            Ok(Door::Replay(kept)) => return Ok(replay::<M>(kept)),
-            Ok(Door::Run) if skipped => (Response::Skipped, Kept::Skipped),
-            Ok(Door::Run) => {
+            Ok(Admission::Replay(cached)) => return Ok(replay::<M>(cached)),
+            Ok(Admission::Run) if skipped => (Response::Skipped, CachedReply::Skipped),
+            Ok(Admission::Run) => {
                 at.session = Some(session);
                 match self.run(at, command)? {
                     // Another copy of it, later in the log, must not run either.
-                    Err(refusal) => (Response::Refused(refusal), Kept::refused(refusal)),
+                    Err(refusal) => (Response::Refused(refusal), CachedReply::refused(refusal)),
                     Ok(reply) => {
                         let mut bytes = Vec::new();
                         let written = M::write_reply(&reply, &mut bytes);
-                        let kept = Kept::Reply(bytes.into());
-                        (Response::Reply(reply), written.map_or(Kept::Lost(0), |()| kept))
+                        let cached = CachedReply::Reply(bytes.into());
+                        (Response::Reply(reply), written.map_or(CachedReply::Lost(0), |()| cached))
                     }
                 }
             }
         };
-        self.sessions.keep(session, (serial, acknowledged), kept, &self.limits);
+        self.sessions.cache_reply(session, (serial, acknowledged), cached, &self.limits);
         Ok(response)
     }
 
     fn run(
         &mut self,
         at: &Applying,
-        mut command: Encoded<'_>,
+        mut command: EncodedCommand<'_>,
     ) -> Result<Result<M::Reply, Refusal>, Stop> {
         let (needs, version) = (command.needs, self.version);
         if needs > version {
@@ -319,14 +319,14 @@ impl<M: Format> State<M> {
     }
 }
 
-fn replay<M: Format>(kept: Kept) -> Response<M::Reply> {
-    match kept {
-        Kept::Reply(bytes) => M::read_reply(&mut Reader::new(&bytes))
+fn replay<M: Format>(cached: CachedReply) -> Response<M::Reply> {
+    match cached {
+        CachedReply::Reply(bytes) => M::read_reply(&mut Reader::new(&bytes))
             .map_or(Response::ReplyLost { digest: 0 }, Response::Replayed),
-        Kept::Lost(digest) => Response::ReplyLost { digest },
-        Kept::Skipped => Response::Skipped,
-        Kept::Malformed => Response::Refused(Refusal::Malformed),
-        Kept::NeedsVersion { needs, version } => {
+        CachedReply::Lost(digest) => Response::ReplyLost { digest },
+        CachedReply::Skipped => Response::Skipped,
+        CachedReply::Malformed => Response::Refused(Refusal::Malformed),
+        CachedReply::NeedsVersion { needs, version } => {
             Response::Refused(Refusal::NeedsVersion { needs, version })
         }
     }

@@ -12,7 +12,7 @@ use core::fmt;
 use bytes::Bytes;
 
 use super::{
-    machine::{SessionId, Touched},
+    machine::{ChangedKeys, SessionId},
     ranges::Ranges,
 };
 use crate::types::LogIndex;
@@ -124,20 +124,20 @@ pub(super) struct Effects {
     /// Whether anybody watches here.
     pub(super) watched: bool,
     /// `Unwatched` also stands for nothing.
-    pub(super) touched: Touched,
+    pub(super) touched: ChangedKeys,
     pub(super) ended: Vec<(SessionId, Ended)>,
 }
 
 impl Effects {
     pub(super) fn any(&self) -> bool {
-        self.touched != Touched::Unwatched || !self.ended.is_empty()
+        self.touched != ChangedKeys::Unwatched || !self.ended.is_empty()
     }
 
     /// Adds what the machine said of one call.
-    pub(super) fn add(&mut self, new: Touched) {
+    pub(super) fn add(&mut self, new: ChangedKeys) {
         match (&mut self.touched, new) {
-            (_, Touched::Unwatched) | (Touched::Unsaid, _) => {}
-            (Touched::Keys(keys), Touched::Keys(more)) => keys.extend(more),
+            (_, ChangedKeys::Unwatched) | (ChangedKeys::Unspecified, _) => {}
+            (ChangedKeys::Keys(keys), ChangedKeys::Keys(more)) => keys.extend(more),
             (touched, new) => *touched = new,
         }
     }
@@ -199,15 +199,19 @@ impl Watches {
     }
 
     /// Takes out whom an entry concerns, in the order of their names; each with the first of its keys.
-    pub(super) fn changed(&mut self, touched: Touched, index: LogIndex) -> Vec<(WatchId, Fired)> {
+    pub(super) fn changed(
+        &mut self,
+        touched: ChangedKeys,
+        index: LogIndex,
+    ) -> Vec<(WatchId, Fired)> {
         let mut fired = BTreeMap::new();
         match touched {
-            Touched::Unwatched => {}
-            Touched::Unsaid => {
+            ChangedKeys::Unwatched => {}
+            ChangedKeys::Unspecified => {
                 let all = core::mem::take(self).armed;
                 fired.extend(all.into_keys().map(|id| (id, None)));
             }
-            Touched::Keys(mut keys) => {
+            ChangedKeys::Keys(mut keys) => {
                 keys.sort_by(|(a, _), (b, _)| a.cmp(b));
                 for (key, cause) in keys {
                     let mut concerned = self.ranges.covering(&key);

@@ -146,34 +146,34 @@ pub(super) const fn clock_entry() -> Bytes {
 }
 
 /// A command as it stands in the log: not decoded, since a skipped one must not be.
-pub(super) struct Encoded<'a> {
+pub(super) struct EncodedCommand<'a> {
     pub(super) needs: u32,
     pub(super) from: Reader<'a>,
 }
 
 /// An entry's payload, read.
 pub(super) enum Record<'a> {
-    Write(Write<Encoded<'a>>),
+    Write(Write<EncodedCommand<'a>>),
     Clock,
 }
 
 /// Why a payload is no record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NoRecord {
+pub(super) enum RecordError {
     /// Newer code wrote it.
     Unknown(u8),
     /// It was written by nobody; all replicas see the same.
     Malformed,
 }
 
-impl From<CursorError> for NoRecord {
+impl From<CursorError> for RecordError {
     fn from(_: CursorError) -> Self {
         Self::Malformed
     }
 }
 
 impl<'a> Record<'a> {
-    pub(super) fn read(payload: &'a Bytes) -> Result<Self, NoRecord> {
+    pub(super) fn read(payload: &'a Bytes) -> Result<Self, RecordError> {
         let mut from = Reader::copying(payload);
         let write = match from.tag()? {
             // A command is all that is left, and is judged by the machine.
@@ -190,9 +190,13 @@ impl<'a> Record<'a> {
             RAISE_VERSION => Write::RaiseVersion(from.read()?),
             SET_LIMITS => Write::SetLimits(from.read()?),
             CLOCK => return Ok(Self::Clock),
-            other => return Err(NoRecord::Unknown(other)),
+            other => return Err(RecordError::Unknown(other)),
         };
-        if from.as_slice().is_empty() { Ok(Self::Write(write)) } else { Err(NoRecord::Malformed) }
+        if from.as_slice().is_empty() {
+            Ok(Self::Write(write))
+        } else {
+            Err(RecordError::Malformed)
+        }
     }
 }
 
@@ -200,15 +204,16 @@ impl<'a> Record<'a> {
 // The reader is made where it is used: one that was moved after its first step costs more than all
 // that it reads.
 #[inline]
-pub(super) fn plain_command(payload: &Bytes) -> Option<Encoded<'_>> {
+pub(super) fn plain_command(payload: &Bytes) -> Option<EncodedCommand<'_>> {
     match payload.get(..2) {
-        Some([RUN, needs @ ..0x80]) => {
-            Some(Encoded { needs: u32::from(*needs), from: Reader::copying_from(payload, 2) })
-        }
+        Some([RUN, needs @ ..0x80]) => Some(EncodedCommand {
+            needs: u32::from(*needs),
+            from: Reader::copying_from(payload, 2),
+        }),
         _ => None,
     }
 }
 
-fn command(mut from: Reader<'_>) -> Result<Encoded<'_>, CursorError> {
-    Ok(Encoded { needs: from.read()?, from })
+fn command(mut from: Reader<'_>) -> Result<EncodedCommand<'_>, CursorError> {
+    Ok(EncodedCommand { needs: from.read()?, from })
 }

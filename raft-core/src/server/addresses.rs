@@ -24,7 +24,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         let is_member = |node: NodeId| node == me || node == from || members.contains(&node);
         // Others may have told another way to it, and that stands until it moves.
         if let Some(own) = news.get(&from)
-            && self.said.insert(from, own.clone()).is_some_and(|before| before != *own)
+            && self.own_addresses.insert(from, own.clone()).is_some_and(|before| before != *own)
         {
             self.hello.book.insert(from, own.clone());
         }
@@ -42,8 +42,8 @@ impl<M: Format, C: Clone> Server<M, C> {
                 book.entry(node).or_insert(address);
             }
         }
-        self.said.retain(|node, _| book.contains_key(node));
-        self.has_news |= before != self.hello.book;
+        self.own_addresses.retain(|node, _| book.contains_key(node));
+        self.is_hello_stale |= before != self.hello.book;
         if self.hello.book.keys().any(|node| !before.contains_key(node)) {
             let known = before.into_keys().filter(|node| self.hello.book.contains_key(node));
             self.share_book(known.collect());

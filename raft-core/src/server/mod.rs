@@ -6,7 +6,7 @@
 //! own carries [`Todo`]s out and reports [`Fact`]s, on as many threads as it likes.
 
 mod addresses;
-mod founding;
+mod bootstrap;
 mod operate;
 mod work;
 
@@ -30,7 +30,7 @@ use crate::{
     rsm::{Event, Format, MachineHalf, ProtocolHalf, Replica, Work},
     wire,
 };
-use founding::Founding;
+use bootstrap::PendingBootstrap;
 pub use work::{Fact, Figure, FileTask, Folder, Halted, MachineTask, Todo, Who};
 
 /// The file with the newest [`FileWork::Note`](crate::driver::FileWork::Note).
@@ -40,10 +40,10 @@ const HEADER_BYTES: u32 = 1 << 10;
 /// Most bytes of a backup that are read at once for an operator.
 const PIECE_BYTES_MAX: u32 = 128 << 10;
 /// The minimum time for which a leader that is shutting down waits for a successor.
-const FAREWELL_NS: u64 = 2_000_000_000;
+const HANDOVER_MIN_NS: u64 = 2_000_000_000;
 
 #[derive(Default)]
-struct Counts {
+struct Counters {
     requests: u64,
     snapshots: u64,
     unreadable: u64,
@@ -113,16 +113,16 @@ pub struct Server<M: Format, C> {
     peers: wire::Peers,
     hello: Hello,
     /// Where each node says that it listens itself.
-    said: Book,
+    own_addresses: Book,
     /// Others do not know yet what this one would say of itself now.
-    has_news: bool,
-    founding: Option<Founding>,
+    is_hello_stale: bool,
+    bootstrap: Option<PendingBootstrap>,
     /// The snapshot that the machine is being made from.
     loading: Option<Box<SnapshotMeta>>,
     /// The index of a corrupt snapshot that this node is about to replace.
     corrupt_snapshot: Option<LogIndex>,
     todo: VecDeque<Todo<M, C>>,
-    counts: Counts,
+    counters: Counters,
     is_full: bool,
     /// When it ends, whoever leads then.
     retires_by: Option<Instant>,
@@ -192,18 +192,18 @@ impl<M: Format, C: Clone> Server<M, C> {
             desk,
             peers,
             hello,
-            said: Book::new(),
-            has_news: false,
-            founding: None,
+            own_addresses: Book::new(),
+            is_hello_stale: false,
+            bootstrap: None,
             loading: None,
             corrupt_snapshot: None,
             todo,
-            counts: Counts::default(),
+            counters: Counters::default(),
             is_full: false,
             retires_by: None,
         };
         server.update_hello();
-        server.has_news = true; // nobody was told
+        server.is_hello_stale = true; // nobody was told
         Ok((server, machine))
     }
 
@@ -240,7 +240,7 @@ impl<M: Format, C: Clone> Server<M, C> {
     /// [`Server::has_retired`].
     pub fn retire(&mut self, now: Instant) {
         let elections_ns = self.node().options().election_max_ns.saturating_mul(2);
-        self.retires_by.get_or_insert(now.plus(elections_ns.max(FAREWELL_NS)));
+        self.retires_by.get_or_insert(now.plus(elections_ns.max(HANDOVER_MIN_NS)));
         let _nobody_else = self.replica.transfer(now, TransferRequest::default());
     }
 
@@ -252,9 +252,9 @@ impl<M: Format, C: Clone> Server<M, C> {
 
     /// When to tell of an [`Input::Tick`] if nothing happens before.
     pub fn deadline(&self) -> Option<Instant> {
-        let founding = self.founding.iter().map(|founding| founding.speak_at);
+        let bootstrap = self.bootstrap.iter().map(|bootstrap| bootstrap.report_at);
         let due = self.replica.deadline().into_iter().chain(self.transfers.deadline());
-        due.chain(founding).chain(self.retires_by).min()
+        due.chain(bootstrap).chain(self.retires_by).min()
     }
 
     /// Tells the node a fact that has no name in [`Fact`].
@@ -275,11 +275,11 @@ impl<M: Format, C: Clone> Server<M, C> {
     /// [`Halted`].
     pub fn take(&mut self, now: Instant, fact: Fact<M, C>) -> Result<(), Halted> {
         match fact {
-            Fact::Said(Who::Node(node), frame) => self.hear_node(now, node, frame),
-            Fact::Said(Who::Client(to), frame) => self.hear_client(now, to, frame),
+            Fact::Said(Who::Node(node), frame) => self.on_peer_frame(now, node, frame),
+            Fact::Said(Who::Client(to), frame) => self.on_client_frame(now, to, frame),
             Fact::Written(batch) => {
                 for report in self.journal.synced(*batch)? {
-                    self.tell(now, report);
+                    self.step_or_ignore(now, report);
                 }
                 let garbage = self.journal.take_garbage().into_iter().map(|file| file.to_string());
                 self.todo.extend(garbage.map(|name| Todo::File(FileTask::Remove(name))));
@@ -296,12 +296,12 @@ impl<M: Format, C: Clone> Server<M, C> {
             }
             Fact::Saved(file, save) => match save.image.taken(save.id) {
                 Some(taken) => {
-                    count(&mut self.counts.snapshots);
+                    count(&mut self.counters.snapshots);
                     self.journal.snapshot_taken(file.0, save.meta, taken)?;
                 }
-                None => self.tell(now, Input::SnapshotFailed(save.id)),
+                None => self.step_or_ignore(now, Input::SnapshotFailed(save.id)),
             },
-            Fact::NotSaved(id) => self.tell(now, Input::SnapshotFailed(id)),
+            Fact::NotSaved(id) => self.step_or_ignore(now, Input::SnapshotFailed(id)),
             Fact::File(report) => {
                 self.transfers.report(now, report);
                 if let Some(file) = self.transfers.take_corrupt() {
@@ -321,7 +321,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         let newest = self.journal.snapshot().filter(|newest| newest.file() == Some(file));
         let Some(index) = newest.map(|newest| newest.meta.index()) else { return };
         if self.corrupt_snapshot.replace(index).is_none() {
-            self.say(format!(
+            self.log(format!(
                 "snapshot file {file} is unreadable or corrupt; taking a new snapshot. Check the disk"
             ));
         }
@@ -336,7 +336,7 @@ impl<M: Format, C: Clone> Server<M, C> {
     /// [`Halted`].
     pub fn poll(&mut self, now: Instant) -> Result<Option<Todo<M, C>>, Halted> {
         loop {
-            let stands = (self.node().origin(), self.node().term(), self.node().snapshot_above());
+            let position = (self.node().origin(), self.node().term(), self.node().snapshot_above());
             if let Some(todo) = self.todo.pop_front() {
                 return Ok(Some(todo));
             } else if let Some(work) = self.replica.poll() {
@@ -346,15 +346,15 @@ impl<M: Format, C: Clone> Server<M, C> {
                 }
             } else if let Some(((to, tag), answer)) = self.desk.poll() {
                 return Ok(Some(Todo::Answer(to, Frame::Answer(tag, Box::new(answer)))));
-            } else if let Some(output) = self.transfers.poll(now, stands, &mut self.journal) {
+            } else if let Some(output) = self.transfers.poll(now, position, &mut self.journal) {
                 self.transfer(now, output);
-            } else if self.has_news || self.hello.term != stands.1 {
+            } else if self.is_hello_stale || self.hello.term != position.1 {
                 self.update_hello();
                 return Ok(Some(Todo::Greet(self.hello.clone())));
-            } else if let Some(missing) = self.who_is_missing(now) {
+            } else if let Some(missing) = self.missing_members(now) {
                 let why = "the cluster is bootstrapped once all initial members are running";
                 return Ok(Some(Todo::Say(format!("waiting for {missing}: {why}"))));
-            } else if !self.found_if_all_are_there(now)? {
+            } else if !self.bootstrap_if_ready(now)? {
                 // While one is being written, what follows gathers for the next: many writes, one sync.
                 return Ok(self.journal.next_batch().map(|batch| Todo::Write(Box::new(batch))));
             }
@@ -363,7 +363,7 @@ impl<M: Format, C: Clone> Server<M, C> {
 
     /// The server ends: whoever still waits gets a last answer. Nothing else is left to do.
     pub fn end(&mut self, now: Instant) -> impl Iterator<Item = (C, FrameOf<M>)> + '_ {
-        self.tell(now, Input::Shutdown);
+        self.step_or_ignore(now, Input::Shutdown);
         while let Some(work) = self.replica.poll() {
             if let Work::Output(output) = work {
                 let _nobody_waits = self.desk.pass(Event::Output(output));
@@ -376,7 +376,7 @@ impl<M: Format, C: Clone> Server<M, C> {
 
     /// What it counts, and how it stands.
     pub fn figures(&self) -> [Figure; 12] {
-        let (node, counts) = (self.node(), &self.counts);
+        let (node, counters) = (self.node(), &self.counters);
         let leads = u64::from(node.role() == Role::Leader);
         let entries = node.last().index.since(node.log_base().index);
         [
@@ -407,32 +407,32 @@ impl<M: Format, C: Clone> Server<M, C> {
                 true,
                 node.counters().entries_appended,
             ),
-            ("snapshots", "Snapshots taken.", true, counts.snapshots),
-            ("requests", "Client requests received.", true, counts.requests),
+            ("snapshots", "Snapshots taken.", true, counters.snapshots),
+            ("requests", "Client requests received.", true, counters.requests),
             ("disk_low", "1 while the disk is nearly full.", false, self.is_full.into()),
             (
                 "refused_frames",
                 "Frames that were dropped because they were corrupt or invalid.",
                 true,
-                counts.unreadable,
+                counters.unreadable,
             ),
             (
                 "refused_messages",
                 "Valid messages that were rejected, for example those for another cluster \
                  or an earlier disk.",
                 true,
-                counts.misdirected,
+                counters.misdirected,
             ),
         ]
         .map(|(name, help, grows, value)| Figure { name, help, grows, value })
     }
 
     /// What the node refuses has changed nothing, and came too late.
-    fn tell(&mut self, now: Instant, input: Input) {
+    fn step_or_ignore(&mut self, now: Instant, input: Input) {
         let _too_late = self.replica.step(now, input);
     }
 
-    fn say(&mut self, line: String) {
+    fn log(&mut self, line: String) {
         self.todo.push_back(Todo::Say(line));
     }
 
@@ -449,15 +449,15 @@ impl<M: Format, C: Clone> Server<M, C> {
         known.push(me);
         self.hello.disks = known.into_iter().map(|node| (node, self.disk_of(node))).collect();
         (self.hello.node, self.hello.term) = (Some(me), self.node().term());
-        self.has_news = false;
+        self.is_hello_stale = false;
     }
 
-    fn hear_node(&mut self, now: Instant, from: NodeId, frame: FrameOf<M>) {
+    fn on_peer_frame(&mut self, now: Instant, from: NodeId, frame: FrameOf<M>) {
         match frame {
             Frame::Hello(Hello { book, disks, term, .. }) => {
                 self.learn(from, book, |node| disks.contains_key(&node));
                 if self.node().configuration_in_force_ref().is_blank() {
-                    self.meet(from, &disks, term > self.founding_term());
+                    self.learn_incarnations(from, &disks, term > self.bootstrap_term());
                 }
             }
             Frame::Book(book) => self.learn(from, book, |_| false),
@@ -466,28 +466,28 @@ impl<M: Format, C: Clone> Server<M, C> {
                     // The core believes who a message is from; the connection knows.
                     for envelope in decoded.into_iter().filter(|envelope| envelope.from == from) {
                         if self.step(now, Input::Receive(Box::new(envelope))).is_err() {
-                            count(&mut self.counts.misdirected);
+                            count(&mut self.counters.misdirected);
                         }
                     }
                 }
-                Err(_) => count(&mut self.counts.unreadable),
+                Err(_) => count(&mut self.counters.unreadable),
             },
             Frame::Chunk(bytes) => match ChunkMessage::decode(bytes) {
                 Ok(message) => self.transfers.receive(now, from, message),
-                Err(_) => count(&mut self.counts.unreadable),
+                Err(_) => count(&mut self.counters.unreadable),
             },
-            _ => count(&mut self.counts.unreadable),
+            _ => count(&mut self.counters.unreadable),
         }
     }
 
-    fn hear_client(&mut self, now: Instant, to: C, frame: FrameOf<M>) {
+    fn on_client_frame(&mut self, now: Instant, to: C, frame: FrameOf<M>) {
         match frame {
             Frame::Ask(tag, mut request) => {
                 // A client's instants are of its own clock. The client enforces the deadline itself.
                 if let Request::Read(how, _) = &mut *request {
                     how.deadline = None;
                 }
-                count(&mut self.counts.requests);
+                count(&mut self.counters.requests);
                 self.desk.ask_half(now, &mut self.replica, (to, tag), *request);
             }
             Frame::Operate(number, Operate::Piece(stage, offset, len)) => {
@@ -498,13 +498,13 @@ impl<M: Format, C: Clone> Server<M, C> {
                 let said = Frame::Operated(number, Box::new(self.operate(now, what)));
                 self.todo.push_back(Todo::Answer(to, said));
             }
-            _ => count(&mut self.counts.unreadable),
+            _ => count(&mut self.counters.unreadable),
         }
     }
 
     fn pass(&mut self, now: Instant, event: Event<M>) -> Result<(), Halted> {
         let todo = match self.desk.pass(event) {
-            Some(Event::Output(output)) => return self.carry_out(now, output),
+            Some(Event::Output(output)) => return self.on_output(now, output),
             Some(Event::Save(save)) => Todo::File(FileTask::Save(self.new_file()?, save)),
             Some(Event::Load(meta)) => {
                 // If a newer one took its place, that one follows.
@@ -516,10 +516,10 @@ impl<M: Format, C: Clone> Server<M, C> {
             Some(event) => {
                 match &event {
                     Event::Stopped(why) => {
-                        self.say(format!("the state machine has stopped: {why}"))
+                        self.log(format!("the state machine has stopped: {why}"))
                     }
                     Event::Unwritable(why) => self
-                        .say(format!("cannot serialize the state machine for a snapshot: {why}")),
+                        .log(format!("cannot serialize the state machine for a snapshot: {why}")),
                     _ => {}
                 }
                 Todo::Tell(event)
@@ -530,11 +530,11 @@ impl<M: Format, C: Clone> Server<M, C> {
         Ok(())
     }
 
-    fn carry_out(&mut self, now: Instant, output: Output) -> Result<(), Halted> {
+    fn on_output(&mut self, now: Instant, output: Output) -> Result<(), Halted> {
         match output {
             Output::Persist(write) => self.journal.write(&write)?,
             Output::CompactTo(index) => self.journal.compact_to(index)?,
-            Output::ReadEntries(ask) => self.tell(now, self.journal.answer(&ask)),
+            Output::ReadEntries(ask) => self.step_or_ignore(now, self.journal.answer(&ask)),
             Output::Send(message) => {
                 let mut bytes = Vec::new();
                 // What cannot be said in an old release's words is as good as lost, which is safe.
@@ -546,7 +546,7 @@ impl<M: Format, C: Clone> Server<M, C> {
             Output::DiscardSnapshot(stage) => self.journal.discard(stage),
             Output::Halted(reason) => return Err(Halted::Node(reason)),
             output => {
-                self.explain(&output);
+                self.log_output(&output);
                 self.todo.push_back(Todo::Tell(Event::Output(output)));
             }
         }
@@ -554,24 +554,24 @@ impl<M: Format, C: Clone> Server<M, C> {
     }
 
     /// Says what an operator likes to know.
-    fn explain(&mut self, output: &Output) {
+    fn log_output(&mut self, output: &Output) {
         let me = self.node().id();
         match output {
             Output::RoleChanged { role, term } => {
-                self.say(format!("{me} is {role} in term {term}"))
+                self.log(format!("{me} is {role} in term {term}"))
             }
             Output::ConfigChanged(change) => {
                 let members = change.configuration.members();
                 let members: Vec<String> = members.iter().map(ToString::to_string).collect();
-                self.has_news = true;
+                self.is_hello_stale = true;
                 self.share_book_if_full();
-                self.say(format!("the members are {}", members.join(", ")));
+                self.log(format!("the members are {}", members.join(", ")));
             }
             Output::LifecycleChanged { lifecycle, reason } => {
                 let why = reason.map(|it| format!(": {it}")).unwrap_or_default();
-                self.say(format!("{me} is {lifecycle}{why}"));
+                self.log(format!("{me} is {lifecycle}{why}"));
                 if *lifecycle == Lifecycle::Quarantined {
-                    self.say(
+                    self.log(
                         "this node's disk has lost data; remove the node from the cluster and add \
                          it again with an empty disk"
                             .into(),
@@ -586,7 +586,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         let todo = match output {
             TransferOutput::Send { to, message } => Todo::Send(to, Frame::Chunk(message.encode())),
             TransferOutput::File(work) => Todo::File(FileTask::Transfer(work)),
-            TransferOutput::Tell(input) => return self.tell(now, input),
+            TransferOutput::Tell(input) => return self.step_or_ignore(now, input),
             TransferOutput::Received(snapshot) => {
                 let stage = snapshot.stage;
                 if self.step(now, Input::SnapshotReceived(snapshot)).is_err() {

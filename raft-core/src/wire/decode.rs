@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::{
     encode::Head,
     error::DecodeError,
-    frame::{Flags, HEADER_BYTES, Header, judge_frame},
+    frame::{Flags, HEADER_BYTES, Header, validate_frame},
     message,
     part::Fields,
 };
@@ -87,7 +87,7 @@ pub(crate) fn decode_as(
     own_max: u8,
     limits: &Limits,
 ) -> Result<Decoded, DecodeError> {
-    let header = judge_frame(&frame, limits.body_bytes_max)?;
+    let header = validate_frame(&frame, limits.body_bytes_max)?;
     let Header { version, speaks, .. } = header;
     if version > own_max {
         return Err(DecodeError::Version { found: version, speaks });

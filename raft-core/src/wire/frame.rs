@@ -188,7 +188,7 @@ pub fn frame_bytes(stream: &[u8], body_bytes_max: u32) -> Result<Option<usize>, 
 }
 
 /// Judges one whole frame: its length, bounds and checksum.
-pub(crate) fn judge_frame(frame: &[u8], body_bytes_max: u32) -> Result<Header, FrameError> {
+pub(crate) fn validate_frame(frame: &[u8], body_bytes_max: u32) -> Result<Header, FrameError> {
     let found = frame.len();
     let Some((head, body)) = frame.split_first_chunk() else {
         frame_bytes(frame, body_bytes_max)?;

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use super::{
     part::{Fields, Part, fields},
     record::{
-        FORMAT, RECORD_BYTES_MAX, RECORD_HEADER_BYTES, RecordError, get_fields, judge_record,
-        put_record,
+        FORMAT, RECORD_BYTES_MAX, RECORD_HEADER_BYTES, RecordError, get_fields, put_record,
+        validate_record,
     },
 };
 use crate::{
@@ -164,7 +164,7 @@ pub(crate) const ALIGNMENT: usize = 8;
 
 /// Why there is no record to be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unread {
+pub(crate) enum FrameReadError {
     /// It is not whole. `end` is where it should end, if its frame still says so.
     Broken { end: Option<usize> },
     /// It is whole, and of a kind or format that is not known here, or without meaning.
@@ -189,24 +189,24 @@ impl JournalRecord {
 
     /// Reads the record whose frame begins at `at`, and says where it ends. What it holds shares
     /// nothing with `file`.
-    pub(crate) fn read(file: &[u8], at: usize) -> Result<(Self, usize), Unread> {
+    pub(crate) fn read(file: &[u8], at: usize) -> Result<(Self, usize), FrameReadError> {
         let rest = file.get(at..).unwrap_or_default();
         let Some((frame, rest)) = rest.split_first_chunk::<FRAME_BYTES>() else {
-            return Err(Unread::Broken { end: Some(at.saturating_add(FRAME_BYTES)) });
+            return Err(FrameReadError::Broken { end: Some(at.saturating_add(FRAME_BYTES)) });
         };
         let [l0, l1, l2, l3, flipped @ ..] = *frame;
         let length = u32::from_le_bytes([l0, l1, l2, l3]);
         if length != !u32::from_le_bytes(flipped) {
-            return Err(Unread::Broken { end: None });
+            return Err(FrameReadError::Broken { end: None });
         }
         let end = at.saturating_add(FRAME_BYTES).saturating_add(length as usize);
-        let broken = Unread::Broken { end: Some(end) };
+        let broken = FrameReadError::Broken { end: Some(end) };
         let record = rest.get(..length as usize).ok_or(broken)?;
         let tag = record.first().copied().unwrap_or_default();
-        let format = match judge_record(tag, record) {
+        let format = match validate_record(tag, record) {
             Ok((format, _)) => format,
             Err(RecordError::Short { .. } | RecordError::Checksum) => return Err(broken),
-            Err(why) => return Err(Unread::Unknown(why)),
+            Err(why) => return Err(FrameReadError::Unknown(why)),
         };
         let record = Bytes::copy_from_slice(record);
         let read = match tag {
@@ -218,7 +218,7 @@ impl JournalRecord {
             }
             found => Err(RecordError::Tag { found }),
         };
-        read.map(|read| (read, end)).map_err(Unread::Unknown)
+        read.map(|read| (read, end)).map_err(FrameReadError::Unknown)
     }
 }
 

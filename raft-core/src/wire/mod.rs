@@ -55,7 +55,7 @@ pub use frame::{Flags, FrameError, HEADER_BYTES, Header, MAGIC, frame_bytes};
 pub use peers::{Peers, Versions};
 pub use record::{RECORD_HEADER_BYTES, RecordError, decode_entry, encode_entry};
 #[cfg(feature = "postcard")]
-pub(crate) use record::{has_corrupt_length, judge_record, put_record};
+pub(crate) use record::{has_corrupt_length, put_record, validate_record};
 pub use version::{NotInVersion, VERSION_MAX, VERSION_MIN};
 
 // These items serve this project's own tests and format documents.

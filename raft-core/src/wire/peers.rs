@@ -60,7 +60,7 @@ impl Versions {
 /// What is known about one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-struct Known {
+struct PeerVersion {
     peer: NodeId,
     /// The newest version it said it reads.
     speaks: u8,
@@ -75,7 +75,7 @@ pub struct Peers {
     own_max: u8,
     limits: Limits,
     /// Ascending.
-    known: Vec<Known>,
+    known: Vec<PeerVersion>,
     refused: Vec<u64>,
 }
 
@@ -130,7 +130,7 @@ impl Peers {
     /// Takes note of what a frame of `peer` says it reads. [`Peers::decode`] does it by itself;
     /// this is for a frame that was refused and whose sender is known from the connection.
     pub fn learn(&mut self, peer: NodeId, speaks: u8) {
-        let heard = Known { peer, speaks, unanswered: 0 };
+        let heard = PeerVersion { peer, speaks, unanswered: 0 };
         match self.known.binary_search_by_key(&peer, |known| known.peer) {
             Ok(at) => {
                 if let Some(known) = self.known.get_mut(at) {

@@ -223,7 +223,7 @@ fn put_record_in(format: u8, tag: u8, out: &mut Vec<u8>, body: impl FnOnce(&mut 
 }
 
 /// Judges the record at the start of `bytes`: its format, and where it ends.
-pub(crate) fn judge_record(tag: u8, bytes: &[u8]) -> Result<(u8, usize), RecordError> {
+pub(crate) fn validate_record(tag: u8, bytes: &[u8]) -> Result<(u8, usize), RecordError> {
     let found = bytes.len();
     if let Some(first) = bytes.first()
         && *first != tag
@@ -276,7 +276,7 @@ pub(crate) fn has_corrupt_length(bytes: &[u8], next: u8) -> bool {
         _ => false,
     };
     matches_with_flip
-        || suffixes.filter(ends_there).take(16).any(|last| judge_record(next, last).is_ok())
+        || suffixes.filter(ends_there).take(16).any(|last| validate_record(next, last).is_ok())
 }
 
 /// Reads a record that fills `bytes`.
@@ -285,7 +285,7 @@ pub(crate) fn get_record<T: Fields>(
     name: &'static str,
     bytes: Bytes,
 ) -> Result<T, RecordError> {
-    let (format, end) = judge_record(tag, &bytes)?;
+    let (format, end) = validate_record(tag, &bytes)?;
     if end != bytes.len() {
         return Err(RecordError::Trailing { record: end, found: bytes.len() });
     }
@@ -406,7 +406,7 @@ pub fn encode_entry(position: LogPosition, entry: &Entry, out: &mut Vec<u8>) {
 /// end; whatever else stands in the middle of a log is damage, and cutting the log there would drop
 /// acknowledged entries.
 pub fn decode_entry(log: &mut Bytes) -> Result<(LogPosition, Entry), RecordError> {
-    let (format, end) = judge_record(ENTRY, log).map_err(|error| match error {
+    let (format, end) = validate_record(ENTRY, log).map_err(|error| match error {
         RecordError::Tag { found: 0 } if log.iter().all(|byte| *byte == 0) => {
             RecordError::Short { needed: RECORD_HEADER_BYTES, found: 0 }
         }

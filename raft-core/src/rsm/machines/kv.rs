@@ -57,7 +57,7 @@ impl Kv {
     }
 
     /// Whether a change is allowed at all; nothing is changed before all of a command are.
-    fn judge(&self, at: &Applying, change: &Change) -> Result<(), KvRefusal> {
+    fn validate(&self, at: &Applying, change: &Change) -> Result<(), KvRefusal> {
         let (value_bytes, ephemeral) = match change {
             Change::Put { value, meta, ephemeral, .. } => {
                 let meta = meta.iter().map(|(name, value)| name.len().saturating_add(value.len()));
@@ -115,7 +115,7 @@ impl Kv {
     }
 
     fn set(&mut self, at: &Applying, change: Change) -> KvReply {
-        match self.judge(at, &change) {
+        match self.validate(at, &change) {
             Ok(()) => KvReply::Done(self.change(at, change)),
             Err(why) => KvReply::Refused(why),
         }
@@ -134,7 +134,7 @@ impl Kv {
         }
         let held = guards.iter().all(|guard| self.holds(&guard.key, &guard.expect));
         let side = if held { then } else { otherwise };
-        if let Err(why) = side.iter().try_for_each(|change| self.judge(at, change)) {
+        if let Err(why) = side.iter().try_for_each(|change| self.validate(at, change)) {
             return KvReply::Refused(why);
         }
         let changed = side.into_iter().map(|change| self.change(at, change)).collect();

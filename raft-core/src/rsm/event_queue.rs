@@ -7,32 +7,34 @@ use crate::{LogIndex, Ticket};
 
 /// A queue of events. Nearly all tell that a command was written, in a fraction of the bytes that the
 /// largest event has: moving those in and out would cost more than running the command.
-pub(super) struct Waiting<M: Format>(VecDeque<Kept<M>>);
+pub(super) struct EventQueue<M: Format>(VecDeque<QueuedEvent<M>>);
 
-enum Kept<M: Format> {
+enum QueuedEvent<M: Format> {
     Written(Ticket, LogIndex, Response<M::Reply>),
     Other(Box<Event<M>>),
 }
 
-impl<M: Format> Waiting<M> {
+impl<M: Format> EventQueue<M> {
     pub(super) const fn new() -> Self {
         Self(VecDeque::new())
     }
 
     #[inline]
     pub(super) fn written(&mut self, ticket: Ticket, at: LogIndex, response: Response<M::Reply>) {
-        self.0.push_back(Kept::Written(ticket, at, response));
+        self.0.push_back(QueuedEvent::Written(ticket, at, response));
     }
 
     pub(super) fn push_back(&mut self, event: Event<M>) {
-        self.0.push_back(Kept::Other(Box::new(event)));
+        self.0.push_back(QueuedEvent::Other(Box::new(event)));
     }
 
     #[inline]
     pub(super) fn pop_front(&mut self) -> Option<Event<M>> {
         Some(match self.0.pop_front()? {
-            Kept::Written(ticket, index, response) => Event::Written { ticket, index, response },
-            Kept::Other(event) => *event,
+            QueuedEvent::Written(ticket, index, response) => {
+                Event::Written { ticket, index, response }
+            }
+            QueuedEvent::Other(event) => *event,
         })
     }
 }

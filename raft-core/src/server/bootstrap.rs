@@ -14,14 +14,14 @@ use crate::{
 };
 
 /// How often a founder says for whom it waits.
-const QUIET_NS: u64 = 2_000_000_000;
+const REPORT_INTERVAL_NS: u64 = 2_000_000_000;
 
 /// A group that is founded once all its nodes have told each other the numbers of their disks.
-pub(super) struct Founding {
+pub(super) struct PendingBootstrap {
     begin: Bootstrap,
     disks: BTreeMap<NodeId, Option<Incarnation>>,
     /// When to say who is missing.
-    pub(super) speak_at: Instant,
+    pub(super) report_at: Instant,
 }
 
 impl<M: Format, C: Clone> Server<M, C> {
@@ -33,50 +33,52 @@ impl<M: Format, C: Clone> Server<M, C> {
         let mut disks: BTreeMap<_, _> = self.hello.book.keys().map(|node| (*node, None)).collect();
         let own = self.journal.log().hard_state();
         disks.insert(own.node, Some(own.incarnation));
-        self.founding = Some(Founding { begin, disks, speak_at: Instant(QUIET_NS) });
+        self.bootstrap =
+            Some(PendingBootstrap { begin, disks, report_at: Instant(REPORT_INTERVAL_NS) });
     }
 
     /// In which term a group stands that was founded and never led.
-    pub(super) fn founding_term(&self) -> Term {
-        self.founding.as_ref().map(|founding| founding.begin.position.term).unwrap_or_default()
+    pub(super) fn bootstrap_term(&self) -> Term {
+        self.bootstrap.as_ref().map(|bootstrap| bootstrap.begin.position.term).unwrap_or_default()
     }
 
     /// Takes in which disks another node knows, while this one belongs to no group.
-    pub(super) fn meet(
+    pub(super) fn learn_incarnations(
         &mut self,
         from: NodeId,
         disks: &BTreeMap<NodeId, Incarnation>,
-        works: bool,
+        is_running: bool,
     ) {
         let me = self.node().id();
         let disk = |node| disks.get(&node).copied().filter(|disk| *disk != Incarnation(0));
-        let is_another = disk(me).is_some_and(|known| known != self.disk_of(me));
-        if is_another {
+        let is_other_incarnation = disk(me).is_some_and(|known| known != self.disk_of(me));
+        if is_other_incarnation {
             let how = "if that disk is lost, remove the node from the cluster and add it again";
-            self.say(format!(
+            self.log(format!(
                 "the cluster knows another disk of {me}, so this node cannot vote; {how}"
             ));
         }
-        if is_another || works {
-            self.founding = None; // the leader brings the data
-        } else if let Some(founding) = &mut self.founding
-            && let Some(known) = founding.disks.get_mut(&from)
+        if is_other_incarnation || is_running {
+            self.bootstrap = None; // the leader brings the data
+        } else if let Some(bootstrap) = &mut self.bootstrap
+            && let Some(known) = bootstrap.disks.get_mut(&from)
         {
             *known = disk(from).or(*known);
         }
     }
 
-    pub(super) fn who_is_missing(&mut self, now: Instant) -> Option<String> {
-        let founding = self.founding.as_mut().filter(|founding| founding.speak_at <= now)?;
-        founding.speak_at = now.plus(QUIET_NS);
-        let missing = founding.disks.iter().filter(|(_, disk)| disk.is_none());
+    pub(super) fn missing_members(&mut self, now: Instant) -> Option<String> {
+        let bootstrap = self.bootstrap.as_mut().filter(|bootstrap| bootstrap.report_at <= now)?;
+        bootstrap.report_at = now.plus(REPORT_INTERVAL_NS);
+        let missing = bootstrap.disks.iter().filter(|(_, disk)| disk.is_none());
         let missing: Vec<String> = missing.map(|(node, _)| node.to_string()).collect();
         (!missing.is_empty()).then(|| missing.join(", "))
     }
 
-    pub(super) fn found_if_all_are_there(&mut self, now: Instant) -> Result<bool, Halted> {
-        let all_are_there = |it: &mut Founding| it.disks.values().all(Option::is_some);
-        let Some(Founding { mut begin, disks, .. }) = self.founding.take_if(all_are_there) else {
+    pub(super) fn bootstrap_if_ready(&mut self, now: Instant) -> Result<bool, Halted> {
+        let is_ready = |it: &mut PendingBootstrap| it.disks.values().all(Option::is_some);
+        let Some(PendingBootstrap { mut begin, disks, .. }) = self.bootstrap.take_if(is_ready)
+        else {
             return Ok(false);
         };
         let disks = disks.into_iter().filter_map(|(node, disk)| Some((node, disk?)));

@@ -17,25 +17,25 @@ use crate::{
 };
 
 /// A node, and the list if one is kept. Its functions shadow those of the node that matter to a replay.
-pub(crate) struct Taped {
+pub(crate) struct RecordedNode {
     node: Node,
     tape: Option<Vec<Happened>>,
 }
 
-impl Deref for Taped {
+impl Deref for RecordedNode {
     type Target = Node;
     fn deref(&self) -> &Node {
         &self.node
     }
 }
 
-impl DerefMut for Taped {
+impl DerefMut for RecordedNode {
     fn deref_mut(&mut self) -> &mut Node {
         &mut self.node
     }
 }
 
-impl Taped {
+impl RecordedNode {
     pub(crate) const fn new(node: Node) -> Self {
         Self { node, tape: None }
     }
@@ -55,7 +55,7 @@ impl Taped {
     }
 
     #[inline]
-    fn hear(&mut self, now: Instant, input: impl FnOnce() -> Input) {
+    fn record_input(&mut self, now: Instant, input: impl FnOnce() -> Input) {
         if let Some(tape) = &mut self.tape {
             tape.push(Happened::Step(now, input()));
         }
@@ -63,7 +63,7 @@ impl Taped {
 
     #[inline]
     pub(crate) fn step(&mut self, now: Instant, input: Input) -> Result<Accepted, Rejected> {
-        self.hear(now, || input.clone());
+        self.record_input(now, || input.clone());
         self.node.step(now, input)
     }
 
@@ -80,7 +80,7 @@ impl Taped {
 
     #[inline]
     pub(crate) fn propose(&mut self, now: Instant, payload: Bytes) -> Result<Ticket, ProposeError> {
-        self.hear(now, || Input::Propose(payload.clone()));
+        self.record_input(now, || Input::Propose(payload.clone()));
         self.node.propose(now, payload)
     }
 
@@ -89,7 +89,7 @@ impl Taped {
         now: Instant,
         proposal: Proposal,
     ) -> Result<Ticket, ProposeError> {
-        self.hear(now, || Input::ProposeWith(Box::new(proposal.clone())));
+        self.record_input(now, || Input::ProposeWith(Box::new(proposal.clone())));
         self.node.propose_with(now, proposal)
     }
 
@@ -98,7 +98,7 @@ impl Taped {
         now: Instant,
         request: ReadRequest,
     ) -> Result<ReadTicket, ReadError> {
-        self.hear(now, || Input::ReadWith(request));
+        self.record_input(now, || Input::ReadWith(request));
         self.node.read_with(now, request)
     }
 
@@ -107,7 +107,7 @@ impl Taped {
         now: Instant,
         change: ConfigChange,
     ) -> Result<Change, ChangeError> {
-        self.hear(now, || Input::ChangeConfig(Box::new(change.clone())));
+        self.record_input(now, || Input::ChangeConfig(Box::new(change.clone())));
         self.node.change(now, change)
     }
 
@@ -116,12 +116,12 @@ impl Taped {
         now: Instant,
         request: TransferRequest,
     ) -> Result<OperationTicket, TransferError> {
-        self.hear(now, || Input::TransferLeader(request));
+        self.record_input(now, || Input::TransferLeader(request));
         self.node.transfer(now, request)
     }
 
     pub(crate) fn campaign(&mut self, now: Instant, min_term: Term) -> Result<(), CampaignError> {
-        self.hear(now, || Input::Campaign { min_term });
+        self.record_input(now, || Input::Campaign { min_term });
         self.node.campaign(now, min_term)
     }
 
@@ -130,12 +130,12 @@ impl Taped {
         now: Instant,
         bootstrap: Bootstrap,
     ) -> Result<OperationTicket, BootstrapError> {
-        self.hear(now, || Input::Bootstrap(Box::new(bootstrap.clone())));
+        self.record_input(now, || Input::Bootstrap(Box::new(bootstrap.clone())));
         self.node.bootstrap(now, bootstrap)
     }
 
     pub(crate) fn take_snapshot(&mut self, now: Instant) -> Result<(), TakeSnapshotError> {
-        self.hear(now, || Input::TakeSnapshot);
+        self.record_input(now, || Input::TakeSnapshot);
         self.node.take_snapshot(now)
     }
 
@@ -145,7 +145,7 @@ impl Taped {
         index: LogIndex,
         digest: u64,
     ) -> Result<OperationTicket, SkipError> {
-        self.hear(now, || Input::SkipEntry { index, digest });
+        self.record_input(now, || Input::SkipEntry { index, digest });
         self.node.skip_entry(now, index, digest)
     }
 }

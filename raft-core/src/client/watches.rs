@@ -29,7 +29,7 @@ struct Watch<K> {
 }
 
 /// An answer from this state on knows of it.
-const fn known_from(fired: &Fired) -> LogIndex {
+const fn visible_from(fired: &Fired) -> LogIndex {
     match fired {
         Fired::Changed { index, .. } => *index,
         Fired::LeaderChanged | Fired::SessionEnded(_) => LogIndex(u64::MAX),
@@ -37,7 +37,7 @@ const fn known_from(fired: &Fired) -> LogIndex {
 }
 
 /// By the client's number for each.
-pub(super) struct Watching<K> {
+pub(super) struct WatchTable<K> {
     watches: BTreeMap<u64, Watch<K>>,
     /// The number of the watch that each call registers.
     by_call: BTreeMap<CallId, u64>,
@@ -48,7 +48,7 @@ pub(super) struct Watching<K> {
     checked: u64,
 }
 
-impl<K> Watching<K> {
+impl<K> WatchTable<K> {
     /// Creates an empty set whose watches are numbered from `base + 1`.
     pub(super) const fn new(base: u64) -> Self {
         Self {
@@ -110,7 +110,7 @@ impl<K> Watching<K> {
         let watch = self.watches.get_mut(&number)?;
         (watch.since, watch.armed_at) = (Some(since), at);
         self.by_server.entry(at).or_default().insert(number);
-        let fired = watch.early.take().filter(|fired| known_from(fired) > since)?;
+        let fired = watch.early.take().filter(|fired| visible_from(fired) > since)?;
         self.remove(number);
         Some((number, fired))
     }
@@ -138,12 +138,12 @@ impl<K> Watching<K> {
         let number = *self.by_call.get(&call)?;
         let watch = self.watches.get_mut(&number)?;
         let Some(since) = watch.since else {
-            if watch.early.as_ref().is_none_or(|early| known_from(early) < known_from(&fired)) {
+            if watch.early.as_ref().is_none_or(|early| visible_from(early) < visible_from(&fired)) {
                 watch.early = Some(fired);
             }
             return None;
         };
-        if known_from(&fired) <= since {
+        if visible_from(&fired) <= since {
             return None;
         }
         self.remove(number);
