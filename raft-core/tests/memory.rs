@@ -7,12 +7,13 @@
 
 use allocation_counter::measure;
 use bytes::Bytes;
+use raft_cluster::{Checks, Cluster, Contents, Disk, Server};
 use raft_core::{
-    AppendEntries, AppendReply, AppendResult, Boot, BootId, ClusterId, ConfigAction, ConfigChange,
+    AppendEntries, AppendReply, AppendResult, BootId, ClusterId, ConfigAction, ConfigChange,
     Configuration, Entries, Entry, EntryKind, Envelope, GroupId, HardState, Incarnation, Input,
-    InstallMeta, Instant, LogIndex, LogPosition, Message, Node, NodeId, Options, Origin, Output,
-    Persist, Priority, Proposal, ReadLevel, ReadRequest, ReceivedSnapshot, RecoveryEpoch, Role,
-    SnapshotMeta, StageId, Term, TransferRequest, VoteReply,
+    InstallMeta, Instant, LogIndex, LogPosition, Message, Node, NodeId, Options, Origin, Priority,
+    Proposal, ReadLevel, ReadRequest, ReceivedSnapshot, RecoveryEpoch, Role, SnapshotMeta, StageId,
+    Term, TransferRequest, VoteReply,
     chunk::{ChunkMessage, ChunkOptions, ChunkReceiver, ReceiverInput, SnapshotDigest, StreamId},
     rsm::{
         Applying, Format, Machine, Reader,
@@ -63,14 +64,11 @@ fn bound(o: &Options) -> u64 {
     log + entries + terms + peers + reads + tickets + deferred + applying + (64 << 10)
 }
 
-/// A node, and what the world around it does.
+/// A cluster of which only n1 exists. The test plays its peers.
 struct World {
-    node: Node,
-    now: Instant,
-    disk: bool,
-    machine: bool,
+    cluster: Cluster,
+    /// Whether the peers acknowledge every append.
     peers: bool,
-    /// The disk's memory is not the node's; what was handed out is forgotten at once.
     round: u64,
     accepted: u64,
 }
@@ -79,69 +77,79 @@ impl World {
     fn new(options: &Options) -> Self {
         let hard = HardState::new(ClusterId(7), GroupId(3), NodeId(1), Incarnation(1));
         let voters = Configuration::new((1..=MEMBERS).map(NodeId)).unwrap();
-        let boot = Boot::new(BootId(1), 1, hard, voters);
-        let node = Node::boot(options.clone(), boot, Instant(0)).unwrap();
-        let now = Instant(0);
-        Self { node, now, disk: true, machine: true, peers: true, round: 0, accepted: 0 }
+        let disk = Disk::storing(Contents::HardStateOnly, hard);
+        let mut server = Server::new(disk, voters, options.clone()).unwrap();
+        (server.slow_reads, server.slow_takes, server.late_polls) = (true, true, true);
+        server.next_boot = 1;
+        let mut cluster = Cluster::new(Checks::Node);
+        cluster.add(server);
+        cluster.restart(1).unwrap();
+        Self { cluster, peers: true, round: 0, accepted: 0 }
+    }
+
+    fn server(&mut self) -> &mut Server {
+        &mut self.cluster.servers[0]
+    }
+
+    fn node(&self) -> &Node {
+        &self.cluster.servers[0].node
     }
 
     /// n1 leads, everybody having voted for it.
     fn led(options: &Options) -> Self {
         let mut world = Self::new(options);
-        world.now = world.node.deadline().unwrap();
-        world.give(Input::Tick);
+        world.tick();
         for peer in 2..=MEMBERS {
-            world.hear(peer, world.node.term().0, Message::VoteReply(VoteReply { granted: true }));
+            world.receive(
+                peer,
+                world.node().term().0,
+                Message::VoteReply(VoteReply { granted: true }),
+            );
         }
-        assert_eq!(world.node.role(), Role::Leader);
+        assert_eq!(world.node().role(), Role::Leader);
         world
     }
 
     fn give(&mut self, input: Input) -> bool {
-        let taken = self.node.step(self.now, input).is_ok();
+        let taken = self.cluster.step_only(1, input).unwrap().is_ok();
         self.accepted += u64::from(taken);
-        self.drain();
+        while self.cluster.poll_one(1).unwrap() {
+            self.reply_as_peers();
+            // Unfinished work is the driver's memory and not the node's, so it is dropped.
+            let server = self.server();
+            server.disk.pending.clear();
+            server.lane.clear();
+            server.takes.clear();
+            server.fetches.clear();
+            self.cluster.parcels.clear();
+        }
+        self.node().check().unwrap();
         taken
     }
 
-    fn drain(&mut self) {
-        while let Some(output) = self.node.poll() {
-            match output {
-                Output::Persist(Persist { ack, .. }) if self.disk => {
-                    let _known = self.node.step(self.now, Input::Persisted(ack));
-                }
-                Output::Apply(apply) if self.machine => {
-                    let upto = apply.entries.last().unwrap().index;
-                    let _known = self.node.step(self.now, Input::Applied(upto));
-                }
-                Output::InstallSnapshot(meta) if self.machine => {
-                    let _known = self.node.step(self.now, Input::Applied(meta.index()));
-                }
-                Output::Send(envelope) if self.peers => {
-                    if let Message::AppendEntries(append) = &envelope.message {
-                        let upto = append.entries.last().unwrap_or(append.previous).index;
-                        let reply = AppendReply {
-                            round: append.round,
-                            result: AppendResult::Matched { matched: upto },
-                            ..AppendReply::default()
-                        };
-                        let answer =
-                            said(envelope.to.0, envelope.term.0, Message::AppendReply(reply));
-                        let _known = self.node.step(self.now, Input::Receive(Box::new(answer)));
-                    }
-                }
-                _ => {}
+    fn reply_as_peers(&mut self) {
+        for envelope in self.cluster.net.take(|_| true) {
+            if let (true, Message::AppendEntries(append)) = (self.peers, &envelope.message) {
+                let upto = append.entries.last().unwrap_or(append.previous).index;
+                let reply = AppendReply {
+                    round: append.round,
+                    result: AppendResult::Matched { matched: upto },
+                    ..AppendReply::default()
+                };
+                let reply =
+                    envelope_from(envelope.to.0, envelope.term.0, Message::AppendReply(reply));
+                let _rejected = self.cluster.step_only(1, Input::Receive(Box::new(reply))).unwrap();
             }
         }
-        self.node.check().unwrap();
     }
 
-    fn hear(&mut self, from: u64, term: u64, message: Message) -> bool {
-        self.give(Input::Receive(Box::new(said(from, term, message))))
+    fn receive(&mut self, from: u64, term: u64, message: Message) -> bool {
+        self.give(Input::Receive(Box::new(envelope_from(from, term, message))))
     }
 
     fn tick(&mut self) {
-        self.now = self.now.max(self.node.deadline().unwrap_or(self.now));
+        let now = self.cluster.now;
+        self.cluster.now = now.max(self.node().deadline().unwrap_or(now));
         self.give(Input::Tick);
     }
 
@@ -159,7 +167,7 @@ impl World {
 
     /// An append of the leader n2 that the follower can take, if it has room.
     fn append(&mut self, term: u64) {
-        let previous = self.node.last();
+        let previous = self.node().last();
         let entry = || Entry {
             kind: EntryKind::COMMAND,
             payload: Bytes::from(vec![7; PAYLOAD as usize]),
@@ -173,11 +181,11 @@ impl World {
             round: self.round,
             void_transfer: 0,
         };
-        self.hear(2, term, Message::AppendEntries(append));
+        self.receive(2, term, Message::AppendEntries(append));
     }
 }
 
-fn said(from: u64, term: u64, message: Message) -> Envelope {
+fn envelope_from(from: u64, term: u64, message: Message) -> Envelope {
     Envelope {
         cluster: ClusterId(7),
         group: GroupId(3),
@@ -224,19 +232,19 @@ fn stays_bounded(start: fn(&Options) -> World, one: fn(&mut World)) {
 /// Any message of any kind, from members and strangers, around the receiver's own numbers.
 fn flood(world: &mut World) {
     let bytes = choices(11, world.round, 160);
-    let last = world.node.last();
-    let around = Around { term: world.node.term().0, last, round: world.round, boot: 1 };
+    let last = world.node().last();
+    let around = Around { term: world.node().term().0, last, round: world.round, boot: 1 };
     let mut source = Source::new(&bytes);
     let message = arbitrary::message(&mut source, &around);
     let from =
         if world.round.is_multiple_of(3) { 1_000 + world.round } else { 2 + world.round % 4 };
     // Terms that rise without end are a situation of their own.
-    let term = world.node.term().0.max(1);
-    world.hear(from, term, message);
+    let term = world.node().term().0.max(1);
+    world.receive(from, term, message);
     if world.round.is_multiple_of(16) {
         world.tick();
     }
-    if world.node.halted().is_some() {
+    if world.node().halted().is_some() {
         // A committed entry was contradicted; the flood goes on against the next boot.
         *world = World { round: world.round, accepted: world.accepted, ..World::new(&options()) };
     }
@@ -251,7 +259,7 @@ fn a_follower_flooded_with_every_kind_of_message() {
 fn a_leader_flooded_with_every_kind_of_message() {
     stays_bounded(World::led, |world| {
         flood(world);
-        if world.node.role() == Role::Leader {
+        if world.node().role() == Role::Leader {
             world.propose(Priority::High);
         }
     });
@@ -260,12 +268,12 @@ fn a_leader_flooded_with_every_kind_of_message() {
 #[test]
 fn strangers_without_end_that_ask_boast_and_teach_new_terms() {
     stays_bounded(World::led, |world| {
-        let (term, from) = (world.node.term().0 + 1, 1_000 + world.round);
+        let (term, from) = (world.node().term().0 + 1, 1_000 + world.round);
         let bytes = choices(12, world.round, 160);
         let last = LogPosition::ZERO;
         let around = Around { term, last, round: 1, boot: world.round };
         let message = arbitrary::message(&mut Source::new(&bytes), &around);
-        world.hear(from, term, message);
+        world.receive(from, term, message);
         world.tick();
     });
 }
@@ -292,13 +300,13 @@ fn followers_that_hear_all_and_refuse_all() {
             0 => AppendResult::NeedSnapshot,
             1 => AppendResult::Matched { matched: LogIndex::ZERO },
             _ => AppendResult::Refused {
-                previous: LogIndex(world.node.last().index.0 % 7),
+                previous: LogIndex(world.node().last().index.0 % 7),
                 hint: LogPosition::ZERO,
             },
         };
         let reply = AppendReply { round: 1, result, ..AppendReply::default() };
-        let term = world.node.term().0;
-        world.hear(2 + world.round % 4, term, Message::AppendReply(reply));
+        let term = world.node().term().0;
+        world.receive(2 + world.round % 4, term, Message::AppendReply(reply));
         if world.round.is_multiple_of(8) {
             world.tick();
         }
@@ -320,7 +328,7 @@ fn elections_that_nobody_ever_answers() {
 #[test]
 fn a_leader_whose_disk_never_acknowledges() {
     stays_bounded(World::led, |world| {
-        world.disk = false;
+        world.server().slow_disk = true;
         world.propose(Priority::High);
         world.propose(Priority::Low);
         world.read();
@@ -333,7 +341,7 @@ fn a_leader_whose_disk_never_acknowledges() {
 #[test]
 fn a_follower_whose_disk_never_acknowledges() {
     stays_bounded(World::new, |world| {
-        world.disk = world.round < 3;
+        world.server().slow_disk = world.round >= 3;
         world.append(1);
         world.read();
         if world.round.is_multiple_of(50) {
@@ -346,7 +354,7 @@ fn a_follower_whose_disk_never_acknowledges() {
 #[test]
 fn a_machine_that_never_applies() {
     stays_bounded(World::led, |world| {
-        world.machine = false;
+        world.server().slow_apply = true;
         world.propose(Priority::High);
         world.propose(Priority::Low);
         world.read();
@@ -360,17 +368,21 @@ fn a_machine_that_never_applies() {
 fn a_driver_that_never_polls() {
     stays_bounded(World::led, |world| {
         let payload = Bytes::from(vec![7; PAYLOAD as usize]);
-        world.accepted += u64::from(world.node.propose(world.now, payload).is_ok());
-        let _full = world.node.read(world.now);
-        world.now = world.now.plus(MS);
-        let _due = world.node.step(world.now, Input::Tick);
+        let proposed = world.cluster.call(1, |node, now| node.propose(now, payload));
+        world.accepted += u64::from(proposed.unwrap().is_ok());
+        let _full = world.cluster.call(1, Node::read).unwrap();
+        world.cluster.now = world.cluster.now.plus(MS);
+        let _due = world.cluster.step_only(1, Input::Tick).unwrap();
         let ask = Message::PreVote(raft_core::PreVote {
             round: raft_core::RoundId { boot: BootId(1), number: world.round },
             campaign_term: Term(2),
             last: LogPosition::ZERO,
         });
         let from = 2 + world.round % 40;
-        let _any = world.node.step(world.now, Input::Receive(Box::new(said(from, 1, ask))));
+        let _any = world
+            .cluster
+            .step_only(1, Input::Receive(Box::new(envelope_from(from, 1, ask))))
+            .unwrap();
     });
 }
 
@@ -417,19 +429,19 @@ fn meta(index: u64, size_bytes: u64) -> SnapshotMeta {
 #[test]
 fn snapshots_reported_and_sent_for_ever_and_never_durable() {
     stays_bounded(World::new, |world| {
-        world.disk = false;
+        world.server().slow_disk = true;
         let term = Term(1);
         let received = ReceivedSnapshot {
             stage: StageId(world.round),
             meta: meta(10 * world.round, 9),
             from: NodeId(2),
             term,
-            origin: world.node.origin(),
+            origin: world.node().origin(),
         };
         world.give(Input::SnapshotReceived(Box::new(received)));
         let install =
             InstallMeta { meta: Box::new(meta(10 * world.round + 5, 0)), round: world.round };
-        world.hear(2, 1, Message::InstallMeta(install));
+        world.receive(2, 1, Message::InstallMeta(install));
         world.append(1);
     });
 }

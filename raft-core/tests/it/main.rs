@@ -1,10 +1,7 @@
 //! Tests of the core from outside, through its public interface alone.
 
-mod dice;
-mod disk;
 mod rig;
 mod say;
-mod server;
 
 mod driver;
 mod election;

@@ -1,44 +1,49 @@
-//! The rig: nodes with a fake disk and a network held in a list.
+//! The rig: a [`Cluster`] with short methods that panic on failure, for use in tests.
 //!
 //! A test decides everything: which message arrives, which write becomes durable,
 //! how far the clock moves. What it does not care about runs by itself: a disk acknowledges at
 //! once unless it is slow, and so does the machine. After every step the node's own invariants are
 //! checked.
 
+use std::ops::{Deref, DerefMut};
+
 use bytes::Bytes;
+use raft_cluster::{Checks, Cluster};
+pub(crate) use raft_cluster::{Disk, Image, Machine, Server, hard_state};
 use raft_core::{
-    Accepted, AppendResult, Boot, BootError, BootId, Change, ChangeError, ClusterId, ConfigAction,
-    ConfigChange, ConfigLevel, Configuration, Entries, Envelope, FetchFailure, GroupId, HardState,
-    Incarnation, Input, Instant, LogIndex, Membership, Message, Node, NodeId, OperationFailure,
-    OperationTicket, Options, Origin, Output, PersistAck, ReadEntries, ReadTicket,
-    ReceivedSnapshot, Rejected, Role, SendFailure, SendSnapshot, SnapshotTaken, StageId, Term,
-    Ticket,
+    Accepted, Boot, BootError, Change, ChangeError, ConfigAction, ConfigChange, ConfigLevel,
+    Configuration, Entries, Envelope, FetchFailure, Incarnation, Input, LogIndex, Message, Node,
+    NodeId, OperationFailure, OperationTicket, Options, Origin, PersistAck, ReadEntries,
+    ReadTicket, Rejected, Role, Term, Ticket,
 };
 
-pub(crate) use crate::{disk::*, say::*, server::*};
+pub(crate) use crate::say::*;
 
 /// One millisecond.
 pub(crate) const MS: u64 = 1_000_000;
 
-/// A snapshot on its way from one server to another.
-#[derive(Clone, Debug)]
-pub(crate) struct Parcel {
-    pub(crate) from: u64,
-    pub(crate) send: SendSnapshot,
-    pub(crate) image: Image,
+/// A cluster of servers 1 to n. Tests forge messages and disks, so it checks only the invariants
+/// of single nodes.
+pub(crate) struct Rig {
+    cluster: Cluster,
+    /// The options for every later boot.
+    pub(crate) options: Options,
+    /// The initial configuration for every later boot of a disk that is not blank.
+    pub(crate) voters: Configuration,
 }
 
-/// Servers 1 to n, a clock they share, and the messages under way.
-pub(crate) struct Rig {
-    pub(crate) servers: Vec<Server>,
-    pub(crate) net: Vec<Envelope>,
-    pub(crate) now: Instant,
-    pub(crate) options: Options,
-    pub(crate) voters: Configuration,
-    /// Snapshots on their way; they travel with `deliver_all` unless `slow_parcels`.
-    pub(crate) parcels: Vec<Parcel>,
-    pub(crate) slow_parcels: bool,
-    stages: u64,
+impl Deref for Rig {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        &self.cluster
+    }
+}
+
+impl DerefMut for Rig {
+    fn deref_mut(&mut self) -> &mut Cluster {
+        &mut self.cluster
+    }
 }
 
 /// The thesis's plain Raft: no Pre-Vote, no check-quorum, commit told at once.
@@ -65,11 +70,6 @@ pub(crate) fn led() -> Rig {
     rig
 }
 
-/// The record of a fresh disk.
-pub(crate) fn hard_state(node: u64) -> HardState {
-    HardState::new(ClusterId(7), GroupId(1), NodeId(node), Incarnation(node + 100))
-}
-
 impl Rig {
     /// `n` fresh servers in plain Raft.
     pub(crate) fn new(n: u64) -> Self {
@@ -85,28 +85,18 @@ impl Rig {
     pub(crate) fn joined_by(n: u64, more: u64, options: Options) -> Self {
         // Of none: all disks are to be added blank.
         let voters = Configuration::new((1..=n).map(NodeId)).unwrap_or_default();
-        let now = Instant(1_000 * MS);
-        let server = |id| {
-            let disk = Disk::empty(hard_state(id));
-            let boot = disk.boot(id * 1_000, &voters);
-            let node = Node::boot(options.clone(), boot, now).unwrap();
-            Server::new(node, disk, id * 1_000)
-        };
-        let servers = (1..=n + more).map(server).collect();
-        let net = Vec::new();
-        let (parcels, slow_parcels, stages) = (Vec::new(), false, 0);
-        Self { servers, net, now, options, voters, parcels, slow_parcels, stages }
+        let mut cluster = Cluster::with_voters(n, more, &options, Checks::Rejections).unwrap();
+        cluster.records_history = true;
+        Self { cluster, options, voters }
     }
 
     /// Adds a server with an empty disk that knows no group. Returns its number.
     pub(crate) fn add_blank(&mut self) -> u64 {
         let id = self.servers.len() as u64 + 1;
         let disk = Disk::empty(hard_state(id));
-        let boot = Boot::blank(BootId(id * 1_000), id * 1_000, disk.hard.clone());
-        let node = Node::boot(self.options.clone(), boot, self.now).unwrap();
-        let mut server = Server::new(node, disk, id * 1_000);
-        server.blank = true;
-        self.servers.push(server);
+        let server = Server::new(disk, Configuration::default(), self.options.clone());
+        self.cluster.add(server.unwrap());
+        self.restart(id);
         id
     }
 
@@ -134,141 +124,21 @@ impl Rig {
         if let Input::Applied(upto) = &input {
             self.catch_up(id, *upto);
         }
-        let now = self.now;
-        let node = &mut self.at(id).node;
-        let before = node.clone();
-        let result = node.step(now, input);
-        node.check().unwrap();
-        monotone(&before, node);
-        if result.is_err() {
-            unchanged(&before, node);
-        }
-        result
+        self.cluster.step_only(id, input).unwrap()
     }
 
     /// Polls until nothing is left, doing what is not slow.
     pub(crate) fn drain(&mut self, id: u64) {
-        while let Some(output) = self.servers[id as usize - 1].node.poll() {
-            self.carry_out(id, output);
-        }
-        self.node(id).check().unwrap();
-    }
-
-    /// Polls once and does what is not slow. Returns whether there was anything.
-    pub(crate) fn poll_one(&mut self, id: u64) -> bool {
-        let output = self.at(id).node.poll();
-        let any = output.is_some();
-        output.into_iter().for_each(|output| self.carry_out(id, output));
-        any
-    }
-
-    fn carry_out(&mut self, id: u64, output: Output) {
-        let over = self.node(id).halted().is_some() && self.at(id).halted.is_some();
-        assert!(!over, "n{id} hands out {output:?} after it halted");
-        let server = self.at(id);
-        match output {
-            Output::Persist(write) => {
-                server.writes.push(write.clone());
-                server.open.push_back((write, false));
-                if !server.slow_disk {
-                    self.ack(id);
-                }
-            }
-            Output::Send(envelope) => {
-                let own = envelope.term == server.node.term() || server.late_polls;
-                assert!(own, "the sender's own term");
-                assert!(server.disk.hard.term >= envelope.term, "a durable term");
-                self.net.push(*envelope);
-            }
-            Output::Apply(apply) => {
-                server.applies.push(apply.clone());
-                self.lane_a(id, Output::Apply(apply));
-            }
-            Output::TakeSnapshot { id: take, meta } => {
-                server.asked_takes.push((take, (*meta).clone()));
-                self.lane_a(id, Output::TakeSnapshot { id: take, meta });
-                if !self.at(id).slow_takes {
-                    self.finish_takes(id);
-                }
-            }
-            Output::InstallSnapshot(meta) => {
-                server.installs.push((*meta).clone());
-                self.lane_a(id, Output::InstallSnapshot(meta));
-            }
-            Output::SendSnapshot(send) => {
-                server.sends.push((*send).clone());
-                let known = server.disk.image(&send.meta).expect("what is sent is on disk");
-                self.parcels.push(Parcel { from: id, send: *send, image: known });
-            }
-            Output::DiscardSnapshot(stage) => {
-                assert!(server.disk.stages.remove(&stage.0).is_some(), "discarded once: {stage}");
-                server.discards.push(stage);
-            }
-            Output::CompactTo(upto) => {
-                // One that was a witness until it was voted out still has no machine to speak of.
-                let bare = server.disk.snapshot.as_ref().is_some_and(|i| i.meta.lacks_data());
-                let witness = server.node.membership() == Membership::Witness;
-                let applied =
-                    if witness || bare { server.node.applied().0 } else { server.machine.applied };
-                assert!(upto.0 <= applied, "only what was applied goes");
-                server.disk.compact_to(upto);
-                server.compactions.push(upto.0);
-            }
-            Output::LifecycleChanged { lifecycle, reason } => {
-                server.lifecycles.push((lifecycle, reason));
-            }
-            Output::ConfigChanged(changed) => server.configs.push(*changed),
-            Output::OperationEnded { ticket, result } => server.operations.push((ticket, result)),
-            Output::Admitted { deferred, ticket, index } => {
-                server.admitted.push((deferred, ticket, index));
-            }
-            Output::ReadEntries(ask) => {
-                server.fetches.push(ask);
-                if !server.slow_reads {
-                    self.answer_read(id, ask);
-                }
-            }
-            Output::ReadReady { ticket, index, term, level, staleness_ns } => {
-                server.ready.push((ticket, index, term));
-                server.freshness.push((level, staleness_ns));
-            }
-            Output::ReadFailed { ticket, reason } => server.failed_reads.push((ticket, reason)),
-            Output::Outcome { first, count, outcome } => server.ends.push((first, count, outcome)),
-            Output::RoleChanged { role, term } => server.roles.push((role, term.0)),
-            Output::Note(note) => server.notes.push(*note),
-            Output::Halted(reason) => server.halted = Some(reason),
-            other => panic!("the rig does not know {other:?}"),
-        }
-    }
-
-    /// An input that belongs to an output being carried out.
-    fn inform(&mut self, id: u64, input: Input) {
-        let now = self.now;
-        let node = &mut self.at(id).node;
-        // What was read may be of no use any more: a cut, or a change of what this node is.
-        let may_be_late = matches!(input, Input::EntriesRead { .. });
-        let known = node.step(now, input);
-        let late = may_be_late && known == Err(Rejected::Stale);
-        assert!(known.is_ok() || node.halted().is_some() || late, "{known:?}");
+        self.cluster.drain(id).unwrap();
     }
 
     // ---- machine and snapshots -------------------------------------------------------------
 
-    /// One more piece of lane A; done at once unless the machine is slow.
-    fn lane_a(&mut self, id: u64, output: Output) {
-        self.at(id).lane.push_back(output);
-        while !self.at(id).slow_apply && !self.at(id).lane.is_empty() {
-            if let Some(input) = self.execute_next(id) {
-                self.inform(id, input);
-            }
-        }
-    }
-
     /// The slow machine carries out the next piece of its lane; the node is not told. Returns what
     /// it is to be told.
     pub(crate) fn execute_next(&mut self, id: u64) -> Option<Input> {
-        let output = self.at(id).lane.pop_front().expect("the lane holds something");
-        self.at(id).execute(output)
+        assert!(!self.at(id).lane.is_empty(), "the apply queue of n{id} is empty");
+        self.at(id).execute_next().unwrap()
     }
 
     /// The slow machine does everything that must be done before `upto` is told as applied.
@@ -280,14 +150,8 @@ impl Rig {
 
     /// Captured snapshots become durable and are told.
     pub(crate) fn finish_takes(&mut self, id: u64) {
-        while let Some((take, image)) = self.at(id).takes.pop_front() {
-            let taken = SnapshotTaken {
-                id: take,
-                digest: image.meta.digest,
-                size_bytes: image.meta.size_bytes,
-            };
-            self.at(id).disk.keep(image);
-            self.inform(id, Input::SnapshotTaken(taken));
+        while let Some(taken) = self.at(id).finish_take() {
+            self.cluster.report(id, taken).unwrap();
         }
     }
 
@@ -309,54 +173,25 @@ impl Rig {
         &mut self,
         to: u64,
         image: Image,
-        (from, term, origin): (u64, u64, Origin),
+        sender: (u64, u64, Origin),
     ) -> Result<Accepted, Rejected> {
-        self.stages += 1;
-        let stage = StageId(self.stages);
-        let meta = image.meta.clone();
-        self.at(to).disk.stages.insert(stage.0, image);
-        let received =
-            ReceivedSnapshot { stage, meta, from: NodeId(from), term: Term(term), origin };
-        let result = self.step(to, Input::SnapshotReceived(Box::new(received)));
-        if result.is_err() {
-            self.at(to).disk.stages.remove(&stage.0);
-        }
-        result
+        self.cluster.stage(to, image, sender).unwrap()
     }
 
     /// Delivers what is under way as snapshots, and tells the senders.
     pub(crate) fn deliver_parcels(&mut self) {
-        for parcel in std::mem::take(&mut self.parcels) {
-            let (to, id, from) = (parcel.send.to.0, parcel.send.id, parcel.from);
-            if self.at(to).up {
-                let (term, origin) = (parcel.send.term.0, parcel.send.origin);
-                let _refused = self.stage_of(to, parcel.image, (from, term, origin));
-                if self.at(from).up {
-                    let _stale = self.step(from, Input::SnapshotSent(id));
-                }
-            } else if self.at(from).up {
-                let failure = SendFailure::Failed;
-                let _stale = self.step(from, Input::SnapshotSendFailed { id, failure });
-            }
-        }
+        self.cluster.deliver_parcels().unwrap();
     }
 
     /// Answers a request for entries from the disk.
     pub(crate) fn answer_read(&mut self, id: u64, ask: ReadEntries) {
-        let entries = self.entries_on_disk(id, ask);
-        self.inform(id, Input::EntriesRead { id: ask.id, entries });
+        let entries = self.at(id).read_entries(ask);
+        self.cluster.report(id, entries).unwrap();
     }
 
     /// What the disk holds of what is asked for.
     pub(crate) fn entries_on_disk(&mut self, id: u64, ask: ReadEntries) -> Entries {
-        let log = &self.at(id).disk.log;
-        let wanted = log.iter().filter(|(p, _)| p.index >= ask.first && p.index <= ask.last);
-        let mut bytes = 0;
-        let taken = wanted.take_while(|(_, entry)| {
-            bytes += entry.len_bytes();
-            bytes == entry.len_bytes() || bytes <= ask.bytes_max
-        });
-        Entries::collect(taken.cloned()).unwrap()
+        self.at(id).disk.read(ask.first, ask.last, ask.bytes_max)
     }
 
     /// Entries `first` to `last` of the disk of `id`.
@@ -373,23 +208,21 @@ impl Rig {
 
     /// Acknowledges every open write, in order.
     pub(crate) fn ack(&mut self, id: u64) {
-        while !self.at(id).open.is_empty() {
+        while !self.at(id).disk.pending.is_empty() {
             self.ack_nth(id, 0).unwrap();
         }
     }
 
     /// Acknowledges the `nth` open write. Only a complete prefix is sure to be on disk.
     pub(crate) fn ack_nth(&mut self, id: u64, nth: usize) -> Result<Accepted, Rejected> {
-        let server = self.at(id);
-        let ack = server.open[nth].0.ack;
-        server.open[nth].1 = true;
-        while server.open.front().is_some_and(|(_, done)| *done) {
-            let (write, _) = server.open.pop_front().unwrap();
-            server.disk.publish(&write);
+        let disk = &mut self.at(id).disk;
+        let (write, completed) = &disk.pending[nth];
+        let ack = write.ack;
+        if !completed {
+            let nth = disk.in_flight().position(|other| other == ack).unwrap();
+            disk.complete(nth).unwrap();
         }
-        let result = self.step_only(id, Input::Persisted(ack));
-        self.drain(id);
-        result
+        self.step(id, Input::Persisted(ack))
     }
 
     /// The acknowledgement of the newest write.
@@ -399,15 +232,7 @@ impl Rig {
 
     /// Power loss: beyond the acknowledged prefix, `more` open writes happen to be on disk.
     pub(crate) fn crash(&mut self, id: u64, more: usize) {
-        let server = self.at(id);
-        for (write, _) in server.open.drain(..).take(more) {
-            server.disk.publish(&write);
-        }
-        server.up = false;
-        server.open.clear();
-        server.lane.clear();
-        server.takes.clear();
-        server.disk.stages.clear();
+        self.at(id).crash(more).unwrap();
     }
 
     /// Boots from an empty disk that knows no group.
@@ -438,19 +263,8 @@ impl Rig {
     ) -> Result<(), BootError> {
         let (options, voters, now) = (self.options.clone(), self.voters.clone(), self.now);
         let server = self.at(id);
-        server.boots += 1;
-        server.open.clear();
-        server.lane.clear();
-        server.takes.clear();
-        server.disk.stages.clear();
-        let voters = if server.blank { Configuration::default() } else { voters };
-        let mut boot = server.disk.boot(server.boots, &voters);
-        change(&mut boot);
-        server.node = Node::boot(options, boot, now)?;
-        server.machine = server.disk.snapshot.as_ref().map_or_else(Machine::default, |i| i.machine);
-        server.up = true;
-        server.halted = None;
-        Ok(())
+        (server.options, server.initial) = (options, voters);
+        server.boot(now, change)
     }
 
     /// Puts a hard state and a log of these terms on disk and boots from it.
@@ -489,67 +303,29 @@ impl Rig {
 
     /// Lets time pass for everybody who is up, delivering everything, for `nanos`.
     pub(crate) fn run(&mut self, nanos: u64) {
-        let end = self.now.plus(nanos);
-        loop {
-            self.deliver_all();
-            let due = self.servers.iter().filter(|s| s.up).filter_map(|s| s.node.deadline()).min();
-            let Some(due) = due.filter(|due| *due <= end) else { break };
-            self.now = self.now.max(due);
-            for id in self.ids() {
-                if self.at(id).up && self.node(id).halted().is_none() {
-                    self.step(id, Input::Tick).unwrap();
-                }
-            }
-        }
-        self.now = end;
-    }
-
-    pub(crate) fn ids(&self) -> Vec<u64> {
-        (1..=self.servers.len() as u64).collect()
+        self.cluster.run(nanos).unwrap();
     }
 
     // ---- network ---------------------------------------------------------------------------
 
     /// Hands over one message. Level 0 has no word for how far a machine is.
-    pub(crate) fn receive(&mut self, mut envelope: Envelope) -> Result<Accepted, Rejected> {
-        let id = envelope.to.0;
-        if let (0, Message::AppendReply(reply)) = (self.options.level, &mut envelope.message)
-            && matches!(reply.result, AppendResult::Matched { .. })
-        {
-            reply.applied = LogIndex::ZERO;
-        }
-        self.step(id, Input::Receive(Box::new(envelope)))
+    pub(crate) fn receive(&mut self, envelope: Envelope) -> Result<Accepted, Rejected> {
+        self.cluster.receive(envelope).unwrap()
     }
 
     /// Takes the matching messages off the net.
     pub(crate) fn take(&mut self, matches: impl Fn(&Envelope) -> bool) -> Vec<Envelope> {
-        let all = std::mem::take(&mut self.net);
-        let (taken, kept) = all.into_iter().partition(|envelope| matches(envelope));
-        self.net = kept;
-        taken
+        self.net.take(matches)
     }
 
     /// Delivers the matching messages that are under way now, in order.
     pub(crate) fn deliver(&mut self, matches: impl Fn(&Envelope) -> bool) {
-        for envelope in self.take(matches) {
-            if self.at(envelope.to.0).up {
-                let _refused = self.receive(envelope);
-            }
-        }
+        self.cluster.deliver(matches).unwrap();
     }
 
     /// Delivers until nothing is under way.
     pub(crate) fn deliver_all(&mut self) {
-        for _ in 0..10_000 {
-            if self.net.is_empty() && (self.parcels.is_empty() || self.slow_parcels) {
-                return;
-            }
-            self.deliver(|_| true);
-            if !self.slow_parcels {
-                self.deliver_parcels();
-            }
-        }
-        panic!("the network never falls silent");
+        self.cluster.deliver_all().unwrap();
     }
 
     /// Delivers until nothing is under way, among these servers only; the rest is lost.
@@ -627,14 +403,7 @@ impl Rig {
         id: u64,
         change: ConfigChange,
     ) -> Result<Change, ChangeError> {
-        let now = self.now;
-        let node = &mut self.at(id).node;
-        let before = node.clone();
-        let result = node.change(now, change);
-        monotone(&before, node);
-        if result.is_err() {
-            unchanged(&before, node);
-        }
+        let result = self.cluster.call(id, |node, now| node.change(now, change)).unwrap();
         self.drain(id);
         result
     }

@@ -12,5 +12,4 @@ pub mod campaign;
 pub mod mutate;
 pub mod source;
 pub mod steps;
-mod store;
 pub mod wire;

@@ -7,21 +7,20 @@
 
 mod demand;
 
-use std::collections::VecDeque;
-
+use raft_cluster::{Checks, Cluster, Contents, Disk, Server};
 use raft_core::{
-    Configuration, Envelope, HardState, Incarnation, Input, Instant, LogIndex, LogPosition,
-    Message, Node, NodeId, Options, Output, Persist, PersistAck, ReadEntries, SendSnapshot,
-    SnapshotId, SnapshotMeta, wire,
+    Configuration, Envelope, HardState, Incarnation, Input, Instant, LogPosition, Message, NodeId,
+    Options, Output, PersistAck, SendSnapshot, wire,
 };
 
 use super::{
     arbitrary::{self, Around, CLUSTER, GROUP},
     boot::{check, options},
     source::Source,
-    store::Store,
 };
 
+/// Three voters and one blank node.
+const SERVERS: usize = 4;
 /// Messages on their way; the oldest is lost if there are more.
 const NET_MAX: usize = 48;
 /// Outputs of one settle are fewer than this, or there is no end to them.
@@ -65,26 +64,11 @@ impl Tally {
     }
 }
 
-struct Server {
-    node: Node,
-    options: Options,
-    store: Store,
-    now: Instant,
-    boots: u64,
-    /// Writes handed out above the durable prefix, and whether each was acknowledged.
-    open: VecDeque<(Persist, bool)>,
-    acks: Vec<PersistAck>,
-    applies: VecDeque<LogIndex>,
-    fetches: Vec<ReadEntries>,
-    takes: Vec<(SnapshotId, SnapshotMeta)>,
-    sends: Vec<SendSnapshot>,
-    halted: bool,
-}
-
-/// The cluster of one program.
+/// The cluster of one program. Server `at` of the program is node `at + 1`.
 struct World {
-    servers: Vec<Server>,
-    net: VecDeque<Envelope>,
+    cluster: Cluster,
+    /// The acknowledgements that each server has received, for repeating them.
+    acks: [Vec<PersistAck>; SERVERS],
     /// Snapshots that were sent, for `SnapshotReceived`.
     staged: Vec<SendSnapshot>,
     tally: Tally,
@@ -124,24 +108,31 @@ impl World {
             options = Options::default();
         }
         let voters = Configuration::new([1, 2, 3].map(NodeId)).unwrap_or_default();
-        let servers = (1..=4).map(|id| {
+        let mut cluster = Cluster::new(Checks::Node);
+        cluster.net.capacity = Some(NET_MAX);
+        for id in 1..=SERVERS as u64 {
             let hard = HardState::new(CLUSTER, GROUP, NodeId(id), Incarnation(1));
-            let founding = if id < 4 { voters.clone() } else { Configuration::default() };
-            Server::new(&options, Store::new(hard, founding), id)
-        });
-        let servers = servers.collect();
-        Self {
-            servers,
-            net: VecDeque::new(),
-            staged: Vec::new(),
-            tally: Tally::default(),
-            tell: None,
+            let initial = if id < 4 { voters.clone() } else { Configuration::default() };
+            let disk = Disk::storing(Contents::NoSnapshotData, hard);
+            let mut server = or_panic(Server::new(disk, initial, options.clone()));
+            (server.slow_disk, server.slow_apply, server.slow_reads) = (true, true, true);
+            (server.slow_takes, server.late_polls, server.next_boot) = (true, true, 1);
+            server.clock.set(cluster.now, Instant(1_000_000_000 * id));
+            or_panic(server.boot(cluster.now, |boot| boot.seed = id));
+            cluster.add(server);
         }
+        let (acks, tally) = Default::default();
+        Self { cluster, acks, staged: Vec::new(), tally, tell: None }
+    }
+
+    /// Returns the time on the clock of server `at`.
+    fn clock(&self, at: usize) -> Instant {
+        self.cluster.servers[at].clock.read(self.cluster.now)
     }
 
     /// One choice of what happens next, to one node.
     fn play(&mut self, source: &mut Source<'_>) {
-        let at = source.below(self.servers.len());
+        let at = source.below(SERVERS);
         let what = source.byte();
         if what < 96 {
             return self.peaceful(source, at, what);
@@ -172,13 +163,12 @@ impl World {
                 }
             }
             _ => {
-                for at in 0..self.servers.len() {
+                for at in 0..SERVERS {
                     self.settle(at);
                     while self.acknowledge(at, 0) {}
                     self.settle(at);
-                    let applied = self.servers[at].applies.drain(..).next_back();
-                    if let Some(upto) = applied {
-                        self.give(at, Input::Applied(upto));
+                    if let Some(applied) = or_panic(self.cluster.servers[at].execute_all()) {
+                        self.give(at, applied);
                     }
                     self.settle(at);
                 }
@@ -187,28 +177,32 @@ impl World {
     }
 
     fn pass(&mut self, source: &mut Source<'_>, at: usize) {
-        let server = &mut self.servers[at];
-        server.now = match source.byte() % 8 {
-            0..=4 => server.node.deadline().unwrap_or(server.now).max(server.now),
-            5 => server.now.plus(u64::from(source.byte()) * 1_000_000),
-            6 => Instant(server.now.0.saturating_sub(u64::from(source.byte()) * 1_000_000)),
-            _ => server.now.plus(source.number() >> 8),
+        let now = self.clock(at);
+        let server = &mut self.cluster.servers[at];
+        let later = match source.byte() % 8 {
+            0..=4 => server.node.deadline().unwrap_or(now).max(now),
+            5 => now.plus(u64::from(source.byte()) * 1_000_000),
+            6 => Instant(now.0.saturating_sub(u64::from(source.byte()) * 1_000_000)),
+            _ => now.plus(source.number() >> 8),
         };
+        server.clock.set(self.cluster.now, later);
         self.give(at, Input::Tick);
         self.settle(at);
     }
 
     fn server_of(&self, envelope: &Envelope) -> Option<usize> {
         let at = usize::try_from(envelope.to.0).ok()?.checked_sub(1)?;
-        (at < self.servers.len()).then_some(at)
+        (at < SERVERS).then_some(at)
     }
 
     /// The next message arrives, or a later one, or it stays to arrive again.
     fn deliver(&mut self, source: &mut Source<'_>) {
-        let which = if source.rarely(4) { source.below(self.net.len()) } else { 0 };
-        let taken =
-            if source.rarely(16) { self.net.get(which).cloned() } else { self.net.remove(which) };
-        let Some(envelope) = taken else { return };
+        let which = if source.rarely(4) { source.below(self.cluster.net.len()) } else { 0 };
+        let duplicate = source.rarely(16);
+        let Some(envelope) = self.cluster.net.iter().nth(which).cloned() else { return };
+        if !duplicate {
+            self.cluster.net.remove(which);
+        }
         if let Some(at) = self.server_of(&envelope) {
             self.give(at, Input::Receive(Box::new(envelope)));
             self.settle(at);
@@ -217,8 +211,8 @@ impl World {
 
     /// A message arrives with some of its bytes changed by somebody who knows the checksum.
     fn deliver_changed(&mut self, source: &mut Source<'_>) {
-        let which = source.below(self.net.len());
-        let Some(envelope) = self.net.get(which) else { return };
+        let which = source.below(self.cluster.net.len());
+        let Some(envelope) = self.cluster.net.iter().nth(which) else { return };
         let mut frame = Vec::new();
         if wire::encode(envelope, wire::VERSION_MAX, &mut frame).is_err() {
             return;
@@ -241,8 +235,8 @@ impl World {
 
     /// A message arrives that nobody sent.
     fn deliver_forged(&mut self, source: &mut Source<'_>, at: usize) {
-        let node = &self.servers[at].node;
-        let round = self.net.iter().rev().find_map(|envelope| match &envelope.message {
+        let node = &self.cluster.servers[at].node;
+        let round = self.cluster.net.iter().rev().find_map(|envelope| match &envelope.message {
             Message::AppendEntries(append) => Some(append.round),
             _ => None,
         });
@@ -254,7 +248,7 @@ impl World {
                 LogPosition::new(node.term_at(node.commit()).unwrap_or_default(), node.commit())
             },
             round: round.unwrap_or_default(),
-            boot: self.servers[at].boots,
+            boot: self.cluster.servers[at].next_boot - 1,
         };
         let mut envelope = arbitrary::envelope(source, &around);
         if !source.rarely(16) {
@@ -265,121 +259,66 @@ impl World {
 
     /// Gives one input to one node, and looks at it afterwards.
     fn give(&mut self, at: usize, input: Input) {
-        let Some(server) = self.servers.get_mut(at) else { return };
+        let Server { id, node, .. } = &self.cluster.servers[at];
+        let (id, was_halted) = (*id, node.halted().is_some());
         self.tally.steps += 1;
-        self.tally.by_role[server.node.role() as usize] += 1;
-        let (now, commit) = (server.now, server.node.commit());
+        self.tally.by_role[node.role() as usize] += 1;
         if let Some(tell) = self.tell {
-            tell(&format!("{}\n  {input:?}", server.node.status()));
+            tell(&format!("{}\n  {input:?}", node.status()));
         }
-        match server.node.step(now, input) {
-            Ok(_) => {}
-            Err(_) => self.tally.refused += 1,
-        }
-        check(&server.node);
-        assert!(server.node.commit() >= commit, "commit falls (inv:monotone)");
-        if server.node.halted().is_some() && !server.halted {
-            server.halted = true;
-            self.tally.halts += 1;
-        }
+        self.tally.refused += u64::from(or_panic(self.cluster.step_only(id, input)).is_err());
+        self.tally.halts +=
+            u64::from(!was_halted && self.cluster.servers[at].node.halted().is_some());
     }
 
     /// Does all the work a node asks for, short of answering.
     fn settle(&mut self, at: usize) {
-        let Some(server) = self.servers.get_mut(at) else { return };
-        let mut left = OUTPUTS_MAX;
-        while let Some(output) = server.node.poll() {
-            left -= 1;
-            assert!(left > 0, "a settle without an end (inv:bounded)");
-            check(&server.node);
-            match output {
-                Output::Persist(write) => server.open.push_back((write, false)),
-                Output::Send(envelope) => {
-                    assert!(
-                        server.store.hard().term >= envelope.term,
-                        "a message of a term that is not durable (inv:persist-before-send)"
-                    );
-                    if self.net.len() >= NET_MAX {
-                        self.net.pop_front();
-                    }
-                    self.net.push_back(*envelope);
-                }
-                Output::Apply(apply) => {
-                    self.tally.applied += apply.entries.len();
-                    server.applies.extend(apply.entries.last().map(|position| position.index));
-                }
-                Output::InstallSnapshot(meta) => server.applies.push_back(meta.index()),
-                Output::ReadEntries(read) => server.fetches.push(read),
-                Output::TakeSnapshot { id, meta } => server.takes.push((id, *meta)),
-                Output::SendSnapshot(send) => server.sends.push(*send),
-                Output::CompactTo(index) => server.store.compact(index),
-                _ => {}
+        let id = self.cluster.servers[at].id;
+        let was_halted = self.cluster.servers[at].node.halted().is_some();
+        for _ in 0..OUTPUTS_MAX {
+            let node = &mut self.cluster.servers[at].node;
+            let Some(output) = node.poll() else {
+                self.tally.halts += u64::from(!was_halted && node.halted().is_some());
+                return;
+            };
+            check(node);
+            if let Output::Apply(apply) = &output {
+                self.tally.applied += apply.entries.len();
             }
-            assert!(server.open.len() <= 64, "too many open writes (inv:bounded)");
+            // The server is slow at everything, so there is no completed work to report.
+            or_panic(self.cluster.execute(id, output));
+            let pending = self.cluster.servers[at].disk.pending.len();
+            assert!(pending <= 64, "inv:bounded: n{id} has {pending} pending writes, limit 64");
         }
+        panic!("inv:bounded: n{id} still emits outputs after {OUTPUTS_MAX} polls");
     }
 
     /// Completes the `nth` open write; whether there was one.
     fn acknowledge(&mut self, at: usize, nth: usize) -> bool {
-        let server = &mut self.servers[at];
-        let Some(open) = server.open.iter_mut().filter(|(_, done)| !done).nth(nth) else {
-            return false;
-        };
-        open.1 = true;
-        let ack = open.0.ack;
-        while server.open.front().is_some_and(|(_, done)| *done) {
-            if let Some((write, _)) = server.open.pop_front() {
-                server.store.publish(&write);
-            }
-        }
-        server.acks.push(ack);
+        let Some(ack) = or_panic(self.cluster.servers[at].disk.complete(nth)) else { return false };
+        self.acks[at].push(ack);
         self.give(at, Input::Persisted(ack));
         true
     }
 
     /// The process ends with some of the open writes on disk, and starts again.
     fn restart(&mut self, source: &mut Source<'_>, at: usize) {
-        let server = &mut self.servers[at];
-        let kept = source.below(server.open.len() + 1);
-        for (write, _) in server.open.drain(..).take(kept) {
-            server.store.publish(&write);
-        }
-        server.boots += 1;
+        let server = &mut self.cluster.servers[at];
+        let id = server.id;
+        or_panic(server.crash(source.below(server.disk.pending.len() + 1)));
+        server.fetches.clear();
         self.tally.restarts += 1;
         if let Some(tell) = self.tell {
-            tell(&format!("restart of {} from {:?}", server.node.id(), server.store));
+            tell(&format!("restart of n{id} from {:?}", server.disk));
         }
-        let boot = server.store.boot(server.boots, server.boots);
-        match Node::boot(server.options.clone(), boot, server.now) {
-            Ok(node) => server.node = node,
-            Err(error) => panic!("a crash left what boot refuses: {error}"),
-        }
-        check(&server.node);
-        server.applies.clear();
-        server.fetches.clear();
-        server.takes.clear();
-        server.sends.clear();
-        server.halted = false;
+        self.cluster.parcels.retain(|parcel| parcel.from != id);
+        or_panic(self.cluster.restart(id));
+        check(&self.cluster.servers[at].node);
     }
 }
 
-impl Server {
-    fn new(options: &Options, store: Store, id: u64) -> Self {
-        let now = Instant(1_000_000_000 * id);
-        let node = Node::boot(options.clone(), store.boot(1, id), now);
-        Self {
-            node: node.unwrap_or_else(|error| panic!("a fresh disk does not boot: {error}")),
-            options: options.clone(),
-            store,
-            now,
-            boots: 1,
-            open: VecDeque::new(),
-            acks: Vec::new(),
-            applies: VecDeque::new(),
-            fetches: Vec::new(),
-            takes: Vec::new(),
-            sends: Vec::new(),
-            halted: false,
-        }
-    }
+/// Turns a violation into a panic, because a fuzzer recognises a failure by its panic.
+#[track_caller]
+fn or_panic<T>(result: Result<T, impl std::fmt::Display>) -> T {
+    result.unwrap_or_else(|violation| panic!("{violation}"))
 }

@@ -5,12 +5,11 @@
 
 use std::collections::BTreeSet;
 
+use raft_cluster::Disk;
 use raft_core::{
     Accepted, AppendResult, Apply, Envelope, Input, Instant, Issued, LogIndex, Message, Node,
     Output, ReadTicket, Rejected, Settings, Ticket,
 };
-
-use super::disk::Disk;
 
 /// What one boot of a node has promised.
 #[derive(Clone, Debug)]
@@ -96,7 +95,7 @@ impl Audit {
                 self.handed
             ));
         }
-        let stored = disk.read(first, last);
+        let stored = disk.read(first, last, u64::MAX);
         if !stored.iter().eq(apply.entries.iter()) {
             return Err(format!("apply of {first} to {last}, which is not so on disk"));
         }
@@ -151,7 +150,7 @@ impl Audit {
 
 /// Whether everything `envelope` claims of its sender's disk is there.
 fn judge_send(envelope: &Envelope, disk: &Disk) -> Result<(), String> {
-    let hard = disk.hard();
+    let hard = &disk.hard;
     if hard.term > envelope.term {
         // Left in the outbox while the node moved on; its claims were about the term before.
         return Ok(());
@@ -159,11 +158,11 @@ fn judge_send(envelope: &Envelope, disk: &Disk) -> Result<(), String> {
     let backed = hard.term == envelope.term
         && match &envelope.message {
             Message::RequestVote(ask) => {
-                hard.vote == Some(hard.node) && disk.last() >= ask.last.index
+                hard.vote == Some(hard.node) && disk.last().index >= ask.last.index
             }
             Message::VoteReply(reply) => !reply.granted || hard.vote == Some(envelope.to),
             Message::AppendReply(reply) => match reply.result {
-                AppendResult::Matched { matched } => disk.last() >= matched,
+                AppendResult::Matched { matched } => disk.last().index >= matched,
                 AppendResult::Refused { .. }
                 | AppendResult::NeedSnapshot
                 | AppendResult::StaleTerm => true,

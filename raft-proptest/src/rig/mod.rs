@@ -5,15 +5,15 @@
 //! and the tape alone repeats the node.
 
 mod audit;
-mod disk;
 pub mod tape;
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use raft_cluster::{Disk, Image};
 use raft_core::{
-    Boot, BootId, Configuration, Entries, FetchFailure, FetchId, Input, Instant, LogIndex,
-    LogPosition, Message, Node, Options, Output, PersistAck, ReadEntries, Role, RoundId, Term,
+    Boot, Configuration, Entries, FetchFailure, FetchId, Input, Instant, LogIndex, LogPosition,
+    Message, Node, Options, Output, PersistAck, ReadEntries, Role, RoundId, Term,
 };
 
 use serde::{Serialize, de::DeserializeOwned};
@@ -24,7 +24,6 @@ use crate::strategy::{
     message::{Damage, Near, Saying, Scene, Sketch},
 };
 use audit::Audit;
-use disk::Disk;
 use tape::{Tape, TapeEvent};
 
 /// One node and everything around it.
@@ -97,7 +96,7 @@ impl Rig {
     pub fn boot(options: Options, boot: Boot) -> Result<Self, String> {
         let now = Instant(1_000_000_000);
         let node = Node::boot(options.clone(), boot.clone(), now).map_err(|e| e.to_string())?;
-        let disk = Disk::holding(&boot);
+        let disk = disk_of(&boot);
         Ok(Self {
             voters: boot.configuration.clone(),
             audit: Audit::starting_at(&node),
@@ -197,7 +196,10 @@ impl Rig {
         self.tape.heard(&output);
         self.audit.output(&output, &self.disk)?;
         match output {
-            Output::Persist(write) => self.disk.take(write)?,
+            Output::Persist(write) => {
+                self.disk.submit(write);
+                self.disk.check_pending()?;
+            }
             Output::Apply(apply) => {
                 self.counts.applies += 1;
                 self.applies.extend(apply.entries.last().map(|position| position.index));
@@ -206,7 +208,7 @@ impl Rig {
                 self.counts.installs += 1;
                 self.applies.push_back(meta.index());
             }
-            Output::CompactTo(upto) => self.disk.compact(upto)?,
+            Output::CompactTo(upto) => self.disk.compact_to(upto)?,
             Output::ReadEntries(read) => {
                 self.counts.fetches += 1;
                 self.fetches.push(read);
@@ -269,7 +271,7 @@ impl Rig {
     }
 
     fn acknowledge(&mut self, at: usize) -> Result<(), String> {
-        let Some(ack) = self.disk.complete(at) else { return Ok(()) };
+        let Some(ack) = self.disk.complete(at)? else { return Ok(()) };
         self.acknowledged.push(ack);
         self.give(Input::Persisted(ack))
     }
@@ -277,12 +279,12 @@ impl Rig {
     fn disk_reports(&mut self, how: DiskMove) -> Result<(), String> {
         match how {
             DiskMove::Oldest => self.acknowledge(0),
-            DiskMove::Any(which) => match self.disk.open() {
+            DiskMove::Any(which) => match self.disk.in_flight().count() {
                 0 => Ok(()),
                 open => self.acknowledge(which.index(open)),
             },
             DiskMove::All => {
-                while self.disk.open() > 0 {
+                while self.disk.in_flight().count() > 0 {
                     self.acknowledge(0)?;
                 }
                 Ok(())
@@ -299,10 +301,10 @@ impl Rig {
                 Some(ack) => self.give(Input::Persisted(never_issued(*ack)?)),
                 None => Ok(()),
             },
-            DiskMove::Failed => match self.disk.oldest() {
-                Some(ack) => self.give(Input::PersistFailed(ack)),
-                None => Ok(()),
-            },
+            DiskMove::Failed => {
+                let oldest = self.disk.in_flight().next();
+                oldest.map_or(Ok(()), |ack| self.give(Input::PersistFailed(ack)))
+            }
         }
     }
 
@@ -325,12 +327,12 @@ impl Rig {
         if how != Fetched::UnknownId {
             self.fetches.swap_remove(at);
         }
-        let honest = self.disk.read(read.first, read.last);
+        let honest = self.disk.read(read.first, read.last, u64::MAX);
         let failed = |failure| Input::EntriesReadFailed { id: read.id, failure };
         let gives = |entries| Input::EntriesRead { id: read.id, entries };
         self.give(match how {
             Fetched::Right => gives(honest),
-            Fetched::First => gives(self.disk.read(read.first, read.first)),
+            Fetched::First => gives(self.disk.read(read.first, read.first, u64::MAX)),
             Fetched::Busy => failed(FetchFailure::Busy),
             Fetched::UnknownId => Input::EntriesRead { id: unknown(read.id)?, entries: honest },
             Fetched::Nothing => gives(Entries::EMPTY),
@@ -374,7 +376,11 @@ impl Rig {
         self.boots += 1;
         self.counts.restarts += 1;
         self.disk.crash(kept)?;
-        let boot = self.disk.boot(BootId(self.boots), &self.voters);
+        let mut boot = self.disk.boot(self.boots, &self.voters);
+        if self.boots.is_multiple_of(4) && !self.disk.log.is_empty() {
+            // The label of the last entry is optional, so some boots leave it out.
+            boot.last_label = None;
+        }
         self.node = Node::boot(self.options.clone(), boot.clone(), self.now)
             .map_err(|error| format!("a crash left what boot refuses: {error}"))?;
         self.tape = Tape::starting(self.options.clone(), boot, self.now);
@@ -386,6 +392,20 @@ impl Rig {
         self.round = 0;
         Ok(())
     }
+}
+
+/// What `boot` describes, with the entries that strategies put there.
+fn disk_of(boot: &Boot) -> Disk {
+    let mut disk = Disk::empty(boot.hard_state.clone());
+    for (at, run) in boot.terms.iter().enumerate() {
+        let end = boot.terms.get(at + 1).map_or(boot.last, |next| next.first.prev());
+        for index in run.first.0..=end.0 {
+            let position = LogPosition::new(run.term, LogIndex(index));
+            disk.log.push((position, entry_at(position)));
+        }
+    }
+    disk.snapshot = boot.snapshot.as_deref().cloned().map(Image::without_data);
+    disk
 }
 
 /// An acknowledgement of the same boot for a write far beyond any handed out.

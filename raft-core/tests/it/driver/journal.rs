@@ -125,7 +125,7 @@ fn sectors_that_were_never_written_are_the_end_of_the_log() {
             let new: Vec<u8> = batch.pieces().flatten().collect();
             let old = log_of(before);
             for _ in 0..8 {
-                let file = tear(&mut world.dice, before, &new);
+                let file = tear(&mut world.random, before, &new);
                 let found = log_of(&file);
                 assert!(found.hard_state().term >= old.hard_state().term);
                 times += 1;

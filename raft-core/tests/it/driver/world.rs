@@ -5,17 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use raft_cluster::{Disk, Image, Machine, Random};
 use raft_core::{
     Configuration, Envelope, Incarnation, Input, Instant, LogIndex, Node, NodeId, Options, Output,
     Role, SendSnapshot, SnapshotTaken,
     driver::{Batch, Callers, End, Journal, SnapshotFile, StoredSnapshot},
 };
 
-use crate::{
-    dice::Dice,
-    disk::{Disk, Image, Machine},
-    rig::{MS, hard_state, with},
-};
+use crate::rig::{MS, hard_state, with};
 
 /// What of one server outlives a power loss.
 #[derive(Clone, Default)]
@@ -93,7 +90,7 @@ pub(crate) struct Told {
 
 pub(crate) struct World {
     pub(crate) hosts: Vec<Host>,
-    pub(crate) dice: Dice,
+    pub(crate) random: Random,
     pub(crate) now: Instant,
     pub(crate) told: Told,
     pub(crate) voters: Configuration,
@@ -203,7 +200,7 @@ impl World {
         let host = |id| Host::open(id, files.clone(), &voters, &options, now);
         Self {
             hosts: (1..=3).map(host).collect(),
-            dice: Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1),
+            random: Random::new(seed),
             now,
             told: Told::default(),
             voters,
@@ -253,7 +250,7 @@ impl World {
         match output {
             Output::Persist(write) => {
                 host.journal.write(&write).unwrap();
-                host.twin.publish(&write);
+                host.twin.publish(&write).unwrap();
                 None
             }
             Output::Send(envelope) => {
@@ -285,7 +282,7 @@ impl World {
             }
             Output::CompactTo(index) => {
                 host.journal.compact_to(index).unwrap();
-                host.twin.compact_to(index);
+                host.twin.compact_to(index).unwrap();
                 None
             }
             Output::SendSnapshot(send) => {
@@ -373,7 +370,7 @@ impl World {
         let host = &mut self.hosts[at];
         host.up = false;
         let Some(batch) = host.batch.take().filter(|batch| !batch.is_new_file()) else { return };
-        host.files.journal = tear(&mut self.dice, &host.files.journal, &bytes_of(&batch));
+        host.files.journal = tear(&mut self.random, &host.files.journal, &bytes_of(&batch));
         self.torn += 1;
     }
 
@@ -385,7 +382,7 @@ impl World {
     fn ask(&mut self, at: usize) {
         let host = &mut self.hosts[at];
         let number = self.requests + 1;
-        let ticket = if self.dice.below(4) == 0 {
+        let ticket = if self.random.below(4) == 0 {
             self.reads.insert(number, self.told.written.len());
             host.node.read(self.now).map(Into::into).ok()
         } else {
@@ -399,18 +396,18 @@ impl World {
     }
 
     pub(crate) fn one_event(&mut self) {
-        let at = self.dice.below(3) as usize;
+        let at = self.random.below(3) as usize;
         let up = self.hosts[at].up;
-        match self.dice.below(32) {
+        match self.random.below(32) {
             0..10 if !self.net.is_empty() => {
-                let mail = self.dice.below(self.net.len() as u64) as usize;
+                let mail = self.random.below(self.net.len() as u64) as usize;
                 let mail = self.net.swap_remove(mail);
-                if self.dice.below(20) > 0 {
+                if self.random.below(20) > 0 {
                     self.receive(mail);
                 }
             }
             10..16 => {
-                self.now = self.now.plus(self.dice.below(20 * MS));
+                self.now = self.now.plus(self.random.below(20 * MS));
                 (0..3)
                     .filter(|at| self.hosts[*at].up)
                     .collect::<Vec<_>>()
@@ -420,9 +417,9 @@ impl World {
             16..21 if up && self.hosts[at].node.role() == Role::Leader => self.ask(at),
             21..25 if up => self.begin_batch(at),
             25..30 if up => self.finish_batch(at),
-            30 if up && self.dice.below(6) == 0 => self.crash(at),
+            30 if up && self.random.below(6) == 0 => self.crash(at),
             31 if !up => self.restart(at),
-            31 if self.hosts[at].node.role() == Role::Leader && self.dice.below(4) == 0 => {
+            31 if self.hosts[at].node.role() == Role::Leader && self.random.below(4) == 0 => {
                 self.step(at, Input::StepDown);
             }
             _ => {}
@@ -487,19 +484,19 @@ impl World {
 
 /// What power loss leaves of a file to which `new` was being appended: it may end early, and any of
 /// its new sectors may not be there.
-pub(crate) fn tear(dice: &mut Dice, old: &[u8], new: &[u8]) -> Vec<u8> {
+pub(crate) fn tear(random: &mut Random, old: &[u8], new: &[u8]) -> Vec<u8> {
     let mut file = [old, new].concat();
     let first = old.len() / 512;
     let last = file.len().div_ceil(512);
-    let spoilt = dice.below(2) == 0;
+    let spoilt = random.below(2) == 0;
     for sector in first..last {
         let (from, to) = ((sector * 512).max(old.len()), ((sector + 1) * 512).min(file.len()));
-        if spoilt && dice.flip() {
+        if spoilt && random.flip() {
             file[from..to].fill(0);
         }
     }
-    if dice.flip() {
-        file.truncate(old.len() + dice.below(new.len() as u64 + 1) as usize);
+    if random.flip() {
+        file.truncate(old.len() + random.below(new.len() as u64 + 1) as usize);
     }
     file
 }

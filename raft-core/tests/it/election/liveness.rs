@@ -8,7 +8,7 @@ use raft_core::{
     TransferRequest, UnknownReason,
 };
 
-use crate::{membership::changes::*, rig::*, server::Server};
+use crate::{membership::changes::*, rig::*};
 
 /// n1 leads three with default options, and everybody has answered.
 pub(crate) fn steady(options: Options) -> Rig {
@@ -262,7 +262,7 @@ fn a_slow_disk_delays_an_election_and_does_not_prevent_it() {
     for _ in 0..40 {
         rig.run(400 * MS);
         for id in 1..=3 {
-            while !rig.at(id).open.is_empty() {
+            while !rig.at(id).disk.pending.is_empty() {
                 rig.ack(id);
             }
         }
@@ -391,7 +391,7 @@ fn a_member_that_keeps_up_like_the_voters_is_ready() {
         for _ in 0..20 {
             rig.propose(1, "x");
         }
-        let under_way = std::mem::take(&mut rig.net);
+        let under_way = rig.take(|_| true);
         rig.pass(MS);
         for envelope in under_way {
             let _refused = rig.receive(envelope);

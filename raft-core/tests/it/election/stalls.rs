@@ -75,7 +75,7 @@ fn write_slowly(rig: &mut Rig, takes: impl Fn(u64) -> u64) {
     for _ in 0..takes(1) / 10 {
         work(rig, 1);
         for id in 1..=3 {
-            while let Some((write, _)) = rig.at(id).open.front() {
+            while let Some((write, _)) = rig.at(id).disk.pending.front() {
                 let write = (id, write.ack.sequence());
                 let now = rig.now;
                 if now.since(*began.entry(write).or_insert(now)) < takes(id) * MS {

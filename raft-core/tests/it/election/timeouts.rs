@@ -6,12 +6,10 @@
 //! from fixed seeds: the numbers are the same on every machine. Thesis §9.1 (figures 9.1 to 9.3),
 //! §3.4.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use raft_core::{
-    Boot, BootId, ClusterId, Configuration, GroupId, HardState, Incarnation, Input, Instant, Node,
-    NodeId, Options, Output, Role, Term,
-};
+use raft_cluster::{Checks, Cluster, Random};
+use raft_core::{Configuration, Input, Instant, Node, NodeId, Options, Term};
 
 use crate::rig::*;
 
@@ -20,113 +18,87 @@ const NODES: u64 = 5;
 const DELAY: u64 = 15 * MS;
 const WRITE: u64 = 2 * MS;
 
-/// A number below `range` that depends on `seed` and `n` alone.
-fn drawn(seed: u64, n: u64, range: u64) -> u64 {
-    let mut z = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(n) ^ (seed >> 7);
-    for _ in 0..3 {
-        z = (z ^ (z >> 31)).wrapping_mul(0xbf58_476d_1ce4_e5b9).rotate_left(17);
-    }
-    z % range
-}
-
-fn fresh(options: &Options, seed: u64, id: u64) -> Node {
-    let hard = HardState::new(ClusterId(1), GroupId(1), NodeId(id), Incarnation(1));
+/// Boots the first `up` of five voters at time 0, with timers that depend on `seed`.
+fn boot(options: &Options, seed: u64, up: u64) -> Cluster {
     let voters = Configuration::new((1..=NODES).map(NodeId)).unwrap();
-    let boot = Boot::new(BootId(1), seed * 8 + id, hard, voters);
-    Node::boot(options.clone(), boot, Instant(0)).unwrap()
+    let mut cluster = Cluster::new(Checks::Node);
+    cluster.now = Instant(0);
+    for id in 1..=up {
+        let disk = Disk::empty(hard_state(id));
+        let mut server = Server::new(disk, voters.clone(), options.clone()).unwrap();
+        server.boot(cluster.now, |boot| boot.seed = seed * 8 + id).unwrap();
+        cluster.add(server);
+    }
+    cluster
 }
 
 /// Five nodes, a network of constant delay, disks that take their time.
 struct Group {
-    nodes: Vec<Node>,
+    cluster: Cluster,
     /// How long a write takes.
     write: u64,
     /// Until then no write ends.
     outage: Instant,
-    down: Option<usize>,
-    now: Instant,
-    /// By time and order: for whom, what.
-    under_way: BTreeMap<(Instant, u64), (usize, Input)>,
-    sent: u64,
+    /// The completion time, sequence number and server of each write in flight.
+    writes: BTreeSet<(Instant, u64, u64)>,
+    started: u64,
 }
 
 impl Group {
-    fn new(options: &Options, seed: u64) -> Self {
-        let nodes = (1..=NODES).map(|id| fresh(options, seed, id)).collect();
-        let (now, under_way) = (Instant(0), BTreeMap::new());
-        Self { nodes, write: WRITE, outage: now, down: None, now, under_way, sent: 0 }
+    fn new(options: &Options, seed: u64, up: u64) -> Self {
+        let mut cluster = boot(options, seed, up);
+        cluster.servers.iter_mut().for_each(|server| server.slow_disk = true);
+        Self { cluster, write: WRITE, outage: Instant(0), writes: BTreeSet::new(), started: 0 }
     }
 
-    fn later(&mut self, after: u64, to: usize, input: Input) {
-        self.sent += 1;
-        self.under_way.insert((self.now.plus(after), self.sent), (to, input));
+    fn now(&self) -> Instant {
+        self.cluster.now
     }
 
-    fn step(&mut self, at: usize, input: Input) {
-        let _refused = self.nodes[at].step(self.now, input);
-        while let Some(output) = self.nodes[at].poll() {
-            match output {
-                Output::Persist(write) => {
-                    let wait = self.outage.since(self.now) + self.write;
-                    self.later(wait, at, Input::Persisted(write.ack));
-                }
-                Output::Send(message) => {
-                    let to = message.to.0 as usize - 1;
-                    if to < self.nodes.len() {
-                        self.later(DELAY, to, Input::Receive(message));
-                    }
-                }
-                Output::Apply(apply) => {
-                    let upto = apply.entries.last().unwrap().index;
-                    self.later(0, at, Input::Applied(upto));
-                }
-                _ => {}
-            }
+    /// Steps node `id` if it is running, and schedules the writes and messages that it starts.
+    fn step(&mut self, id: u64, input: Input) {
+        let Some(server) = self.cluster.server(id).ok().filter(|server| server.up) else { return };
+        let (now, before) = (self.now(), server.disk.pending.len());
+        let _rejected = self.cluster.step(id, input).unwrap();
+        for _ in before..self.cluster.server(id).unwrap().disk.pending.len() {
+            self.started += 1;
+            self.writes.insert((now.max(self.outage).plus(self.write), self.started, id));
         }
-    }
-
-    fn due(&self) -> (Instant, usize) {
-        let up = (0..self.nodes.len()).filter(|at| self.down != Some(*at));
-        up.map(|at| (self.nodes[at].deadline().unwrap(), at)).min().unwrap()
+        self.cluster.net.schedule(|| vec![now.plus(DELAY)]);
     }
 
     /// What happens next happens, unless it is after `end`.
     fn turn(&mut self, end: Instant) -> bool {
-        let (due, timer) = self.due();
-        let first = self.under_way.first_key_value().map(|(key, _)| key.0);
-        let at = first.map_or(due, |first| first.min(due));
-        if at > end {
-            self.now = end;
+        let timers = self.cluster.servers.iter().filter_map(|s| Some((s.due()?, s.id)));
+        let (due, timer) = timers.min().unwrap();
+        let (write, message) = (self.writes.first().copied(), self.cluster.net.next_arrival());
+        let events = write.map(|(at, ..)| at).into_iter().chain(message.map(|(at, _)| at));
+        let next = events.fold(due, Instant::min);
+        self.cluster.now = self.now().max(next.min(end));
+        if next > end {
             return false;
         }
-        self.now = self.now.max(at);
-        if first.is_none_or(|first| first > due) {
+        if let Some((_, nth)) = message.filter(|(at, _)| *at == next) {
+            let envelope = self.cluster.net.remove(nth);
+            self.step(envelope.to.0, Input::Receive(Box::new(envelope)));
+        } else if let Some((.., id)) = write.filter(|(at, ..)| *at == next) {
+            self.writes.pop_first();
+            let ack = self.cluster.server_mut(id).unwrap().disk.complete(0).unwrap();
+            self.step(id, Input::Persisted(ack.unwrap()));
+        } else {
             self.step(timer, Input::Tick);
-        } else if let Some((_, (to, input))) = self.under_way.pop_first()
-            && self.down != Some(to)
-        {
-            self.step(to, input);
         }
         true
     }
 
-    fn leader(&self) -> Option<usize> {
-        let up = (0..self.nodes.len()).filter(|at| self.down != Some(*at));
-        up.into_iter().find(|at| self.nodes[*at].role() == Role::Leader)
-    }
-
     fn term(&self) -> u64 {
-        self.nodes.iter().map(|node| node.term().0).max().unwrap()
+        self.cluster.servers.iter().map(|server| server.node.term().0).max().unwrap()
     }
 
-    fn run_until_led(&mut self, patience: u64) -> Option<usize> {
-        let end = self.now.plus(patience);
-        while self.leader().is_none() {
-            if !self.turn(end) {
-                return None;
-            }
-        }
-        self.leader()
+    fn run_until_led(&mut self, timeout: u64) -> Option<u64> {
+        let end = self.now().plus(timeout);
+        while self.cluster.leader().is_none() && self.turn(end) {}
+        self.cluster.leader()
     }
 }
 
@@ -151,18 +123,22 @@ impl Tally {
 fn crash_leaders(options: &Options, groups: u64) -> Tally {
     let mut tally = Tally::default();
     for seed in 1..=groups {
-        let mut group = Group::new(options, seed);
+        let mut group = Group::new(options, seed, NODES);
         // The first leader is chosen, so that only what follows is left to chance.
-        group.step(0, Input::Campaign { min_term: Term::ZERO });
+        group.step(1, Input::Campaign { min_term: Term::ZERO });
         let first = group.run_until_led(options.election_min_ns).expect("nobody is against it");
-        let until = group.now.plus(400 * MS + drawn(seed, 0, options.heartbeat_ns));
+        let until = group.now().plus(400 * MS + Random::new(seed).below(options.heartbeat_ns));
         while group.turn(until) {}
-        assert_eq!((group.leader(), group.term()), (Some(first), 1), "who leads goes on leading");
-        group.down = Some(first);
-        let (crash, term) = (group.now, group.term());
+        assert_eq!(
+            (group.cluster.leader(), group.term()),
+            (Some(first), 1),
+            "who leads goes on leading"
+        );
+        group.cluster.server_mut(first).unwrap().up = false;
+        let (crash, term) = (group.now(), group.term());
         match group.run_until_led(10 * options.election_max_ns) {
             Some(_) => {
-                tally.down.push(group.now.since(crash));
+                tally.down.push(group.now().since(crash));
                 tally.splits += group.term() - term - 1;
             }
             None => tally.never += 1,
@@ -235,10 +211,7 @@ fn timeouts_are_spread_evenly_over_their_range_and_over_nodes() {
         assert!(above <= width, "never above the longest");
         ((above * PARTS as u64 / (width + 1)) as usize, above)
     };
-    let first_wait = |seed, id| {
-        let node = fresh(&options, seed, id);
-        part(node.deadline().unwrap().since(Instant(0)))
-    };
+    let first_wait = |node: &Node| part(node.deadline().unwrap().since(Instant(0)));
     let even = |counts: &[u64], draws: u64, what: &str| {
         let each = draws / counts.len() as u64;
         // Five standard deviations of a count of `each`; its root, rounded up.
@@ -249,7 +222,8 @@ fn timeouts_are_spread_evenly_over_their_range_and_over_nodes() {
     // Over boots, and jointly over two nodes whose seeds are neighbours.
     let (mut alone, mut pairs, mut close) = ([0; PARTS], [0; 16], 0);
     for seed in 1..=DRAWS {
-        let ((one, near_one), (two, near_two)) = (first_wait(seed, 1), first_wait(seed, 2));
+        let servers = boot(&options, seed, 2).servers;
+        let [(one, near_one), (two, near_two)] = [0, 1].map(|at| first_wait(&servers[at].node));
         alone[one] += 1;
         pairs[one * 4 / PARTS * 4 + two * 4 / PARTS] += 1;
         close += u64::from(near_one.abs_diff(near_two) < DELAY);
@@ -261,19 +235,12 @@ fn timeouts_are_spread_evenly_over_their_range_and_over_nodes() {
     assert!(close.abs_diff(wanted) <= DRAWS / 50, "{close} of {DRAWS}, {wanted} expected");
     // Over the life of one node, which draws anew with each heartbeat, and from each wait to the
     // next (hashicorp/raft #50).
-    let mut node = fresh(&options, 7, 1);
+    let mut cluster = boot(&options, 7, 1);
     let (mut alone, mut pairs, mut before) = ([0; PARTS], [0; 16], None);
     for round in 1..=DRAWS {
-        let mut heartbeat = envelope(2, 1, 1, append((0, 0), &[], 0, round));
-        (heartbeat.cluster, heartbeat.from_incarnation) = (ClusterId(1), Incarnation(1));
-        let now = Instant(round * MS);
-        node.step(now, Input::Receive(Box::new(heartbeat))).unwrap();
-        while let Some(output) = node.poll() {
-            if let Output::Persist(write) = output {
-                node.step(now, Input::Persisted(write.ack)).unwrap();
-            }
-        }
-        let (wait, _) = part(node.deadline().unwrap().since(now));
+        cluster.now = Instant(round * MS);
+        cluster.receive(envelope(2, 1, 1, append((0, 0), &[], 0, round))).unwrap().unwrap();
+        let (wait, _) = part(cluster.servers[0].node.deadline().unwrap().since(cluster.now));
         alone[wait] += 1;
         if let Some(before) = before.replace(wait) {
             pairs[before * 4 / PARTS * 4 + wait * 4 / PARTS] += 1;
@@ -285,13 +252,12 @@ fn timeouts_are_spread_evenly_over_their_range_and_over_nodes() {
 
 /// How long a majority of `up` nodes looks for a leader at most, in a hundred groups whose writes take
 /// `write`, and whose disks did nothing for `outage` before.
-fn longest_search(up: usize, write: u64, outage: u64) -> u64 {
+fn longest_search(up: u64, write: u64, outage: u64) -> u64 {
     let search = |seed| {
-        let mut group = Group::new(&between(150, 300), seed);
-        group.nodes.truncate(up);
+        let mut group = Group::new(&between(150, 300), seed, up);
         (group.write, group.outage) = (write, Instant(outage));
         group.run_until_led(3_600_000 * MS).expect("within an hour");
-        group.now.since(group.outage)
+        group.now().since(group.outage)
     };
     (1..=100).map(search).max().unwrap()
 }

@@ -3,6 +3,7 @@
 //! Set up, act, check. The defaults are on: Pre-Vote and check-quorum, so that a transfer has to
 //! get past both. Thesis §3.10.
 
+use raft_cluster::Random;
 use raft_core::{
     Configuration, ConfigurationParts, Input, LogIndex, Message, NodeId, OperationFailure,
     OperationTicket, Options, ProposeError, ReadError, ReadFailure, Rejected, RequestVote, Role,
@@ -539,29 +540,24 @@ fn transfers_in_every_order_of_loss_and_delay_leave_one_leader() {
     // exactly once and the group goes on.
     for seed in 1..=60_u64 {
         let mut rig = led();
-        let mut state = seed;
-        let mut draw = |below: u64| {
-            state =
-                state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963);
-            (state >> 33) % below
-        };
+        let mut random = Random::new(seed);
         let mut minted = [0_u64; 4];
         let mut held = Vec::new();
         for _ in 0..120 {
-            rig.pass(draw(12) * MS);
+            rig.pass(random.below(12) * MS);
             for id in rig.ids() {
                 rig.step(id, Input::Tick).unwrap();
             }
-            if draw(6) == 0 {
-                let target = to(1 + draw(3));
+            if random.below(6) == 0 {
+                let target = to(1 + random.below(3));
                 for id in rig.ids() {
-                    let replace = draw(2) == 0;
+                    let replace = random.below(2) == 0;
                     let request = TransferRequest { replace, ..target };
                     minted[id as usize] += u64::from(hand_over(&mut rig, id, request).is_ok());
                 }
             }
             for envelope in rig.take(|_| true) {
-                match draw(8) {
+                match random.below(8) {
                     0 => {}
                     1 => held.push(envelope),
                     2 => {
@@ -573,8 +569,8 @@ fn transfers_in_every_order_of_loss_and_delay_leave_one_leader() {
                     }
                 }
             }
-            if draw(3) == 0 && !held.is_empty() {
-                let envelope = held.remove(draw(held.len() as u64) as usize);
+            if random.below(3) == 0 && !held.is_empty() {
+                let envelope = held.remove(random.below(held.len() as u64) as usize);
                 let _refused = rig.receive(envelope);
             }
         }

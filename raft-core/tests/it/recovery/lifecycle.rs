@@ -436,7 +436,7 @@ fn a_node_enabled_before_it_was_durably_disabled_waits_for_both_writes() {
     rig.at(3).slow_disk = true;
     disable(&mut rig, 3, 7).unwrap();
     enable(&mut rig, 3).unwrap();
-    assert_eq!(rig.at(3).open.len(), 2);
+    assert_eq!(rig.at(3).disk.pending.len(), 2);
     for _ in 0..2 {
         assert_eq!(rig.node(3).lifecycle(), Lifecycle::Disabled);
         assert_eq!(rig.tell(2, 3, 2, request_vote(1, 9)), Err(Rejected::Disabled));

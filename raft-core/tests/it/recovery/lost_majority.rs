@@ -312,7 +312,7 @@ fn a_crash_in_the_middle_of_a_recovery_leaves_all_of_it_or_nothing() {
             rig.tick(3);
         }
         assert!(rig.net.is_empty());
-        let after = if rig.at(3).open.is_empty() { 0 } else { written };
+        let after = if rig.at(3).disk.pending.is_empty() { 0 } else { written };
         rig.crash(3, after);
         rig.at(3).slow_disk = false;
         rig.restart(3);

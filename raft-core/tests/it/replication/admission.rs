@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use raft_cluster::Random;
 use raft_core::{
     Capacity, DeferredRefusal, DisableReason, HaltReason, Input, Issued, LogIndex, NodeId, Options,
     Outcome, Priority, Proposal, ProposeError, ReadError, Rejected, Role, Ticket, UnknownReason,
@@ -247,11 +248,7 @@ fn counters_are_what_is_pending_after_every_step() {
         o.batch_delay_ns = 3 * MS;
         o.buffer_while_candidate = true;
     });
-    let mut seed = 7_u64;
-    let mut draw = |n: u64| {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (seed >> 33) % n
-    };
+    let mut random = Random::new(7);
     let (mut waiting, mut open, mut reigns) = (BTreeSet::new(), BTreeSet::new(), 0);
     for _ in 0..2_000 {
         let mut taken = |ticket: Result<Ticket, ProposeError>| match ticket {
@@ -259,13 +256,13 @@ fn counters_are_what_is_pending_after_every_step() {
             Ok(ticket) => assert!(open.insert(ticket.0)),
             Err(_) => {}
         };
-        let deadline = (draw(3) == 0).then(|| rig.now.plus(draw(5) * MS));
-        match draw(9) {
+        let deadline = (random.below(3) == 0).then(|| rig.now.plus(random.below(5) * MS));
+        match random.below(9) {
             0..=2 => taken(offer(&mut rig, 1, Proposal { deadline, ..low("l") })),
             3..=4 => taken(offer(&mut rig, 1, Proposal { deadline, ..high("h") })),
-            5 => rig.pass(draw(4) * MS),
+            5 => rig.pass(random.below(4) * MS),
             6 => rig.drain(1),
-            7 if draw(9) == 0 => {
+            7 if random.below(9) == 0 => {
                 let _not_leading = rig.step(1, Input::StepDown);
                 rig.lose_all();
             }
@@ -274,7 +271,7 @@ fn counters_are_what_is_pending_after_every_step() {
             }
             _ if rig.node(1).role() != Role::Leader => {
                 rig.expire(1);
-                if draw(2) == 0 {
+                if random.below(2) == 0 {
                     rig.deliver_all();
                     reigns += u64::from(rig.node(1).role() == Role::Leader);
                 }
@@ -439,8 +436,8 @@ fn a_full_store_never_halves_what_a_leader_sends() {
         assert_eq!(rig.log(1), [1, 1, 3, 3]);
         rig.tell(2, 1, 3, append((3, 4), &[3], 5, 2)).unwrap();
         let mut disk = rig.at(1).disk.clone();
-        for (write, _) in rig.at(1).open.clone() {
-            disk.publish(&write);
+        for (write, _) in rig.at(1).disk.pending.clone() {
+            disk.publish(&write).unwrap();
         }
         let terms: Vec<u64> = disk.log.iter().map(|(p, _)| p.term.0).collect();
         // A full store is given room: what a snapshot covers is gone, but for the last position.

@@ -213,7 +213,7 @@ fn a_full_write_window_gathers_and_a_full_tail_refuses() {
         }
         rig.drain(1);
     }
-    assert_eq!((tickets, rig.at(1).open.len()), (6, 2));
+    assert_eq!((tickets, rig.at(1).disk.pending.len()), (6, 2));
     rig.ack(1);
     assert_eq!(rig.node(1).durable().0, 7);
     let refused = rig.at(1).node.propose(now, "x".into());
@@ -471,7 +471,7 @@ fn equal_steps_give_equal_outputs() {
         let leader = rig.ids().into_iter().find(|id| rig.office(*id).0 == Role::Leader).unwrap();
         rig.propose(leader, "x");
         rig.run(100 * MS);
-        rig.servers.into_iter().map(|s| (s.node, s.writes, s.applies)).collect::<Vec<_>>()
+        rig.servers.drain(..).map(|s| (s.node, s.history.writes, s.history.applies)).collect::<Vec<_>>()
     };
     assert!(run(Options::default()) == run(Options::default()));
 }

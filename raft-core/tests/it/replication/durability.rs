@@ -132,7 +132,7 @@ fn a_request_waits_for_the_position_it_states() {
     rig.at(1).slow_disk = true;
     rig.tell(2, 1, 1, append((0, 0), &[1, 1], 0, 1)).unwrap();
     rig.expire(1);
-    assert_eq!(rig.at(1).open.len(), 2);
+    assert_eq!(rig.at(1).disk.pending.len(), 2);
     rig.ack_nth(1, 1).unwrap();
     assert_eq!(rig.take(is_request).len(), 0, "the vote is acknowledged above a hole");
     rig.ack_nth(1, 0).unwrap();

@@ -107,7 +107,7 @@ where
             let host = &mut self.world.hosts[at];
             if !host.up {
                 self.clients[client].unreachable(self.world.now, tag);
-            } else if self.world.dice.below(100) >= self.loss {
+            } else if self.world.random.below(100) >= self.loss {
                 host.desk.ask(now, &mut host.replica, (client, tag), request);
                 self.world.drain(at);
             }
@@ -115,7 +115,7 @@ where
         for at in 0..self.world.hosts.len() {
             while let Some(((client, tag), answer)) = self.world.hosts[at].desk.poll() {
                 let hears = !self.asleep.contains(&client) && !self.cut_off.contains(&client);
-                if self.world.dice.below(100) >= self.loss && hears {
+                if self.world.random.below(100) >= self.loss && hears {
                     self.clients[client].answer(self.world.now, tag, answer);
                 } else {
                     self.lost += 1;
@@ -225,7 +225,7 @@ fn many_callers_of_many_clients_each_write_once_through_loss_and_restarts() {
             town.turn();
         }
         if round % 7 == 3 {
-            let at = town.world.dice.below(3) as usize;
+            let at = town.world.random.below(3) as usize;
             town.world.restart(at).unwrap();
         }
     }

@@ -1,6 +1,7 @@
 //! One log is one state, in whatever batches it is applied and from whatever snapshot.
 
 use bytes::Bytes;
+use raft_cluster::Random;
 use raft_core::{
     BootId, Input, Instant, Options, Output, SnapshotMeta,
     driver::MemoryLog,
@@ -41,26 +42,26 @@ impl Machine for Diary {
 /// A log with sessions that come, repeat themselves and expire.
 fn lively(seed: u64) -> MemoryLog {
     let mut world = World::new(1, Options::default(), || Serde(Diary::default()));
-    world.dice.0 += seed;
+    world.random = Random::new(seed);
     let mut sessions = Vec::new();
     for step in 0..300_u64 {
-        let roll = world.dice.below(100);
+        let roll = world.random.below(100);
         let write = match (roll, sessions.len() as u64) {
             (0..15, _) | (_, 0) => Write::Open { nonce: u128::from(step / 3), ttl_ns: 0 },
             (15..30, _) => Write::Run(step),
-            (30..35, open) => Write::Close { session: sessions[world.dice.below(open) as usize] },
+            (30..35, open) => Write::Close { session: sessions[world.random.below(open) as usize] },
             (_, open) => Write::InSession {
-                session: sessions[world.dice.below(open) as usize],
-                serial: 1 + world.dice.below(9),
-                acknowledged: world.dice.below(3),
+                session: sessions[world.random.below(open) as usize],
+                serial: 1 + world.random.below(9),
+                acknowledged: world.random.below(3),
                 command: step,
             },
         };
         if let Response::Opened { session, .. } = world.write(&write) {
             sessions.push(session);
         }
-        if world.dice.below(4) == 0 {
-            let pause = world.dice.below(500) * MS;
+        if world.random.below(4) == 0 {
+            let pause = world.random.below(500) * MS;
             world.wait(pause);
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use raft_cluster::Random;
 use raft_core::{
     LogIndex, Options,
     rsm::{
@@ -16,7 +17,6 @@ use raft_core::{
 };
 
 use crate::{
-    dice::Dice,
     rig::{MS, with},
     rsm::world::World,
 };
@@ -116,15 +116,15 @@ fn a_transaction_is_one_change_or_none() {
 #[test]
 fn it_is_a_map_whose_ephemeral_keys_go_with_their_owners() {
     let (mut kv, mut model) = (Kv::default(), BTreeMap::<Bytes, (Bytes, Option<SessionId>)>::new());
-    let mut dice = Dice(0x51ed);
+    let mut random = Random::new(0x51ed);
     let (mut ended, mut restored) = (0, 0);
     for step in 1..=20_000 {
-        let session = SessionId(1 + dice.below(5));
+        let session = SessionId(1 + random.below(5));
         let at = Applying::at(LogIndex(step), step).by(session);
-        let (name, value) = (key(dice.below(300)), Bytes::from(step.to_string()));
-        match dice.below(100) {
+        let (name, value) = (key(random.below(300)), Bytes::from(step.to_string()));
+        match random.below(100) {
             0..70 => {
-                let ephemeral = dice.flip();
+                let ephemeral = random.flip();
                 let (put, owner) = if ephemeral {
                     (Change::put_ephemeral(name.clone(), value.clone()), Some(session))
                 } else {
@@ -152,7 +152,7 @@ fn it_is_a_map_whose_ephemeral_keys_go_with_their_owners() {
                 restored += 1;
             }
         }
-        let (from, to) = (key(dice.below(300)), key(dice.below(300)));
+        let (from, to) = (key(random.below(300)), key(random.below(300)));
         let expected: Vec<_> = if from < to {
             model
                 .range(from.clone()..to.clone())
@@ -286,13 +286,13 @@ fn a_lock_that_was_handed_over_is_claimed_once_even_across_a_snapshot() {
 #[test]
 fn whoever_leaves_a_queue_for_a_lock_changes_no_place_but_those_behind() {
     let (mut sut, mut model) = (Locks::default(), BTreeMap::<Bytes, Vec<SessionId>>::new());
-    let mut dice = Dice(0x10c5);
+    let mut random = Random::new(0x10c5);
     for step in 1..=20_000 {
-        let (session, name) = (SessionId(1 + dice.below(400)), key(dice.below(2)));
+        let (session, name) = (SessionId(1 + random.below(400)), key(random.below(2)));
         let at = Applying::at(LogIndex(step), 0).by(session);
         let queue = model.entry(name.clone()).or_default();
         let place = queue.iter().position(|other| *other == session);
-        match dice.below(20) {
+        match random.below(20) {
             0..12 => {
                 let reply = sut.apply(&at, LockCommand::Acquire(name.clone()));
                 let place = place.unwrap_or(queue.len());

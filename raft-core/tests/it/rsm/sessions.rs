@@ -132,7 +132,7 @@ fn a_storm_of_retries_over_a_bad_network_adds_each_number_once() {
         for _ in 0..3 {
             let at = world.leader();
             let _refused = world.propose(at, &add(session, serial, serial - 1));
-            if world.dice.below(10) == 0 {
+            if world.random.below(10) == 0 {
                 world.restart(at).unwrap();
             }
         }

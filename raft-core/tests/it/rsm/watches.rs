@@ -206,7 +206,7 @@ fn every_watch_fires_exactly_once_by_the_end_of_its_session() {
             town.call((client + 1) % 3, put(["a", "b", "c"][round as usize % 3]));
         }
         if round % 11 == 5 {
-            let at = town.world.dice.below(3) as usize;
+            let at = town.world.random.below(3) as usize;
             town.restart(at);
         }
     }

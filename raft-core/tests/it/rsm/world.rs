@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use raft_cluster::Random;
 use raft_core::{
     Boot, BootId, Configuration, Envelope, Input, Instant, NodeId, Options, Output, ReadTicket,
     Role, SendSnapshot, SnapshotMeta, StageId, Ticket,
@@ -14,10 +15,7 @@ use raft_core::{
     rsm::{Event, Format, NotArmed, Ran, Replica, Response, StartError, Stop, Write, WriteError},
 };
 
-use crate::{
-    dice::Dice,
-    rig::{MS, hard_state},
-};
+use crate::rig::{MS, hard_state};
 
 /// What of one server outlives a crash.
 pub(crate) struct Disk {
@@ -95,7 +93,7 @@ pub(crate) enum Ended<M: Format> {
 pub(crate) struct World<M: Format> {
     pub(crate) hosts: Vec<Host<M>>,
     pub(crate) now: Instant,
-    pub(crate) dice: Dice,
+    pub(crate) random: Random,
     /// Messages lost, of a hundred.
     pub(crate) loss: u64,
     pub(crate) written: BTreeMap<(usize, Ticket), Ended<M>>,
@@ -122,7 +120,7 @@ impl<M: Format> World<M> {
         Self {
             hosts: (1..=nodes).map(host).collect(),
             now,
-            dice: Dice(0x5eed),
+            random: Random::new(0x5eed),
             loss: 0,
             written: BTreeMap::new(),
             answered: BTreeMap::new(),
@@ -282,7 +280,7 @@ impl<M: Format> World<M> {
         for mail in core::mem::take(&mut self.net) {
             let at = mail.to().0 as usize - 1;
             let up = self.hosts.get(at).is_some_and(|host| host.up);
-            if !up || self.dice.below(100) < self.loss {
+            if !up || self.random.below(100) < self.loss {
                 continue;
             }
             let fact = match mail {

@@ -5,6 +5,7 @@
 //! D7.
 
 use bytes::Bytes;
+use raft_cluster::Random;
 use raft_core::{
     BootId, Instant, LogIndex, LogPosition, NodeId, ReceivedSnapshot, SendFailure, SendSnapshot,
     StageId, Term,
@@ -244,28 +245,22 @@ fn what_the_node_did_not_take_is_taken_again() {
 fn a_hostile_network_delays_a_transfer_and_never_spoils_it() {
     let (mut whole, mut damaged, mut crashed, mut resumed) = (0, 0, 0, 0);
     for seed in 1..=300_u64 {
-        let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-        let mut dice = |bound: u64| {
-            state ^= state << 13;
-            state ^= state >> 7;
-            state ^= state << 17;
-            state % bound
-        };
+        let mut random = Random::new(seed);
         let mut pair = Pair::new();
         pair.drain();
         for _ in 0..1_500 {
-            match dice(12) {
+            match random.below(12) {
                 0..4 if !pair.to_receiver.is_empty() => {
-                    let at = dice(pair.to_receiver.len() as u64) as usize;
+                    let at = random.below(pair.to_receiver.len() as u64) as usize;
                     let mut message = pair.to_receiver.swap_remove(at);
-                    match dice(8) {
+                    match random.below(8) {
                         0 => continue,
                         1 => pair.to_receiver.push(message.clone()),
                         2 => {
                             if let ChunkMessage::Data { bytes, .. } = &mut message {
                                 let mut bad = bytes.to_vec();
-                                let at = dice(bad.len() as u64) as usize;
-                                bad[at] ^= 1 << dice(8);
+                                let at = random.below(bad.len() as u64) as usize;
+                                bad[at] ^= 1 << random.below(8);
                                 *bytes = bad.into();
                                 damaged += 1;
                             }
@@ -275,21 +270,21 @@ fn a_hostile_network_delays_a_transfer_and_never_spoils_it() {
                     pair.hear(message);
                 }
                 4..6 if !pair.to_sender.is_empty() => {
-                    let at = dice(pair.to_sender.len() as u64) as usize;
+                    let at = random.below(pair.to_sender.len() as u64) as usize;
                     let message = pair.to_sender.swap_remove(at);
-                    if dice(4) > 0 {
+                    if random.below(4) > 0 {
                         pair.tell_sender(SenderInput::Message(message));
                     }
                 }
                 6..8 if !pair.reads.is_empty() => pair.read_one(),
                 8..10 if !pair.writes.is_empty() => pair.write_one(),
                 10 => {
-                    pair.now = pair.now.plus(dice(6 * MS));
+                    pair.now = pair.now.plus(random.below(6 * MS));
                     pair.tell_sender(SenderInput::Tick);
                 }
-                11 if dice(40) == 0 && pair.received.is_empty() => {
+                11 if random.below(40) == 0 && pair.received.is_empty() => {
                     let held = pair.stage.as_ref().map_or(0, |(_, file)| file.len());
-                    pair.restart_receiver(dice(100) as usize);
+                    pair.restart_receiver(random.below(100) as usize);
                     crashed += 1;
                     resumed += usize::from(held > 100);
                 }

@@ -270,7 +270,7 @@ fn three_writes() -> Rig {
     rig.tell(1, 3, 5, append((2, 3), &[5, 5, 5], 3, 2)).unwrap();
     rig.stage(3, image(4, 8), 2, 6).unwrap();
     rig.tell(2, 3, 6, append((4, 8), &[6, 6], 8, 1)).unwrap();
-    assert_eq!(rig.at(3).open.len(), 3);
+    assert_eq!(rig.at(3).disk.pending.len(), 3);
     rig
 }
 
@@ -283,9 +283,10 @@ fn every_order_of_acknowledgements_and_every_crash_keeps_what_was_told() {
         for done in 0..=3 {
             for more in 0..=3 {
                 let mut rig = three_writes();
-                let acks: Vec<_> = rig.at(3).open.iter().map(|(write, _)| write.ack).collect();
+                let acks: Vec<_> =
+                    rig.at(3).disk.pending.iter().map(|(write, _)| write.ack).collect();
                 for which in &order[..done] {
-                    let open = &rig.at(3).open;
+                    let open = &rig.at(3).disk.pending;
                     let nth = open.iter().position(|(write, _)| write.ack == acks[*which]).unwrap();
                     rig.ack_nth(3, nth).unwrap();
                 }
@@ -295,8 +296,8 @@ fn every_order_of_acknowledgements_and_every_crash_keeps_what_was_told() {
                 rig.crash(3, more);
                 rig.restart(3);
                 let disk = &rig.at(3).disk;
-                assert!(disk.last() >= told, "{order:?} {done} {more}: told {told}");
-                assert!(disk.last() >= durable, "{order:?} {done} {more}: durable {durable}");
+                assert!(disk.last().index.0 >= told, "{order:?} {done} {more}: told {told}");
+                assert!(disk.last().index.0 >= durable, "{order:?} {done} {more}: durable {durable}");
                 assert!(rig.node(3).commit().0 >= if told >= 8 { 8 } else { 0 });
                 let hard = rig.node(3).term().0;
                 ends.insert((rig.log(3), rig.commit(3), hard));
@@ -333,7 +334,7 @@ fn a_store_may_publish_in_steps_if_the_hard_state_comes_first() {
         rig.at(3).slow_disk = true;
         let image = image(3, 6);
         rig.stage(3, image.clone(), 2, 6).unwrap();
-        let (write, _) = rig.at(3).open[0].clone();
+        let (write, _) = rig.at(3).disk.pending[0].clone();
         assert!(!write.snapshot().unwrap().keep_log);
         rig.crash(3, 0);
         let disk = &mut rig.at(3).disk;
@@ -363,7 +364,7 @@ fn a_cut_after_a_publication_lowers_its_mark_and_never_below_it() {
     rig.ack_nth(3, 0).unwrap();
     assert_eq!(rig.node(3).durable().0, 9, "the old entry 10 counts for nothing");
     rig.ack(3);
-    assert_eq!((rig.node(3).durable().0, rig.at(3).disk.last()), (10, 10));
+    assert_eq!((rig.node(3).durable().0, rig.at(3).disk.last().index.0), (10, 10));
 }
 
 #[test]
@@ -546,7 +547,9 @@ fn a_group_without_snapshot_takes_a_blank_learner_in() {
     rig.crash(four, 0);
     rig.restart(four);
     rig.run(60 * MS);
-    assert!(rig.node(four).status().configuration.is_blank() || !rig.at(four).open.is_empty());
+    assert!(
+        rig.node(four).status().configuration.is_blank() || !rig.at(four).disk.pending.is_empty()
+    );
     rig.ack(four);
     rig.at(four).slow_disk = false;
     rig.run(200 * MS);

@@ -11,7 +11,6 @@ use raft_core::{
 };
 
 use super::{
-    disk::fresh_hard_state,
     parse::{Args, duration, node, number, option, position},
     words::{entries_after, read_configuration},
 };
@@ -191,7 +190,7 @@ pub(super) fn envelope(from: u64, to: u64, args: &mut Args<'_>) -> Result<Envelo
     })?;
     let term = Term(args.get("term", 1, number)?);
     let message = (kind.read)(term, args).map_err(|e| format!("{name} {}: {e}", kind.usage))?;
-    let hard = fresh_hard_state(from);
+    let hard = crate::hard_state(from);
     let mut epoch = hard.epoch;
     epoch.number = args.get("epoch", epoch.number, number)?;
     Ok(Envelope {

@@ -20,11 +20,11 @@
 //! - `parse.rs` cuts a file into blocks and a command line into words;
 //! - `verb/` holds the commands, each one row of a table with its usage and its function;
 //! - `forge.rs` is the table of messages a script can make up;
-//! - `world.rs` holds the servers, `disk.rs` what survives power loss, `net.rs` what is under way;
-//! - `turn.rs` gives a node one input, takes its outputs and holds them to the contract;
+//! - `world.rs` holds the [`Cluster`](crate::Cluster), which checks the invariants;
+//! - `pattern.rs` selects messages in flight;
+//! - `turn.rs` gives a node one input, then prints and executes its outputs;
 //! - `print.rs` says every output, message, note and reason in words: an output without words fails
 //!   the script; `words.rs` writes and reads values;
-//! - `watch.rs` checks the cluster's invariants after every command;
 //! - `expect.rs` compares, rewrites, and says what to do.
 //!
 //! [`run`] is all that a test binary needs.
@@ -33,16 +33,14 @@
 //! cluster now does differently. So the expected text is the whole visible behaviour, one line per
 //! fact, and nothing happens that no command asked for.
 
-mod disk;
 mod expect;
 mod forge;
-mod net;
 mod parse;
+mod pattern;
 mod print;
 mod run;
 mod turn;
 mod verb;
-mod watch;
 mod words;
 mod world;
 

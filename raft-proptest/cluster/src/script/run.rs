@@ -1,7 +1,7 @@
 //! Running a script: each command in turn, invariants after each, then the verdict.
 //!
-//! The loop knows nothing of Raft: commands are rows of a table, what must hold is
-//! the watch's.
+//! The loop contains no Raft logic: commands are rows of a table, and the cluster checks the
+//! invariants.
 
 use super::{
     expect::{Told, Verdict, judge, rules},
@@ -33,7 +33,7 @@ fn play(script: &Script) -> Told {
     for block in &script.blocks {
         let mut said = Vec::new();
         for (line, command) in &block.commands {
-            let done = verb::run(&mut world, command).and_then(|()| world.check_cluster());
+            let done = verb::run(&mut world, command).and_then(|()| world.cluster.check_logs());
             said.append(&mut world.take_lines());
             if let Err(why) = done {
                 told.outputs.push(said);

@@ -9,10 +9,14 @@ use raft_core::{
     LogIndex, LogPosition, NodeId, Settings, SnapshotMeta, Status, Term, Ticket,
 };
 
-use super::{
-    disk::entry_at,
-    parse::{list, node_id, number},
-};
+use super::parse::{list, node_id, number};
+
+/// The entry that a script means by a term alone: its content says where it stands, so that two
+/// logs that agree in positions agree in content.
+fn entry_at(position: LogPosition) -> Entry {
+    let payload = Bytes::from(position.to_string());
+    Entry { kind: EntryKind::COMMAND, payload, ..Entry::default() }
+}
 
 /// `t1` or `t1..t3`.
 pub(super) fn span(prefix: &str, first: u64, last: u64) -> String {

@@ -1,64 +1,35 @@
-//! The cluster of a script: servers with disks and drivers, a network, a clock, and what was said.
+//! The state of a running script: a [`Cluster`], and the lines printed so far.
 //!
-//! Plain state that commands change. What a driver would do by itself is done by
-//! itself only where the script said so: disks wait for `sync`, machines apply at once.
+//! By default disks wait for the `sync` command, and state machines apply entries immediately.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{
-    BootId, Configuration, Input, Instant, LogIndex, Node, OperationTicket, Options, ReadEntries,
-    ReadTicket, Rejected, Role, SendSnapshot, SnapshotId, SnapshotMeta, StageId, Ticket,
+    Boot, ClusterId, Configuration, Input, LogIndex, Node, Options, PersistAck, ReadEntries, Role,
+    SnapshotId,
 };
 
-use super::{disk::Disk, net::Net, watch::Watch};
+use crate::{Checks, Cluster, Contents, Disk, Server, hard_state};
 
-/// What a driver does by itself, or only when told.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Drive {
-    /// Every write is acknowledged at once.
-    pub(super) disk: bool,
-    /// Entries are applied at once.
-    pub(super) apply: bool,
-    /// Entries asked for are read back at once.
-    pub(super) fetch: bool,
-    /// Snapshots asked for are taken at once.
-    pub(super) snapshot: bool,
-}
-
-/// One server.
-#[derive(Clone, Debug)]
-pub(super) struct Server {
-    /// `None` while it is down.
-    pub(super) node: Option<Node>,
-    pub(super) disk: Disk,
-    pub(super) drive: Drive,
-    pub(super) options: Options,
-    /// How far this server's clock is ahead of the script's, in nanoseconds.
-    pub(super) clock_ahead_ns: i64,
-    /// Requests for entries of this boot, the newest last.
-    pub(super) fetches: Vec<ReadEntries>,
-    /// Snapshots to be taken, the newest last.
-    pub(super) takes: Vec<(SnapshotId, SnapshotMeta)>,
-    /// Snapshots to be shipped to peers, the newest last.
-    pub(super) ships: Vec<SendSnapshot>,
+/// What a script remembers about one server, in order to print changes and to repeat old reports.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Memo {
+    /// The newest write that was acknowledged.
+    pub(super) last_ack: Option<PersistAck>,
+    /// The newest snapshot that the node asked to take, in any boot.
+    pub(super) last_take: Option<SnapshotId>,
+    /// The newest snapshot that the node asked to send, in any boot.
+    pub(super) last_ship: Option<SnapshotId>,
     /// The newest of each that was asked for in the boots before, for reports that come late.
     pub(super) older_fetch: Option<ReadEntries>,
     pub(super) older_take: Option<SnapshotId>,
     pub(super) older_ship: Option<SnapshotId>,
-    /// The newest of each that was ever asked for, for drivers that say things twice.
-    pub(super) last_take: Option<SnapshotId>,
-    pub(super) last_ship: Option<SnapshotId>,
-    /// Newest round of pre-votes and of appends sent.
-    pub(super) rounds: (u64, u64),
-    pub(super) boots: u64,
-    pub(super) told_role: Role,
-    pub(super) told_commit: LogIndex,
-    pub(super) handed: LogIndex,
-    pub(super) proposals: BTreeSet<Ticket>,
-    /// Open reads, each with the index that was committed anywhere when it began.
-    pub(super) reads: BTreeMap<ReadTicket, LogIndex>,
-    pub(super) operations: BTreeSet<OperationTicket>,
-    pub(super) halted: bool,
+    /// The newest Pre-Vote round that the node has sent in this boot.
+    pub(super) pre_vote_round: u64,
+    /// The newest append round that the node has sent in this boot.
+    pub(super) append_round: u64,
+    pub(super) printed_role: Option<Role>,
+    pub(super) printed_commit: LogIndex,
 }
 
 /// A line and what kind of fact it tells.
@@ -71,31 +42,27 @@ pub(super) struct Line {
 /// Everything a script acts on.
 #[derive(Debug)]
 pub(super) struct World {
-    pub(super) servers: BTreeMap<u64, Server>,
-    pub(super) net: Net,
-    pub(super) now_ns: u64,
-    /// Snapshots staged so far, anywhere.
-    stages: u64,
+    pub(super) cluster: Cluster,
+    memos: BTreeMap<u64, Memo>,
     /// Kinds of lines the script left out.
     pub(super) muted: BTreeSet<String>,
-    /// Invariants the script breaks on purpose.
-    pub(super) ignored: BTreeSet<String>,
-    pub(super) watch: Watch,
     lines: Vec<String>,
+}
+
+/// Returns an unused disk for `node`. A blank disk belongs to no cluster yet: its node adopts the
+/// cluster id of the first leader, or creates one when it bootstraps.
+pub(super) fn fresh_disk(node: u64, blank: bool) -> Disk {
+    let mut disk = Disk::storing(Contents::NoSnapshotData, hard_state(node));
+    if blank {
+        disk.hard.cluster = ClusterId(0);
+    }
+    disk
 }
 
 impl World {
     pub(super) fn new() -> Self {
-        Self {
-            servers: BTreeMap::new(),
-            net: Net::default(),
-            now_ns: 1_000_000_000,
-            stages: 0,
-            muted: BTreeSet::new(),
-            ignored: BTreeSet::new(),
-            watch: Watch::default(),
-            lines: Vec::new(),
-        }
+        let cluster = Cluster::new(Checks::All);
+        Self { cluster, memos: BTreeMap::new(), muted: BTreeSet::new(), lines: Vec::new() }
     }
 
     /// Takes the lines said since the last call.
@@ -104,142 +71,80 @@ impl World {
     }
 
     /// Says one line of a kind that can be muted.
-    pub(super) fn say(&mut self, line: Line) {
+    pub(super) fn print(&mut self, line: Line) {
         if !self.muted.contains(line.kind) {
             self.lines.push(line.text);
         }
     }
 
     /// Says a line that was asked for.
-    pub(super) fn answer(&mut self, text: String) {
+    pub(super) fn print_always(&mut self, text: String) {
         self.lines.push(text);
     }
 
-    pub(super) fn server(&self, id: u64) -> Result<&Server, String> {
-        self.servers.get(&id).ok_or(format!("there is no n{id}"))
-    }
-
-    pub(super) fn server_mut(&mut self, id: u64) -> Result<&mut Server, String> {
-        self.servers.get_mut(&id).ok_or(format!("there is no n{id}"))
+    pub(super) fn memo(&mut self, id: u64) -> &mut Memo {
+        self.memos.entry(id).or_default()
     }
 
     /// The node of a server that is up.
     pub(super) fn node(&self, id: u64) -> Result<&Node, String> {
-        self.server(id)?.node.as_ref().ok_or(format!("n{id} is down"))
-    }
-
-    pub(super) fn ids(&self) -> Vec<u64> {
-        self.servers.keys().copied().collect()
-    }
-
-    /// All servers that are up.
-    pub(super) fn up(&self) -> Vec<u64> {
-        let up = self.servers.iter().filter(|(_, server)| server.node.is_some());
-        up.map(|(id, _)| *id).collect()
-    }
-
-    /// The time on the clock of `id`.
-    pub(super) fn clock(&self, id: u64) -> Result<Instant, String> {
-        let ahead = self.server(id)?.clock_ahead_ns;
-        Ok(Instant(self.now_ns.saturating_add_signed(ahead)))
+        let server = self.cluster.server(id)?;
+        server.up.then_some(&server.node).ok_or_else(|| format!("n{id} is down"))
     }
 
     /// When `id` wants to be ticked, on the script's clock.
     pub(super) fn due(&self, id: u64) -> Option<u64> {
-        let server = self.servers.get(&id)?;
-        let deadline = server.node.as_ref()?.deadline()?;
-        Some(deadline.0.saturating_add_signed(server.clock_ahead_ns.saturating_neg()))
+        self.cluster.server(id).ok()?.due().map(|due| due.0)
     }
 
-    // ---- servers come and go ---------------------------------------------------------------
-
     /// Adds a server with a fresh disk of this configuration; it is down.
-    pub(super) fn add(&mut self, id: u64, born: Configuration, options: Options, drive: Drive) {
-        let server = Server {
-            node: None,
-            disk: Disk::fresh(id, born),
-            drive,
-            options,
-            clock_ahead_ns: 0,
-            fetches: Vec::new(),
-            takes: Vec::new(),
-            ships: Vec::new(),
-            older_fetch: None,
-            older_take: None,
-            older_ship: None,
-            last_take: None,
-            last_ship: None,
-            rounds: (0, 0),
-            boots: 0,
-            told_role: Role::Follower,
-            told_commit: LogIndex::ZERO,
-            handed: LogIndex::ZERO,
-            proposals: BTreeSet::new(),
-            reads: BTreeMap::new(),
-            operations: BTreeSet::new(),
-            halted: false,
-        };
-        self.servers.insert(id, server);
+    pub(super) fn add(
+        &mut self,
+        id: u64,
+        initial: Configuration,
+        options: Options,
+    ) -> Result<(), String> {
+        let mut server = Server::new(fresh_disk(id, initial.is_blank()), initial, options)?;
+        // Boot ids appear in the expected output, where the first boot of n1 is 1001.
+        server.next_boot = server.next_boot.saturating_add(1);
+        server.slow_disk = true;
+        self.cluster.add(server);
+        Ok(())
     }
 
     /// Boots `id` from its disk; `change` may spoil what the driver hands over. A refusal to boot
     /// is a line.
-    pub(super) fn boot(
-        &mut self,
-        id: u64,
-        change: impl FnOnce(&mut raft_core::Boot) -> Result<(), String>,
-    ) -> Result<bool, String> {
-        let now = self.clock(id)?;
-        let server = self.server_mut(id)?;
-        server.boots += 1;
-        let boot_id = BootId(id.saturating_mul(1_000).saturating_add(server.boots));
-        let mut boot = server.disk.boot(boot_id);
-        change(&mut boot)?;
-        server.older_fetch = server.fetches.last().copied().or(server.older_fetch);
-        (server.older_take, server.older_ship) = (server.last_take, server.last_ship);
-        server.fetches.clear();
-        server.takes.clear();
-        server.ships.clear();
-        server.rounds = (0, 0);
-        server.proposals.clear();
-        server.reads.clear();
-        server.operations.clear();
-        server.halted = false;
-        match Node::boot(server.options.clone(), boot, now) {
-            Ok(node) => {
-                server.told_role = node.role();
-                server.told_commit = node.commit();
-                server.handed = node.applied();
-                server.node = Some(node);
-                Ok(true)
-            }
-            Err(refused) => {
-                self.say(Line { kind: "recover", text: format!("n{id} does not boot: {refused}") });
-                Ok(false)
-            }
+    pub(super) fn boot(&mut self, id: u64, change: impl FnOnce(&mut Boot)) -> Result<bool, String> {
+        let now = self.cluster.now;
+        self.cluster.parcels.retain(|parcel| parcel.from != id);
+        let server = self.cluster.server_mut(id)?;
+        let memo = self.memos.entry(id).or_default();
+        memo.older_fetch = server.fetches.drain(..).next_back().or(memo.older_fetch);
+        (memo.older_take, memo.older_ship) = (memo.last_take, memo.last_ship);
+        (memo.pre_vote_round, memo.append_round) = (0, 0);
+        if let Err(error) = server.boot(now, change) {
+            self.print(Line { kind: "recover", text: format!("n{id} does not boot: {error}") });
+            return Ok(false);
         }
+        memo.printed_role = Some(server.node.role());
+        memo.printed_commit = server.node.commit();
+        Ok(true)
     }
 
-    /// Makes the newest snapshot asked for durable and reports it.
-    pub(super) fn take_snapshot(&mut self, id: u64) -> Result<(), String> {
-        let server = self.server_mut(id)?;
-        let (ask, mut meta) = server.takes.pop().ok_or(format!("n{id} wants no snapshot"))?;
-        // Any function of the machine will do; here it is where it stands.
-        (meta.digest, meta.size_bytes) = (meta.index().0, 64);
-        let taken =
-            raft_core::SnapshotTaken { id: ask, digest: meta.digest, size_bytes: meta.size_bytes };
-        server.disk.keep_snapshot(meta);
-        self.step_only(id, Input::SnapshotTaken(taken))
+    /// Completes and acknowledges the `nth` write that is in flight on `id`, counting from 0.
+    pub(super) fn sync(&mut self, id: u64, nth: usize) -> Result<(), String> {
+        let ack = self.write_in_flight(id, nth)?;
+        self.cluster.server_mut(id)?.disk.complete(nth)?;
+        self.memo(id).last_ack = Some(ack);
+        self.step(id, Input::Persisted(ack))
     }
 
-    /// The name of the next staged snapshot.
-    pub(super) fn next_stage(&mut self) -> StageId {
-        self.stages += 1;
-        StageId(self.stages)
+    /// Returns the acknowledgement of the `nth` write that is in flight on `id`, counting from 0.
+    pub(super) fn write_in_flight(&self, id: u64, nth: usize) -> Result<PersistAck, String> {
+        let disk = &self.cluster.server(id)?.disk;
+        disk.in_flight().nth(nth).ok_or_else(|| {
+            let count = disk.in_flight().count();
+            format!("n{id} has no pending write number {}; it has {count} pending writes", nth + 1)
+        })
     }
-}
-
-/// All refusals by name, so that a new one is known as soon as the core names it.
-pub(super) fn rejections() -> impl Iterator<Item = &'static str> {
-    Rejected::ALL.iter().map(|rejected| rejected.name())
 }

@@ -12,7 +12,7 @@ use raft_core::{
     StageId, Term, TransferRequest,
 };
 
-use super::World;
+use super::{World, or_panic};
 use crate::bytes::{arbitrary, source::Source};
 
 /// What a driver, an operator or a client may demand at any time, rightly or not.
@@ -24,12 +24,12 @@ impl World {
                 None
             }
             2 => {
-                let nth = source.below(self.servers[at].open.len());
+                let nth = source.below(self.cluster.servers[at].disk.pending.len());
                 self.acknowledge(at, nth);
                 None
             }
             3..=5 => self.store_answers(source, at),
-            6..=8 => Some(Self::client(source, self.servers[at].now)),
+            6..=8 => Some(Self::client(source, self.clock(at))),
             9 | 10 => self.machine(source, at),
             11..=14 => self.snapshots(source, at),
             _ => Some(self.operator(source, at)),
@@ -37,16 +37,16 @@ impl World {
     }
 
     fn store_answers(&mut self, source: &mut Source<'_>, at: usize) -> Option<Input> {
-        let server = &mut self.servers[at];
+        let server = &mut self.cluster.servers[at];
         let (other, node) = (source.flag(), source.below(4));
         match source.byte() % 16 {
             0 => {
                 // Again, or of another node or boot.
-                let server = if other { self.servers.get(node)? } else { server };
-                server.acks.get(source.below(server.acks.len())).copied().map(Input::Persisted)
+                let acks = &self.acks[if other { node } else { at }];
+                acks.get(source.below(acks.len())).copied().map(Input::Persisted)
             }
             1 if source.rarely(8) => {
-                let (write, _) = server.open.front()?;
+                let (write, _) = server.disk.pending.front()?;
                 Some(Input::PersistFailed(write.ack))
             }
             _ => {
@@ -66,11 +66,11 @@ impl World {
                         Input::EntriesRead { id, entries: arbitrary::entries(source, before, 3) }
                     }
                     3 => {
-                        let entries = server.store.read(read.first, read.first);
+                        let entries = server.disk.read(read.first, read.first, u64::MAX);
                         Input::EntriesRead { id, entries }
                     }
                     _ => {
-                        let entries = server.store.read(read.first, read.last);
+                        let entries = server.disk.read(read.first, read.last, u64::MAX);
                         Input::EntriesRead { id, entries }
                     }
                 })
@@ -106,31 +106,33 @@ impl World {
     }
 
     fn machine(&mut self, source: &mut Source<'_>, at: usize) -> Option<Input> {
-        let server = &mut self.servers[at];
+        let server = &mut self.cluster.servers[at];
         match source.byte() % 8 {
             0 => Some(Input::Applied(LogIndex(source.near(server.node.applied().0)))),
             1 if source.rarely(4) => {
                 Some(Input::ApplyFailed(LogIndex(source.near(server.node.applied().0 + 1))))
             }
-            _ => server.applies.pop_front().map(Input::Applied),
+            _ => or_panic(server.execute_next()),
         }
     }
 
     fn snapshots(&mut self, source: &mut Source<'_>, at: usize) -> Option<Input> {
-        let server = &mut self.servers[at];
+        let server = &mut self.cluster.servers[at];
         match source.byte() % 8 {
             0..=2 => {
-                let (id, mut meta) = server.takes.pop()?;
+                let (id, mut image) = server.takes.pop_back()?;
                 if source.rarely(4) {
                     return Some(Input::SnapshotFailed(id));
                 }
                 let (digest, size_bytes) = (source.number(), source.number());
-                (meta.digest, meta.size_bytes) = (digest, size_bytes);
-                server.store.took(meta);
+                (image.meta.digest, image.meta.size_bytes) = (digest, size_bytes);
+                server.disk.keep(image);
                 Some(Input::SnapshotTaken(SnapshotTaken { id, digest, size_bytes }))
             }
             3..=5 => {
-                let send = server.sends.pop()?;
+                let parcels = &mut self.cluster.parcels;
+                let newest = parcels.iter().rposition(|parcel| parcel.from == server.id)?;
+                let send = parcels.remove(newest).send;
                 let id = send.id;
                 self.staged.truncate(7);
                 self.staged.push(send);
@@ -163,7 +165,7 @@ impl World {
     }
 
     fn operator(&self, source: &mut Source<'_>, at: usize) -> Input {
-        let server = &self.servers[at];
+        let server = &self.cluster.servers[at];
         let node = NodeId(1 + source.below(5) as u64);
         let epoch = RecoveryEpoch { number: source.near(1), plan_id: source.near(7) };
         match source.byte() % 16 {

@@ -50,9 +50,8 @@ fn propose(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         return world.drain(id);
     }
     for payload in payloads {
-        match world.take(id, |node, now| node.propose(now, payload))? {
-            Ok(ticket) => world.issue(id, Issued::Proposal(ticket), false)?,
-            Err(why) => world.reject(id, "proposal", &why),
+        if let Some(ticket) = world.call(id, "proposal", |node, now| node.propose(now, payload))? {
+            world.issue(id, Issued::Proposal(ticket), None)?;
         }
     }
     world.drain(id)
@@ -60,7 +59,7 @@ fn propose(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 
 /// When a wait that begins now at `id` is over.
 fn deadline(world: &World, id: u64, args: &mut Args<'_>) -> Result<Option<Instant>, String> {
-    let now = world.clock(id)?;
+    let now = world.cluster.clock(id)?;
     args.get("deadline", None, |text| duration(text).map(|nanos| Some(now.plus(nanos))))
 }
 
@@ -102,20 +101,14 @@ fn request(world: &World, id: u64, args: &mut Args<'_>) -> Result<Option<ReadReq
 fn read(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
     let count = args.get("count", 1, number)?;
-    if let Some(request) = request(world, id, args)? {
-        let local = request.level == ReadLevel::Local;
-        for _ in 0..count {
-            match world.take(id, |node, now| node.read_with(now, request))? {
-                Ok(ticket) => world.issue(id, Issued::Read(ticket), local)?,
-                Err(why) => world.reject(id, "read", &why),
-            }
-        }
-        return world.drain(id);
-    }
+    let request = request(world, id, args)?;
     for _ in 0..count {
-        match world.take(id, |node, now| node.read(now))? {
-            Ok(ticket) => world.issue(id, Issued::Read(ticket), false)?,
-            Err(why) => world.reject(id, "read", &why),
+        let ticket = world.call(id, "read", |node, now| match request {
+            Some(request) => node.read_with(now, request),
+            None => node.read(now),
+        })?;
+        if let Some(ticket) = ticket {
+            world.issue(id, Issued::Read(ticket), request)?;
         }
     }
     world.drain(id)

@@ -4,19 +4,19 @@
 //! known to scripts without a word here.
 
 use raft_core::{
-    ClusterId, Configuration, Incarnation, LogIndex, LogPosition, Options, SnapshotMeta, Term,
-    TermRun,
+    Boot, ClusterId, Configuration, Incarnation, LogIndex, LogPosition, Options, SnapshotMeta,
+    Term, TermRun,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use super::Verb;
 use crate::script::{
-    disk::Disk,
     parse::{Args, duration, list, node, node_id, number, option, position, switch},
     words::{self, entries_after, read_configuration},
-    world::{Drive, Line, World},
+    world::{Line, World, fresh_disk},
 };
+use crate::{Image, Server};
 
 pub(super) const VERBS: &[Verb] = &[
     Verb {
@@ -115,65 +115,59 @@ fn auto(text: &str) -> Result<bool, String> {
     }
 }
 
-fn read_drive(was: Drive, args: &mut Args<'_>) -> Result<Drive, String> {
-    Ok(Drive {
-        disk: args.get("disk", was.disk, auto)?,
-        apply: args.get("apply", was.apply, auto)?,
-        fetch: args.get("fetch", was.fetch, auto)?,
-        snapshot: args.get("snapshot", was.snapshot, auto)?,
+/// Reads `disk=`, `apply=`, `fetch=` and `snapshot=`, and returns a function that applies them to a
+/// server.
+fn read_speeds(args: &mut Args<'_>) -> Result<impl Fn(&mut Server) + use<>, String> {
+    let mut is_slow = |key| args.get(key, None, |text| auto(text).map(|auto| Some(!auto)));
+    let (disk, apply) = (is_slow("disk")?, is_slow("apply")?);
+    let (fetch, snapshot) = (is_slow("fetch")?, is_slow("snapshot")?);
+    Ok(move |server: &mut Server| {
+        server.slow_disk = disk.unwrap_or(server.slow_disk);
+        server.slow_apply = apply.unwrap_or(server.slow_apply);
+        server.slow_reads = fetch.unwrap_or(server.slow_reads);
+        server.slow_takes = snapshot.unwrap_or(server.slow_takes);
     })
 }
 
 fn cluster(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    if !world.servers.is_empty() {
+    if !world.cluster.servers.is_empty() {
         return Err("there is a cluster already".to_owned());
     }
-    let born = read_configuration(args.value("nodes").ok_or("nodes= is missing")?)?;
+    let initial = read_configuration(args.value("nodes").ok_or("nodes= is missing")?)?;
     let blank = args.get("blank", Vec::new(), list(node))?;
-    let drive = Drive { disk: false, apply: true, fetch: true, snapshot: true };
-    let drive = read_drive(drive, args)?;
+    let set_speeds = read_speeds(args)?;
     let mut options = plain();
     set_options(&mut options, args)?;
-    for id in born.members() {
-        world.add(id.0, born.clone(), options.clone(), drive);
+    for id in initial.members() {
+        world.add(id.0, initial.clone(), options.clone())?;
     }
     for id in blank {
-        world.add(id, Configuration::default(), options.clone(), drive);
+        world.add(id, Configuration::default(), options.clone())?;
     }
-    world.ids().into_iter().try_for_each(|id| world.boot(id, |_| Ok(())).map(drop))
+    world.cluster.servers.iter_mut().for_each(set_speeds);
+    world.cluster.ids().into_iter().try_for_each(|id| world.boot(id, |_| ()).map(drop))
 }
 
 fn drive(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let ids = match args.word("a node or all")? {
-        "all" => world.ids(),
+        "all" => world.cluster.ids(),
         one => vec![node(one)?],
     };
-    let given: Vec<(&str, bool)> = ["disk", "apply", "fetch", "snapshot"]
-        .into_iter()
-        .filter_map(|key| args.value(key).map(|text| auto(text).map(|on| (key, on))))
-        .collect::<Result<_, _>>()?;
-    for id in ids {
-        let drive = &mut world.server_mut(id)?.drive;
-        for (key, on) in &given {
-            match *key {
-                "disk" => drive.disk = *on,
-                "apply" => drive.apply = *on,
-                "fetch" => drive.fetch = *on,
-                _ => drive.snapshot = *on,
-            }
-        }
-    }
-    Ok(())
+    let set_speeds = read_speeds(args)?;
+    ids.into_iter().try_for_each(|id| world.cluster.server_mut(id).map(&set_speeds))
 }
 
 fn boot(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
-    world.watch.forget(id);
-    let server = world.server_mut(id)?;
-    server.node = None;
-    server.disk.lose_power(0)?;
-    if args.take_word("wiped") {
-        server.disk = Disk::fresh(id, Configuration::default());
+    world.cluster.forget_disk(id);
+    let wiped = args.take_word("wiped");
+    if wiped {
+        world.memo(id).last_ack = None;
+    }
+    let server = world.cluster.server_mut(id)?;
+    server.crash(0)?;
+    if wiped {
+        (server.disk, server.blank) = (fresh_disk(id, true), true);
     }
     let hard = &mut server.disk.hard;
     hard.term = Term(args.get("term", hard.term.0, number)?);
@@ -186,13 +180,14 @@ fn boot(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         let members = read_configuration(args.value("config").ok_or("config= is missing")?)?;
         let settings = server.options.settings();
         let machine = server.options.machine_id;
-        server.disk.snapshot = Some(SnapshotMeta::empty(position(at)?, members, settings, machine));
+        let meta = SnapshotMeta::empty(position(at)?, members, settings, machine);
+        server.disk.snapshot = Some(Image::without_data(meta));
         server.disk.log.clear();
     }
     if let Some(log) = args.value("log") {
         let log = log.strip_prefix('(').and_then(|l| l.strip_suffix(')')).unwrap_or(log);
         let entries = entries_after(server.disk.base().index, log)?;
-        server.disk.write_log(&entries);
+        server.disk.log = entries.iter().map(|at| (at.position, at.entry.clone())).collect();
         // A log by hand is another one than the hard state speaks of.
         let hard = &mut server.disk.hard;
         (hard.committed, hard.marker) = (LogPosition::ZERO, LogPosition::ZERO);
@@ -207,7 +202,6 @@ fn boot(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         boot.first = first.unwrap_or(boot.first);
         boot.last = last.unwrap_or(boot.last);
         boot.terms = runs.unwrap_or(std::mem::take(&mut boot.terms));
-        Ok(())
     })
 }
 
@@ -216,15 +210,11 @@ fn term_run(text: &str) -> Result<TermRun, String> {
     Ok(TermRun { first: LogIndex(number(first)?), term: Term(number(term)?) })
 }
 
-fn start(
-    world: &mut World,
-    id: u64,
-    change: impl FnOnce(&mut raft_core::Boot) -> Result<(), String>,
-) -> Result<(), String> {
+fn start(world: &mut World, id: u64, change: impl FnOnce(&mut Boot)) -> Result<(), String> {
     if world.boot(id, change)? {
-        let disk = &world.server(id)?.disk;
+        let disk = &world.cluster.server(id)?.disk;
         let text = format!("n{id} recover{} last={}", words::hard_state(&disk.hard), disk.last());
-        world.say(Line { kind: "recover", text });
+        world.print(Line { kind: "recover", text });
         world.drain(id)?;
     }
     Ok(())
@@ -236,22 +226,20 @@ fn power_loss(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         if text == "all" { Ok(usize::MAX) } else { number(text).map(|n| n as usize) }
     })?;
     world.node(id)?;
-    let server = world.server_mut(id)?;
-    server.node = None;
-    let lost = server.disk.lose_power(kept)?;
+    let lost = world.cluster.server_mut(id)?.crash(kept)?;
     if lost > 0 {
         let writes = if lost == 1 { "write" } else { "writes" };
-        world.say(Line { kind: "recover", text: format!("n{id} loses {lost} {writes}") });
+        world.print(Line { kind: "recover", text: format!("n{id} loses {lost} {writes}") });
     }
     Ok(())
 }
 
 fn restart(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
-    let server = world.server_mut(id)?;
-    if server.node.is_some() {
+    let server = world.cluster.server_mut(id)?;
+    if server.up {
         return Err(format!("n{id} is up; power-loss it first"));
     }
     set_options(&mut server.options, args)?;
-    start(world, id, |_| Ok(()))
+    start(world, id, |_| ())
 }

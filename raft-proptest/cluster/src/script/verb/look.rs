@@ -2,13 +2,13 @@
 //!
 //! A story often ends with "and now all logs are equal": one line shows it.
 
-use raft_core::{LogIndex, Term};
+use raft_core::{LogIndex, Rejected, Term};
 
 use super::Verb;
 use crate::script::{
     parse::{Args, list, node},
     print, words,
-    world::{World, rejections},
+    world::World,
 };
 
 pub(super) const VERBS: &[Verb] = &[
@@ -61,21 +61,21 @@ pub(super) const VERBS: &[Verb] = &[
     },
 ];
 
-fn who(world: &World, args: &mut Args<'_>) -> Result<Vec<u64>, String> {
+fn selected_nodes(world: &World, args: &mut Args<'_>) -> Result<Vec<u64>, String> {
     match args.word("a node or all")? {
-        "all" => Ok(world.ids()),
+        "all" => Ok(world.cluster.ids()),
         text => list(node)(text),
     }
 }
 
 fn status(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    for id in who(world, args)? {
-        world.server(id)?;
+    for id in selected_nodes(world, args)? {
+        world.cluster.server(id)?;
         let text = match world.node(id) {
             Ok(node) => node.status().to_string(),
             Err(down) => down,
         };
-        world.answer(text);
+        world.print_always(text);
     }
     Ok(())
 }
@@ -88,8 +88,13 @@ fn show(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     while let Some(name) = args.next() {
         text += &format!(" {}", words::field(&status, name)?);
     }
-    world.answer(text);
+    world.print_always(text);
     Ok(())
+}
+
+/// All refusals by name, so that a new one is known as soon as the core names it.
+fn rejections() -> impl Iterator<Item = &'static str> {
+    Rejected::ALL.iter().map(|rejected| rejected.name())
 }
 
 fn rejected(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
@@ -102,14 +107,14 @@ fn rejected(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         }
         let counts = world.node(id)?.status().rejections;
         let count = counts.iter().find(|(why, _)| why.name() == name).map_or(0, |(_, n)| *n);
-        world.answer(format!("n{id} {name} {count}"));
+        world.print_always(format!("n{id} {name} {count}"));
         let Some(next) = args.next() else { return Ok(()) };
         name = next;
     }
 }
 
 fn log(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    for id in who(world, args)? {
+    for id in selected_nodes(world, args)? {
         let node = world.node(id)?;
         let known = (1..=node.last().index.0)
             .filter_map(|index| Some((index, node.term_at(LogIndex(index))?)));
@@ -118,21 +123,21 @@ fn log(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         let from = if compacted > 0 { format!(" from {}:", compacted + 1) } else { String::new() };
         let terms = known.iter().map(|(_, term)| term.to_string()).collect::<Vec<_>>().join(",");
         let text = format!("n{id} log{from} {terms}");
-        world.answer(text.trim_end().to_owned());
+        world.print_always(text.trim_end().to_owned());
     }
     Ok(())
 }
 
 fn disk(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    for id in who(world, args)? {
-        let disk = &world.server(id)?.disk;
+    for id in selected_nodes(world, args)? {
+        let disk = &world.cluster.server(id)?.disk;
         let log = disk.log.iter().map(|(position, entry)| words::entry(*position, entry));
         let log = log.collect::<Vec<_>>().join(",");
         let snapshot = disk.snapshot.as_ref();
-        let snapshot = snapshot.map(|meta| format!(" snapshot={}", words::snapshot(meta)));
+        let snapshot = snapshot.map(|image| format!(" snapshot={}", words::snapshot(&image.meta)));
         let hard = words::hard_state(&disk.hard);
         let text = format!("n{id} disk{hard}{} log={log}", snapshot.unwrap_or_default());
-        world.answer(text);
+        world.print_always(text);
     }
     Ok(())
 }
@@ -143,7 +148,7 @@ fn progress(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     if lines.is_empty() {
         return Err(format!("n{id} does not lead"));
     }
-    lines.into_iter().for_each(|line| world.answer(format!("n{id} to {line}")));
+    lines.into_iter().for_each(|line| world.print_always(format!("n{id} to {line}")));
     Ok(())
 }
 
@@ -191,6 +196,6 @@ fn ignore(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     if !id.starts_with("inv:") {
         return Err(format!("{id:?} is no invariant"));
     }
-    world.ignored.insert(id.to_owned());
+    world.cluster.safety.ignored.insert(id.to_owned());
     Ok(())
 }

@@ -3,10 +3,11 @@
 //! A message is named by its link, its kind, and which of several it is.
 
 use super::Verb;
+use crate::Flight;
 use crate::script::{
     forge,
-    net::{Pattern, link},
     parse::{Args, list, node, number},
+    pattern::{Pattern, link},
     print,
     world::World,
 };
@@ -61,7 +62,7 @@ pub(super) const VERBS: &[Verb] = &[
 
 fn deliver(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let pattern = Pattern::read(args)?;
-    for envelope in world.net.take(&pattern)? {
+    for envelope in pattern.take(&mut world.cluster.net)? {
         world.receive(envelope.to.0, envelope)?;
     }
     Ok(())
@@ -69,35 +70,35 @@ fn deliver(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 
 fn lose(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let pattern = Pattern::read(args)?;
-    world.net.take(&pattern).map(drop)
+    pattern.take(&mut world.cluster.net).map(drop)
 }
 
 fn duplicate(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let pattern = Pattern::read(args)?;
-    world.net.duplicate(&pattern)
+    pattern.duplicate(&mut world.cluster.net)
 }
 
 fn reorder(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let pattern = Pattern::read(args)?;
-    world.net.reverse(&pattern)
+    pattern.reverse(&mut world.cluster.net)
 }
 
 fn hold(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let pattern = Pattern::read(args)?;
-    world.net.hold(&pattern, true)
+    pattern.hold(&mut world.cluster.net, true)
 }
 
 fn release(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let pattern = Pattern::read(args)?;
-    world.net.hold(&pattern, false)
+    pattern.hold(&mut world.cluster.net, false)
 }
 
 fn cut(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let (from, to) = link(args.word("a link such as n1->n2")?)?;
-    let all = world.ids();
+    let all = world.cluster.ids();
     for from in from.as_ref().unwrap_or(&all) {
         for to in to.as_ref().unwrap_or(&all) {
-            world.net.cut(*from, *to);
+            world.cluster.net.partitioned.insert((*from, *to));
         }
     }
     Ok(())
@@ -105,19 +106,20 @@ fn cut(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 
 fn isolate(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let alone = list(node)(args.word("nodes")?)?;
-    let others: Vec<u64> = world.ids().into_iter().filter(|id| !alone.contains(id)).collect();
+    let others: Vec<u64> =
+        world.cluster.ids().into_iter().filter(|id| !alone.contains(id)).collect();
     for one in &alone {
         for other in &others {
-            world.net.cut(*one, *other);
-            world.net.cut(*other, *one);
+            world.cluster.net.partitioned.insert((*one, *other));
+            world.cluster.net.partitioned.insert((*other, *one));
         }
     }
-    world.net.lose_between(&alone, &others);
+    world.cluster.net.retain(|e| alone.contains(&e.from.0) == alone.contains(&e.to.0));
     Ok(())
 }
 
 fn heal(world: &mut World, _: &mut Args<'_>) -> Result<(), String> {
-    world.net.heal();
+    world.cluster.net.partitioned.clear();
     Ok(())
 }
 
@@ -135,15 +137,16 @@ fn forge_one(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 }
 
 fn net(world: &mut World, _: &mut Args<'_>) -> Result<(), String> {
-    let line = |(envelope, held): (&raft_core::Envelope, bool)| {
-        let held = if held { " (held)" } else { "" };
+    let line = |Flight { envelope, held, .. }: &Flight| {
+        let held = if *held { " (held)" } else { "" };
         let text = print::envelope(envelope, true)?;
         Ok(format!("{}->{} {text}{held}", envelope.from, envelope.to))
     };
-    let lines: Vec<String> = world.net.all().map(line).collect::<Result<_, String>>()?;
+    let lines: Vec<String> =
+        world.cluster.net.flights.iter().map(line).collect::<Result<_, String>>()?;
     if lines.is_empty() {
-        world.answer("nothing is under way".to_owned());
+        world.print_always("nothing is under way".to_owned());
     }
-    lines.into_iter().for_each(|line| world.answer(line));
+    lines.into_iter().for_each(|line| world.print_always(line));
     Ok(())
 }

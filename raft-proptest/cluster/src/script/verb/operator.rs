@@ -120,31 +120,15 @@ fn plain(world: &mut World, args: &mut Args<'_>, input: Input) -> Result<(), Str
     world.step(id, input)
 }
 
-/// Asks through a helper that says in words why not.
-fn ask<T, E: std::fmt::Display>(
-    world: &mut World,
-    id: u64,
-    what: &str,
-    call: impl FnOnce(&mut Node, Instant) -> Result<T, E>,
-) -> Result<Option<T>, String> {
-    match world.take(id, call)? {
-        Ok(given) => Ok(Some(given)),
-        Err(why) => {
-            world.reject(id, what, &why);
-            Ok(None)
-        }
-    }
-}
-
 fn cancel_transfer(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
-    ask(world, id, "cancel-transfer", Node::cancel_transfer)?;
+    world.call(id, "cancel-transfer", Node::cancel_transfer)?;
     world.drain(id)
 }
 
 fn forget_leader(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
-    ask(world, id, "forget-leader", Node::forget_leader)?;
+    world.call(id, "forget-leader", Node::forget_leader)?;
     world.drain(id)
 }
 
@@ -155,23 +139,18 @@ fn operate<E: std::fmt::Display>(
     what: &str,
     call: impl FnOnce(&mut Node, Instant) -> Result<OperationTicket, E>,
 ) -> Result<(), String> {
-    if let Some(ticket) = ask(world, id, what, call)? {
-        world.issue(id, Issued::Operation(ticket), false)?;
+    if let Some(ticket) = world.call(id, what, call)? {
+        world.issue(id, Issued::Operation(ticket), None)?;
     }
     world.drain(id)
-}
-
-/// Takes `word` if it comes next.
-fn flag(args: &mut Args<'_>, word: &str) -> bool {
-    args.take_word(word)
 }
 
 fn change(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
     let what = args.word("what to change")?;
     let life = Incarnation(args.get("life", 0, number)?);
-    let force = flag(args, "force");
-    let witness = flag(args, "witness");
+    let force = args.take_word("force");
+    let witness = args.take_word("witness");
     let index = args.get("expect-index", None, |t| number(t).map(LogIndex).map(Some))?;
     let voters = args.get("expect-voters", None, |t| list(node_id)(t).map(Some))?;
     let mut named = || args.node().map(NodeId);
@@ -180,14 +159,14 @@ fn change(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         "add-voter" => ConfigAction::AddVoter { node: named()?, incarnation: life, witness },
         "promote" => {
             let node = named()?;
-            ConfigAction::Promote { node, if_ready: flag(args, "if-ready") }
+            ConfigAction::Promote { node, if_ready: args.take_word("if-ready") }
         }
         "demote" => ConfigAction::Demote { node: named()? },
         "remove" => ConfigAction::Remove { node: named()? },
         "to-witness" => ConfigAction::ToWitness { node: named()? },
         "replace-voters" => {
             let voters = list(node_id)(args.word("voters such as 1,2,4")?)?;
-            ConfigAction::ReplaceVoters { voters, explicit_leave: flag(args, "explicit-leave") }
+            ConfigAction::ReplaceVoters { voters, explicit_leave: args.take_word("explicit-leave") }
         }
         "leave-joint" => ConfigAction::LeaveJoint,
         "refresh" => ConfigAction::Refresh,
@@ -196,12 +175,12 @@ fn change(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     };
     let expect = index.map(ConfigExpect::Index).or(voters.map(ConfigExpect::Voters));
     let wanted = ConfigChange { expect, action, force };
-    let issued = match ask(world, id, "change", |node, now| node.change(now, wanted))? {
+    let issued = match world.call(id, "change", |node, now| node.change(now, wanted))? {
         Some(Change::Begun(ticket)) => Issued::Operation(ticket),
         Some(Change::Unchanged(index)) => Issued::Unchanged(index),
         None => return world.drain(id),
     };
-    world.issue(id, issued, false)?;
+    world.issue(id, issued, None)?;
     world.drain(id)
 }
 
@@ -217,9 +196,9 @@ fn settings(world: &World, id: u64, args: &mut Args<'_>) -> Result<Settings, Str
 fn transfer(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
     let to = args.get("to", None, option(node_id))?;
-    let request = TransferRequest { to, replace: flag(args, "replace") };
-    if let Some(ticket) = ask(world, id, "transfer", |node, now| node.transfer(now, request))? {
-        world.issue(id, Issued::Operation(ticket), false)?;
+    let request = TransferRequest { to, replace: args.take_word("replace") };
+    if let Some(ticket) = world.call(id, "transfer", |node, now| node.transfer(now, request))? {
+        world.issue(id, Issued::Operation(ticket), None)?;
     }
     world.drain(id)
 }
@@ -227,7 +206,7 @@ fn transfer(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 fn campaign(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
     let min_term = Term(args.get("min-term", 0, number)?);
-    ask(world, id, "campaign", |node, now| node.campaign(now, min_term))?;
+    world.call(id, "campaign", |node, now| node.campaign(now, min_term))?;
     world.drain(id)
 }
 
@@ -257,7 +236,7 @@ fn bootstrap(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 fn with_lives(world: &World, configuration: &Configuration) -> Result<Configuration, String> {
     let mut parts = configuration.parts().clone();
     let known = parts.voters.iter().filter_map(|node| {
-        let server = world.server(node.0).ok()?;
+        let server = world.cluster.server(node.0).ok()?;
         Some((*node, server.disk.hard.incarnation))
     });
     parts.incarnations = known.collect();
@@ -295,7 +274,7 @@ fn enable(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 fn skip(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
     let index = LogIndex(number(args.word("an index")?)?);
-    let held = world.server(id)?.disk.entry(index).map_or(0, |(_, entry)| entry.digest());
+    let held = world.cluster.server(id)?.disk.entry(index).map_or(0, |(_, entry)| entry.digest());
     let digest = args.get("digest", held, number)?;
     operate(world, id, "skip", |node, now| node.skip_entry(now, index, digest))
 }
@@ -312,7 +291,7 @@ fn plan(args: &mut Args<'_>) -> Result<Box<RecoveryPlan>, String> {
     let last = position(value("last")?)?;
     let term = Term(number(value("term")?)?);
     let epoch = epoch(args)?;
-    let data_may_be_lost = flag(args, "data-may-be-lost");
+    let data_may_be_lost = args.take_word("data-may-be-lost");
     Ok(Box::new(RecoveryPlan { data_may_be_lost, survivors, keep, last, term, epoch }))
 }
 

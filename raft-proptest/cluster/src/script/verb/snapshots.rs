@@ -3,13 +3,14 @@
 //! The driver takes what it is asked for and ships it by its own transport; each
 //! report can be late, twice, wrong, or missing.
 
-use raft_core::{Input, NodeId, ReceivedSnapshot, SendFailure, SendSnapshot, SnapshotTaken, Term};
+use raft_core::{Input, NodeId, ReceivedSnapshot, SendFailure, SnapshotTaken, Term};
 
 use super::Verb;
+use crate::Parcel;
 use crate::script::{
     forge::snapshot_meta,
-    net::link,
     parse::{Args, number},
+    pattern::link,
     world::World,
 };
 
@@ -45,9 +46,7 @@ pub(super) const VERBS: &[Verb] = &[
 
 fn snapshot(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
-    if let Err(why) = world.take(id, |node, now| node.take_snapshot(now))? {
-        world.reject(id, "snapshot", &why);
-    }
+    world.call(id, "snapshot", |node, now| node.take_snapshot(now))?;
     world.drain(id)
 }
 
@@ -55,17 +54,21 @@ fn take(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
     match args.next() {
         None => {
-            world.take_snapshot(id)?;
-            world.drain(id)
+            let taken = world.cluster.server_mut(id)?.finish_take();
+            world.step(id, taken.ok_or(format!("n{id} wants no snapshot"))?)
         }
         Some("failed") => {
-            let (ask, _) =
-                world.server_mut(id)?.takes.pop().ok_or(format!("n{id} wants no snapshot"))?;
+            let (ask, _) = world
+                .cluster
+                .server_mut(id)?
+                .takes
+                .pop_front()
+                .ok_or(format!("n{id} wants no snapshot"))?;
             world.step(id, Input::SnapshotFailed(ask))
         }
         Some(which @ ("again" | "older")) => {
-            let server = world.server(id)?;
-            let ask = if which == "again" { server.last_take } else { server.older_take };
+            let memo = world.memo(id);
+            let ask = if which == "again" { memo.last_take } else { memo.older_take };
             let ask = ask.ok_or(format!("n{id} never wanted a snapshot"))?;
             let taken = SnapshotTaken { id: ask, digest: 0, size_bytes: 0 };
             world.step(id, Input::SnapshotTaken(taken))
@@ -74,13 +77,14 @@ fn take(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     }
 }
 
-/// Stages what `ask` sends at its receiver, which is told.
-pub(super) fn bring(world: &mut World, from: u64, ask: &SendSnapshot) -> Result<(), String> {
-    let stage = world.next_stage();
-    if world.server(ask.to.0)?.node.is_none() {
+/// Stages a snapshot on its receiver and notifies that node.
+pub(super) fn deliver(world: &mut World, parcel: Parcel) -> Result<(), String> {
+    let Parcel { from, send: ask, .. } = parcel;
+    let stage = world.cluster.next_stage();
+    if !world.cluster.server(ask.to.0)?.up {
         return Ok(());
     }
-    let (from, term, meta, origin) = (NodeId(from), ask.term, ask.meta.clone(), ask.origin);
+    let (from, term, meta, origin) = (NodeId(from), ask.term, ask.meta, ask.origin);
     let received = ReceivedSnapshot { stage, meta, from, term, origin };
     world.step(ask.to.0, Input::SnapshotReceived(Box::new(received)))
 }
@@ -94,22 +98,23 @@ fn ship(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         return Err(format!("{text:?} does not name one sender and one receiver"));
     };
     let how = args.next();
-    let server = world.server_mut(from)?;
+    let memo = world.memo(from);
     if let Some(which @ ("again" | "older")) = how {
-        let ask = if which == "again" { server.last_ship } else { server.older_ship };
+        let ask = if which == "again" { memo.last_ship } else { memo.older_ship };
         let ask = ask.ok_or(format!("n{from} never shipped a snapshot"))?;
         return world.step(from, Input::SnapshotSent(ask));
     }
-    let at = server.ships.iter().rposition(|ask| ask.to.0 == to);
+    let at = world.cluster.parcels.iter().rposition(|p| p.from == from && p.send.to.0 == to);
     let at = at.ok_or(format!("n{from} sends no snapshot to n{to}"))?;
-    let ask = server.ships.remove(at);
-    let failure = |failure| Input::SnapshotSendFailed { id: ask.id, failure };
+    let parcel = world.cluster.parcels.remove(at);
+    let id = parcel.send.id;
+    let failure = |failure| Input::SnapshotSendFailed { id, failure };
     match how {
         None => {
-            bring(world, from, &ask)?;
-            world.step(from, Input::SnapshotSent(ask.id))
+            deliver(world, parcel)?;
+            world.step(from, Input::SnapshotSent(id))
         }
-        Some("unreported") => bring(world, from, &ask),
+        Some("unreported") => deliver(world, parcel),
         Some("lost") => Ok(()),
         Some("overloaded") => world.step(from, failure(SendFailure::Overloaded)),
         Some("failed") => world.step(from, failure(SendFailure::Failed)),
@@ -122,7 +127,7 @@ fn stage(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let from = NodeId(args.get("from", 0, crate::script::parse::node)?);
     let term = Term(args.get("term", 0, number)?);
     let meta = snapshot_meta(args)?;
-    let stage = world.next_stage();
+    let stage = world.cluster.next_stage();
     let origin = world.node(id)?.origin();
     let received = ReceivedSnapshot { stage, meta, from, term, origin };
     world.step(id, Input::SnapshotReceived(Box::new(received)))

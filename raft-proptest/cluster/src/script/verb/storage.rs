@@ -65,25 +65,21 @@ fn place(args: &mut Args<'_>) -> Result<Option<usize>, String> {
 fn sync(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
     world.node(id)?;
-    if world.server(id)?.disk.waiting() == 0 {
+    let pending = world.cluster.server(id)?.disk.in_flight().count();
+    if pending == 0 {
         return Err(format!("n{id} has nothing to sync"));
     }
     if let Some(nth) = place(args)? {
-        let ack = world.server_mut(id)?.disk.complete(nth)?;
-        return world.step(id, Input::Persisted(ack));
+        return world.sync(id, nth);
     }
     // Only what is open now: what follows from it waits for its own sync.
-    for _ in 0..world.server(id)?.disk.waiting() {
-        let ack = world.server_mut(id)?.disk.complete(0)?;
-        world.step(id, Input::Persisted(ack))?;
-    }
-    Ok(())
+    (0..pending).try_for_each(|_| world.sync(id, 0))
 }
 
 fn fail_write(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
     let nth = place(args)?.unwrap_or(0);
-    let ack = world.server(id)?.disk.ack_of(nth)?;
+    let ack = world.write_in_flight(id, nth)?;
     world.step(id, Input::PersistFailed(ack))
 }
 
@@ -98,7 +94,7 @@ fn altered(ack: PersistAck, key: &str) -> Result<PersistAck, String> {
 
 fn wrong_ack(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
-    let newest = world.server(id)?.disk.newest_ack;
+    let newest = world.memo(id).last_ack;
     let newest = newest.ok_or(format!("nothing was ever acknowledged to n{id}"))?;
     let ack = match args.word("again, never-issued or foreign")? {
         "again" => newest,
@@ -133,11 +129,12 @@ fn answer(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
             other => nth = Some(number(other)?),
         }
     }
-    let fetches = &world.server(id)?.fetches;
+    let older_fetch = world.memo(id).older_fetch;
+    let fetches = &world.cluster.server(id)?.fetches;
     let newest = u64::try_from(fetches.len()).unwrap_or(u64::MAX);
     let at = nth.unwrap_or(newest).checked_sub(1).and_then(|at| usize::try_from(at).ok());
     let ask: ReadEntries = if older {
-        world.server(id)?.older_fetch.ok_or(format!("n{id} asked nothing in a boot before"))?
+        older_fetch.ok_or(format!("n{id} asked nothing in a boot before"))?
     } else {
         *at.and_then(|at| fetches.get(at)).ok_or(format!("n{id} asked {newest} times"))?
     };
@@ -149,7 +146,7 @@ fn answer(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let last = ask.last.min(first.plus(count.saturating_sub(1)));
     let entries = match args.value("entries") {
         Some(terms) => entries_after(first.prev(), terms)?,
-        None => world.server(id)?.disk.read(first, last, ask.bytes_max),
+        None => world.cluster.server(id)?.disk.read(first, last, ask.bytes_max),
     };
     world.step(id, Input::EntriesRead { id: ask.id, entries })
 }

@@ -3,13 +3,13 @@
 //! Most stories begin with a leader and end with everybody agreeing; neither is
 //! what they are about.
 
-use raft_core::{Input, Role, SendSnapshot};
+use raft_core::{Envelope, Input, Role};
 
 use super::{
-    Verb,
-    snapshots::bring,
+    Verb, snapshots,
     time::{expire_election, pass},
 };
+use crate::Parcel;
 use crate::script::{
     parse::{Args, duration, list, node},
     print,
@@ -44,23 +44,31 @@ pub(super) const VERBS: &[Verb] = &[
 const ROUNDS_MAX: usize = 20_000;
 
 fn members(world: &World, text: Option<&str>) -> Result<Vec<u64>, String> {
-    text.map_or_else(|| Ok(world.ids()), list(node))
+    text.map_or_else(|| Ok(world.cluster.ids()), list(node))
+}
+
+fn is_among(envelope: &Envelope, nodes: &[u64]) -> bool {
+    nodes.contains(&envelope.from.0) && nodes.contains(&envelope.to.0)
 }
 
 /// Syncs and delivers among `nodes` until nothing is left.
 fn settle(world: &mut World, nodes: &[u64]) -> Result<(), String> {
     for _ in 0..ROUNDS_MAX {
         let busy = nodes.iter().copied().find(|id| {
-            world.node(*id).is_ok() && world.server(*id).is_ok_and(|s| s.disk.waiting() > 0)
+            world.node(*id).is_ok()
+                && world.cluster.server(*id).is_ok_and(|s| s.disk.in_flight().next().is_some())
         });
+        let first_message =
+            world.cluster.net.flights.iter().position(|f| !f.held && is_among(&f.envelope, nodes));
         if let Some(id) = busy {
-            let ack = world.server_mut(id)?.disk.complete(0)?;
-            world.step(id, Input::Persisted(ack))?;
-        } else if let Some(envelope) = world.net.take_first(nodes) {
+            world.sync(id, 0)?;
+        } else if let Some(at) = first_message {
+            let envelope = world.cluster.net.remove(at);
             world.receive(envelope.to.0, envelope)?;
-        } else if let Some((from, ask)) = next_shipment(world, nodes)? {
-            bring(world, from, &ask)?;
-            world.step(from, Input::SnapshotSent(ask.id))?;
+        } else if let Some(parcel) = next_shipment(world, nodes) {
+            let (from, id) = (parcel.from, parcel.send.id);
+            snapshots::deliver(world, parcel)?;
+            world.step(from, Input::SnapshotSent(id))?;
         } else {
             return Ok(());
         }
@@ -69,14 +77,12 @@ fn settle(world: &mut World, nodes: &[u64]) -> Result<(), String> {
 }
 
 /// Takes the first snapshot that waits to be shipped among `nodes`.
-fn next_shipment(world: &mut World, nodes: &[u64]) -> Result<Option<(u64, SendSnapshot)>, String> {
-    for from in nodes.iter().copied().filter(|id| world.up().contains(id)).collect::<Vec<_>>() {
-        let ships = &mut world.server_mut(from)?.ships;
-        if let Some(at) = ships.iter().position(|ask| nodes.contains(&ask.to.0)) {
-            return Ok(Some((from, ships.remove(at))));
-        }
-    }
-    Ok(None)
+fn next_shipment(world: &mut World, nodes: &[u64]) -> Option<Parcel> {
+    let at = nodes.iter().filter(|from| world.node(**from).is_ok()).find_map(|from| {
+        let mut parcels = world.cluster.parcels.iter();
+        parcels.position(|parcel| parcel.from == *from && nodes.contains(&parcel.send.to.0))
+    })?;
+    Some(world.cluster.parcels.remove(at))
 }
 
 fn stabilize(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
@@ -86,7 +92,7 @@ fn stabilize(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 
 fn elect(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
-    let mut side = args.get("with", world.up(), list(node))?;
+    let mut side = args.get("with", world.cluster.up(), list(node))?;
     if !side.contains(&id) {
         side.push(id);
     }
@@ -101,8 +107,8 @@ fn elect_among(world: &mut World, id: u64, side: &[u64]) -> Result<(), String> {
     for _ in 0..4 {
         expire_election(world, id)?;
         for _ in 0..ROUNDS_MAX {
-            world.net.keep_among(side);
-            let before = world.net.all().filter(|(_, held)| !held).count();
+            world.cluster.net.retain(|envelope| is_among(envelope, side));
+            let before = world.cluster.net.flights.iter().filter(|flight| !flight.held).count();
             settle(world, side)?;
             if before == 0 {
                 break;
@@ -116,16 +122,16 @@ fn elect_among(world: &mut World, id: u64, side: &[u64]) -> Result<(), String> {
 }
 
 fn run_for(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let end = world.now_ns.saturating_add(duration(args.word("a duration")?)?);
+    let end = world.cluster.now.0.saturating_add(duration(args.word("a duration")?)?);
     let nodes = members(world, args.next())?;
     for _ in 0..ROUNDS_MAX {
         settle(world, &nodes)?;
         let due = nodes.iter().filter_map(|id| world.due(*id)).min();
         let Some(due) = due.filter(|due| *due <= end) else {
-            world.now_ns = end;
+            world.cluster.now.0 = end;
             return Ok(());
         };
-        pass(world, due.max(world.now_ns))?;
+        pass(world, due.max(world.cluster.now.0))?;
     }
     Err("the cluster never falls silent".to_owned())
 }

@@ -48,22 +48,22 @@ const TICKS_MAX: usize = 200;
 /// Moves the clock to the deadline of `id` and ticks it.
 pub(super) fn tick_at_deadline(world: &mut World, id: u64) -> Result<(), String> {
     let due = world.due(id).ok_or(format!("n{id} waits for nothing"))?;
-    world.now_ns = world.now_ns.max(due);
+    world.cluster.now.0 = world.cluster.now.0.max(due);
     world.step(id, Input::Tick)
 }
 
 /// What an election changes: role, term, round of pre-votes.
-fn office(world: &World, id: u64) -> Result<(Role, Term, u64), String> {
-    let (node, server) = (world.node(id)?, world.server(id)?);
-    Ok((node.role(), node.term(), server.rounds.0))
+fn election_state(world: &mut World, id: u64) -> Result<(Role, Term, u64), String> {
+    let node = world.node(id)?;
+    Ok((node.role(), node.term(), world.memo(id).pre_vote_round))
 }
 
-/// Ticks `id` at its deadlines until its office changes.
+/// Ticks `id` at its deadlines until its role, term or Pre-Vote round changes.
 pub(super) fn expire_election(world: &mut World, id: u64) -> Result<(), String> {
-    let before = office(world, id)?;
+    let before = election_state(world, id)?;
     for _ in 0..TICKS_MAX {
         tick_at_deadline(world, id)?;
-        if world.node(id)?.halted().is_some() || office(world, id)? != before {
+        if world.node(id)?.halted().is_some() || election_state(world, id)? != before {
             return Ok(());
         }
     }
@@ -76,10 +76,10 @@ fn expire(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         "election" => expire_election(world, id),
         "next" => tick_at_deadline(world, id),
         "heartbeat" => {
-            let before = world.server(id)?.rounds.1;
+            let before = world.memo(id).append_round;
             for _ in 0..TICKS_MAX {
                 tick_at_deadline(world, id)?;
-                if world.server(id)?.rounds.1 > before {
+                if world.memo(id).append_round > before {
                     return Ok(());
                 }
             }
@@ -90,26 +90,26 @@ fn expire(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 }
 
 fn advance(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    let end = world.now_ns.saturating_add(duration(args.word("a duration")?)?);
+    let end = world.cluster.now.0.saturating_add(duration(args.word("a duration")?)?);
     pass(world, end)
 }
 
 /// Lets time pass until `end`, ticking each server at its deadlines.
 pub(super) fn pass(world: &mut World, end: u64) -> Result<(), String> {
     for _ in 0..100_000 {
-        let due = world.up().into_iter().filter_map(|id| Some((world.due(id)?, id))).min();
+        let due = world.cluster.up().into_iter().filter_map(|id| Some((world.due(id)?, id))).min();
         let Some((due, id)) = due.filter(|(due, _)| *due <= end) else {
-            world.now_ns = end;
+            world.cluster.now.0 = end;
             return Ok(());
         };
-        world.now_ns = world.now_ns.max(due);
+        world.cluster.now.0 = world.cluster.now.0.max(due);
         world.step(id, Input::Tick)?;
     }
     Err("the same moment never ends".to_owned())
 }
 
 fn wait(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
-    world.now_ns = world.now_ns.saturating_add(duration(args.word("a duration")?)?);
+    world.cluster.now.0 = world.cluster.now.0.saturating_add(duration(args.word("a duration")?)?);
     Ok(())
 }
 
@@ -123,21 +123,21 @@ fn clock(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let ahead = args.get("ahead", None, |text| duration(text).map(Some))?;
     let behind = args.get("behind", None, |text| duration(text).map(Some))?;
     let nanos = match (ahead, behind) {
-        (Some(nanos), None) => i64::try_from(nanos),
-        (None, Some(nanos)) => i64::try_from(nanos).map(|nanos| -nanos),
+        (Some(nanos), None) => i128::from(nanos),
+        (None, Some(nanos)) => -i128::from(nanos),
         _ => return Err("either ahead= or behind=".to_owned()),
     };
-    world.server_mut(id)?.clock_ahead_ns = nanos.map_err(|error| error.to_string())?;
+    world.cluster.server_mut(id)?.clock.offset_ns = nanos;
     Ok(())
 }
 
 fn deadline(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
-    let now = world.now_ns;
+    let now = world.cluster.now.0;
     let text = match world.due(id) {
         Some(due) => format!("n{id} due in {}", words::duration(due.saturating_sub(now))),
         None => format!("n{id} waits for nothing"),
     };
-    world.answer(text);
+    world.print_always(text);
     Ok(())
 }

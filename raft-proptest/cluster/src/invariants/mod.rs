@@ -1,0 +1,147 @@
+//! The invariants that a test cluster checks.
+//!
+//! This file has the checks of a single node, which hold even if its peers lie. A message that
+//! starts with `inv:` names a rule of docs/ARCHITECTURE.md.
+
+mod requests;
+mod safety;
+
+use raft_core::{
+    Changed, Instant, LogIndex, LogPosition, Node, NodeId, Output, Rejected, Role, Status, Term,
+};
+
+pub(crate) use self::{
+    requests::Requests,
+    safety::{Safety, check_commit_is_durable},
+};
+use crate::server::Server;
+
+/// The part of a node's state that is compared from one step to the next.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NodeState {
+    id: u64,
+    boot: u64,
+    term: Term,
+    vote: Option<NodeId>,
+    role: Role,
+    last: LogPosition,
+    durable: LogIndex,
+    commit: LogIndex,
+    applied: LogIndex,
+}
+
+impl NodeState {
+    pub(crate) fn of(server: &Server) -> Self {
+        let node = &server.node;
+        Self {
+            id: server.id,
+            boot: server.next_boot,
+            term: node.term(),
+            vote: node.vote(),
+            role: node.role(),
+            last: node.last(),
+            durable: node.durable(),
+            commit: node.commit(),
+            applied: node.applied(),
+        }
+    }
+
+    /// Checks that the node can go from this state to `next` within one boot.
+    pub(crate) fn check_successor(&self, next: &Self) -> Result<(), String> {
+        let id = self.id;
+        if self.boot != next.boot {
+            return Ok(());
+        }
+        for (name, old, new) in [
+            ("term", self.term.0, next.term.0),
+            ("commit index", self.commit.0, next.commit.0),
+            ("applied index", self.applied.0, next.applied.0),
+        ] {
+            if new < old {
+                return Err(format!("inv:monotone: the {name} of n{id} fell from {old} to {new}"));
+            }
+        }
+        if self.term == next.term && self.vote.is_some() && self.vote != next.vote {
+            return Err(format!(
+                "inv:one-vote-per-term: n{id} changed its vote in term {} from {:?} to {:?}",
+                self.term, self.vote, next.vote
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks that `reported` covers every difference between this state and `next`, because a
+    /// driver may look only at the parts that an accepted step reports as changed.
+    pub(crate) fn check_reported(&self, next: &Self, reported: Changed) -> Result<(), String> {
+        let parts = [
+            (self.term != next.term, Changed::TERM),
+            (self.vote != next.vote && next.vote.is_some(), Changed::VOTE),
+            (self.role != next.role, Changed::ROLE),
+            (self.last != next.last, Changed::LOG),
+            (self.durable != next.durable, Changed::DURABLE),
+            (self.commit != next.commit, Changed::COMMIT),
+            (self.applied != next.applied, Changed::APPLIED),
+        ];
+        match parts.iter().find(|(differs, part)| *differs && !reported.any(*part)) {
+            Some((_, missing)) if self.boot == next.boot => Err(format!(
+                "n{} changed from {self:?} to {next:?}, but Accepted::changed is {reported:?} and \
+                 lacks {missing:?}",
+                self.id
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Runs the node's own consistency check.
+pub(crate) fn consistent(node: &Node) -> Result<(), String> {
+    node.check().map_err(|what| format!("Node::check failed: {what}; status: {}", node.status()))
+}
+
+/// Checks that a rejected input changed nothing in the node except counters.
+pub(crate) fn unchanged(before: &Node, after: &Node, now: Instant) -> Result<(), String> {
+    let (old, mut new) = (before.status(), after.status());
+    // A lease read that is rejected because the clock went back revokes the lease on purpose.
+    let lease_rejections = |status: &Status| {
+        status.rejections.iter().copied().find(|(why, _)| *why == Rejected::LeaseUnavailable)
+    };
+    let may_revoke = new.clock_regressions != old.clock_regressions
+        && lease_rejections(&new) != lease_rejections(&old);
+    new.rejections.clone_from(&old.rejections);
+    new.clock_regressions = old.clock_regressions;
+    // A lease expires through the passage of time alone.
+    (new.lease, new.now) = (old.lease, old.now);
+    let changed = if old != new {
+        format!("its status changed from {old:?} to {new:?}")
+    } else if before.deadline() != after.deadline() {
+        format!("its deadline moved from {:?} to {:?}", before.deadline(), after.deadline())
+    } else if !may_revoke && before.semantic_digest(now) != after.semantic_digest(now) {
+        "its semantic digest changed".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(format!("inv:nothing-lost: {} rejected an input, but {changed}", after.id()))
+}
+
+/// Checks that a node may emit `output` now.
+pub(crate) fn allowed_output(server: &Server, output: &Output) -> Result<(), String> {
+    let Server { id, node, disk, .. } = server;
+    let halted = server.halted.is_some() && node.halted().is_some();
+    match output {
+        // A halted node still explains why it rejects an input.
+        Output::Note(_) => Ok(()),
+        _ if halted => Err(format!("inv:nothing-lost: n{id} emitted {output:?} after it halted")),
+        Output::Send(envelope) if envelope.term > disk.hard.term => Err(format!(
+            "inv:persist-before-send: n{id} sent a message in term {}, but its durable term is {}",
+            envelope.term, disk.hard.term
+        )),
+        Output::Send(envelope) if envelope.term != node.term() && !server.late_polls => {
+            Err(format!(
+                "n{id} sent a message in term {}, but is in term {}",
+                envelope.term,
+                node.term()
+            ))
+        }
+        _ => Ok(()),
+    }
+}

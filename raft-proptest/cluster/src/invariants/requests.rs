@@ -1,0 +1,94 @@
+//! Checks that every request which a node accepts ends exactly once.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_core::{Issued, LogIndex, Node, OperationTicket, Output, ReadTicket, Ticket};
+
+/// The pending requests of one boot of a node.
+#[derive(Clone, Debug)]
+pub(crate) struct Requests {
+    /// The last index that the node has passed to its state machine.
+    pub(super) emitted: LogIndex,
+    proposals: BTreeSet<Ticket>,
+    /// Each pending read, with the lowest index at which it may be served.
+    reads: BTreeMap<ReadTicket, LogIndex>,
+    operations: BTreeSet<OperationTicket>,
+}
+
+impl Requests {
+    pub(crate) fn new(node: &Node) -> Self {
+        Self {
+            emitted: node.applied(),
+            proposals: BTreeSet::new(),
+            reads: BTreeMap::new(),
+            operations: BTreeSet::new(),
+        }
+    }
+
+    /// Adds a ticket of node `id`. A read must be served at `floor` or later.
+    pub(crate) fn issue(&mut self, id: u64, issued: Issued, floor: LogIndex) -> Result<(), String> {
+        let new = match issued {
+            Issued::Nothing | Issued::Unchanged(_) => true,
+            Issued::Proposal(ticket) | Issued::Deferred(ticket) => self.proposals.insert(ticket),
+            Issued::Read(ticket) => self.reads.insert(ticket, floor).is_none(),
+            Issued::Operation(ticket) => self.operations.insert(ticket),
+        };
+        match new {
+            true => Ok(()),
+            false => Err(format!("inv:nothing-lost: n{id} issued {issued:?} twice")),
+        }
+    }
+
+    /// Removes the tickets that an output of node `id` ends.
+    pub(super) fn end(&mut self, id: u64, output: &Output) -> Result<(), String> {
+        match output {
+            Output::Apply(apply) => match apply.first_ticket {
+                Some(first) => self.end_proposals(id, first, apply.entries.len()),
+                None => Ok(()),
+            },
+            Output::Outcome { first, count, .. } => self.end_proposals(id, *first, *count),
+            Output::Admitted { deferred, ticket, .. } => {
+                self.end_proposals(id, *deferred, 1)?;
+                self.issue(id, Issued::Proposal(*ticket), LogIndex::ZERO)
+            }
+            Output::ReadReady { ticket, index, .. } => match self.reads.remove(ticket) {
+                Some(floor) if *index < floor => Err(format!(
+                    "inv:read-freshness: n{id} served read {ticket} at index {index}; expected at \
+                     least index {floor}, which was committed or requested before the read began"
+                )),
+                Some(_) => Ok(()),
+                None => Err(not_pending(id, ticket)),
+            },
+            Output::ReadFailed { ticket, .. } => {
+                self.reads.remove(ticket).map(drop).ok_or_else(|| not_pending(id, ticket))
+            }
+            Output::OperationEnded { ticket, .. } => {
+                self.operations.take(ticket).map(drop).ok_or_else(|| not_pending(id, ticket))
+            }
+            Output::Halted(_) => self.check_none_pending(id),
+            _ => Ok(()),
+        }
+    }
+
+    fn end_proposals(&mut self, id: u64, first: Ticket, count: u64) -> Result<(), String> {
+        let mut tickets = (first.0..first.0.saturating_add(count)).map(Ticket);
+        let unknown = tickets.find(|ticket| !self.proposals.remove(ticket));
+        unknown.map_or(Ok(()), |ticket| Err(not_pending(id, &ticket)))
+    }
+
+    pub(crate) fn check_none_pending(&self, id: u64) -> Result<(), String> {
+        let Self { proposals, reads, operations, .. } = self;
+        if proposals.is_empty() && reads.is_empty() && operations.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "inv:nothing-lost: n{id} never ended proposals {proposals:?}, reads {:?} and operations \
+             {operations:?}",
+            reads.keys()
+        ))
+    }
+}
+
+fn not_pending(id: u64, ticket: &dyn std::fmt::Display) -> String {
+    format!("inv:nothing-lost: n{id} ended ticket {ticket}, which was not pending")
+}
