@@ -23,7 +23,7 @@ const USAGE: &str = "usage: bytefuzz wire|boot|steps [--inputs N] [--steps N] [-
 const PIECE: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug)]
-struct Wanted {
+struct Arguments {
     mode: Mode,
     inputs: u64,
     /// Stop as soon as that many steps were made.
@@ -34,26 +34,33 @@ struct Wanted {
     quiet: bool,
 }
 
-fn parse(mut words: impl Iterator<Item = String>) -> Option<Wanted> {
+fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
     let mode = Mode::named(&words.next()?)?;
-    let mut wanted =
-        Wanted { mode, inputs: 1_000_000, steps: None, seed: 1, jobs: 1, only: None, quiet: false };
+    let mut arguments = Arguments {
+        mode,
+        inputs: 1_000_000,
+        steps: None,
+        seed: 1,
+        jobs: 1,
+        only: None,
+        quiet: false,
+    };
     while let Some(word) = words.next() {
         if word == "--quiet" {
-            wanted.quiet = true;
+            arguments.quiet = true;
             continue;
         }
         let value: u64 = words.next()?.replace('_', "").parse().ok()?;
         match word.as_str() {
-            "--inputs" => wanted.inputs = value,
-            "--steps" => (wanted.steps, wanted.inputs) = (Some(value), u64::MAX),
-            "--seed" => wanted.seed = value,
-            "--jobs" => wanted.jobs = usize::try_from(value).ok()?.max(1),
-            "--only" => wanted.only = Some(value),
+            "--inputs" => arguments.inputs = value,
+            "--steps" => (arguments.steps, arguments.inputs) = (Some(value), u64::MAX),
+            "--seed" => arguments.seed = value,
+            "--jobs" => arguments.jobs = usize::try_from(value).ok()?.max(1),
+            "--only" => arguments.only = Some(value),
             _ => return None,
         }
     }
-    Some(wanted)
+    Some(arguments)
 }
 
 /// The most bytes that `work` held at once.
@@ -61,9 +68,9 @@ fn measure(work: &mut dyn FnMut()) -> u64 {
     allocation_counter::measure(work).bytes_max
 }
 
-fn campaign(wanted: &Wanted) -> Figures {
-    let Wanted { mode, inputs, seed, .. } = *wanted;
-    if let Some(number) = wanted.only {
+fn campaign(arguments: &Arguments) -> Figures {
+    let Arguments { mode, inputs, seed, .. } = *arguments;
+    if let Some(number) = arguments.only {
         if mode == Mode::Steps {
             // The whole story first; what breaks breaks here, and once more below to be counted.
             let input = mode.input(seed, number);
@@ -75,9 +82,9 @@ fn campaign(wanted: &Wanted) -> Figures {
     // Programs differ in length by far more than their number says.
     let piece = if mode == Mode::Steps { PIECE / 100 } else { PIECE };
     let mut total = Figures::default();
-    let mut progress = Progress::new(wanted.quiet, inputs);
+    let mut progress = Progress::new(arguments.quiet, inputs);
     pool::in_order(
-        wanted.jobs,
+        arguments.jobs,
         Some(inputs.div_ceil(piece)),
         |part| {
             let from = part * piece;
@@ -87,9 +94,9 @@ fn campaign(wanted: &Wanted) -> Figures {
             total.add(figures);
             progress.tick(total.inputs, |_| {
                 let past = total.percent(total.past);
-                format!("{} inputs, {past}% past the first check", total.inputs)
+                format!("{} inputs, {past}% passed the first check", total.inputs)
             });
-            let enough = wanted.steps.is_some_and(|steps| total.tally.steps >= steps);
+            let enough = arguments.steps.is_some_and(|steps| total.tally.steps >= steps);
             if enough || total.broken.is_some() {
                 return ControlFlow::Break(());
             }
@@ -101,24 +108,26 @@ fn campaign(wanted: &Wanted) -> Figures {
 }
 
 fn main() -> ExitCode {
-    let Some(wanted) = parse(std::env::args().skip(1)) else {
+    let Some(arguments) = parse(std::env::args().skip(1)) else {
         eprintln!("{USAGE}");
         return ExitCode::from(2);
     };
     let watch = Stopwatch::start();
-    let figures = campaign(&wanted);
+    let figures = campaign(&arguments);
     let millis = watch.millis();
     print!("{figures}");
-    println!("{} s, {} inputs a second", seconds(millis), per_second(figures.inputs, millis));
+    println!("{} s, {} inputs per second", seconds(millis), per_second(figures.inputs, millis));
     if let Some(broken) = &figures.broken {
         let hex: String = broken.input.iter().map(|byte| format!("{byte:02x}")).collect();
-        println!("BROKEN at input {} of seed {}: {}", broken.number, wanted.seed, broken.what);
+        println!("BROKEN at input {} of seed {}: {}", broken.number, arguments.seed, broken.what);
         println!("bytes: {hex}");
-        println!("rerun: the same command with --only {}", broken.number);
+        println!("to reproduce, run the same command with --only {}", broken.number);
         return ExitCode::FAILURE;
     }
-    if wanted.only.is_none() && figures.is_vacuous(wanted.mode) {
-        println!("VACUOUS: too few inputs came past the first check");
+    if arguments.only.is_none() && figures.is_vacuous(arguments.mode) {
+        println!(
+            "VACUOUS: too few inputs passed the first check; raise --inputs or fix the generator"
+        );
         return ExitCode::from(4);
     }
     ExitCode::SUCCESS

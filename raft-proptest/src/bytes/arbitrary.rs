@@ -221,30 +221,65 @@ pub fn message(source: &mut Source<'_>, around: &Around) -> Message {
     }
 }
 
-/// Any envelope, from and to nodes 1 to 4 mostly.
-pub fn envelope(source: &mut Source<'_>, around: &Around) -> Envelope {
-    let term = source.near(around.term);
-    let mut envelope = Envelope {
+/// Returns an envelope of the test cluster whose identity fields are all correct.
+pub(crate) fn addressed(from: u64, to: u64, term: u64, message: Message) -> Envelope {
+    Envelope {
         cluster: CLUSTER,
         group: GROUP,
         epoch: RecoveryEpoch::default(),
-        from: NodeId(1 + source.below(4) as u64),
+        from: NodeId(from),
         from_incarnation: Incarnation(1),
-        to: NodeId(1 + source.below(4) as u64),
-        to_incarnation: Incarnation(u64::from(source.flag())),
+        to: NodeId(to),
+        to_incarnation: Incarnation(1),
         term: Term(term),
-        message: message(source, &Around { term, ..*around }),
-    };
-    match source.byte() {
-        0 => envelope.cluster = ClusterId(source.number()),
-        1 => envelope.group = GroupId(source.number()),
-        2 => envelope.epoch = RecoveryEpoch { number: source.number(), plan_id: source.number() },
-        3 => envelope.from = NodeId(source.number()),
-        4 => envelope.to = NodeId(source.number()),
-        5 => envelope.from_incarnation = Incarnation(source.number()),
-        6 => envelope.to_incarnation = Incarnation(source.number()),
-        _ => {}
+        message,
     }
+}
+
+/// An identity field of an envelope, with a wrong value for it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Forgery {
+    Cluster(u64),
+    Group(u64),
+    Epoch { number: u64, plan_id: u64 },
+    Sender(u64),
+    Receiver(u64),
+    SenderIncarnation(u64),
+    ReceiverIncarnation(u64),
+}
+
+impl Forgery {
+    pub(crate) const fn apply(self, envelope: &mut Envelope) {
+        match self {
+            Self::Cluster(id) => envelope.cluster = ClusterId(id),
+            Self::Group(id) => envelope.group = GroupId(id),
+            Self::Epoch { number, plan_id } => envelope.epoch = RecoveryEpoch { number, plan_id },
+            Self::Sender(id) => envelope.from = NodeId(id),
+            Self::Receiver(id) => envelope.to = NodeId(id),
+            Self::SenderIncarnation(id) => envelope.from_incarnation = Incarnation(id),
+            Self::ReceiverIncarnation(id) => envelope.to_incarnation = Incarnation(id),
+        }
+    }
+}
+
+/// Any envelope, from and to nodes 1 to 4 mostly.
+pub fn envelope(source: &mut Source<'_>, around: &Around) -> Envelope {
+    let term = source.near(around.term);
+    let (from, to) = (1 + source.below(4) as u64, 1 + source.below(4) as u64);
+    let to_incarnation = Incarnation(u64::from(source.flag()));
+    let message = message(source, &Around { term, ..*around });
+    let mut envelope = Envelope { to_incarnation, ..addressed(from, to, term, message) };
+    let forgery = match source.byte() {
+        0 => Forgery::Cluster(source.number()),
+        1 => Forgery::Group(source.number()),
+        2 => Forgery::Epoch { number: source.number(), plan_id: source.number() },
+        3 => Forgery::Sender(source.number()),
+        4 => Forgery::Receiver(source.number()),
+        5 => Forgery::SenderIncarnation(source.number()),
+        6 => Forgery::ReceiverIncarnation(source.number()),
+        _ => return envelope,
+    };
+    forgery.apply(&mut envelope);
     envelope
 }
 

@@ -99,7 +99,10 @@ pub fn fuzz_boot(bytes: &[u8]) -> Option<BootError> {
             }
             check(&node);
             left -= 1;
-            assert!(left > 0, "a settle without an end (inv:bounded)");
+            assert!(
+                left > 0,
+                "inv:bounded: the node still emits outputs after {OUTPUTS_MAX} polls"
+            );
         }
         time = node.deadline().unwrap_or(time).max(time);
         let _told = node.step(time, Input::Tick);
@@ -112,6 +115,6 @@ pub fn fuzz_boot(bytes: &[u8]) -> Option<BootError> {
 #[track_caller]
 pub(super) fn check(node: &Node) {
     if let Err(what) = node.check() {
-        panic!("{what}: {}", node.status());
+        panic!("Node::check failed: {what}; status: {}", node.status());
     }
 }

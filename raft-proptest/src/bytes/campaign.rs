@@ -125,15 +125,25 @@ impl Figures {
 impl fmt::Display for Figures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "inputs {}", self.inputs)?;
-        writeln!(f, "past the first check {} ({}%)", self.past, self.percent(self.past))?;
-        writeln!(f, "with meaning {} ({}%)", self.meant, self.percent(self.meant))?;
+        writeln!(
+            f,
+            "inputs that passed the first check {} ({}%)",
+            self.past,
+            self.percent(self.past)
+        )?;
+        writeln!(
+            f,
+            "inputs that decoded, booted or applied {} ({}%)",
+            self.meant,
+            self.percent(self.meant)
+        )?;
         if self.envelopes > 0 {
             writeln!(f, "envelopes {}", self.envelopes)?;
         }
         if self.tally.steps > 0 {
             let Tally { steps, refused, by_role, restarts, halts, applied } = self.tally;
-            writeln!(f, "steps {steps}, refused {refused}, restarts {restarts}, halts {halts}")?;
-            writeln!(f, "entries handed out for apply {applied}")?;
+            writeln!(f, "steps {steps}, rejected {refused}, restarts {restarts}, halts {halts}")?;
+            writeln!(f, "entries emitted for apply {applied}")?;
             let [follower, pre, candidate, leader] = by_role;
             writeln!(
                 f,
@@ -143,7 +153,7 @@ impl fmt::Display for Figures {
         }
         if self.memory_percent > 0 {
             let (whole, part) = (self.memory_percent / 100, self.memory_percent % 100);
-            writeln!(f, "most memory for an input {whole}.{part:02} times its length")?;
+            writeln!(f, "peak memory {whole}.{part:02} times the input length")?;
         }
         writeln!(f, "distinct errors {}", self.errors.len())?;
         for (error, count) in &self.errors {
@@ -173,7 +183,7 @@ fn kind_of(error: &(dyn fmt::Debug + '_)) -> String {
 }
 
 /// Runs one input; `measure` runs what it is given and says how many bytes that held at most.
-fn one(mode: Mode, input: &[u8], measure: impl FnOnce(&mut dyn FnMut()) -> u64) -> Figures {
+fn run_one(mode: Mode, input: &[u8], measure: impl FnOnce(&mut dyn FnMut()) -> u64) -> Figures {
     let mut figures = Figures { inputs: 1, ..Figures::default() };
     match mode {
         Mode::Wire => {
@@ -217,11 +227,12 @@ pub fn run(
     let mut figures = Figures::default();
     for number in from..to {
         let input = mode.input(seed, number);
-        match catch_unwind(AssertUnwindSafe(|| one(mode, &input, &measure))) {
+        match catch_unwind(AssertUnwindSafe(|| run_one(mode, &input, &measure))) {
             Ok(more) => figures.add(more),
             Err(panic) => {
                 figures.inputs += 1;
-                figures.broken = Some(Broken { number, input, what: told(panic.as_ref()) });
+                figures.broken =
+                    Some(Broken { number, input, what: panic_message(panic.as_ref()) });
                 break;
             }
         }
@@ -229,7 +240,9 @@ pub fn run(
     figures
 }
 
-fn told(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic").to_owned()
+    text.or_else(|| panic.downcast_ref::<&str>().copied())
+        .unwrap_or("a panic without a message")
+        .to_owned()
 }

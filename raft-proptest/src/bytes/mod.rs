@@ -6,10 +6,14 @@
 //! inputs, most of them hostile, for a small cluster. What they return is only for counting, so
 //! that a campaign can show it got past the first check.
 
+#[doc(hidden)]
 pub mod arbitrary;
 pub mod boot;
+#[doc(hidden)]
 pub mod campaign;
+#[doc(hidden)]
 pub mod mutate;
+#[doc(hidden)]
 pub mod source;
 pub mod steps;
 pub mod wire;

@@ -5,7 +5,7 @@
 //! anything at any time. Single nodes must keep their own invariants through all of it: what
 //! nobody may do to a node is make it break its word, panic or grow without bound.
 
-mod demand;
+mod inputs;
 
 use raft_cluster::{Checks, Cluster, Contents, Disk, Server};
 use raft_core::{
@@ -72,7 +72,7 @@ struct World {
     /// Snapshots that were sent, for `SnapshotReceived`.
     staged: Vec<SendSnapshot>,
     tally: Tally,
-    tell: Option<fn(&str)>,
+    trace: Option<fn(&str)>,
 }
 
 /// Runs the program that `bytes` spell.
@@ -87,6 +87,7 @@ pub fn fuzz_steps(bytes: &[u8]) -> Tally {
 ///
 /// # Panics
 /// As [`fuzz_steps`].
+#[doc(hidden)]
 pub fn tell_steps(bytes: &[u8], tell: fn(&str)) -> Tally {
     play_steps(bytes, Some(tell))
 }
@@ -94,7 +95,7 @@ pub fn tell_steps(bytes: &[u8], tell: fn(&str)) -> Tally {
 fn play_steps(bytes: &[u8], tell: Option<fn(&str)>) -> Tally {
     let mut source = Source::new(bytes);
     let mut world = World::new(&mut source);
-    world.tell = tell;
+    world.trace = tell;
     while !source.is_empty() && world.tally.steps < STEPS_MAX {
         world.play(&mut source);
     }
@@ -122,7 +123,7 @@ impl World {
             cluster.add(server);
         }
         let (acks, tally) = Default::default();
-        Self { cluster, acks, staged: Vec::new(), tally, tell: None }
+        Self { cluster, acks, staged: Vec::new(), tally, trace: None }
     }
 
     /// Returns the time on the clock of server `at`.
@@ -135,7 +136,7 @@ impl World {
         let at = source.below(SERVERS);
         let what = source.byte();
         if what < 96 {
-            return self.peaceful(source, at, what);
+            return self.make_progress(source, at, what);
         }
         match what {
             96..=127 => self.deliver(source),
@@ -143,7 +144,7 @@ impl World {
             160..=199 => self.deliver_forged(source, at),
             200..=207 => self.restart(source, at),
             _ => {
-                if let Some(input) = self.demand(source, at) {
+                if let Some(input) = self.local_input(source, at) {
                     self.give(at, input);
                 }
             }
@@ -154,7 +155,7 @@ impl World {
     }
 
     /// What brings an honest cluster forward: time, messages, disks and machines that answer.
-    fn peaceful(&mut self, source: &mut Source<'_>, at: usize, what: u8) {
+    fn make_progress(&mut self, source: &mut Source<'_>, at: usize, what: u8) {
         match what {
             0..=15 => self.pass(source, at),
             16..=55 => {
@@ -263,8 +264,8 @@ impl World {
         let (id, was_halted) = (*id, node.halted().is_some());
         self.tally.steps += 1;
         self.tally.by_role[node.role() as usize] += 1;
-        if let Some(tell) = self.tell {
-            tell(&format!("{}\n  {input:?}", node.status()));
+        if let Some(trace) = self.trace {
+            trace(&format!("{}\n  {input:?}", node.status()));
         }
         self.tally.refused += u64::from(or_panic(self.cluster.step_only(id, input)).is_err());
         self.tally.halts +=
@@ -308,8 +309,8 @@ impl World {
         or_panic(server.crash(source.below(server.disk.pending.len() + 1)));
         server.fetches.clear();
         self.tally.restarts += 1;
-        if let Some(tell) = self.tell {
-            tell(&format!("restart of n{id} from {:?}", server.disk));
+        if let Some(trace) = self.trace {
+            trace(&format!("restart of n{id} from {:?}", server.disk));
         }
         self.cluster.parcels.retain(|parcel| parcel.from != id);
         or_panic(self.cluster.restart(id));

@@ -39,40 +39,45 @@ pub fn fuzz_wire(bytes: &[u8]) -> Reached {
     match wire::decode(frame.clone()) {
         Ok(decoded) => {
             let envelopes = 1 + decoded.rest.len();
-            judge_frame(&frame, decoded);
+            check_frame(&frame, decoded);
             Reached::Decoded { envelopes }
         }
         Err(error) => {
             assert!(
                 Peers::new(0).decode(frame).is_err(),
-                "an older node reads what a newer does not"
+                "a version 0 node decodes a frame that the current version rejects"
             );
             Reached::Refused(error)
         }
     }
 }
 
-fn judge_frame(frame: &Bytes, decoded: Decoded) {
+fn check_frame(frame: &Bytes, decoded: Decoded) {
     assert_eq!(
         wire::frame_bytes(frame, u32::MAX),
         Ok(Some(frame.len())),
-        "a legal frame can be cut from a stream"
+        "frame_bytes must return the length of a valid frame"
     );
     // Of two nodes that read it, the older one reads version 0 alone.
     let older = Peers::new(0).decode(frame.clone());
-    assert_eq!(older.is_ok(), decoded.version == 0, "an older node reads version 0 alone");
+    assert_eq!(
+        older.is_ok(),
+        decoded.version == 0,
+        "a version 0 node must decode exactly the frames of version 0"
+    );
     let Decoded { version, speaks, envelope, rest } = decoded;
     if speaks > wire::VERSION_MAX {
         // A newer sender may have said more than we know.
         return;
     }
     let mut again = Vec::new();
-    let mut batch = wire::Batch::begin(version, speaks, &mut again).expect("a version we read");
+    let mut batch = wire::Batch::begin(version, speaks, &mut again)
+        .expect("a version that decodes must also encode");
     for envelope in core::iter::once(&envelope).chain(&rest) {
-        batch.push(envelope).expect("what was read can be written");
+        batch.push(envelope).expect("a decoded envelope must encode");
     }
-    batch.finish().expect("a frame is not empty");
-    assert_eq!(again, *frame, "written otherwise than read");
+    batch.finish().expect("a decoded frame has at least one envelope");
+    assert_eq!(again, *frame, "encoding the decoded frame must reproduce its bytes");
 }
 
 /// The formats of stores and of entries' payloads.
@@ -96,6 +101,6 @@ fn fuzz_records(bytes: &Bytes) {
         wire::encode_entry(position, &entry, &mut again);
         assert_eq!(bytes.get(at..at + again.len()), Some(again.as_slice()));
         at += again.len();
-        assert_eq!(log.len(), bytes.len() - at, "taken is what was read");
+        assert_eq!(log.len(), bytes.len() - at, "decode_entry must consume exactly one entry");
     }
 }

@@ -71,112 +71,112 @@ impl Promise {
     /// What it is called.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        self.words().0
+        self.texts().0
     }
 
     /// What it says.
     #[must_use]
     pub const fn says(self) -> &'static str {
-        self.words().1
+        self.texts().1
     }
 
     /// What becomes of a group whose members break it.
     #[must_use]
     pub const fn or_else(self) -> &'static str {
-        self.words().2
+        self.texts().2
     }
 
-    const fn words(self) -> (&'static str, &'static str, &'static str) {
+    const fn texts(self) -> (&'static str, &'static str, &'static str) {
         match self {
             Self::SyncedIsKept => (
                 "synced-is-kept",
-                "what was synced is there after any crash",
-                "a write that clients were told is done can be lost",
+                "every synced write must survive a crash",
+                "a write that was acknowledged to a client can be lost",
             ),
             Self::NewestHardState => (
                 "newest-hard-state",
-                "the newest hard state that was synced is found after any crash",
-                "a node votes twice in one term, and two leaders are elected",
+                "the newest synced hard state must survive a crash",
+                "a node can vote twice in one term, so two leaders can be elected",
             ),
             Self::CutStaysCut => (
                 "cut-stays-cut",
-                "entries that were cut from the log never come back",
-                "a node holds what its group has replaced, and its machine runs it",
+                "truncated log entries must not reappear after a crash",
+                "a node can apply entries that its group has replaced",
             ),
             Self::WritesInOrder => (
                 "writes-in-order",
-                "a crash never keeps a write without all those before it",
-                "a node starts from a log that nobody ever had",
+                "if a write survives a crash, all earlier writes must survive too",
+                "a node can restart from a log that no node ever had",
             ),
             Self::AsWritten => (
                 "as-written",
-                "a store gives back what was written, to the last bit",
-                "replicas run different commands, or the node halts when it notices",
+                "a store must return exactly the bytes that were written",
+                "replicas apply different commands, or the node halts when it detects the corruption",
             ),
             Self::OpensAgain => (
                 "opens-again",
-                "a store opens after any crash",
-                "each loss of power can cost a member, and a majority of them the group",
+                "a store must open after any crash",
+                "a power loss can destroy a member, and the group if it affects a majority",
             ),
             Self::SameEverywhere => (
                 "same-everywhere",
-                "the same commands in the same order give the same replies and the same state",
-                "replicas differ, and what a client reads depends on who leads",
+                "the same commands in the same order must produce the same replies and state",
+                "replicas diverge, so the result of a read depends on which node leads",
             ),
             Self::SnapshotIsReplay => (
                 "snapshot-is-replay",
-                "a machine made from a snapshot is the one that ran all commands before it",
-                "a node that restarts or joins differs from the others",
+                "restoring a snapshot must give the same state as applying the commands it covers",
+                "a node that restarts or joins diverges from the others",
             ),
             Self::Unaltered => (
                 "unaltered",
-                "a message arrives as it was sent or not at all",
-                "votes and acknowledgements count that nobody gave",
+                "a message must arrive unchanged or not at all",
+                "a node can count votes and acknowledgements that were never sent",
             ),
             Self::RightReceiver => (
                 "right-receiver",
-                "a message arrives only at the node that it is for",
-                "messages are refused where they arrive, and missing where they should",
+                "a message must arrive only at the node that it is addressed to",
+                "the wrong node rejects the message, and the right node never receives it",
             ),
             Self::ArrivesSometimes => (
                 "arrives-sometimes",
-                "a message that is sent again and again arrives in the end",
-                "the group stands still as soon as it needs such a message",
+                "a message that is retried often enough must eventually arrive",
+                "the group stalls as soon as it needs such a message",
             ),
             Self::ReportedIsDurable => (
                 "reported-is-durable",
-                "a write is reported only when it is durable",
-                "a node forgets a vote or an acknowledgement, and committed writes are lost",
+                "a driver must report a write as persisted only after it is durable",
+                "a node can forget a vote or an acknowledgement, so committed writes can be lost",
             ),
             Self::ReportedIsExecuted => (
                 "reported-is-executed",
-                "a command is reported as applied only when the machine has run it",
-                "a client reads a state without what it was told is written",
+                "a driver must report a command as applied only after executing it",
+                "a read can miss a write that was already acknowledged",
             ),
             Self::AppliedInOrder => (
                 "applied-in-order",
-                "the machine runs commands in the order in which they are handed out",
-                "replicas differ",
+                "the state machine must apply commands in the order that the node emits them",
+                "replicas diverge",
             ),
             Self::AppliedOnce => (
                 "applied-once",
-                "the machine's state holds each command once, also after a restart",
-                "a counter counts twice, and replicas differ",
+                "the state machine must apply each command once, even across restarts",
+                "a command takes effect twice, so replicas diverge",
             ),
             Self::SameHistory => (
                 "same-history",
-                "all machines run the same commands, whoever restarts and whoever leads",
-                "what one client was told is not what the next one finds",
+                "all replicas must apply the same commands across restarts and leader changes",
+                "clients observe conflicting histories",
             ),
             Self::GoesOn => (
                 "goes-on",
-                "when all nodes run and messages arrive, new commands are executed everywhere",
-                "the group stands still until somebody restarts it, or for ever",
+                "when all nodes run and messages arrive, every node must apply new commands",
+                "the group stalls until it is restarted, or forever",
             ),
             Self::Works => (
                 "works",
-                "it does what is asked of it, without an error or a panic",
-                "the node is lost for its group",
+                "a valid call must succeed without an error or a panic",
+                "the node becomes unavailable to its group",
             ),
         }
     }
@@ -190,19 +190,19 @@ impl fmt::Display for Promise {
 
 /// What was seen that must not be.
 #[derive(Clone, Debug)]
-pub(super) struct Breach {
+pub(super) struct Violation {
     pub(super) promise: Promise,
     pub(super) seen: String,
 }
 
-impl Breach {
+impl Violation {
     pub(super) fn new(promise: Promise, seen: impl Into<String>) -> Self {
         Self { promise, seen: seen.into() }
     }
 }
 
 /// The result of a step.
-pub(super) type Played<T = ()> = Result<T, Breach>;
+pub(super) type Checked<T = ()> = Result<T, Violation>;
 
 /// The result of a test: ends a `#[test]` that returns it with the whole story.
 pub type Verdict = Result<(), Broken>;
@@ -223,10 +223,13 @@ pub struct Broken {
 impl fmt::Display for Broken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { promise, seen, steps, play } = self;
-        writeln!(f, "broken promise `{promise}`: {}.", promise.says())?;
-        writeln!(f, "  seen:       {seen}")?;
-        writeln!(f, "  in a group: {}", promise.or_else())?;
-        writeln!(f, "The smallest case, to be pasted into a test (`open` is what you gave):\n")?;
+        writeln!(f, "violated rule `{promise}`: {}.", promise.says())?;
+        writeln!(f, "  observed:    {seen}")?;
+        writeln!(f, "  consequence: {}", promise.or_else())?;
+        writeln!(
+            f,
+            "To reproduce, paste this into a test (`open` is the function you gave the kit):\n"
+        )?;
         writeln!(f, "    use raft_proptest::conform::{play}::{{Step::*, play}};")?;
         writeln!(f, "    play(open, &[")?;
         steps.iter().try_for_each(|step| writeln!(f, "        {step},"))?;

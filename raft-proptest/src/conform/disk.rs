@@ -30,12 +30,12 @@ const SECTOR: usize = 512;
 /// # Ok::<(), std::io::Error>(())
 /// ```
 #[derive(Clone, Debug, Default)]
-pub struct Disk(Arc<Mutex<Folder>>);
+pub struct Disk(Arc<Mutex<Directory>>);
 
 type Names = BTreeMap<String, usize>;
 
 #[derive(Debug, Default)]
-struct Folder {
+struct Directory {
     files: Vec<File>,
     names: Names,
     /// The names as they were when they were synced, and after each change since.
@@ -52,7 +52,7 @@ struct File {
     synced: Vec<u8>,
 }
 
-impl Folder {
+impl Directory {
     /// The file of this name, made if there is none.
     fn file(&mut self, name: &str) -> &mut File {
         let new = self.files.len();
@@ -84,27 +84,27 @@ impl Disk {
     /// # Errors
     /// There is no room for one.
     pub fn dir(&self) -> Result<PathBuf> {
-        let mut folder = self.look();
-        if folder.dir.is_none() {
+        let mut directory = self.lock();
+        if directory.dir.is_none() {
             let made = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
-            folder.dir = Some(made?);
+            directory.dir = Some(made?);
         }
-        Ok(folder.dir.as_ref().map(|dir| dir.path().to_owned()).unwrap_or_default())
+        Ok(directory.dir.as_ref().map(|dir| dir.path().to_owned()).unwrap_or_default())
     }
 
-    fn look(&self) -> MutexGuard<'_, Folder> {
+    fn lock(&self) -> MutexGuard<'_, Directory> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Begins an operation, while there is power.
-    fn begin(&self) -> Result<MutexGuard<'_, Folder>> {
-        let mut folder = self.look();
-        if folder.left == Some(0) {
-            folder.out = true;
-            return Err(Error::other("the power is out"));
+    fn begin(&self) -> Result<MutexGuard<'_, Directory>> {
+        let mut directory = self.lock();
+        if directory.left == Some(0) {
+            directory.out = true;
+            return Err(Error::other("simulated power loss: the disk rejects all operations"));
         }
-        folder.left = folder.left.map(|left| left - 1);
-        Ok(folder)
+        directory.left = directory.left.map(|left| left - 1);
+        Ok(directory)
     }
 
     /// A whole file; `None` if there is none of this name.
@@ -112,8 +112,8 @@ impl Disk {
     /// # Errors
     /// The power is out, here and below.
     pub fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
-        let folder = self.begin()?;
-        Ok(folder.names.get(name).map(|at| folder.files[*at].now.clone()))
+        let directory = self.begin()?;
+        Ok(directory.names.get(name).map(|at| directory.files[*at].now.clone()))
     }
 
     /// What lies in the folder.
@@ -147,8 +147,8 @@ impl Disk {
     /// # Errors
     /// The power is out.
     pub fn write_at(&self, name: &str, offset: usize, bytes: &[u8]) -> Result<()> {
-        let mut folder = self.begin()?;
-        let now = &mut folder.file(name).now;
+        let mut directory = self.begin()?;
+        let now = &mut directory.file(name).now;
         let end = offset + bytes.len();
         now.resize(now.len().max(end), 0);
         now[offset..end].copy_from_slice(bytes);
@@ -158,11 +158,11 @@ impl Disk {
     /// Makes durable what was written to a file, but not its name.
     ///
     /// # Errors
-    /// There is no such file, or the power is out.
+    /// There is no such file, or simulated power loss: the disk rejects all operations.
     pub fn sync(&self, name: &str) -> Result<()> {
-        let mut folder = self.begin()?;
-        let at = folder.find(name)?;
-        let file = &mut folder.files[at];
+        let mut directory = self.begin()?;
+        let at = directory.find(name)?;
+        let file = &mut directory.files[at];
         file.synced.clone_from(&file.now);
         Ok(())
     }
@@ -172,19 +172,19 @@ impl Disk {
     /// # Errors
     /// The power is out.
     pub fn sync_names(&self) -> Result<()> {
-        let mut folder = self.begin()?;
-        folder.history = vec![folder.names.clone()];
+        let mut directory = self.begin()?;
+        directory.history = vec![directory.names.clone()];
         Ok(())
     }
 
     /// Gives a file another name, and takes that from whoever has it.
     ///
     /// # Errors
-    /// There is no such file, or the power is out.
+    /// There is no such file, or simulated power loss: the disk rejects all operations.
     pub fn rename(&self, from: &str, to: &str) -> Result<()> {
-        let mut folder = self.begin()?;
-        let at = folder.find(from)?;
-        folder.change(|names| {
+        let mut directory = self.begin()?;
+        let at = directory.find(from)?;
+        directory.change(|names| {
             names.remove(from);
             names.insert(to.to_owned(), at);
         });
@@ -204,17 +204,17 @@ impl Disk {
     /// 1 keeps it for now, as if only the process had been killed, and any other number keeps some
     /// sectors and some of the newest names.
     pub fn crash(&self, luck: u64) {
-        let mut folder = self.look();
-        (folder.left, folder.out) = (None, false);
+        let mut directory = self.lock();
+        (directory.left, directory.out) = (None, false);
         if luck == 1 {
             return;
         }
         // Names change in their order, as in the journal of a file system.
-        let history = std::mem::take(&mut folder.history);
+        let history = std::mem::take(&mut directory.history);
         let kept = if luck == 0 { 0 } else { mix(luck) as usize % history.len().max(1) };
-        folder.names = history.get(kept).cloned().unwrap_or_default();
-        folder.history = vec![folder.names.clone()];
-        for (file, number) in folder.files.iter_mut().zip(1..) {
+        directory.names = history.get(kept).cloned().unwrap_or_default();
+        directory.history = vec![directory.names.clone()];
+        for (file, number) in directory.files.iter_mut().zip(1..) {
             let new =
                 |sector: usize| luck > 0 && mix(luck ^ mix(number << 32 | sector as u64)) & 1 == 1;
             let sectors = file.now.len().max(file.synced.len()).div_ceil(SECTOR);
@@ -234,22 +234,22 @@ impl Disk {
     /// Lets the power fail after so many more operations. From then on they fail, until it comes back
     /// with [`Disk::crash`].
     pub fn cut_power(&self, after: u32) {
-        self.look().left = Some(after);
+        self.lock().left = Some(after);
     }
 
     /// Whether the power is to fail.
     pub(super) fn is_armed(&self) -> bool {
-        self.look().left.is_some()
+        self.lock().left.is_some()
     }
 
     /// Whether an operation found no power.
     pub(super) fn is_out(&self) -> bool {
-        self.look().out
+        self.lock().out
     }
 }
 
 /// What may become of that which was not synced. Shrinks towards losing all of it.
-pub(super) fn luck() -> impl Strategy<Value = u64> {
+pub(super) fn unsynced_write_survival() -> impl Strategy<Value = u64> {
     prop_oneof![2 => Just(1_u64), 3 => Just(0), 4 => 2..1_000_u64]
 }
 

@@ -38,7 +38,7 @@ impl Kit {
     /// # Errors
     /// [`Broken`](super::Broken): a promise that it breaks.
     pub fn journal<F: JournalFile + 'static>(self, open: impl Fn(Disk) -> Result<F>) -> Verdict {
-        self.hold("journal", (step(), 24), &|steps| run(&|disk| journaled(open(disk)), steps))
+        self.search("journal", (step(), 24), &|steps| run(&|disk| journaled(open(disk)), steps))
     }
 }
 
@@ -51,21 +51,21 @@ pub fn play<F: JournalFile + 'static>(open: impl Fn(Disk) -> Result<F>, steps: &
 }
 
 fn journaled(file: Result<impl JournalFile + 'static>) -> Result<Box<dyn Store>> {
-    Ok(Box::new(Journaled { file: Box::new(file?), journal: None }))
+    Ok(Box::new(JournalStore { file: Box::new(file?), journal: None }))
 }
 
-struct Journaled {
+struct JournalStore {
     file: Box<dyn JournalFile>,
     journal: Option<Journal>,
 }
 
-impl Journaled {
+impl JournalStore {
     fn journal(&mut self) -> Result<&mut Journal> {
-        self.journal.as_mut().ok_or_else(|| "the journal is not open".into())
+        self.journal.as_mut().ok_or_else(|| "the journal was used before `load` opened it".into())
     }
 }
 
-impl Store for Journaled {
+impl Store for JournalStore {
     fn load(&mut self, new: &HardState) -> Result<Held> {
         self.journal = Some(match self.file.load()? {
             Some(file) => Journal::open(&file)?,
@@ -82,7 +82,7 @@ impl Store for Journaled {
     fn sync(&mut self) -> Result {
         while let Some(batch) = self.journal()?.next_batch() {
             self.file.save(&batch)?;
-            let _told_by_the_kit = self.journal()?.synced(batch)?;
+            let _reported_by_the_kit = self.journal()?.synced(batch)?;
         }
         Ok(())
     }

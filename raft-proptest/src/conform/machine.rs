@@ -9,7 +9,7 @@ use raft_core::{
     rsm::{Applying, Format, Reader, SessionId},
 };
 
-use super::{Breach, Kit, Played, Promise, Result, Verdict, once, works};
+use super::{Checked, Kit, Promise, Result, Verdict, Violation, once, require_ok};
 
 /// A machine of your own. One that implements `rsm`'s traits needs no more than [`Typed`].
 pub trait Machine {
@@ -126,7 +126,7 @@ impl Kit {
     where
         M::Command: fmt::Debug,
     {
-        self.hold("machine", (step(command), 40), &|steps| run(&open, steps))
+        self.search("machine", (step(command), 40), &|steps| run(&open, steps))
     }
 }
 
@@ -142,42 +142,45 @@ where
 }
 
 /// What a machine said and showed after a step.
-type Seen = (String, String);
+type Observation = (String, String);
 
-fn run<M: Machine>(new: &dyn Fn() -> M, steps: &[Step<M::Command>]) -> Played {
-    let first = live(new, steps, false)?;
-    let difference = |other: &[Seen]| {
+fn run<M: Machine>(new: &dyn Fn() -> M, steps: &[Step<M::Command>]) -> Checked {
+    let first = observe(new, steps, false)?;
+    let difference = |other: &[Observation]| {
         let mut both = first.iter().zip(other).zip(1..);
         let ((one, other), step) = both.find(|((one, other), _)| one != other)?;
-        let what = if one.0 == other.0 { "is" } else { "says" };
+        let what = if one.0 == other.0 { "state" } else { "reply" };
         let (one, other) = if one.0 == other.0 { (&one.1, &other.1) } else { (&one.0, &other.0) };
-        Some(format!("after step {step} one {what} {one}, and the other {other}"))
+        Some(format!("after step {step} the first has the {what} {one} and the second {other}"))
     };
     // One after the other, so that clocks and counters go on meanwhile.
-    if let Some(seen) = difference(&live(new, steps, false)?) {
-        return Err(Breach::new(Promise::SameEverywhere, format!("two machines: {seen}")));
+    if let Some(seen) = difference(&observe(new, steps, false)?) {
+        return Err(Violation::new(
+            Promise::SameEverywhere,
+            format!("two state machines applied the same commands; {seen}"),
+        ));
     }
-    if let Some(seen) = difference(&live(new, steps, true)?) {
-        let seen = format!("with the log alone and from the snapshot: {seen}");
-        return Err(Breach::new(Promise::SnapshotIsReplay, seen));
+    if let Some(seen) = difference(&observe(new, steps, true)?) {
+        let seen = format!("the second of two state machines restarted from a snapshot; {seen}");
+        return Err(Violation::new(Promise::SnapshotIsReplay, seen));
     }
     Ok(())
 }
 
-fn live<M: Machine>(
+fn observe<M: Machine>(
     new: &dyn Fn() -> M,
     steps: &[Step<M::Command>],
     restarts: bool,
-) -> Played<Vec<Seen>> {
+) -> Checked<Vec<Observation>> {
     let mut machine = new();
     let mut seen = Vec::new();
     for (step, index) in steps.iter().zip(1..) {
         let at = Applying::at(LogIndex(index), index * 1_000_000_000);
-        let said = match step {
-            Step::Run(command) => works("a command", machine.apply(&at, command))?,
+        let reply = match step {
+            Step::Run(command) => require_ok("Machine::apply", machine.apply(&at, command))?,
             Step::RunBy(session, command) => {
                 let at = at.by(SessionId(*session));
-                works("a command", machine.apply(&at, command))?
+                require_ok("Machine::apply", machine.apply(&at, command))?
             }
             Step::End(session) => {
                 machine.session_ended(&at, SessionId(*session));
@@ -185,14 +188,14 @@ fn live<M: Machine>(
             }
             Step::Restart => {
                 if restarts {
-                    let data = works("a snapshot", machine.save())?;
+                    let data = require_ok("Machine::save", machine.save())?;
                     machine = new();
-                    works("loading a snapshot", machine.load(data))?;
+                    require_ok("Machine::load", machine.load(data))?;
                 }
                 String::new()
             }
         };
-        seen.push((said, machine.look()));
+        seen.push((reply, machine.look()));
     }
     Ok(seen)
 }

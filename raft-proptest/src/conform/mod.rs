@@ -36,8 +36,8 @@ use proptest::{
     test_runner::{Config, RngSeed, TestCaseError, TestError, TestRunner},
 };
 
-use broken::{Breach, Played};
 pub use broken::{Broken, Promise, Verdict};
+use broken::{Checked, Violation};
 pub use disk::Disk;
 pub use journal::JournalFile;
 
@@ -85,24 +85,26 @@ impl Kit {
     }
 
     /// Plays lists of up to `most` steps, and makes the first that breaks a promise small.
-    fn hold<S: fmt::Debug>(
+    fn search<S: fmt::Debug>(
         self,
         play: &'static str,
         (step, most): (impl Strategy<Value = S>, usize),
-        test: &dyn Fn(&[S]) -> Played,
+        test: &dyn Fn(&[S]) -> Checked,
     ) -> Verdict {
         let newest = RefCell::new(None);
         let played = TestRunner::new(self.config()).run(&vec(step, 1..=most), |steps| {
-            guarded(|| test(&steps)).map_err(|breach| {
-                let reason = breach.promise.name();
-                newest.replace(Some(breach));
+            catch_panic(|| test(&steps)).map_err(|violation| {
+                let reason = violation.promise.name();
+                newest.replace(Some(violation));
                 TestCaseError::fail(reason)
             })
         });
         match (played, newest.into_inner()) {
-            (Err(TestError::Fail(_, steps)), Some(breach)) => Err(broken(play, breach, &steps)),
+            (Err(TestError::Fail(_, steps)), Some(violation)) => {
+                Err(report(play, violation, &steps))
+            }
             (Err(error), _) => {
-                Err(broken::<S>(play, Breach::new(Promise::Works, error.to_string()), &[]))
+                Err(report::<S>(play, Violation::new(Promise::Works, error.to_string()), &[]))
             }
             (Ok(()), _) => Ok(()),
         }
@@ -110,28 +112,31 @@ impl Kit {
 }
 
 /// Plays one list of steps.
-fn once<S: fmt::Debug>(play: &'static str, steps: &[S], test: &dyn Fn(&[S]) -> Played) -> Verdict {
-    guarded(|| test(steps)).map_err(|breach| broken(play, breach, steps))
+fn once<S: fmt::Debug>(play: &'static str, steps: &[S], test: &dyn Fn(&[S]) -> Checked) -> Verdict {
+    catch_panic(|| test(steps)).map_err(|violation| report(play, violation, steps))
 }
 
-fn broken<S: fmt::Debug>(play: &'static str, breach: Breach, steps: &[S]) -> Broken {
-    let Breach { promise, seen } = breach;
+fn report<S: fmt::Debug>(play: &'static str, violation: Violation, steps: &[S]) -> Broken {
+    let Violation { promise, seen } = violation;
     Broken { promise, seen, steps: steps.iter().map(|step| format!("{step:?}")).collect(), play }
 }
 
 /// A panic is a broken promise too.
-fn guarded(test: impl FnOnce() -> Played) -> Played {
+fn catch_panic(test: impl FnOnce() -> Checked) -> Checked {
     catch_unwind(AssertUnwindSafe(test)).unwrap_or_else(|panic| {
-        Err(Breach::new(Promise::Works, format!("it panicked: {}", words(&*panic))))
+        Err(Violation::new(
+            Promise::Works,
+            format!("the code under test panicked: {}", panic_message(&*panic)),
+        ))
     })
 }
 
-fn words(panic: &(dyn Any + Send)) -> &str {
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without words")
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("(no message)")
 }
 
 /// What it is asked for must be done, if nothing is wrong.
-fn works<T>(what: &str, result: Result<T>) -> Played<T> {
-    result.map_err(|error| Breach::new(Promise::Works, format!("{what} failed: {error}")))
+fn require_ok<T>(what: &str, result: Result<T>) -> Checked<T> {
+    result.map_err(|error| Violation::new(Promise::Works, format!("{what} failed: {error}")))
 }

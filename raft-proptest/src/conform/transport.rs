@@ -6,7 +6,7 @@ use raft_core::{
     Term, wire,
 };
 
-use super::{Breach, Kit, Played, Promise, Result, Verdict, once, works};
+use super::{Checked, Kit, Promise, Result, Verdict, Violation, once, require_ok};
 use crate::bytes::{
     arbitrary::{Around, envelope},
     source::Source,
@@ -89,7 +89,7 @@ impl Kit {
         largest_kib: u16,
     ) -> Verdict {
         let steps = (step(largest_kib.max(1)), 24);
-        self.hold("transport", steps, &|steps| run(&mut open(), steps))
+        self.search("transport", steps, &|steps| run(&mut open(), steps))
     }
 }
 
@@ -104,41 +104,42 @@ pub fn play<T: Transport + 'static>(open: impl Fn() -> T, steps: &[Step]) -> Ver
 /// How often a message is sent that must arrive in the end.
 const TRIES: usize = 50;
 
-fn run(transport: &mut dyn Transport, steps: &[Step]) -> Played {
+fn run(transport: &mut dyn Transport, steps: &[Step]) -> Checked {
     let mut sent = Vec::new();
     for step in steps {
         match step {
-            Step::Receive => _ = take(transport, &sent)?,
+            Step::Receive => _ = receive_checked(transport, &sent)?,
             Step::Disconnect => transport.disconnect(),
             Step::Send(..) | Step::SendLarge(..) => {
                 sent.extend(step.message());
                 if let Some(message) = sent.last() {
-                    works("sending", transport.send(message))?;
+                    require_ok("Transport::send", transport.send(message))?;
                 }
             }
         }
     }
     let Some(last) = sent.last() else { return Ok(()) };
     for _ in 0..TRIES {
-        if take(transport, &sent)?.iter().any(|message| is_from(last, message)) {
+        if receive_checked(transport, &sent)?.iter().any(|message| arrived_as(last, message)) {
             return Ok(());
         }
-        works("sending", transport.send(last))?;
+        require_ok("Transport::send", transport.send(last))?;
     }
-    let seen = format!("{} sent {TRIES} times: {last:?}", last.message.name());
-    Err(Breach::new(Promise::ArrivesSometimes, seen))
+    let seen =
+        format!("this {} was sent {TRIES} times and never arrived: {last:?}", last.message.name());
+    Err(Violation::new(Promise::ArrivesSometimes, seen))
 }
 
-fn take(transport: &mut dyn Transport, sent: &[Envelope]) -> Played<Vec<Envelope>> {
+fn receive_checked(transport: &mut dyn Transport, sent: &[Envelope]) -> Checked<Vec<Envelope>> {
     let mut taken = Vec::new();
-    for (at, message) in works("receiving", transport.receive())? {
-        if !sent.iter().any(|sent| is_from(sent, &message)) {
-            let seen = format!("{at} was given what nobody sent: {message:?}");
-            return Err(Breach::new(Promise::Unaltered, seen));
+    for (at, message) in require_ok("Transport::receive", transport.receive())? {
+        if !sent.iter().any(|sent| arrived_as(sent, &message)) {
+            let seen = format!("{at} received a message that was never sent: {message:?}");
+            return Err(Violation::new(Promise::Unaltered, seen));
         }
         if message.to != at {
-            let seen = format!("{at} was given a message for {}: {message:?}", message.to);
-            return Err(Breach::new(Promise::RightReceiver, seen));
+            let seen = format!("{at} received a message addressed to {}: {message:?}", message.to);
+            return Err(Violation::new(Promise::RightReceiver, seen));
         }
         taken.push(message);
     }
@@ -146,7 +147,7 @@ fn take(transport: &mut dyn Transport, sent: &[Envelope]) -> Played<Vec<Envelope
 }
 
 /// Whether `sent` arrived as `message`: as it is, or as an older release of the wire format says it.
-fn is_from(sent: &Envelope, message: &Envelope) -> bool {
+fn arrived_as(sent: &Envelope, message: &Envelope) -> bool {
     let mut frame = Vec::new();
     sent == message
         || (wire::encode(sent, wire::VERSION_MIN, &mut frame).is_ok()

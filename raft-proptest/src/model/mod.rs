@@ -6,5 +6,6 @@
 //! can be seen. Thesis Fig. 3.1, and the departures that `rules.rs` lists.
 
 pub mod majority;
+#[doc(hidden)]
 pub mod refine;
 pub mod rules;

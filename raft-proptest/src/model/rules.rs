@@ -103,7 +103,7 @@ impl FollowerModel {
         }
     }
 
-    fn kept_away(&self, now: u64, asker: u64) -> bool {
+    fn is_bound_by_promise(&self, now: u64, asker: u64) -> bool {
         self.heard.is_some_and(|(leader, at)| leader != asker && now - at < self.patience)
     }
 
@@ -121,7 +121,7 @@ impl FollowerModel {
             return Outcome::Taken(Some(Reply::Vote(false)));
         }
         let authorised = by == Some(self.term) && term == self.term + 1;
-        let bound = self.sticky && !authorised && self.kept_away(now, from);
+        let bound = self.sticky && !authorised && self.is_bound_by_promise(now, from);
         if term > self.term {
             if bound {
                 return Outcome::Dropped;
@@ -146,7 +146,7 @@ impl FollowerModel {
     pub fn pre_vote(&self, now: u64, from: u64, campaign: u64, last: (u64, u64)) -> Outcome {
         let open = campaign > self.term
             || campaign == self.term && self.vote.is_none_or(|holder| holder == from);
-        let granted = open && last >= self.last() && !self.kept_away(now, from);
+        let granted = open && last >= self.last() && !self.is_bound_by_promise(now, from);
         Outcome::Taken(Some(Reply::PreVote(granted)))
     }
 

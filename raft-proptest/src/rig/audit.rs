@@ -47,37 +47,51 @@ impl Audit {
     pub(super) fn output(&mut self, output: &Output, disk: &Disk) -> Result<(), String> {
         match output {
             Output::Send(_) | Output::Persist(_) if self.halted => {
-                Err(format!("after it halted the node wants {output:?}"))
+                Err(format!("the node emitted {output:?} after it halted"))
             }
-            Output::Send(envelope) => judge_send(envelope, disk),
+            Output::Send(envelope) => check_send(envelope, disk),
             Output::Apply(apply) => self.apply(apply, disk),
-            Output::InstallSnapshot(meta) if meta.index() <= self.handed => {
-                Err(format!("an install at {} goes back (inv:apply-once-in-order)", meta.index()))
-            }
+            Output::InstallSnapshot(meta) if meta.index() <= self.handed => Err(format!(
+                "the node installs a snapshot at index {}, but has already emitted index {} for \
+                     apply (inv:apply-once-in-order)",
+                meta.index(),
+                self.handed
+            )),
             Output::InstallSnapshot(meta) => {
                 self.handed = meta.index();
                 Ok(())
             }
-            Output::Outcome { first, count, .. } => self.ended(*first, *count, "an outcome"),
+            Output::Outcome { first, count, .. } => self.ended(*first, *count, "an Outcome"),
             Output::ReadReady { ticket, index, .. } => {
                 if !self.reads.remove(ticket) {
-                    return Err(format!("read {ticket} ends twice (inv:nothing-lost)"));
+                    return Err(format!(
+                        "read {ticket} is ready, but was not pending (inv:nothing-lost)"
+                    ));
                 }
                 if *index > self.handed {
-                    return Err(format!("read {ticket} at {index} above what was handed out"));
+                    return Err(format!(
+                        "read {ticket} is ready at index {index}, but the node has emitted only \
+                         index {} for apply",
+                        self.handed
+                    ));
                 }
                 Ok(())
             }
             Output::ReadFailed { ticket, .. } => match self.reads.remove(ticket) {
                 true => Ok(()),
-                false => Err(format!("read {ticket} fails twice (inv:nothing-lost)")),
+                false => {
+                    Err(format!("read {ticket} failed, but was not pending (inv:nothing-lost)"))
+                }
             },
             Output::Halted(_) => {
                 self.halted = true;
                 if self.proposals.is_empty() && self.reads.is_empty() {
                     return Ok(());
                 }
-                Err(format!("halted with open tickets {:?} {:?}", self.proposals, self.reads))
+                Err(format!(
+                    "the node halted without ending proposals {:?} and reads {:?}",
+                    self.proposals, self.reads
+                ))
             }
             _ => Ok(()),
         }
@@ -87,28 +101,28 @@ impl Audit {
         let first = apply.entries.first();
         let last = apply.entries.last().map(|position| position.index);
         let (Some(first), Some(last)) = (first, last) else {
-            return Err("an apply of nothing".to_owned());
+            return Err("the node emitted an Apply with no entries".to_owned());
         };
         if first != self.handed.next() {
             return Err(format!(
-                "apply of {first} after {} (inv:apply-once-in-order)",
-                self.handed
+                "an Apply starts at index {first}, expected {} (inv:apply-once-in-order)",
+                self.handed.next()
             ));
         }
         let stored = disk.read(first, last, u64::MAX);
         if !stored.iter().eq(apply.entries.iter()) {
-            return Err(format!("apply of {first} to {last}, which is not so on disk"));
+            return Err(format!("entries {first} to {last} of an Apply differ from those on disk"));
         }
         self.handed = last;
         apply
             .first_ticket
-            .map_or(Ok(()), |ticket| self.ended(ticket, apply.entries.len(), "an apply"))
+            .map_or(Ok(()), |ticket| self.ended(ticket, apply.entries.len(), "an Apply"))
     }
 
     fn ended(&mut self, first: Ticket, count: u64, by: &str) -> Result<(), String> {
         for ticket in first.0..first.0 + count {
             if !self.proposals.remove(&Ticket(ticket)) {
-                return Err(format!("proposal t{ticket} is not open, ended by {by}"));
+                return Err(format!("{by} ends proposal t{ticket}, which was not pending"));
             }
         }
         Ok(())
@@ -116,17 +130,20 @@ impl Audit {
 
     /// Judges a step by the node before and after it.
     pub(super) fn state(&self, before: &Node, after: &Node) -> Result<(), String> {
-        let falls = [
-            (after.term() < before.term(), "term"),
-            (after.commit() < before.commit(), "commit"),
-            (after.applied() < before.applied(), "applied"),
-        ];
-        if let Some((_, what)) = falls.iter().find(|(fell, _)| *fell) {
-            return Err(format!("{what} fell (inv:monotone)"));
+        for (what, old, new) in [
+            ("term", before.term().0, after.term().0),
+            ("commit index", before.commit().0, after.commit().0),
+            ("applied index", before.applied().0, after.applied().0),
+        ] {
+            if new < old {
+                return Err(format!("the {what} fell from {old} to {new} (inv:monotone)"));
+            }
         }
-        if after.term() == before.term() && before.vote().is_some() && after.vote() != before.vote()
-        {
-            return Err("a vote changed within its term (inv:one-vote-per-term)".to_owned());
+        let (term, old, new) = (after.term(), before.vote(), after.vote());
+        if term == before.term() && old.is_some() && new != old {
+            return Err(format!(
+                "the vote in term {term} changed from {old:?} to {new:?} (inv:one-vote-per-term)"
+            ));
         }
         let queues = after.queues();
         let options = after.options();
@@ -136,20 +153,22 @@ impl Audit {
         let over = [
             (queues.tail_entries > options.tail_entries_max + 1, "entries in memory"),
             (queues.tail_bytes > bytes_max && queues.tail_entries > 1, "bytes in memory"),
-            (queues.persists > u64::from(options.persist_inflight_max), "open writes"),
-            (queues.reads > u64::from(options.reads_max), "open reads"),
-            (queues.proposals > options.proposals_max, "open proposals"),
-            (queues.applying > options.apply_inflight_entries_max, "entries under way"),
+            (queues.persists > u64::from(options.persist_inflight_max), "pending writes"),
+            (queues.reads > u64::from(options.reads_max), "pending reads"),
+            (queues.proposals > options.proposals_max, "pending proposals"),
+            (queues.applying > options.apply_inflight_entries_max, "entries being applied"),
         ];
         match over.iter().find(|(over, _)| *over) {
-            Some((_, what)) => Err(format!("too many {what}: {queues:?} (inv:bounded)")),
+            Some((_, what)) => {
+                Err(format!("the node exceeds its limit on {what}: {queues:?} (inv:bounded)"))
+            }
             None => Ok(()),
         }
     }
 }
 
 /// Whether everything `envelope` claims of its sender's disk is there.
-fn judge_send(envelope: &Envelope, disk: &Disk) -> Result<(), String> {
+fn check_send(envelope: &Envelope, disk: &Disk) -> Result<(), String> {
     let hard = &disk.hard;
     if hard.term > envelope.term {
         // Left in the outbox while the node moved on; its claims were about the term before.
@@ -170,13 +189,18 @@ fn judge_send(envelope: &Envelope, disk: &Disk) -> Result<(), String> {
             _ => true,
         };
     if !backed {
-        return Err(format!("{envelope:?} leaves before it is durable (inv:persist-before-send)"));
+        return Err(format!(
+            "the node sent {envelope:?} before its claims were durable (inv:persist-before-send)"
+        ));
     }
     if let Message::AppendEntries(append) = &envelope.message
         && let Some(first) = append.entries.first()
         && first != append.previous.index.next()
     {
-        return Err(format!("an append of {first} after {}", append.previous));
+        return Err(format!(
+            "an append starts at index {first}, but its previous entry is {}",
+            append.previous
+        ));
     }
     Ok(())
 }
@@ -202,7 +226,9 @@ pub(super) fn nothing_changed(
                 "unsettled",
                 "calm",
             ] {
-                fields.remove(name).ok_or_else(|| format!("a node without {name}"))?;
+                fields.remove(name).ok_or_else(|| {
+                    format!("the serialised node has no field {name}; update this list")
+                })?;
             }
         }
         Ok::<_, String>(value)
@@ -217,5 +243,5 @@ pub(super) fn nothing_changed(
         .filter(|(name, value)| new.get(name.as_str()) != Some(value))
         .map(|(n, _)| n)
         .collect();
-    Err(format!("refused as {rejected}, yet the node changed in {moved:?}: {input:?}"))
+    Err(format!("the node rejected {input:?} ({rejected}), but its fields {moved:?} changed"))
 }

@@ -164,7 +164,7 @@ impl Rig {
             // Whatever the reason: it says so once, then only a restart from disk goes on.
             self.settle()?;
             if self.node.poll().is_some() || self.node.deadline().is_some() {
-                return Err("a halted node still wants something".to_owned());
+                return Err("the node has halted, but still has an output or a deadline".to_owned());
             }
             return self.restart(0);
         }
@@ -181,7 +181,9 @@ impl Rig {
         while self.poll()? {
             left -= 1;
             if left == 0 {
-                return Err("a settle that does not end (inv:bounded)".to_owned());
+                return Err(
+                    "the node still emits outputs after 100,000 polls (inv:bounded)".to_owned()
+                );
             }
         }
         Ok(())
@@ -193,7 +195,7 @@ impl Rig {
             self.tape.push(TapeEvent::Settle);
         }
         let Some(output) = self.node.poll() else { return Ok(false) };
-        self.tape.heard(&output);
+        self.tape.record_output(&output);
         self.audit.output(&output, &self.disk)?;
         match output {
             Output::Persist(write) => {
@@ -221,7 +223,7 @@ impl Rig {
             },
             _ => {}
         }
-        self.node.check().map_err(|what| format!("after an output: {what}"))?;
+        self.node.check().map_err(|what| format!("Node::check failed after an output: {what}"))?;
         Ok(true)
     }
 
@@ -238,7 +240,7 @@ impl Rig {
                 audit::nothing_changed(&before, &self.node, self.now, rejected, &input)?;
             }
         }
-        self.node.check().map_err(|what| format!("after {input:?}: {what}"))?;
+        self.node.check().map_err(|what| format!("Node::check failed after {input:?}: {what}"))?;
         self.audit.state(&before, &self.node)
     }
 
@@ -381,8 +383,9 @@ impl Rig {
             // The label of the last entry is optional, so some boots leave it out.
             boot.last_label = None;
         }
-        self.node = Node::boot(self.options.clone(), boot.clone(), self.now)
-            .map_err(|error| format!("a crash left what boot refuses: {error}"))?;
+        self.node = Node::boot(self.options.clone(), boot.clone(), self.now).map_err(|error| {
+            format!("the node cannot boot from its disk after a crash: {error}")
+        })?;
         self.tape = Tape::starting(self.options.clone(), boot, self.now);
         self.audit = Audit::starting_at(&self.node);
         self.acknowledged.clear();

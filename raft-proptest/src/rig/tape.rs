@@ -42,7 +42,7 @@ impl Tape {
         self.events.push(event);
     }
 
-    pub(super) fn heard(&mut self, output: &Output) {
+    pub(super) fn record_output(&mut self, output: &Output) {
         self.outputs.push(output.clone());
     }
 

@@ -10,11 +10,12 @@ use raft_core::{
 };
 
 use super::log::{TermRuns, term_runs};
+use crate::bytes::arbitrary;
 
 /// The cluster all strategies speak of.
-pub const CLUSTER: ClusterId = ClusterId(7);
+pub const CLUSTER: ClusterId = arbitrary::CLUSTER;
 /// Its group.
-pub const GROUP: GroupId = GroupId(3);
+pub const GROUP: GroupId = arbitrary::GROUP;
 
 /// Voters `n1` to `n(count)`.
 ///

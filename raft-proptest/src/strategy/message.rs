@@ -8,10 +8,10 @@
 
 use proptest::prelude::*;
 use raft_core::{
-    AppendEntries, AppendReply, AppendResult, BootId, ClusterId, ConfigLevel, Envelope, GroupId,
-    Incarnation, InstallMeta, LogIndex, LogPosition, Message, Node, NodeId, NotMember, PreVote,
-    PreVoteReply, ReadIndex, ReadIndexReply, RecoveryEpoch, RequestVote, RoundId, SnapshotMeta,
-    Term, TimeoutNow, TransferRefusal, TransferRefused, VoteReply,
+    AppendEntries, AppendReply, AppendResult, BootId, ConfigLevel, Envelope, InstallMeta, LogIndex,
+    LogPosition, Message, Node, NotMember, PreVote, PreVoteReply, ReadIndex, ReadIndexReply,
+    RequestVote, RoundId, SnapshotMeta, Term, TimeoutNow, TransferRefusal, TransferRefused,
+    VoteReply,
 };
 
 use super::{
@@ -19,7 +19,7 @@ use super::{
     log::entries_after,
 };
 use crate::bytes::{
-    arbitrary::{Around, envelope},
+    arbitrary::{Around, Forgery, addressed, envelope},
     source::Source,
 };
 
@@ -236,28 +236,20 @@ impl Sketch {
     pub fn envelope(&self, scene: &Scene<'_>) -> Envelope {
         let others = scene.voters.saturating_sub(1).max(1);
         let term = self.term.to(scene.node.term().0);
-        let mut envelope = Envelope {
-            cluster: CLUSTER,
-            group: GROUP,
-            epoch: RecoveryEpoch::default(),
-            from: NodeId(2 + self.from % others),
-            from_incarnation: Incarnation(1),
-            to: NodeId(1),
-            to_incarnation: Incarnation(1),
-            term: Term(term),
-            message: self.saying.message(scene, term),
+        let message = self.saying.message(scene, term);
+        let mut envelope = addressed(2 + self.from % others, 1, term, message);
+        let forgery = match self.damage {
+            Damage::None => return envelope,
+            Damage::Cluster => Forgery::Cluster(CLUSTER.0 + 1),
+            Damage::Group => Forgery::Group(GROUP.0 + 1),
+            Damage::Epoch => Forgery::Epoch { number: 1, plan_id: 9 },
+            Damage::Receiver => Forgery::Receiver(2),
+            Damage::Stranger => Forgery::Sender(77),
+            Damage::Itself => Forgery::Sender(1),
+            Damage::SenderLife => Forgery::SenderIncarnation(2),
+            Damage::ReceiverLife => Forgery::ReceiverIncarnation(2),
         };
-        match self.damage {
-            Damage::None => {}
-            Damage::Cluster => envelope.cluster = ClusterId(CLUSTER.0 + 1),
-            Damage::Group => envelope.group = GroupId(GROUP.0 + 1),
-            Damage::Epoch => envelope.epoch = RecoveryEpoch { number: 1, plan_id: 9 },
-            Damage::Receiver => envelope.to = NodeId(2),
-            Damage::Stranger => envelope.from = NodeId(77),
-            Damage::Itself => envelope.from = NodeId(1),
-            Damage::SenderLife => envelope.from_incarnation = Incarnation(2),
-            Damage::ReceiverLife => envelope.to_incarnation = Incarnation(2),
-        }
+        forgery.apply(&mut envelope);
         envelope
     }
 }

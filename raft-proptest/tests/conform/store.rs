@@ -183,11 +183,11 @@ fn the_message_is_the_whole_story() {
     let open = |disk| Log::open(disk, Bug::AcknowledgesEarly);
     let broken = play(open, &[Step::Append(2), Step::Sync, Step::Crash(0, 0)]).unwrap_err();
     let text = "\
-broken promise `synced-is-kept`: what was synced is there after any crash.
-  seen:       after 1 write, 1 of them synced, it holds no entries, term 0 and no vote: write 1 is gone, \
-        and it was synced
-  in a group: a write that clients were told is done can be lost
-The smallest case, to be pasted into a test (`open` is what you gave):
+violated rule `synced-is-kept`: every synced write must survive a crash.
+  observed:    after 1 write (1 synced), the store holds no entries, term 0 and no vote: write 1 was \
+        synced but is missing
+  consequence: a write that was acknowledged to a client can be lost
+To reproduce, paste this into a test (`open` is the function you gave the kit):
 
     use raft_proptest::conform::store::{Step::*, play};
     play(open, &[

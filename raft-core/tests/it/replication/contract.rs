@@ -471,7 +471,10 @@ fn equal_steps_give_equal_outputs() {
         let leader = rig.ids().into_iter().find(|id| rig.office(*id).0 == Role::Leader).unwrap();
         rig.propose(leader, "x");
         rig.run(100 * MS);
-        rig.servers.drain(..).map(|s| (s.node, s.history.writes, s.history.applies)).collect::<Vec<_>>()
+        rig.servers
+            .drain(..)
+            .map(|s| (s.node, s.history.writes, s.history.applies))
+            .collect::<Vec<_>>()
     };
     assert!(run(Options::default()) == run(Options::default()));
 }

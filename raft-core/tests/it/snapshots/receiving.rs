@@ -297,7 +297,10 @@ fn every_order_of_acknowledgements_and_every_crash_keeps_what_was_told() {
                 rig.restart(3);
                 let disk = &rig.at(3).disk;
                 assert!(disk.last().index.0 >= told, "{order:?} {done} {more}: told {told}");
-                assert!(disk.last().index.0 >= durable, "{order:?} {done} {more}: durable {durable}");
+                assert!(
+                    disk.last().index.0 >= durable,
+                    "{order:?} {done} {more}: durable {durable}"
+                );
                 assert!(rig.node(3).commit().0 >= if told >= 8 { 8 } else { 0 });
                 let hard = rig.node(3).term().0;
                 ends.insert((rig.log(3), rig.commit(3), hard));

@@ -18,7 +18,7 @@ pub enum Verdict {
 
 /// What happened when a script ran.
 #[derive(Debug)]
-pub(super) struct Told {
+pub(super) struct Transcript {
     /// What each block said; the last may be cut short by `broken`.
     pub(super) outputs: Vec<Vec<String>>,
     /// Line of the command that failed, the command, and why.
@@ -26,36 +26,41 @@ pub(super) struct Told {
 }
 
 /// Judges what `script` said; `accept` asks for new expectations instead of a failure.
-pub(super) fn judge(name: &str, script: &Script, told: &Told, accept: bool) -> Verdict {
+pub(super) fn compare(
+    name: &str,
+    script: &Script,
+    transcript: &Transcript,
+    accept: bool,
+) -> Verdict {
     let rules = rules(&script.story());
-    if let Some((line, command, why)) = &told.broken {
-        let said = told.outputs.last().map(Vec::as_slice).unwrap_or_default();
-        let recent = said.iter().rev().take(SHOWN_MAX).rev();
+    if let Some((line, command, why)) = &transcript.broken {
+        let printed = transcript.outputs.last().map(Vec::as_slice).unwrap_or_default();
+        let recent = printed.iter().rev().take(SHOWN_MAX).rev();
         let recent: String = recent.map(|line| format!(" {line}\n")).collect();
         return Verdict::Failed(format!(
             "{name}.txt:{line}: `{command}`: {why}\n{recent}{}",
             advice(name, &rules, false)
         ));
     }
-    let pairs = script.blocks.iter().zip(&told.outputs);
+    let pairs = script.blocks.iter().zip(&transcript.outputs);
     let changed: Vec<(usize, Option<&String>, Option<&String>)> = pairs
-        .flat_map(|(block, said)| {
-            let longest = block.expected.len().max(said.len());
+        .flat_map(|(block, printed)| {
+            let longest = block.expected.len().max(printed.len());
             (0..longest).filter_map(move |at| {
-                let (want, got) = (block.expected.get(at), said.get(at));
+                let (want, got) = (block.expected.get(at), printed.get(at));
                 (want != got).then_some((block.expected_at + at, want, got))
             })
         })
         .collect();
     let Some((line, want, got)) = changed.first() else { return Verdict::Passed };
     if accept {
-        return Verdict::Rewrite(script.with_outputs(&told.outputs));
+        return Verdict::Rewrite(script.with_outputs(&transcript.outputs));
     }
     let sign = |sign: &str, line: &Option<&String>| {
         line.map_or(String::new(), |line| format!("{sign}{line}\n"))
     };
     Verdict::Failed(format!(
-        "{name}.txt:{line}: output changed (first of {} lines)\n{}{}{}",
+        "{name}.txt:{line}: the output differs from the expected output in {} lines; the first is:\n{}{}{}",
         changed.len(),
         sign("-", want),
         sign("+", got),
@@ -90,31 +95,41 @@ mod tests {
             .unwrap()
     }
 
-    fn told(first: &[&str], second: &[&str]) -> Told {
+    fn transcript(first: &[&str], second: &[&str]) -> Transcript {
         let lines = |lines: &[&str]| lines.iter().map(|line| (*line).to_owned()).collect();
-        Told { outputs: vec![lines(first), lines(second)], broken: None }
+        Transcript { outputs: vec![lines(first), lines(second)], broken: None }
     }
 
     #[test]
     fn equal_is_passed_and_a_difference_names_its_line_and_what_to_do() {
-        let judge = |told: &Told| judge("area/name", &script(), told, false);
-        assert_eq!(judge(&told(&["one", "two"], &[])), Verdict::Passed);
-        let want = "area/name.txt:5: output changed (first of 2 lines)\n-two\n+2\n\
+        let compare = |transcript: &Transcript| compare("area/name", &script(), transcript, false);
+        assert_eq!(compare(&transcript(&["one", "two"], &[])), Verdict::Passed);
+        let want = "area/name.txt:5: the output differs from the expected output in 2 lines; the \
+                    first is:\n-two\n+2\n\
                     rule:   inv:monotone, docs/ARCHITECTURE.md\n\
                     rerun:  cargo test -p raft-core --test script area/name\n\
                     accept: cargo bless -p raft-core --test script area/name";
-        assert_eq!(judge(&told(&["one", "2"], &["more"])), Verdict::Failed(want.to_owned()));
-        let Verdict::Failed(text) = judge(&told(&["one"], &[])) else { panic!("two is missing") };
+        assert_eq!(
+            compare(&transcript(&["one", "2"], &["more"])),
+            Verdict::Failed(want.to_owned())
+        );
+        let Verdict::Failed(text) = compare(&transcript(&["one"], &[])) else {
+            panic!("two is missing")
+        };
         assert!(text.contains(":5: ") && text.contains("-two\nrule"), "{text}");
     }
 
     #[test]
     fn accepting_rewrites_but_never_a_broken_command() {
-        let mut said = told(&["1"], &[]);
-        let Verdict::Rewrite(text) = judge("a/n", &script(), &said, true) else { panic!("kept") };
+        let mut printed = transcript(&["1"], &[]);
+        let Verdict::Rewrite(text) = compare("a/n", &script(), &printed, true) else {
+            panic!("kept")
+        };
         assert_eq!(text, "# A story (inv:monotone, thesis §3.3).\na\n----\n1\n\nb\n----\n");
-        said.broken = Some((2, "a".to_owned(), "inv:monotone: it fell".to_owned()));
-        let Verdict::Failed(text) = judge("a/n", &script(), &said, true) else { panic!("taken") };
+        printed.broken = Some((2, "a".to_owned(), "inv:monotone: it fell".to_owned()));
+        let Verdict::Failed(text) = compare("a/n", &script(), &printed, true) else {
+            panic!("taken")
+        };
         assert!(text.starts_with("a/n.txt:2: `a`: inv:monotone: it fell\n"), "{text}");
         assert!(!text.contains("accept:"), "{text}");
     }

@@ -76,7 +76,7 @@ fn granted(args: &mut Args<'_>) -> Result<bool, String> {
     match args.word("granted or refused")? {
         "granted" => Ok(true),
         "refused" => Ok(false),
-        other => Err(format!("{other:?} is neither granted nor refused")),
+        other => Err(format!("expected granted or refused, found {other:?}")),
     }
 }
 
@@ -120,7 +120,9 @@ fn append_reply(_: Term, args: &mut Args<'_>) -> Result<Message, String> {
             hint: args.get("hint", LogPosition::ZERO, position)?,
         },
         (None, None) => AppendResult::Matched { matched: LogIndex(args.get("match", 0, number)?) },
-        _ => return Err("an answer is match=, refused=, need-snapshot or stale-term".to_owned()),
+        _ => {
+            return Err("expected one of match=, refused=, need-snapshot and stale-term".to_owned());
+        }
     };
     let round = args.get("round", 1, number)?;
     let promise_ns = args.get("promise", 0, duration)?;
@@ -138,7 +140,7 @@ fn transfer_refused(_: Term, args: &mut Args<'_>) -> Result<Message, String> {
     let reason = match args.word("log-differs or ineligible")? {
         "log-differs" => TransferRefusal::LogDiffers,
         "ineligible" => TransferRefusal::Ineligible,
-        other => return Err(format!("{other:?} is neither log-differs nor ineligible")),
+        other => return Err(format!("expected log-differs or ineligible, found {other:?}")),
     };
     let transfer = args.get("transfer", 1, number)?;
     Ok(Message::TransferRefused(TransferRefused { transfer, reason }))
@@ -186,7 +188,7 @@ pub(super) fn envelope(from: u64, to: u64, args: &mut Args<'_>) -> Result<Envelo
     let name = args.word("the kind of message")?;
     let kind = KINDS.iter().find(|kind| kind.name == name).ok_or_else(|| {
         let known = KINDS.iter().map(|kind| kind.name).collect::<Vec<_>>().join(", ");
-        format!("there is no message {name:?}; known are {known}")
+        format!("unknown message {name:?}; expected one of {known}")
     })?;
     let term = Term(args.get("term", 1, number)?);
     let message = (kind.read)(term, args).map_err(|e| format!("{name} {}: {e}", kind.usage))?;

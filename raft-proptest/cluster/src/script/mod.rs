@@ -46,4 +46,5 @@ mod world;
 
 pub use expect::Verdict;
 pub use run::run;
+#[doc(hidden)]
 pub use verb::{commands, reference};

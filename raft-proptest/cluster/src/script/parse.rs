@@ -38,7 +38,7 @@ impl Script {
         while let Some((line, number)) = lines.next() {
             if line == SEPARATOR {
                 if block.commands.is_empty() {
-                    return Err(format!("{number}: a block without a command"));
+                    return Err(format!("{number}: this block has no command before {SEPARATOR}"));
                 }
                 block.expected_at = number + 1;
                 for (expected, _) in lines.by_ref().take_while(|(line, _)| !line.is_empty()) {
@@ -55,11 +55,11 @@ impl Script {
             block.lead.push(line.to_owned());
         }
         if let Some((number, _)) = block.commands.first() {
-            return Err(format!("{number}: commands without {SEPARATOR} and what they say"));
+            return Err(format!("{number}: these commands are not followed by a {SEPARATOR} line"));
         }
         script.tail = block.lead;
         if script.blocks.is_empty() {
-            return Err("1: no block".to_owned());
+            return Err("1: the script has no commands".to_owned());
         }
         Ok(script)
     }
@@ -124,7 +124,7 @@ impl<'a> Args<'a> {
 
     /// The next word; `what` says what it should be.
     pub(super) fn word(&mut self, what: &str) -> Result<&'a str, String> {
-        self.next().ok_or_else(|| format!("{what} is missing"))
+        self.next().ok_or_else(|| format!("missing argument: expected {what}"))
     }
 
     /// Takes `word` if it is among the words left.
@@ -163,7 +163,7 @@ impl<'a> Args<'a> {
     pub(super) fn finish(mut self) -> Result<(), String> {
         let named = self.named.iter().map(|(key, _)| *key);
         match self.plain.pop().or(named.into_iter().next()) {
-            Some(word) => Err(format!("{word:?} means nothing here")),
+            Some(word) => Err(format!("unexpected argument {word:?}")),
             None => Ok(()),
         }
     }
@@ -174,12 +174,13 @@ pub(super) fn number(text: &str) -> Result<u64, String> {
     if text == "max" {
         return Ok(u64::MAX);
     }
-    text.parse().map_err(|_| format!("{text:?} is no number"))
+    text.parse().map_err(|_| format!("expected a number, found {text:?}"))
 }
 
 /// `n7`.
 pub(super) fn node(text: &str) -> Result<u64, String> {
-    number(text.strip_prefix('n').unwrap_or(text)).map_err(|_| format!("{text:?} is no node"))
+    number(text.strip_prefix('n').unwrap_or(text))
+        .map_err(|_| format!("expected a node such as n1, found {text:?}"))
 }
 
 /// `none` or what `read` reads.
@@ -194,7 +195,7 @@ pub(super) fn switch(text: &str) -> Result<bool, String> {
     match text {
         "on" => Ok(true),
         "off" => Ok(false),
-        other => Err(format!("{other:?} is neither on nor off")),
+        other => Err(format!("expected on or off, found {other:?}")),
     }
 }
 
@@ -210,7 +211,9 @@ pub(super) fn list<T>(
 
 /// `term/index`.
 pub(super) fn position(text: &str) -> Result<LogPosition, String> {
-    let (term, index) = text.split_once('/').ok_or(format!("{text:?} is no term/index"))?;
+    let (term, index) = text
+        .split_once('/')
+        .ok_or(format!("expected a log position such as 2/7 (term/index), found {text:?}"))?;
     Ok(LogPosition::new(Term(number(term)?), LogIndex(number(index)?)))
 }
 
@@ -220,10 +223,12 @@ pub(super) fn duration(text: &str) -> Result<u64, String> {
         [("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("s", 1_000_000_000)];
     for (unit, nanos) in UNITS {
         if let Some(count) = text.strip_suffix(unit).and_then(|t| t.parse::<u64>().ok()) {
-            return count.checked_mul(nanos).ok_or(format!("{text} is too long"));
+            return count
+                .checked_mul(nanos)
+                .ok_or(format!("the duration {text} does not fit into 64 bits of nanoseconds"));
         }
     }
-    Err(format!("{text:?} is no duration such as 150ms"))
+    Err(format!("expected a duration such as 150ms, found {text:?}"))
 }
 
 /// A node id.

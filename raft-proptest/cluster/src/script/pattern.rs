@@ -27,7 +27,8 @@ pub(super) fn link(text: &str) -> Result<(Side, Side), String> {
     if text == "*" {
         return Ok((None, None));
     }
-    let (from, to) = text.split_once("->").ok_or(format!("{text:?} is no link such as n1->n2"))?;
+    let (from, to) =
+        text.split_once("->").ok_or(format!("expected a link such as n1->n2, found {text:?}"))?;
     Ok((side(from)?, side(to)?))
 }
 
@@ -54,7 +55,7 @@ impl Pattern {
         let fits = |flight: &Flight| flight.held == held && self.matches(&flight.envelope);
         let found: Vec<usize> = all.filter(|(_, f)| fits(f)).map(|(at, _)| at).collect();
         if found.is_empty() {
-            return Err(format!("no message under way matches {}", self.text));
+            return Err(format!("no message in flight matches {}; `net` lists them", self.text));
         }
         if self.nth.is_empty() {
             return Ok(found);
@@ -62,7 +63,11 @@ impl Pattern {
         let pick = |nth: &u64| {
             let at = usize::try_from(nth.saturating_sub(1)).unwrap_or(usize::MAX);
             let there = found.get(at).copied().filter(|_| *nth > 0);
-            there.ok_or(format!("{} has {} messages, not {nth}", self.text, found.len()))
+            there.ok_or(format!(
+                "{} matches {} messages, so there is no number {nth}",
+                self.text,
+                found.len()
+            ))
         };
         self.nth.iter().map(pick).collect()
     }

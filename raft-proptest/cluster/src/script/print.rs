@@ -34,7 +34,7 @@ pub(super) const KINDS: &[&str] = &[
 ];
 
 fn unknown(what: &impl std::fmt::Debug) -> String {
-    format!("nobody knows how to say {what:?}: give it words in raft-proptest/src/script/print.rs")
+    format!("scripts cannot print {what:?}; add it to raft-proptest/cluster/src/script/print.rs")
 }
 
 /// The kind of an output and its words, without the node; `None` for those told elsewhere.

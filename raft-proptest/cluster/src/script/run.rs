@@ -4,7 +4,7 @@
 //! invariants.
 
 use super::{
-    expect::{Told, Verdict, judge, rules},
+    expect::{Transcript, Verdict, compare, rules},
     parse::Script,
     verb,
     world::World,
@@ -21,29 +21,29 @@ pub fn run(name: &str, text: &str, accept: bool) -> Verdict {
         Err(why) => return Verdict::Failed(format!("{name}.txt:{why}")),
     };
     if rules(&script.story()).is_empty() {
-        let why = "the first comment tells the story and names the rule it guards (inv:…)";
+        let why = "the script must start with a comment that names the rule it tests (inv:…)";
         return Verdict::Failed(format!("{name}.txt:1: {why}"));
     }
-    judge(name, &script, &play(&script), accept)
+    compare(name, &script, &play(&script), accept)
 }
 
-fn play(script: &Script) -> Told {
+fn play(script: &Script) -> Transcript {
     let mut world = World::new();
-    let mut told = Told { outputs: Vec::new(), broken: None };
+    let mut transcript = Transcript { outputs: Vec::new(), broken: None };
     for block in &script.blocks {
-        let mut said = Vec::new();
+        let mut printed = Vec::new();
         for (line, command) in &block.commands {
             let done = verb::run(&mut world, command).and_then(|()| world.cluster.check_logs());
-            said.append(&mut world.take_lines());
+            printed.append(&mut world.take_lines());
             if let Err(why) = done {
-                told.outputs.push(said);
-                told.broken = Some((*line, command.clone(), why));
-                return told;
+                transcript.outputs.push(printed);
+                transcript.broken = Some((*line, command.clone(), why));
+                return transcript;
             }
         }
-        told.outputs.push(said);
+        transcript.outputs.push(printed);
     }
-    told
+    transcript
 }
 
 #[cfg(test)]
@@ -59,16 +59,16 @@ mod tests {
 
     #[test]
     fn mistakes_in_a_script_are_never_accepted() {
-        assert!(fails("fly n1").contains("there is no command \"fly\""));
+        assert!(fails("fly n1").contains("unknown command \"fly\""));
         assert!(fails("status n1").contains("there is no n1"));
-        assert!(fails("cluster nodes=(1) wings=2").contains("there is no option wings"));
-        assert!(fails("cluster nodes=(1); deliver n1->n1").contains("no message under way"));
-        assert!(fails("cluster nodes=(1); sync n1").contains("nothing to sync"));
-        assert!(fails("cluster nodes=(1); tick n1 now").contains("\"now\" means nothing"));
+        assert!(fails("cluster nodes=(1) wings=2").contains("unknown option wings"));
+        assert!(fails("cluster nodes=(1); deliver n1->n1").contains("no message in flight"));
+        assert!(fails("cluster nodes=(1); sync n1").contains("no pending write to sync"));
+        assert!(fails("cluster nodes=(1); tick n1 now").contains("unexpected argument \"now\""));
         assert!(fails("cluster nodes=(1); show n1 colour").contains("status has no colour"));
-        assert!(fails("cluster nodes=(1); forge n2->n1 Hello").contains("there is no message"));
+        assert!(fails("cluster nodes=(1); forge n2->n1 Hello").contains("unknown message"));
         let Verdict::Failed(why) = run("x/y", "a\n----\n", true) else { panic!("no story") };
-        assert!(why.contains("tells the story"), "{why}");
+        assert!(why.contains("must start with a comment"), "{why}");
     }
 
     #[test]

@@ -101,7 +101,8 @@ pub(super) fn configuration(configuration: &Configuration) -> String {
 
 /// Reads what [`configuration`] writes; order and spelling of lists are the script's concern.
 pub(super) fn read_configuration(text: &str) -> Result<Configuration, String> {
-    let wrong = || format!("{text:?} is no configuration such as (1,2,3)&(1,2)+(4)~(3)w(2)!");
+    let wrong =
+        || format!("expected a configuration such as (1,2,3)&(1,2)+(4)~(3)w(2)!, found {text:?}");
     let mut parts = ConfigurationParts::default();
     let mut rest = text;
     let mut sign = "";

@@ -7,7 +7,7 @@ use raft_core::{
     Configuration, Envelope, HardState, Input, Instant, Node, NodeId, ReceivedSnapshot,
 };
 
-use super::{Disk, Kit, Played, Result, Verdict, disk::luck, once};
+use super::{Checked, Disk, Kit, Result, Verdict, disk::unsynced_write_survival, once};
 use crate::strategy::ids::{blank, voters};
 use world::World;
 
@@ -122,9 +122,9 @@ fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::Double),
         1 => (1..4_u64).prop_map(Step::Cut),
         2 => Just(Step::Heal),
-        3 => (1..4_u64, after, luck()).prop_map(|(id, after, luck)| Step::Crash(id, after, luck)),
-        1 => (1..4_u64, 1..16_u8, luck())
-            .prop_map(|(id, after, luck)| Step::CrashTwice(id, after, luck)),
+        3 => (1..4_u64, after, unsynced_write_survival()).prop_map(|(id, after, survival)| Step::Crash(id, after, survival)),
+        1 => (1..4_u64, 1..16_u8, unsynced_write_survival())
+            .prop_map(|(id, after, survival)| Step::CrashTwice(id, after, survival)),
     ]
 }
 
@@ -142,7 +142,7 @@ impl Kit {
         open: impl Fn(NodeId, Disk, Instant) -> Result<D>,
     ) -> Verdict {
         let open: Open<'_> = &|id, disk, now| boxed(open(id, disk, now));
-        self.hold("driver", (step(), 40), &|steps| run(open, steps))
+        self.search("driver", (step(), 40), &|steps| run(open, steps))
     }
 }
 
@@ -161,7 +161,7 @@ pub fn play<D: Driver + 'static>(
     once("driver", steps, &|steps| run(&|id, disk, now| boxed(open(id, disk, now)), steps))
 }
 
-fn run(open: Open<'_>, steps: &[Step]) -> Played {
+fn run(open: Open<'_>, steps: &[Step]) -> Checked {
     let mut world = World::start(open)?;
     steps.iter().try_for_each(|step| world.step(*step))?;
     world.heal()

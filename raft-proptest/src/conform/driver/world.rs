@@ -5,35 +5,35 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use raft_core::{Input, Instant, LogIndex, Node, NodeId, Role, Term};
 
 use super::{
-    super::{Breach, Disk, Played, Promise, Result, works},
+    super::{Checked, Disk, Promise, Result, Violation, require_ok},
     Driver, Letter, Open, Step,
 };
 
 /// So long a message is on its way.
 const DELAY_NS: u64 = 500_000;
 /// So many events a group may need to do what it is asked for.
-const PATIENCE: u32 = 20_000;
+const EVENTS_MAX: u32 = 20_000;
 
 struct Member {
     id: NodeId,
     disk: Disk,
     driver: Box<dyn Driver>,
     /// What it was told is durable.
-    told: Told,
+    durable: DurableState,
     /// What is left of that which was not synced when the power fails.
-    luck: u64,
+    survival: u64,
     cut: bool,
 }
 
 /// What is on its way.
 #[derive(Clone)]
-enum Post {
+enum Packet {
     Letter(Letter),
     Bytes(NodeId, Vec<u8>),
 }
 
 #[derive(Clone, Copy, Default)]
-struct Told {
+struct DurableState {
     last: LogIndex,
     /// Unknown below a snapshot that is being published.
     last_term: Option<Term>,
@@ -44,7 +44,7 @@ struct Told {
 pub(super) struct World<'a> {
     open: Open<'a>,
     members: Vec<Member>,
-    letters: VecDeque<(NodeId, Post)>,
+    in_flight: VecDeque<(NodeId, Packet)>,
     now: Instant,
     commands: u64,
     /// Where they stand in the log, if they are still there.
@@ -53,7 +53,7 @@ pub(super) struct World<'a> {
     history: String,
 }
 
-impl Told {
+impl DurableState {
     /// After a turn of the loop that came to its end: then the hard state is durable if no write is open.
     fn learn(&mut self, node: &Node) {
         self.learn_log(node);
@@ -68,22 +68,26 @@ impl Told {
         self.last_term = node.term_at(self.last);
     }
 
-    fn judge(self, id: NodeId, node: &Node) -> Played {
-        let breach = |seen| Err(Breach::new(Promise::ReportedIsDurable, seen));
+    fn check_survived(self, id: NodeId, node: &Node) -> Checked {
+        let violation = |seen| Err(Violation::new(Promise::ReportedIsDurable, seen));
         let (last, held) = (self.last, node.last());
         let replaced = self.last_term.zip(node.term_at(last)).is_some_and(|(old, new)| old != new);
         if held.index < last || replaced {
-            let other = if replaced { "another one is there" } else { "its log ends before" };
-            let seen = format!("{id} was told that entry {last} is durable; after a crash {other}");
-            return breach(seen);
+            let found = if replaced { "has another entry there" } else { "ends before it" };
+            let seen = format!(
+                "the driver reported entry {last} of {id} as durable, but after a crash the log \
+                 {found} (last entry: {held})"
+            );
+            return violation(seen);
         }
         let forgot = node.term() == self.term && self.vote.is_some() && node.vote() != self.vote;
         if node.term() < self.term || forgot {
             let vote = self.vote.map_or("no vote".to_owned(), |vote| format!("a vote for {vote}"));
-            let (told, found) = (self.term, node.term());
-            return breach(format!(
-                "{id} was told that term {told} with {vote} is durable; after a crash it is in term \
-                 {found} without that"
+            let (durable, found) = (self.term, node.term());
+            return violation(format!(
+                "the driver reported term {durable} with {vote} as durable on {id}, but after a crash \
+                 the node has term {found} and vote {:?}",
+                node.vote()
             ));
         }
         Ok(())
@@ -92,37 +96,37 @@ impl Told {
 
 impl<'a> World<'a> {
     /// Starts three nodes, and waits until one of them leads.
-    pub(super) fn start(open: Open<'a>) -> Played<Self> {
+    pub(super) fn start(open: Open<'a>) -> Checked<Self> {
         let now = Instant(1_000_000_000);
         let mut members = Vec::new();
         for id in (1..=3).map(NodeId) {
             let disk = Disk::default();
-            let driver = works("the first start", open(id, disk.clone(), now))?;
-            let told = Told::default();
-            members.push(Member { id, disk, driver, told, luck: 0, cut: false });
+            let driver = require_ok("the first start of a driver", open(id, disk.clone(), now))?;
+            let durable = DurableState::default();
+            members.push(Member { id, disk, driver, durable, survival: 0, cut: false });
         }
-        let (letters, indexes, history) = (VecDeque::new(), Vec::new(), String::new());
-        let mut world = Self { open, members, letters, now, commands: 0, indexes, history };
-        world.run_until("somebody leads", |world| world.leader().is_some())?;
+        let (in_flight, indexes, history) = (VecDeque::new(), Vec::new(), String::new());
+        let mut world = Self { open, members, in_flight, now, commands: 0, indexes, history };
+        world.run_until("no leader was elected", |world| world.leader().is_some())?;
         Ok(world)
     }
 
-    pub(super) fn step(&mut self, step: Step) -> Played {
+    pub(super) fn step(&mut self, step: Step) -> Checked {
         match step {
             Step::Propose => self.propose(),
             Step::Run(events) => (0..events).try_for_each(|_| self.event()),
             Step::Lose(count) => {
-                self.letters.drain(..usize::from(count).min(self.letters.len()));
+                self.in_flight.drain(..usize::from(count).min(self.in_flight.len()));
                 Ok(())
             }
             Step::Late => {
-                let next = self.letters.pop_front();
-                self.letters.extend(next);
+                let next = self.in_flight.pop_front();
+                self.in_flight.extend(next);
                 Ok(())
             }
             Step::Double => {
-                let next = self.letters.front().cloned();
-                self.letters.extend(next);
+                let next = self.in_flight.front().cloned();
+                self.in_flight.extend(next);
                 Ok(())
             }
             Step::Cut(id) => {
@@ -133,12 +137,12 @@ impl<'a> World<'a> {
                 self.members.iter_mut().for_each(|member| member.cut = false);
                 Ok(())
             }
-            Step::Crash(id, after, luck) | Step::CrashTwice(id, after, luck) => {
+            Step::Crash(id, after, survival) | Step::CrashTwice(id, after, survival) => {
                 let Some(at) = self.members.iter().position(|it| it.id.0 == id) else {
                     return Ok(());
                 };
                 let (member, after) = (&mut self.members[at], u32::from(after));
-                member.luck = luck;
+                member.survival = survival;
                 if matches!(step, Step::CrashTwice(..)) {
                     return self.restart(at, Some(after));
                 }
@@ -149,7 +153,7 @@ impl<'a> World<'a> {
     }
 
     /// All faults end. What is proposed from now on must be executed everywhere.
-    pub(super) fn heal(mut self) -> Played {
+    pub(super) fn heal(mut self) -> Checked {
         for at in 0..self.members.len() {
             self.members[at].cut = false;
             if self.members[at].disk.is_armed() {
@@ -157,15 +161,15 @@ impl<'a> World<'a> {
             }
         }
         let before = self.commands;
-        self.run_until("a new command is executed everywhere", |world| {
+        self.run_until("no new command was applied on all nodes", |world| {
             let done = |member: &Member| newest(&member.driver.machine()) > before;
             world.members.iter().all(done)
         })
     }
 
     /// Lets the group work, with a new command now and then.
-    fn run_until(&mut self, what: &str, done: impl Fn(&Self) -> bool) -> Played {
-        for event in 0..PATIENCE {
+    fn run_until(&mut self, failure: &str, done: impl Fn(&Self) -> bool) -> Checked {
+        for event in 0..EVENTS_MAX {
             if done(self) {
                 return Ok(());
             }
@@ -176,7 +180,10 @@ impl<'a> World<'a> {
         }
         let nodes = self.members.iter().map(|it| it.driver.node().status().to_string());
         let nodes = nodes.collect::<Vec<_>>().join("; ");
-        Err(Breach::new(Promise::GoesOn, format!("it does not come to it that {what}: {nodes}")))
+        Err(Violation::new(
+            Promise::GoesOn,
+            format!("{failure} within {EVENTS_MAX} events: {nodes}"),
+        ))
     }
 
     fn leader(&self) -> Option<usize> {
@@ -185,76 +192,80 @@ impl<'a> World<'a> {
         leaders.max_by_key(|at| self.members[*at].driver.node().term())
     }
 
-    fn propose(&mut self) -> Played {
+    fn propose(&mut self) -> Checked {
         let Some(at) = self.leader() else { return Ok(()) };
         self.commands += 1;
         let command = format!("{}.{} ", self.members[at].id.0, self.commands);
         let last = |world: &Self| world.members[at].driver.node().last().index;
         let (before, payload) = (last(self), command.clone().into());
-        self.tell(at, |driver, now| driver.step(now, Input::Propose(payload)))?;
+        self.drive(at, |driver, now| driver.step(now, Input::Propose(payload)))?;
         self.indexes.extend((last(self) > before).then(|| (command, last(self))));
         Ok(())
     }
 
     /// The next message arrives, or time passes.
-    fn event(&mut self) -> Played {
+    fn event(&mut self) -> Checked {
         let due = self.members.iter().filter_map(|member| member.driver.node().deadline()).min();
-        self.now = match self.letters.is_empty() {
+        self.now = match self.in_flight.is_empty() {
             true => due.unwrap_or(self.now).max(self.now),
             false => self.now.plus(DELAY_NS),
         };
         for at in 0..self.members.len() {
             if self.members[at].driver.node().deadline().is_some_and(|due| due <= self.now) {
-                self.tell(at, |driver, now| driver.step(now, Input::Tick))?;
+                self.drive(at, |driver, now| driver.step(now, Input::Tick))?;
             }
         }
-        let Some((from, letter)) = self.letters.pop_front() else { return Ok(()) };
+        let Some((from, letter)) = self.in_flight.pop_front() else { return Ok(()) };
         let to = match &letter {
-            Post::Letter(Letter::Message(message)) => message.to,
-            Post::Letter(Letter::Snapshot { to, .. }) | Post::Bytes(to, _) => *to,
+            Packet::Letter(Letter::Message(message)) => message.to,
+            Packet::Letter(Letter::Snapshot { to, .. }) | Packet::Bytes(to, _) => *to,
         };
-        let heard = |id| self.members.iter().any(|member| member.id == id && !member.cut);
+        let connected = |id| self.members.iter().any(|member| member.id == id && !member.cut);
         let at = self.members.iter().position(|member| member.id == to);
-        let Some(at) = at.filter(|_| heard(from) && heard(to)) else { return Ok(()) };
-        self.tell(at, |driver, now| match letter {
-            Post::Letter(Letter::Message(message)) => driver.step(now, Input::Receive(message)),
-            Post::Letter(Letter::Snapshot { snapshot, data, .. }) => {
+        let Some(at) = at.filter(|_| connected(from) && connected(to)) else { return Ok(()) };
+        self.drive(at, |driver, now| match letter {
+            Packet::Letter(Letter::Message(message)) => driver.step(now, Input::Receive(message)),
+            Packet::Letter(Letter::Snapshot { snapshot, data, .. }) => {
                 driver.receive_snapshot(now, *snapshot, data)
             }
-            Post::Bytes(_, bytes) => driver.receive_bytes(now, from, bytes),
+            Packet::Bytes(_, bytes) => driver.receive_bytes(now, from, bytes),
         })
     }
 
     /// Lets a driver do something, and looks at what it did.
-    fn tell(&mut self, at: usize, what: impl FnOnce(&mut dyn Driver, Instant) -> Result) -> Played {
+    fn drive(
+        &mut self,
+        at: usize,
+        what: impl FnOnce(&mut dyn Driver, Instant) -> Result,
+    ) -> Checked {
         let member = &mut self.members[at];
         let done = what(&mut *member.driver, self.now);
         if member.disk.is_out() {
             return self.restart(at, None);
         }
-        works(&format!("the loop of {}", member.id), done)?;
+        require_ok(&format!("the driver of {}", member.id), done)?;
         if let Some(reason) = member.driver.node().halted() {
-            let seen = format!("{} has halted: {reason}", member.id);
-            return Err(Breach::new(Promise::Works, seen));
+            let seen = format!("{} halted: {reason}", member.id);
+            return Err(Violation::new(Promise::Works, seen));
         }
-        member.told.learn(member.driver.node());
-        let letters = member.driver.sent().into_iter().map(Post::Letter);
+        member.durable.learn(member.driver.node());
+        let in_flight = member.driver.sent().into_iter().map(Packet::Letter);
         let bytes =
-            member.driver.sent_bytes().into_iter().map(|(to, bytes)| Post::Bytes(to, bytes));
-        self.letters.extend(letters.chain(bytes).map(|post| (member.id, post)));
-        self.look_at_machine(at)
+            member.driver.sent_bytes().into_iter().map(|(to, bytes)| Packet::Bytes(to, bytes));
+        self.in_flight.extend(in_flight.chain(bytes).map(|post| (member.id, post)));
+        self.check_machine(at)
     }
 
     /// The power of a node fails and comes back, and may fail again.
-    fn restart(&mut self, at: usize, mut again: Option<u32>) -> Played {
-        let Member { id, disk, mut driver, mut told, luck, cut } = self.members.remove(at);
-        told.learn_log(driver.node());
+    fn restart(&mut self, at: usize, mut again: Option<u32>) -> Checked {
+        let Member { id, disk, mut driver, mut durable, survival, cut } = self.members.remove(at);
+        durable.learn_log(driver.node());
         driver.crash();
         // Whatever it does when it is dropped, a process that is gone does not.
         disk.cut_power(0);
         drop(driver);
         let driver = loop {
-            disk.crash(luck);
+            disk.crash(survival);
             again.take().into_iter().for_each(|after| disk.cut_power(after));
             let opened = (self.open)(id, disk.clone(), self.now);
             if !disk.is_out() {
@@ -262,35 +273,39 @@ impl<'a> World<'a> {
             }
         };
         let driver = driver.map_err(|error| {
-            Breach::new(Promise::OpensAgain, format!("{id} after a crash: {error}"))
+            Violation::new(
+                Promise::OpensAgain,
+                format!("{id} did not start after a crash: {error}"),
+            )
         })?;
-        told.judge(id, driver.node())?;
-        told.learn(driver.node());
-        self.members.insert(at, Member { id, disk, driver, told, luck, cut });
-        self.look_at_machine(at)
+        durable.check_survived(id, driver.node())?;
+        durable.learn(driver.node());
+        self.members.insert(at, Member { id, disk, driver, durable, survival, cut });
+        self.check_machine(at)
     }
 
-    fn look_at_machine(&mut self, at: usize) -> Played {
+    fn check_machine(&mut self, at: usize) -> Checked {
         let (id, text) = (self.members[at].id, self.members[at].driver.machine());
-        let breach = |promise, what: String| {
-            Err(Breach::new(promise, format!("{id} {what}: its machine holds {text:?}")))
+        let violation = |promise, what: String| {
+            Err(Violation::new(promise, format!("{id} {what}; its state machine holds {text:?}")))
         };
         // Who proposes one command after the other sees them executed in this order.
         let (mut seen, mut newest) = (BTreeSet::new(), BTreeMap::new());
         for command in text.split_terminator(' ') {
             if !seen.insert(command) {
-                return breach(Promise::AppliedOnce, format!("ran {command} twice"));
+                return violation(Promise::AppliedOnce, format!("applied command {command} twice"));
             }
             let Some((proposer, number)) = command.split_once('.') else { continue };
             let number: u64 = number.parse().unwrap_or_default();
             if let Some(before) = newest.insert(proposer, number).filter(|it| *it > number) {
-                let what = format!("ran {proposer}.{before} before {command}");
-                return breach(Promise::AppliedInOrder, what);
+                let what =
+                    format!("applied command {proposer}.{before} before the earlier {command}");
+                return violation(Promise::AppliedInOrder, what);
             }
         }
         if !self.history.starts_with(&text) && !text.starts_with(&self.history) {
-            let what = format!("differs from what another one ran, {:?}", self.history);
-            return breach(Promise::SameHistory, what);
+            let what = format!("diverges from another replica, which applied {:?}", self.history);
+            return violation(Promise::SameHistory, what);
         }
         if text.len() > self.history.len() {
             self.history = text;
@@ -301,8 +316,8 @@ impl<'a> World<'a> {
             *index <= applied && self.history.contains(command) && !text.contains(command)
         };
         if let Some((command, _)) = self.indexes.iter().find(missing) {
-            let what = format!("reported that {command}was executed");
-            return breach(Promise::ReportedIsExecuted, what);
+            let what = format!("reported command {command}as applied without applying it");
+            return violation(Promise::ReportedIsExecuted, what);
         }
         Ok(())
     }

@@ -61,10 +61,10 @@ impl Ledger {
     }
 
     /// What was asked for, in words.
-    pub(super) fn story(&self) -> String {
+    pub(super) fn summary(&self) -> String {
         let (writes, synced) = (self.states.len() - 1, self.synced);
         let s = if writes == 1 { "" } else { "s" };
-        format!("{writes} write{s}, {synced} of them synced")
+        format!("{writes} write{s} ({synced} synced)")
     }
 
     pub(super) fn synced(&mut self) {
@@ -73,7 +73,7 @@ impl Ledger {
     }
 
     /// A node was started from what `state` says.
-    pub(super) fn goes_on_from(&mut self, state: usize, snapshot: Option<SnapshotMeta>) {
+    pub(super) fn restart_from(&mut self, state: usize, snapshot: Option<SnapshotMeta>) {
         self.states = vec![self.states.swap_remove(state)];
         self.own = snapshot.into_iter().collect();
         (self.synced, self.own_synced) = (0, self.own.len());

@@ -1,6 +1,6 @@
 //! Stores: writes, syncs and crashes in any order, and what must be found afterwards.
 
-mod judge;
+mod check;
 mod ledger;
 
 use proptest::prelude::*;
@@ -8,7 +8,10 @@ use raft_core::{
     Entry, HardState, LogIndex, LogPosition, Persist, SnapshotMeta, driver::MemoryLog,
 };
 
-use super::{Breach, Disk, Kit, Played, Promise, Result, Verdict, disk::luck, once, works};
+use super::{
+    Checked, Disk, Kit, Promise, Result, Verdict, Violation, disk::unsynced_write_survival, once,
+    require_ok,
+};
 use crate::strategy::ids::blank;
 use ledger::Ledger;
 
@@ -119,8 +122,8 @@ pub fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::Snapshot),
         1 => (0..3_u8).prop_map(Step::Compact),
         5 => Just(Step::Sync),
-        4 => (after, luck()).prop_map(|(after, luck)| Step::Crash(after, luck)),
-        1 => (1..16_u8, luck()).prop_map(|(after, luck)| Step::CrashTwice(after, luck)),
+        4 => (after, unsynced_write_survival()).prop_map(|(after, survival)| Step::Crash(after, survival)),
+        1 => (1..16_u8, unsynced_write_survival()).prop_map(|(after, survival)| Step::CrashTwice(after, survival)),
     ]
 }
 
@@ -130,7 +133,7 @@ impl Kit {
     /// # Errors
     /// [`Broken`](super::Broken): a promise that it breaks.
     pub fn store<S: Store + 'static>(self, open: impl Fn(Disk) -> Result<S>) -> Verdict {
-        self.hold("store", (step(), 24), &|steps| run(&|disk| boxed(open(disk)), steps))
+        self.search("store", (step(), 24), &|steps| run(&|disk| boxed(open(disk)), steps))
     }
 }
 
@@ -147,34 +150,34 @@ pub fn play<S: Store + 'static>(open: impl Fn(Disk) -> Result<S>, steps: &[Step]
 }
 
 /// A store, its disk, and what was asked of it.
-struct Play<'a> {
+struct Session<'a> {
     open: &'a dyn Fn(Disk) -> Result<Box<dyn Store>>,
     disk: Disk,
     store: Option<Box<dyn Store>>,
     ledger: Ledger,
     /// What is left of that which was not synced when the power fails.
-    luck: u64,
+    survival: u64,
 }
 
-pub(super) fn run(open: &dyn Fn(Disk) -> Result<Box<dyn Store>>, steps: &[Step]) -> Played {
+pub(super) fn run(open: &dyn Fn(Disk) -> Result<Box<dyn Store>>, steps: &[Step]) -> Checked {
     let (disk, ledger) = (Disk::default(), Ledger::new(blank()));
-    let mut play = Play { open, disk, store: None, ledger, luck: 0 };
+    let mut play = Session { open, disk, store: None, ledger, survival: 0 };
     play.start()?;
     steps.iter().try_for_each(|step| play.step(*step))
 }
 
-impl Play<'_> {
-    fn step(&mut self, step: Step) -> Played {
+impl Session<'_> {
+    fn step(&mut self, step: Step) -> Checked {
         let Some(store) = &mut self.store else { return Ok(()) };
         let done = match step {
             Step::Sync => store.sync().inspect(|()| self.ledger.synced()),
-            Step::Crash(after, luck) => {
-                self.luck = luck;
+            Step::Crash(after, survival) => {
+                self.survival = survival;
                 self.disk.cut_power(u32::from(after));
                 return if after == 0 { self.restart(None) } else { Ok(()) };
             }
-            Step::CrashTwice(after, luck) => {
-                self.luck = luck;
+            Step::CrashTwice(after, survival) => {
+                self.survival = survival;
                 return self.restart(Some(u32::from(after)));
             }
             Step::Snapshot => match self.ledger.snapshot() {
@@ -190,33 +193,33 @@ impl Play<'_> {
                 None => return Ok(()),
             },
         };
-        if self.disk.is_out() { self.restart(None) } else { works(&format!("{step:?}"), done) }
+        if self.disk.is_out() { self.restart(None) } else { require_ok(&format!("{step:?}"), done) }
     }
 
     /// The power fails and comes back, and may fail again.
-    fn restart(&mut self, again: Option<u32>) -> Played {
+    fn restart(&mut self, again: Option<u32>) -> Checked {
         if let Some(mut store) = self.store.take() {
             store.crash();
             // Whatever it does when it is dropped, a process that is gone does not.
             self.disk.cut_power(0);
         }
-        self.disk.crash(self.luck);
+        self.disk.crash(self.survival);
         again.into_iter().for_each(|after| self.disk.cut_power(after));
         self.start()
     }
 
-    fn start(&mut self) -> Played {
+    fn start(&mut self) -> Checked {
         let opened = (self.open)(self.disk.clone())
             .and_then(|mut store| Ok((store.load(&blank())?, self.store.insert(store))));
         if self.disk.is_out() {
             return self.restart(None);
         }
         let (held, _) = opened.map_err(|error| {
-            let seen = format!("after {}: {error}", self.ledger.story());
-            Breach::new(Promise::OpensAgain, seen)
+            let seen = format!("the store did not open after {}: {error}", self.ledger.summary());
+            Violation::new(Promise::OpensAgain, seen)
         })?;
-        let found = judge::judge(&held, &self.ledger)?;
-        self.ledger.goes_on_from(found, held.snapshot);
+        let found = check::recovered_state(&held, &self.ledger)?;
+        self.ledger.restart_from(found, held.snapshot);
         Ok(())
     }
 }

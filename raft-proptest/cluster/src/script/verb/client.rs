@@ -15,16 +15,16 @@ pub(super) const VERBS: &[Verb] = &[
     Verb {
         name: "propose",
         usage: "n1 CONTENT… [size=BYTES] [priority=low|high] [deadline=DURATION] [label=N]",
-        about: "proposes one command for each word, and one of that size, all before the node is \
-                asked for work; with a priority, deadline or label through `ProposeWith`",
+        about: "Proposes one command for each word, and one of the given size, before the node \
+                is polled. A priority, deadline or label selects `ProposeWith`.",
         run: propose,
     },
     Verb {
         name: "read",
         usage: "n1 [count=N] [level=linearizable|lease|through-log|local] [min-index=I] \
                 [deadline=DURATION]",
-        about: "asks for a read, or several before the node is asked for work; with a level, index \
-                or deadline through `ReadWith`",
+        about: "Requests one or more reads before the node is polled. A level, index or deadline \
+                selects `ReadWith`.",
         run: read,
     },
 ];
@@ -40,7 +40,7 @@ fn propose(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         payloads.push(Bytes::from(vec![b'x'; size]));
     }
     if payloads.is_empty() {
-        return Err("what to propose is missing".to_owned());
+        return Err("missing argument: expected a command to propose, or size=".to_owned());
     }
     if let Some(wanted) = proposal(world, id, args)? {
         for payload in payloads {
@@ -74,7 +74,7 @@ fn proposal(world: &World, id: u64, args: &mut Args<'_>) -> Result<Option<Propos
     let priority = match priority {
         Some("low") => Priority::Low,
         Some("high") | None => Priority::High,
-        Some(other) => return Err(format!("{other:?} is neither low nor high")),
+        Some(other) => return Err(format!("expected priority low or high, found {other:?}")),
     };
     let label = label.map_or(Ok(0), number)?;
     Ok(Some(Proposal { payload: Bytes::new(), priority, deadline, label }))
@@ -92,7 +92,11 @@ fn request(world: &World, id: u64, args: &mut Args<'_>) -> Result<Option<ReadReq
         Some("lease") => ReadLevel::Lease,
         Some("through-log") => ReadLevel::ThroughLog,
         Some("local") => ReadLevel::Local,
-        Some(other) => return Err(format!("there is no read level {other:?}")),
+        Some(other) => {
+            return Err(format!(
+                "expected level linearizable, lease, through-log or local, found {other:?}"
+            ));
+        }
     };
     let min_index = LogIndex(index.map_or(Ok(0), number)?);
     Ok(Some(ReadRequest { level, min_index, deadline }))

@@ -23,15 +23,16 @@ pub(super) const VERBS: &[Verb] = &[
         name: "cluster",
         usage: "nodes=CONFIG [blank=(4,5)] [disk=slow|auto] [apply=auto|slow] [fetch=auto|slow] \
                 [snapshot=auto|slow] [OPTION=VALUE]…",
-        about: "boots fresh servers, the members of this configuration and others that know no \
-                group yet, in the thesis's plain Raft: no Pre-Vote, no check-quorum, commits told \
-                at once; `pre-vote=on election-min=100ms` change that",
+        about: "Boots the members of the configuration on empty disks. The `blank` servers know \
+                no group yet. Pre-Vote and check-quorum are off and commits are announced \
+                immediately, unless options such as `pre-vote=on` change that.",
         run: cluster,
     },
     Verb {
         name: "drive",
         usage: "n1|all [disk=…] [apply=…] [fetch=…] [snapshot=…]",
-        about: "from now on the driver of n1 does this by itself (`auto`) or when told (`slow`)",
+        about: "Sets whether the driver completes this kind of work by itself (`auto`) or only \
+                on a command (`slow`).",
         run: drive,
     },
     Verb {
@@ -40,22 +41,21 @@ pub(super) const VERBS: &[Verb] = &[
                 [life=L] [cluster=C] [mark=T/I] [snapshot=T/I config=CONFIG] [first=I] [last=I] \
                 [runs=INDEX@TERM,…] \
                 [OPTION=VALUE]…",
-        about: "puts this on the disk of n1, stopped at once if it is up, and boots from it; \
-                `wiped` begins with an empty disk that knows no group; a log given with a snapshot \
-                begins behind it; \
-                `first`, `last`, `runs` let the driver describe the log wrongly",
+        about: "Stops n1, writes these values to its disk, and boots it. `wiped` starts from an \
+                empty disk that knows no group. With a snapshot, the log starts after it. \
+                `first`, `last` and `runs` make the driver describe the log incorrectly.",
         run: boot,
     },
     Verb {
         name: "power-loss",
         usage: "n1 [keep=0|N|all]",
-        about: "stops n1; of the writes above the acknowledged prefix the first N are on disk",
+        about: "Stops n1. The first N writes after the acknowledged prefix survive.",
         run: power_loss,
     },
     Verb {
         name: "restart",
         usage: "n1 [OPTION=VALUE]…",
-        about: "boots n1 from its disk, with these options changed for it alone",
+        about: "Boots n1 from its disk. The options apply to n1 only.",
         run: restart,
     },
 ];
@@ -68,7 +68,7 @@ pub(super) fn set_field<T: Serialize + DeserializeOwned>(
     text: &str,
 ) -> Result<(), String> {
     let mut json = serde_json::to_value(&*record).map_err(|error| error.to_string())?;
-    let fields = json.as_object_mut().ok_or("no record")?;
+    let fields = json.as_object_mut().ok_or("the options do not serialise as an object")?;
     let plain = key.replace('-', "_");
     let nanos = format!("{plain}_ns");
     // `check-quorum=on` and `check-quorum=300ms` are two options.
@@ -86,7 +86,7 @@ pub(super) fn set_field<T: Serialize + DeserializeOwned>(
     let Some((name, value)) = value else {
         let known = fields.keys().map(|key| key.trim_end_matches("_ns").replace('_', "-"));
         let known = known.collect::<Vec<_>>().join(", ");
-        return Err(format!("there is no option {key}; there are {known}"));
+        return Err(format!("unknown option {key}; expected one of {known}"));
     };
     fields.insert(name, value);
     *record = serde_json::from_value(json).map_err(|error| error.to_string())?;
@@ -111,7 +111,7 @@ fn auto(text: &str) -> Result<bool, String> {
     match text {
         "auto" => Ok(true),
         "slow" => Ok(false),
-        other => Err(format!("{other:?} is neither auto nor slow")),
+        other => Err(format!("expected auto or slow, found {other:?}")),
     }
 }
 
@@ -131,7 +131,9 @@ fn read_speeds(args: &mut Args<'_>) -> Result<impl Fn(&mut Server) + use<>, Stri
 
 fn cluster(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     if !world.cluster.servers.is_empty() {
-        return Err("there is a cluster already".to_owned());
+        return Err(
+            "the script has already created its cluster; use `cluster` only once".to_owned()
+        );
     }
     let initial = read_configuration(args.value("nodes").ok_or("nodes= is missing")?)?;
     let blank = args.get("blank", Vec::new(), list(node))?;
@@ -206,7 +208,8 @@ fn boot(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 }
 
 fn term_run(text: &str) -> Result<TermRun, String> {
-    let (first, term) = text.split_once('@').ok_or(format!("{text:?} is no INDEX@TERM"))?;
+    let (first, term) =
+        text.split_once('@').ok_or(format!("expected INDEX@TERM, found {text:?}"))?;
     Ok(TermRun { first: LogIndex(number(first)?), term: Term(number(term)?) })
 }
 
@@ -238,7 +241,7 @@ fn restart(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
     let server = world.cluster.server_mut(id)?;
     if server.up {
-        return Err(format!("n{id} is up; power-loss it first"));
+        return Err(format!("n{id} is running; stop it with `power-loss n{id}` first"));
     }
     set_options(&mut server.options, args)?;
     start(world, id, |_| ())

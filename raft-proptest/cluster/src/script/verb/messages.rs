@@ -16,48 +16,60 @@ pub(super) const VERBS: &[Verb] = &[
     Verb {
         name: "deliver",
         usage: "LINK [KIND] [nth=1,…]",
-        about: "lets messages under way arrive, oldest first or in the order of `nth`; LINK is \
-                `n1->n2`, `n1->n2,n3`, `*->n1` or `*`",
+        about: "Delivers messages in flight, oldest first or in the order of `nth`. LINK is \
+                `n1->n2`, `n1->n2,n3`, `*->n1` or `*`.",
         run: deliver,
     },
-    Verb { name: "drop", usage: "LINK [KIND] [nth=1,…]", about: "loses them", run: lose },
+    Verb {
+        name: "drop",
+        usage: "LINK [KIND] [nth=1,…]",
+        about: "Drops the matching messages.",
+        run: lose,
+    },
     Verb {
         name: "duplicate",
         usage: "LINK [KIND] [nth=1,…]",
-        about: "puts a copy of each behind all others",
+        about: "Queues a copy of each matching message after all others.",
         run: duplicate,
     },
-    Verb { name: "reorder", usage: "LINK [KIND]", about: "turns their order round", run: reorder },
+    Verb {
+        name: "reorder",
+        usage: "LINK [KIND]",
+        about: "Reverses the order of the matching messages.",
+        run: reorder,
+    },
     Verb {
         name: "hold",
         usage: "LINK [KIND] [nth=1,…]",
-        about: "puts them aside: nothing delivers or drops them before `release`",
+        about: "Sets the matching messages aside. No command delivers or drops them until \
+                `release`.",
         run: hold,
     },
     Verb {
-        name: "release", usage: "LINK [KIND] [nth=1,…]", about: "undoes `hold`", run: release
+        name: "release", usage: "LINK [KIND] [nth=1,…]", about: "Undoes `hold`.", run: release
     },
     Verb {
         name: "cut",
         usage: "n1->n2",
-        about: "what is sent over these links from now on is lost",
+        about: "Drops every message that is sent over these links from now on.",
         run: cut,
     },
     Verb {
         name: "isolate",
         usage: "n1[,n2]",
-        about: "cuts all links between these and the others, and loses what is under way on them",
+        about: "Partitions these nodes from the others, and drops the messages in flight between \
+                them.",
         run: isolate,
     },
-    Verb { name: "heal", usage: "", about: "all links carry again", run: heal },
+    Verb { name: "heal", usage: "", about: "Restores all links.", run: heal },
     Verb {
         name: "forge",
         usage: "n3->n2 KIND [term=1] [WORDS OF THE KIND] [cluster=C] [group=G] [epoch=E] \
                 [from-life=L] [to-life=L] [claims-to=n1] [times=1]",
-        about: "hands n2 a message that claims to come from n3",
+        about: "Delivers a made-up message to n2 that claims to be from n3.",
         run: forge_one,
     },
-    Verb { name: "net", usage: "", about: "says what is under way", run: net },
+    Verb { name: "net", usage: "", about: "Prints the messages in flight.", run: net },
 ];
 
 fn deliver(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
@@ -126,10 +138,10 @@ fn heal(world: &mut World, _: &mut Args<'_>) -> Result<(), String> {
 fn forge_one(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let text = args.word("a link such as n3->n2")?;
     let (Some(from), Some(to)) = link(text)? else {
-        return Err(format!("{text:?} does not name one sender and one receiver"));
+        return Err(format!("expected one sender and one receiver, found {text:?}"));
     };
     let ([from], [to]) = (from.as_slice(), to.as_slice()) else {
-        return Err(format!("{text:?} does not name one sender and one receiver"));
+        return Err(format!("expected one sender and one receiver, found {text:?}"));
     };
     let times = args.get("times", 1, number)?;
     let envelope = forge::envelope(*from, *to, args)?;

@@ -5,12 +5,12 @@
 
 mod client;
 mod cluster;
-mod look;
+mod inspect;
 mod messages;
 mod operator;
+mod shortcuts;
 mod snapshots;
 mod storage;
-mod story;
 mod time;
 
 use super::{forge, parse::Args, print, world::World};
@@ -31,12 +31,12 @@ const TABLES: &[Table] = &[
     ("Servers", cluster::VERBS),
     ("Time", time::VERBS),
     ("Messages", messages::VERBS),
-    ("Disks and machines", storage::VERBS),
+    ("Disks and state machines", storage::VERBS),
     ("Snapshots", snapshots::VERBS),
     ("Clients", client::VERBS),
     ("Operators", operator::VERBS),
-    ("Whole stories", story::VERBS),
-    ("Looking", look::VERBS),
+    ("Shortcuts", shortcuts::VERBS),
+    ("Inspection", inspect::VERBS),
 ];
 
 /// Runs one command.
@@ -45,7 +45,7 @@ pub(super) fn run(world: &mut World, command: &str) -> Result<(), String> {
     let verbs = || TABLES.iter().flat_map(|(_, verbs)| verbs.iter());
     let verb = verbs().find(|verb| verb.name == name).ok_or_else(|| {
         let known = verbs().map(|verb| verb.name).collect::<Vec<_>>().join(", ");
-        format!("there is no command {name:?}; known are {known}")
+        format!("unknown command {name:?}; expected one of {known}")
     })?;
     (verb.run)(world, &mut args)?;
     args.finish().map_err(|why| format!("{why}; usage: {name} {}", verb.usage))
@@ -56,14 +56,14 @@ pub(super) fn run(world: &mut World, command: &str) -> Result<(), String> {
 pub fn reference() -> String {
     let mut text = String::new();
     for (title, verbs) in TABLES {
-        text += &format!("#### {title}\n\n| command | does |\n|---|---|\n");
+        text += &format!("#### {title}\n\n| command | effect |\n|---|---|\n");
         for Verb { name, usage, about, .. } in *verbs {
             let usage = format!("{name} {usage}").trim_end().replace('|', "\\|");
             text += &format!("| `{usage}` | {about} |\n");
         }
         text.push('\n');
     }
-    text += "#### Messages to forge\n\n| message | words |\n|---|---|\n";
+    text += "#### Messages to forge\n\n| message | arguments |\n|---|---|\n";
     for kind in forge::KINDS {
         text += &format!("| `{}` | `{}` |\n", kind.name, kind.usage.replace('|', "\\|"));
     }

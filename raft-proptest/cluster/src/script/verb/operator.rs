@@ -23,93 +23,93 @@ pub(super) const VERBS: &[Verb] = &[
                 replace-voters 1,2,4 [explicit-leave] | leave-joint | refresh | \
                 set-settings [NAME=VALUE]… — each with [force] [expect-index=I] \
                 [expect-voters=1,2,3]",
-        about: "asks n1 for another configuration or other settings",
+        about: "Asks n1 to change the configuration or the settings.",
         run: change,
     },
     Verb {
         name: "transfer",
         usage: "n1 [to=n2] [replace]",
-        about: "asks n1 to hand leadership over, to the best peer if none is named",
+        about: "Asks n1 to transfer leadership. Without `to`, n1 picks the target.",
         run: transfer,
     },
     Verb {
         name: "cancel-transfer",
         usage: "n1",
-        about: "the transfer under way is no longer wanted",
+        about: "Cancels the leadership transfer in progress.",
         run: cancel_transfer,
     },
     Verb {
         name: "campaign",
         usage: "n1 [min-term=T]",
-        about: "asks n1 to campaign now, in a term of at least this",
+        about: "Asks n1 to start an election now, in at least this term.",
         run: campaign,
     },
     Verb {
         name: "step-down",
         usage: "n1",
-        about: "asks a leader to give up its role",
+        about: "Asks a leader to step down.",
         run: |world, args| plain(world, args, Input::StepDown),
     },
     Verb {
         name: "forget-leader",
         usage: "n1",
-        about: "asks n1 to follow nobody until a leader is heard again",
+        about: "Makes n1 forget its leader until it receives a message from a leader again.",
         run: forget_leader,
     },
     Verb {
         name: "eligibility",
         usage: "n1 priority=0..10 [lead=on|off]",
-        about: "changes how eagerly n1 campaigns and whether it may lead",
+        about: "Sets the election priority of n1 and whether it may lead.",
         run: eligibility,
     },
     Verb {
         name: "bootstrap",
         usage: "n4 config=CONFIG [at=1/1] [digest=D]",
-        about: "founds a group on an empty disk",
+        about: "Bootstraps a group on an empty disk.",
         run: bootstrap,
     },
     Verb {
         name: "capacity",
         usage: "n1 all|config-only|none",
-        about: "what the store of n1 can take from now on",
+        about: "Reports which writes the store of n1 still has room for.",
         run: capacity,
     },
     Verb {
         name: "unreachable",
         usage: "n1 n2",
-        about: "the transport tells n1 that n2 cannot be reached",
+        about: "Reports to n1 that the transport cannot reach n2.",
         run: unreachable,
     },
     Verb {
         name: "disable",
         usage: "n1 [number=N]",
-        about: "takes n1 out of service, durably",
+        about: "Disables n1. The setting survives restarts.",
         run: disable,
     },
-    Verb { name: "enable", usage: "n1", about: "puts it back", run: enable },
+    Verb { name: "enable", usage: "n1", about: "Undoes `disable`.", run: enable },
     Verb {
         name: "skip",
         usage: "n1 INDEX [digest=D]",
-        about: "asks n1 that the whole group passes over this entry, by its digest on the disk of \
-                n1 unless another is named",
+        about: "Asks n1 to make the whole group skip this entry. The default digest is that of \
+                the entry on n1's disk.",
         run: skip,
     },
     Verb {
         name: "unsafe-recover",
         usage: "n1 survivors=1,2 keep=n1 last=T/I term=T epoch=E [plan=P] [data-may-be-lost]",
-        about: "an operator accepts to lose data and goes on with the survivors",
+        about: "Continues the group with the survivors, accepting that data may be lost.",
         run: unsafe_recover,
     },
     Verb {
         name: "accept-recovery",
         usage: "n2 survivors=1,2 keep=n1 last=T/I term=T epoch=E [plan=P] [data-may-be-lost]",
-        about: "a survivor joins the recovery carried out elsewhere",
+        about: "Makes a survivor join a recovery that was started on another node.",
         run: accept_recovery,
     },
     Verb {
         name: "shutdown",
         usage: "n1",
-        about: "the process is about to end: everything open ends now",
+        about: "Announces that the process will exit, which ends all pending requests.",
         run: |world, args| plain(world, args, Input::Shutdown),
     },
 ];
@@ -147,7 +147,7 @@ fn operate<E: std::fmt::Display>(
 
 fn change(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
-    let what = args.word("what to change")?;
+    let what = args.word("a change such as add-voter")?;
     let life = Incarnation(args.get("life", 0, number)?);
     let force = args.take_word("force");
     let witness = args.take_word("witness");
@@ -171,7 +171,9 @@ fn change(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         "leave-joint" => ConfigAction::LeaveJoint,
         "refresh" => ConfigAction::Refresh,
         "set-settings" => ConfigAction::SetSettings(settings(world, id, args)?),
-        other => return Err(format!("there is no change {other:?}")),
+        other => {
+            return Err(format!("unknown change {other:?}; docs/FORMATS.md lists the changes"));
+        }
     };
     let expect = index.map(ConfigExpect::Index).or(voters.map(ConfigExpect::Voters));
     let wanted = ConfigChange { expect, action, force };
@@ -222,7 +224,7 @@ fn bootstrap(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
     let mut configuration = read_configuration(args.value("config").ok_or("config= is missing")?)?;
     if args.get("lives", true, switch)? {
-        configuration = with_lives(world, &configuration)?;
+        configuration = with_incarnations(world, &configuration)?;
     }
     let first = LogPosition::new(Term(1), LogIndex(1));
     let position = args.get("at", first, position)?;
@@ -233,7 +235,10 @@ fn bootstrap(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 }
 
 /// `configuration`, with the life of each voter's disk stated.
-fn with_lives(world: &World, configuration: &Configuration) -> Result<Configuration, String> {
+fn with_incarnations(
+    world: &World,
+    configuration: &Configuration,
+) -> Result<Configuration, String> {
     let mut parts = configuration.parts().clone();
     let known = parts.voters.iter().filter_map(|node| {
         let server = world.cluster.server(node.0).ok()?;
@@ -249,7 +254,7 @@ fn capacity(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         "all" => Capacity::All,
         "config-only" => Capacity::ConfigOnly,
         "none" => Capacity::None,
-        other => return Err(format!("{other:?} is none of all, config-only, none")),
+        other => return Err(format!("expected all, config-only or none, found {other:?}")),
     };
     world.step(id, Input::Capacity(capacity))
 }

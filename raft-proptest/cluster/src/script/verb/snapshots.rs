@@ -18,28 +18,28 @@ pub(super) const VERBS: &[Verb] = &[
     Verb {
         name: "snapshot",
         usage: "n1",
-        about: "asks n1 for a snapshot of its machine now, whatever the policy says",
+        about: "Asks n1 to take a snapshot now, regardless of the policy.",
         run: snapshot,
     },
     Verb {
         name: "take",
         usage: "n1 [failed|again|older]",
-        about: "the driver of n1 has made the snapshot asked for durable, or failed, or reports \
-                once more what it was asked for last, in this boot or before",
+        about: "Reports that the requested snapshot is durable or has failed. `again` and \
+                `older` repeat the last report of this boot or of an earlier boot.",
         run: take,
     },
     Verb {
         name: "ship",
         usage: "n1->n3 [lost|unreported|overloaded|failed|again|older]",
-        about: "the transport brings the newest snapshot n1 was asked to send, staged and checked, \
-                and reports it; or brings it nowhere in silence; or brings it and does not report; \
-                or reports a failure; or reports once more, of this boot or of the one before",
+        about: "Stages the newest snapshot that n1 wants to send on n3, and reports success to \
+                n1. `lost` does neither, `unreported` only stages it, `overloaded` and `failed` \
+                report a failure, and `again` and `older` repeat a report.",
         run: ship,
     },
     Verb {
         name: "stage",
         usage: "n3 from=n1 term=T at=T/I config=CONFIG [config-index=I] [machine=0] [size=0]",
-        about: "tells n3 that this snapshot, made up by the script, is staged",
+        about: "Reports to n3 that this made-up snapshot is staged.",
         run: stage,
     },
 ];
@@ -55,7 +55,7 @@ fn take(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     match args.next() {
         None => {
             let taken = world.cluster.server_mut(id)?.finish_take();
-            world.step(id, taken.ok_or(format!("n{id} wants no snapshot"))?)
+            world.step(id, taken.ok_or(format!("n{id} has no pending request to take a snapshot"))?)
         }
         Some("failed") => {
             let (ask, _) = world
@@ -63,17 +63,17 @@ fn take(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
                 .server_mut(id)?
                 .takes
                 .pop_front()
-                .ok_or(format!("n{id} wants no snapshot"))?;
+                .ok_or(format!("n{id} has no pending request to take a snapshot"))?;
             world.step(id, Input::SnapshotFailed(ask))
         }
         Some(which @ ("again" | "older")) => {
             let memo = world.memo(id);
             let ask = if which == "again" { memo.last_take } else { memo.older_take };
-            let ask = ask.ok_or(format!("n{id} never wanted a snapshot"))?;
+            let ask = ask.ok_or(format!("n{id} has no earlier request to take a snapshot"))?;
             let taken = SnapshotTaken { id: ask, digest: 0, size_bytes: 0 };
             world.step(id, Input::SnapshotTaken(taken))
         }
-        Some(other) => Err(format!("{other:?} is none of failed, again, older")),
+        Some(other) => Err(format!("expected failed, again or older, found {other:?}")),
     }
 }
 
@@ -92,20 +92,20 @@ pub(super) fn deliver(world: &mut World, parcel: Parcel) -> Result<(), String> {
 fn ship(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let text = args.word("a link such as n1->n3")?;
     let (Some(from), Some(to)) = link(text)? else {
-        return Err(format!("{text:?} does not name one sender and one receiver"));
+        return Err(format!("expected one sender and one receiver, found {text:?}"));
     };
     let (Some(from), Some(to)) = (from.first().copied(), to.first().copied()) else {
-        return Err(format!("{text:?} does not name one sender and one receiver"));
+        return Err(format!("expected one sender and one receiver, found {text:?}"));
     };
     let how = args.next();
     let memo = world.memo(from);
     if let Some(which @ ("again" | "older")) = how {
         let ask = if which == "again" { memo.last_ship } else { memo.older_ship };
-        let ask = ask.ok_or(format!("n{from} never shipped a snapshot"))?;
+        let ask = ask.ok_or(format!("n{from} has no earlier request to send a snapshot"))?;
         return world.step(from, Input::SnapshotSent(ask));
     }
     let at = world.cluster.parcels.iter().rposition(|p| p.from == from && p.send.to.0 == to);
-    let at = at.ok_or(format!("n{from} sends no snapshot to n{to}"))?;
+    let at = at.ok_or(format!("no snapshot is in flight from n{from} to n{to}"))?;
     let parcel = world.cluster.parcels.remove(at);
     let id = parcel.send.id;
     let failure = |failure| Input::SnapshotSendFailed { id, failure };
@@ -118,7 +118,9 @@ fn ship(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         Some("lost") => Ok(()),
         Some("overloaded") => world.step(from, failure(SendFailure::Overloaded)),
         Some("failed") => world.step(from, failure(SendFailure::Failed)),
-        Some(other) => Err(format!("{other:?} is no way to ship")),
+        Some(other) => Err(format!(
+            "expected lost, unreported, overloaded, failed, again or older, found {other:?}"
+        )),
     }
 }
 

@@ -17,48 +17,51 @@ pub(super) const VERBS: &[Verb] = &[
     Verb {
         name: "sync",
         usage: "n1 [N]",
-        about: "completes and acknowledges all open writes in order, or only the N-th open one: \
-                above a hole it promises nothing",
+        about: "Completes and acknowledges all pending writes in order, or only the N-th. A \
+                write is durable only when all earlier writes are complete.",
         run: sync,
     },
     Verb {
         name: "fail-write",
         usage: "n1 [N]",
-        about: "reports that an open write failed; the first one unless N says",
+        about: "Reports that the N-th pending write failed. The default is the first.",
         run: fail_write,
     },
     Verb {
         name: "wrong-ack",
         usage: "n1 again|never-issued|foreign",
-        about: "acknowledges once more, or what was never handed out, or a write of another boot",
+        about: "Repeats the last acknowledgement, or acknowledges a write that was never \
+                requested or that belongs to another boot.",
         run: wrong_ack,
     },
     Verb {
         name: "applied",
         usage: "n1 INDEX",
-        about: "reports that the machine has applied up to here, true or not",
+        about: "Reports that the state machine has applied up to this index, whether or not that \
+                is true.",
         run: applied,
     },
     Verb {
         name: "apply-failed",
         usage: "n1 INDEX",
-        about: "reports that the machine failed at this index and applied nothing from it on",
+        about: "Reports that the state machine failed at this index and applied nothing from \
+                there on.",
         run: apply_failed,
     },
     Verb {
         name: "answer",
         usage: "n1 [N|older] [busy|broken|compacted] [first=I] [entries=TERM,…] [count=N]",
-        about: "answers the newest request for entries, the N-th of this boot, or the newest of \
-                the boots before: from disk, with a failure, with entries that say something else, \
-                or with a part",
+        about: "Responds to a request to read entries: the newest, the N-th of this boot, or the \
+                newest of an earlier boot. The response is the disk's content, a failure, other \
+                entries, or a part of the range.",
         run: answer,
     },
 ];
 
 /// `N` from 1 as a place from 0.
-fn place(args: &mut Args<'_>) -> Result<Option<usize>, String> {
+fn write_number(args: &mut Args<'_>) -> Result<Option<usize>, String> {
     let Some(text) = args.next() else { return Ok(None) };
-    let nth = number(text)?.checked_sub(1).ok_or("counting begins at 1")?;
+    let nth = number(text)?.checked_sub(1).ok_or("writes are numbered from 1, found 0")?;
     usize::try_from(nth).map(Some).map_err(|error| error.to_string())
 }
 
@@ -67,9 +70,9 @@ fn sync(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     world.node(id)?;
     let pending = world.cluster.server(id)?.disk.in_flight().count();
     if pending == 0 {
-        return Err(format!("n{id} has nothing to sync"));
+        return Err(format!("n{id} has no pending write to sync"));
     }
-    if let Some(nth) = place(args)? {
+    if let Some(nth) = write_number(args)? {
         return world.sync(id, nth);
     }
     // Only what is open now: what follows from it waits for its own sync.
@@ -78,7 +81,7 @@ fn sync(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 
 fn fail_write(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
-    let nth = place(args)?.unwrap_or(0);
+    let nth = write_number(args)?.unwrap_or(0);
     let ack = world.write_in_flight(id, nth)?;
     world.step(id, Input::PersistFailed(ack))
 }
@@ -86,8 +89,8 @@ fn fail_write(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 /// An acknowledgement with a part of it changed; its own parts are closed, its text is not.
 fn altered(ack: PersistAck, key: &str) -> Result<PersistAck, String> {
     let mut json = serde_json::to_value(ack).map_err(|error| error.to_string())?;
-    let part = json.get_mut(key).ok_or(format!("an acknowledgement has no {key}"))?;
-    let number = part.as_u64().ok_or(format!("{key} is no number"))?;
+    let part = json.get_mut(key).ok_or(format!("a serialised PersistAck has no field {key}"))?;
+    let number = part.as_u64().ok_or(format!("the field {key} of PersistAck is not a number"))?;
     *part = Value::from(number.wrapping_add(1_000));
     serde_json::from_value(json).map_err(|error| error.to_string())
 }
@@ -95,12 +98,13 @@ fn altered(ack: PersistAck, key: &str) -> Result<PersistAck, String> {
 fn wrong_ack(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
     let newest = world.memo(id).last_ack;
-    let newest = newest.ok_or(format!("nothing was ever acknowledged to n{id}"))?;
+    let newest =
+        newest.ok_or(format!("no write of n{id} was acknowledged yet; `sync` it first"))?;
     let ack = match args.word("again, never-issued or foreign")? {
         "again" => newest,
         "never-issued" => altered(newest, "sequence")?,
         "foreign" => altered(newest, "tag")?,
-        other => return Err(format!("{other:?} is none of again, never-issued, foreign")),
+        other => return Err(format!("expected again, never-issued or foreign, found {other:?}")),
     };
     world.step(id, Input::Persisted(ack))
 }
@@ -134,9 +138,11 @@ fn answer(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let newest = u64::try_from(fetches.len()).unwrap_or(u64::MAX);
     let at = nth.unwrap_or(newest).checked_sub(1).and_then(|at| usize::try_from(at).ok());
     let ask: ReadEntries = if older {
-        older_fetch.ok_or(format!("n{id} asked nothing in a boot before"))?
+        older_fetch.ok_or(format!("n{id} requested no entries before this boot"))?
     } else {
-        *at.and_then(|at| fetches.get(at)).ok_or(format!("n{id} asked {newest} times"))?
+        *at.and_then(|at| fetches.get(at)).ok_or(format!(
+            "no such request: n{id} has requested entries {newest} times in this boot"
+        ))?
     };
     if let Some(failure) = failure {
         return world.step(id, Input::EntriesReadFailed { id: ask.id, failure });

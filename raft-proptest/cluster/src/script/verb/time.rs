@@ -16,28 +16,35 @@ pub(super) const VERBS: &[Verb] = &[
     Verb {
         name: "expire",
         usage: "n1 election|heartbeat|next",
-        about: "moves the clock to the deadlines of n1 and ticks it alone: until its role, term or \
-                pre-vote round changes; until it begins a round of appends; once",
+        about: "Advances the clock and ticks only n1: until its role, term or Pre-Vote round \
+                changes (`election`), until it starts a round of appends (`heartbeat`), or once \
+                (`next`).",
         run: expire,
     },
     Verb {
         name: "advance",
         usage: "DURATION",
-        about: "lets time pass, ticking each server at its deadlines; no message arrives",
+        about: "Advances the clock and ticks each server at its deadlines. No message is \
+                delivered.",
         run: advance,
     },
-    Verb { name: "wait", usage: "DURATION", about: "moves the clock and ticks nobody", run: wait },
-    Verb { name: "tick", usage: "n1", about: "ticks n1 now, due or not", run: tick },
+    Verb {
+        name: "wait",
+        usage: "DURATION",
+        about: "Advances the clock without ticking any server.",
+        run: wait,
+    },
+    Verb { name: "tick", usage: "n1", about: "Ticks n1 now, even if it is not due.", run: tick },
     Verb {
         name: "clock",
         usage: "n1 ahead=DURATION|behind=DURATION",
-        about: "sets how far the clock of n1 is from the script's",
+        about: "Sets the offset of n1's clock from the script's clock.",
         run: clock,
     },
     Verb {
         name: "deadline",
         usage: "n1",
-        about: "says how long n1 can wait for its next tick",
+        about: "Prints the time until n1 needs its next tick.",
         run: deadline,
     },
 ];
@@ -47,7 +54,7 @@ const TICKS_MAX: usize = 200;
 
 /// Moves the clock to the deadline of `id` and ticks it.
 pub(super) fn tick_at_deadline(world: &mut World, id: u64) -> Result<(), String> {
-    let due = world.due(id).ok_or(format!("n{id} waits for nothing"))?;
+    let due = world.due(id).ok_or(format!("n{id} has no deadline; it may be down or halted"))?;
     world.cluster.now.0 = world.cluster.now.0.max(due);
     world.step(id, Input::Tick)
 }
@@ -67,7 +74,7 @@ pub(super) fn expire_election(world: &mut World, id: u64) -> Result<(), String> 
             return Ok(());
         }
     }
-    Err(format!("n{id} goes on as it is"))
+    Err(format!("n{id} kept its role, term and Pre-Vote round for {TICKS_MAX} ticks"))
 }
 
 fn expire(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
@@ -83,9 +90,9 @@ fn expire(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
                     return Ok(());
                 }
             }
-            Err(format!("n{id} begins no round"))
+            Err(format!("n{id} sent no new round of appends in {TICKS_MAX} ticks"))
         }
-        other => Err(format!("{other:?} is no wait; there are election, heartbeat and next")),
+        other => Err(format!("expected election, heartbeat or next, found {other:?}")),
     }
 }
 
@@ -105,7 +112,7 @@ pub(super) fn pass(world: &mut World, end: u64) -> Result<(), String> {
         world.cluster.now.0 = world.cluster.now.0.max(due);
         world.step(id, Input::Tick)?;
     }
-    Err("the same moment never ends".to_owned())
+    Err("the nodes still have deadlines after 100,000 ticks; use a shorter duration".to_owned())
 }
 
 fn wait(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
@@ -125,7 +132,7 @@ fn clock(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let nanos = match (ahead, behind) {
         (Some(nanos), None) => i128::from(nanos),
         (None, Some(nanos)) => -i128::from(nanos),
-        _ => return Err("either ahead= or behind=".to_owned()),
+        _ => return Err("expected exactly one of ahead= and behind=".to_owned()),
     };
     world.cluster.server_mut(id)?.clock.offset_ns = nanos;
     Ok(())

@@ -3,7 +3,7 @@
 use raft_core::SnapshotMeta;
 
 use super::{
-    super::{Breach, Played, Promise},
+    super::{Checked, Promise, Violation},
     Held,
     ledger::{Ledger, State},
 };
@@ -26,7 +26,7 @@ impl Held {
     }
 
     /// In a few words.
-    fn words(&self) -> String {
+    fn describe(&self) -> String {
         let (first, last) = (self.entries.first(), self.entries.last());
         let log = match (first, last) {
             (Some((first, _)), Some((last, _))) => format!("entries {first} to {last}"),
@@ -36,59 +36,66 @@ impl Held {
             self.snapshot.as_ref().map(|meta| format!(", a snapshot at {}", meta.position));
         let (term, vote) = (self.hard_state.term, self.hard_state.vote);
         let vote = vote.map_or("no vote".to_owned(), |node| format!("a vote for {node}"));
-        format!("it holds {log}{}, term {term} and {vote}", snapshot.unwrap_or_default())
+        format!("the store holds {log}{}, term {term} and {vote}", snapshot.unwrap_or_default())
     }
 }
 
 /// Returns the state that the store holds.
-pub(super) fn judge(held: &Held, ledger: &Ledger) -> Played<usize> {
+pub(super) fn recovered_state(held: &Held, ledger: &Ledger) -> Checked<usize> {
     let (states, synced) = (&ledger.states, ledger.synced);
     let has_log = |state: &State| held.has_log_of(state, &ledger.own);
     let newest = |which: &dyn Fn(&State) -> bool| states.iter().rposition(which);
     let is_whole = |state: &State| has_log(state) && state.hard == held.hard_state;
-    let breach = |promise, what: String| {
-        let story = ledger.story();
-        Err(Breach::new(promise, format!("after {story}, {}: {what}", held.words())))
+    let violation = |promise, what: String| {
+        let summary = ledger.summary();
+        Err(Violation::new(promise, format!("after {summary}, {}: {what}", held.describe())))
     };
     if let Some(found) = newest(&is_whole) {
         if found >= synced {
             return Ok(found);
         }
-        let lost = format!("write {} is gone, and it was synced", found + 1);
+        let lost = format!("write {} was synced but is missing", found + 1);
         let (old, new) = (&states[found], &states[synced]);
         let only_hard = (&old.log, &old.published) == (&new.log, &new.published);
         let promise = if only_hard { Promise::NewestHardState } else { Promise::SyncedIsKept };
-        return breach(promise, lost);
+        return violation(promise, lost);
     }
 
     // No prefix of the writes leaves this. What is the matter with it?
     let since = |entry| states.iter().position(|state| state.log.contains(entry));
     for entry in &held.entries {
         if since(entry).is_none() {
-            return breach(Promise::AsWritten, format!("nobody wrote {} so", entry.0));
+            return violation(
+                Promise::AsWritten,
+                format!("entry {} differs from every entry that was written", entry.0),
+            );
         }
     }
     let Some(hard_since) = states.iter().position(|state| state.hard == held.hard_state) else {
-        return breach(Promise::AsWritten, "nobody wrote this hard state".to_owned());
+        return violation(Promise::AsWritten, "this hard state was never written".to_owned());
     };
     let seen = held.entries.iter().filter_map(since).chain([synced, hard_since]).max();
     let now = &states[seen.unwrap_or(synced)];
     if let Some((at, _)) = held.entries.iter().find(|entry| !now.log.contains(entry)) {
-        return breach(Promise::CutStaysCut, format!("{at} was cut before"));
+        return violation(Promise::CutStaysCut, format!("entry {at} had been truncated"));
     }
     let mut pairs = held.entries.iter().zip(held.entries.iter().skip(1));
     if let Some(((before, _), (after, _))) =
         pairs.find(|((a, _), (b, _))| b.index != a.index.next())
     {
-        return breach(Promise::WritesInOrder, format!("{after} follows {before}"));
+        return violation(
+            Promise::WritesInOrder,
+            format!("the log has a gap between entries {before} and {after}"),
+        );
     }
     match (newest(&|state| state.hard == held.hard_state), states.iter().position(has_log)) {
-        (Some(hard), Some(log)) if hard < log => breach(
+        (Some(hard), Some(log)) if hard < log => violation(
             Promise::NewestHardState,
-            format!("the log is of write {log}, and the hard state is older"),
+            format!("the log reflects write {log}, but the hard state reflects only write {hard}"),
         ),
-        _ => {
-            breach(Promise::WritesInOrder, "something before its newest part is missing".to_owned())
-        }
+        _ => violation(
+            Promise::WritesInOrder,
+            "a later write survived although an earlier write was lost".to_owned(),
+        ),
     }
 }

@@ -15,48 +15,57 @@ pub(super) const VERBS: &[Verb] = &[
     Verb {
         name: "status",
         usage: "n1|all",
-        about: "says a server's role, term, log, commit and leader",
+        about: "Prints a server's role, term, log, commit index and leader.",
         run: status,
     },
     Verb {
         name: "show",
         usage: "n1 FIELD…",
-        about: "says fields of the status by name, whatever fields it has; `queues.reads` is one inside",
+        about: "Prints fields of the status by name. Nested fields are written like \
+                `queues.reads`.",
         run: show,
     },
     Verb {
         name: "rejected",
         usage: "n1 REASON…",
-        about: "says how often n1 refused a step for this reason",
+        about: "Prints how many inputs n1 has rejected for this reason.",
         run: rejected,
     },
-    Verb { name: "log", usage: "n1|all", about: "says the terms of a node's log", run: log },
+    Verb {
+        name: "log",
+        usage: "n1|all",
+        about: "Prints the term of each entry in a node's log.",
+        run: log,
+    },
     Verb {
         name: "disk",
         usage: "n1|all",
-        about: "says what surely survives power loss",
+        about: "Prints the state that is certain to survive a power loss.",
         run: disk,
     },
     Verb {
         name: "progress",
         usage: "n1",
-        about: "says what a leader believes of each peer",
+        about: "Prints a leader's replication progress for each peer.",
         run: progress,
     },
     Verb {
-        name: "mute", usage: "KIND,…|all", about: "leaves out lines of these kinds", run: mute
+        name: "mute",
+        usage: "KIND,…|all",
+        about: "Stops printing lines of these kinds.",
+        run: mute,
     },
     Verb {
         name: "unmute",
         usage: "[KIND,…]",
-        about: "tells them again; all kinds if none is named",
+        about: "Prints these kinds of lines again (default: all).",
         run: unmute,
     },
     Verb {
         name: "ignore",
         usage: "inv:ID",
-        about: "from here on the script breaks this invariant on purpose, by a lie no honest peer \
-                or disk tells",
+        about: "Stops checking this invariant, for a script that violates it on purpose with a \
+                forged message or disk.",
         run: ignore,
     },
 ];
@@ -103,7 +112,7 @@ fn rejected(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     loop {
         if !rejections().any(|known| known == name) {
             let known = rejections().collect::<Vec<_>>().join(", ");
-            return Err(format!("there is no refusal {name:?}; there are {known}"));
+            return Err(format!("unknown rejection reason {name:?}; expected one of {known}"));
         }
         let counts = world.node(id)?.status().rejections;
         let count = counts.iter().find(|(why, _)| why.name() == name).map_or(0, |(_, n)| *n);
@@ -146,7 +155,7 @@ fn progress(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
     let lines: Vec<String> = world.node(id)?.peers().map(|peer| print::peer(&peer)).collect();
     if lines.is_empty() {
-        return Err(format!("n{id} does not lead"));
+        return Err(format!("n{id} has no peer progress because it is not a leader with peers"));
     }
     lines.into_iter().for_each(|line| world.print_always(format!("n{id} to {line}")));
     Ok(())
@@ -164,7 +173,7 @@ fn kinds(args: &mut Args<'_>) -> Result<Vec<&'static str>, String> {
             None if word == "all" => found.extend(print::KINDS),
             None => {
                 let known = print::KINDS.join(", ");
-                return Err(format!("there is no kind of line {word:?}; there are {known}"));
+                return Err(format!("unknown kind of line {word:?}; expected one of {known}"));
             }
         }
     }
@@ -174,7 +183,7 @@ fn kinds(args: &mut Args<'_>) -> Result<Vec<&'static str>, String> {
 fn mute(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let kinds = kinds(args)?;
     if kinds.is_empty() {
-        return Err("which kinds?".to_owned());
+        return Err("missing argument: expected kinds of lines, or all".to_owned());
     }
     world.muted.extend(kinds.into_iter().map(str::to_owned));
     Ok(())
@@ -194,7 +203,7 @@ fn unmute(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 fn ignore(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.word("an invariant such as inv:committed-durable")?;
     if !id.starts_with("inv:") {
-        return Err(format!("{id:?} is no invariant"));
+        return Err(format!("expected an invariant id that starts with inv:, found {id:?}"));
     }
     world.cluster.safety.ignored.insert(id.to_owned());
     Ok(())

@@ -20,22 +20,23 @@ pub(super) const VERBS: &[Verb] = &[
     Verb {
         name: "stabilize",
         usage: "[n1,n2]",
-        about: "syncs all writes, delivers all messages and ships all snapshots among these \
-                servers, all of them if none is named, until nothing is left; time stands still",
+        about: "Completes all writes and delivers all messages and snapshots among these servers \
+                (default: all) until none is left. Time does not advance.",
         run: stabilize,
     },
     Verb {
         name: "elect",
         usage: "n1 [with=n2,n3]",
-        about: "makes n1 leader with the help of these, all that are up if none is named, and lets \
-                everything settle; only changes of role are told, messages to others are lost",
+        about: "Makes n1 leader with the votes of these servers (default: all that are running) \
+                and stabilizes them. Only role changes are printed, and messages to other \
+                servers are dropped.",
         run: elect,
     },
     Verb {
         name: "run",
         usage: "DURATION [n1,n2]",
-        about: "lets time pass for these servers, all of them if none is named, with disks and \
-                network at work",
+        about: "Advances the clock while these servers (default: all) complete writes and \
+                exchange messages.",
         run: run_for,
     },
 ];
@@ -73,7 +74,7 @@ fn settle(world: &mut World, nodes: &[u64]) -> Result<(), String> {
             return Ok(());
         }
     }
-    Err("the cluster never falls silent".to_owned())
+    Err(format!("the nodes are still busy after {ROUNDS_MAX} writes and messages"))
 }
 
 /// Takes the first snapshot that waits to be shipped among `nodes`.
@@ -118,7 +119,7 @@ fn elect_among(world: &mut World, id: u64, side: &[u64]) -> Result<(), String> {
             return Ok(());
         }
     }
-    Err(format!("n{id} is not elected"))
+    Err(format!("n{id} did not become leader in four elections among {side:?}"))
 }
 
 fn run_for(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
@@ -133,5 +134,5 @@ fn run_for(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         };
         pass(world, due.max(world.cluster.now.0))?;
     }
-    Err("the cluster never falls silent".to_owned())
+    Err(format!("the nodes still have deadlines after {ROUNDS_MAX} ticks; use a shorter duration"))
 }

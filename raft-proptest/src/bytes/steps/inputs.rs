@@ -17,7 +17,7 @@ use crate::bytes::{arbitrary, source::Source};
 
 /// What a driver, an operator or a client may demand at any time, rightly or not.
 impl World {
-    pub(super) fn demand(&mut self, source: &mut Source<'_>, at: usize) -> Option<Input> {
+    pub(super) fn local_input(&mut self, source: &mut Source<'_>, at: usize) -> Option<Input> {
         match source.byte() % 24 {
             0 | 1 => {
                 self.acknowledge(at, 0);
@@ -28,7 +28,7 @@ impl World {
                 self.acknowledge(at, nth);
                 None
             }
-            3..=5 => self.store_answers(source, at),
+            3..=5 => self.disk_report(source, at),
             6..=8 => Some(Self::client(source, self.clock(at))),
             9 | 10 => self.machine(source, at),
             11..=14 => self.snapshots(source, at),
@@ -36,7 +36,7 @@ impl World {
         }
     }
 
-    fn store_answers(&mut self, source: &mut Source<'_>, at: usize) -> Option<Input> {
+    fn disk_report(&mut self, source: &mut Source<'_>, at: usize) -> Option<Input> {
         let server = &mut self.cluster.servers[at];
         let (other, node) = (source.flag(), source.below(4));
         match source.byte() % 16 {
