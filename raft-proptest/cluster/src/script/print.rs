@@ -325,6 +325,7 @@ pub(super) fn input(input: &Input) -> Result<String, String> {
         Input::Enable => "enable",
         Input::UnsafeRecover(_) => "unsafe recovery",
         Input::AcceptRecovery(_) => "accepted recovery",
+        Input::RaiseStamp(_) => "raised timestamp",
         Input::Shutdown => "shutdown",
         other => return Err(unknown(other)),
     };
