@@ -71,7 +71,8 @@ impl Cluster {
             }
             Output::SendSnapshot(send) => self.parcels.push(server.pack(*send)?),
             Output::DiscardSnapshot(stage) => {
-                if server.disk.stages.remove(&stage.0).is_none() && server.has_machine() {
+                let discarded = server.disk.stages.remove(&stage.0);
+                if discarded.is_none() && server.has_machine() {
                     return Err(format!("n{id} discards stage {stage}, which holds no snapshot"));
                 }
             }
