@@ -117,7 +117,7 @@ mod tests {
         let at = |file: &str| Crash { file: file.into(), ..Crash::default() }.is_ours();
         assert!(at("raft-sim/src/world/mod.rs"));
         assert!(at("/somewhere/raft-sim/src/net/link.rs"));
-        assert!(!at("raft-sim/src/process/core.rs"));
+        assert!(!at("raft-sim/src/process/core/mod.rs"));
         assert!(!at("raft-sim/src/naive/replication.rs"));
         assert!(!at("raft-core/src/node/mod.rs"));
         assert!(!at("/users/own/raft.rs"));

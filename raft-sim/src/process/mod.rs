@@ -4,17 +4,11 @@
 //! takes one input at a time and hands out work; everything it can observe of the world comes in
 //! through [`Process::step`], so a run is a function of what the simulator feeds it.
 
-mod boot;
 pub mod core;
 pub(crate) mod erased;
+pub mod inspect;
 mod label;
-pub mod letter;
 mod liberties;
-mod operate;
-pub mod options;
-mod saying;
-mod serving;
-pub mod standing;
 mod stored;
 pub mod view;
 
@@ -32,14 +26,21 @@ use crate::{
     schedule::Operation,
     workload::{reads::Wanted, terms::Offered},
 };
+pub use inspect::{Standing, Told};
 pub use label::{Claim, MessageKind, MessageLabel};
-pub use letter::Wording;
 pub use liberties::{Kind, Liberties};
-pub use standing::{Standing, Told};
 pub use stored::{DiskImage, Entry, EntryId, HardRecord, Publish, Snapshot};
 pub use view::{Changed, NodeView, PeerView};
 
-pub use crate::{naive, units::Ns};
+pub use self::core::letter::Wording;
+#[doc(hidden)]
+pub use self::{
+    core::{letter, options},
+    inspect as standing,
+};
+#[doc(hidden)]
+pub use crate::naive;
+pub use crate::units::Ns;
 
 /// What a system says of itself. Oracles and faults follow: nothing is demanded that was not
 /// promised, and nothing promised goes unchecked.
@@ -446,16 +447,6 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
         None
     }
 
-    /// Whether it could give a vote; some cores deny that to a disk that has just joined.
-    fn can_vote(&self) -> bool {
-        true
-    }
-
-    /// What a snapshot must be above to be of use to it, if that is not its commit index.
-    fn snapshot_above(&self) -> Option<LogIndex> {
-        None
-    }
-
     /// What the system itself wants back with the hard state of the write `ack`, in its own words.
     /// Asked for once, right after the write was handed out; comes back in [`Told::words`].
     fn words(&mut self, ack: Self::Ack) -> Option<Bytes> {
@@ -473,39 +464,6 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
     /// The machine becomes the snapshot of `index`, which has this data.
     fn install(&mut self, index: LogIndex, image: Bytes) {
         let _ = (index, image);
-    }
-
-    /// Of which cluster, group and epoch it is; only of systems whose drivers can send snapshots in
-    /// chunks.
-    fn origin(&self) -> Option<Origin> {
-        None
-    }
-
-    /// What such a system itself calls the snapshot that it wants sent under `id`.
-    fn snapshot_id(&self, id: u64) -> Option<SnapshotId> {
-        let _ = id;
-        None
-    }
-
-    /// How it stands, for a process that is held to everything it promises.
-    fn standing(&self) -> Option<Standing> {
-        None
-    }
-
-    /// What of such a process follows from its disk alone, by name.
-    fn lasting(&self) -> Vec<(&'static str, String)> {
-        Vec::new()
-    }
-
-    /// What it knows of its peers, if it leads.
-    fn peers(&self) -> Vec<PeerStatus> {
-        Vec::new()
-    }
-
-    /// Whether it leads, and takes `peer` to be too far behind for a vote or the lead.
-    fn calls_lagging(&self, peer: NodeId) -> bool {
-        let _ = peer;
-        false
     }
 
     /// Takes one input at local time `now`.
@@ -547,4 +505,65 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
 
     /// Folds everything a message says into `digest`.
     fn digest_message(message: &Self::Message, digest: &mut Digest);
+
+    // The remaining methods are the inspection hooks, which only `Core` implements.
+
+    /// How it stands, for a process that is held to everything it promises.
+    ///
+    /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
+    fn standing(&self) -> Option<Standing> {
+        None
+    }
+
+    /// What of such a process follows from its disk alone, by name.
+    ///
+    /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
+    fn lasting(&self) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
+
+    /// What it knows of its peers, if it leads.
+    ///
+    /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
+    fn peers(&self) -> Vec<PeerStatus> {
+        Vec::new()
+    }
+
+    /// Whether it leads, and takes `peer` to be too far behind for a vote or the lead.
+    ///
+    /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
+    fn calls_lagging(&self, peer: NodeId) -> bool {
+        let _ = peer;
+        false
+    }
+
+    /// Whether it could give a vote; some cores deny that to a disk that has just joined.
+    ///
+    /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
+    fn can_vote(&self) -> bool {
+        true
+    }
+
+    /// What a snapshot must be above to be of use to it, if that is not its commit index.
+    ///
+    /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
+    fn snapshot_above(&self) -> Option<LogIndex> {
+        None
+    }
+
+    /// Of which cluster, group and epoch it is; only of systems whose drivers can send snapshots in
+    /// chunks.
+    ///
+    /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
+    fn origin(&self) -> Option<Origin> {
+        None
+    }
+
+    /// What such a system itself calls the snapshot that it wants sent under `id`.
+    ///
+    /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
+    fn snapshot_id(&self, id: u64) -> Option<SnapshotId> {
+        let _ = id;
+        None
+    }
 }

@@ -10,11 +10,12 @@ use raft_core::{
     NodeId, ReadIndex, RecoveryEpoch, RoundId, SnapshotMeta, Term, wire,
 };
 
-use super::{
-    MessageKind, MessageLabel,
-    saying::{fold, label_of},
+use super::describe::{fold, label_of};
+use crate::{
+    digest::Digest,
+    layer::Talk,
+    process::{MessageKind, MessageLabel},
 };
-use crate::{digest::Digest, layer::Talk};
 
 /// How a message is said in a cluster of mixed versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,8 +5,11 @@ use std::sync::Arc;
 
 use raft_core::{Instant, Node};
 
-use super::{Answer, Changed, Effect, Input, Ns, Stepped, core::Core, letter::Letter};
-use crate::layer::{Out, Server};
+use super::{Core, letter::Letter};
+use crate::{
+    layer::{Out, Server},
+    process::{Answer, Changed, Effect, Input, Ns, Stepped},
+};
 
 /// The node of a process.
 #[derive(Clone)]

@@ -10,10 +10,10 @@ use raft_core::{
 };
 
 use super::{
-    BootRefused, Start,
-    core::content_of,
+    content_of,
     letter::{stored_entry, stored_hard, stored_meta},
 };
+use crate::process::{BootRefused, Start};
 
 /// What a process is started from.
 ///

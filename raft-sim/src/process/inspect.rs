@@ -1,5 +1,18 @@
 //! How a process stands when nothing is wrong any more: what it says of itself, and what of that
 //! must be the same after a restart.
+//!
+//! # Inspection hooks
+//!
+//! Eight methods of [`Process`](super::Process) exist only so that the optional checks and the
+//! chunked snapshot transfers can look inside a `raft-core` node. An adapter of another library
+//! keeps their defaults.
+//!
+//! | methods | used for |
+//! | --- | --- |
+//! | `standing`, `peers`, `calls_lagging` | comparing the status that a node reports with the facts |
+//! | `lasting` | checking that a restart preserves the durable state |
+//! | `can_vote`, `snapshot_above` | deciding which votes and snapshots a node can be expected to use |
+//! | `origin`, `snapshot_id` | sending snapshots in chunks |
 
 use bytes::Bytes;
 use raft_core::{Lifecycle, LogIndex, Membership, NoLease, Node, Queues, Role, Settings};

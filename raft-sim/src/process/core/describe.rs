@@ -2,8 +2,10 @@
 
 use raft_core::{AppendResult, Envelope, LogPosition, Message};
 
-use super::{Claim, MessageKind, MessageLabel};
-use crate::digest::Digest;
+use crate::{
+    digest::Digest,
+    process::{Claim, MessageKind, MessageLabel},
+};
 
 impl From<&Envelope> for MessageLabel {
     fn from(message: &Envelope) -> Self {

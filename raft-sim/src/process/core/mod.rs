@@ -4,6 +4,14 @@
 //! names changed. Nothing of the protocol happens here, and the simulator sees only what any
 //! driver sees.
 
+mod boot;
+mod describe;
+pub mod letter;
+mod operate;
+#[doc(hidden)]
+pub mod options;
+mod serving;
+
 use bytes::Bytes;
 use raft_core::{
     Accepted, Boot, Bootstrap, Configuration, DeferredRefusal, Entries, EntryKind, FetchFailure,
@@ -13,21 +21,23 @@ use raft_core::{
     Rejected, Role, SendFailure, Settings, SnapshotId, SnapshotTaken, StageId, inspect, wire,
 };
 
-use super::{
-    Answer, BootRefused, Changed, Effect, Ending, Entry, EntryId, HardRecord, Input, MessageLabel,
-    NodeView, Ns, PeerView, Process, Promises, Publish, Start, Stepped, Wording,
+use self::{
     boot::boot_of,
     letter::Letter,
     operate::operation_of,
     options::{limit_log, options, tune},
     serving::Held,
-    standing::{Standing, Told, lasting_of, standing_of},
-    stored::id_of,
-    view::{Loads, fill},
 };
 use crate::{
     digest::Digest,
     layer::Server,
+    process::{
+        Answer, BootRefused, Changed, Effect, Ending, Entry, EntryId, HardRecord, Input,
+        MessageLabel, NodeView, Ns, PeerView, Process, Promises, Publish, Start, Stepped, Wording,
+        inspect::{Standing, Told, lasting_of, standing_of},
+        stored::id_of,
+        view::{Loads, fill},
+    },
     schedule::plan::AdmissionPlan,
     workload::{
         reads::{Level, Wanted},
@@ -38,7 +48,7 @@ use crate::{
 /// Our node; as variant [`Core::LAYER`] with the layer that applications use on it.
 #[derive(Clone, Debug)]
 pub struct Core {
-    pub(super) node: Held,
+    node: Held,
     /// Open reads of entries, by number: the simulator's ids are plain numbers.
     fetches: Vec<FetchId>,
     /// Open requests about snapshots, likewise.
@@ -87,7 +97,7 @@ pub(crate) const fn record_of(hard: &HardState) -> HardRecord {
     }
 }
 
-pub(super) fn content_of(entry: Entry) -> raft_core::Entry {
+fn content_of(entry: Entry) -> raft_core::Entry {
     raft_core::Entry {
         kind: EntryKind(entry.kind),
         stamp: entry.stamp,
@@ -197,7 +207,7 @@ impl Core {
     }
 
     #[inline]
-    pub(super) fn effect_of(&mut self, output: Output) -> Option<Effect<Self>> {
+    fn effect_of(&mut self, output: Output) -> Option<Effect<Self>> {
         Some(match output {
             Output::Persist(write) => Effect::Persist {
                 ack: write.ack,
@@ -356,7 +366,7 @@ impl Core {
 
 impl Core {
     #[inline]
-    pub(super) fn step_node(&mut self, now: Ns, input: Input<Self>) -> Stepped {
+    fn step_node(&mut self, now: Ns, input: Input<Self>) -> Stepped {
         let operated = matches!(input, Input::Operate(_) | Input::Found { .. });
         let Some(input) = self.input_of(input) else { return Stepped::default() };
         let accepted = match &mut self.node {
