@@ -63,31 +63,36 @@
 //!
 //! # Where things are
 //!
-//! Modules use only those below them.
+//! Modules use only those below them. Those without a link are internal: they are hidden from this
+//! documentation, and are public only so that existing programs keep compiling.
 //!
 //! | module | holds |
 //! | --- | --- |
 //! | [`cli`] | the commands |
-//! | [`mod@export`] | a run in the formats of other tools |
-//! | [`fuzz`], [`report`], [`replay`], [`story`] | campaigns, and what is told of them and of one run |
+//! | `export` | a run in the formats of other tools |
+//! | [`fuzz`], [`report`], [`replay`], `story` | campaigns, and what is told of them and of one run |
 //! | [`trace`] | what is written down and read again |
 //! | [`pipe`] | systems that are a command to run |
-//! | [`world`], [`system`] | one run from the first boot to the verdict |
+//! | `world`, [`system`] | one run from the first boot to the verdict |
 //! | [`oracle`], [`outcome`] | the rules that are checked after every event; what a run leaves |
-//! | [`process`], [`host`], [`layer`], `disk`, `net`, [`fault`], [`naive`] | the system under test and what surrounds it |
+//! | [`process`], [`host`], [`layer`], `disk`, `net`, `fault`, [`naive`] | the system under test and what surrounds it |
 //! | [`schedule`] | plans and schedules, and how a seed draws them |
-//! | [`lin`], [`workload`] | histories of clients and their judge |
-//! | [`random`], [`digest`], [`units`], [`collections`], [`files`] | keyed chance and small tools |
+//! | [`lin`], [`workload`] | the linearizability checker (the package `raft-lin`), and the simulated clients |
+//! | [`random`], [`digest`], [`units`], `collections`, `files` | keyed chance and small tools |
 
 pub mod check;
 pub mod cli;
+#[doc(hidden)]
 pub mod collections;
 pub mod digest;
 mod disk;
 pub mod error;
 pub mod exit;
+#[doc(hidden)]
 pub mod export;
+#[doc(hidden)]
 pub mod fault;
+#[doc(hidden)]
 pub mod files;
 pub mod fuzz;
 pub mod host;
@@ -105,11 +110,13 @@ pub mod replay;
 pub mod report;
 pub mod schedule;
 mod shipped;
+#[doc(hidden)]
 pub mod story;
 pub mod system;
 pub mod trace;
 pub mod units;
 pub mod workload;
+#[doc(hidden)]
 pub mod world;
 
 pub use check::check;

@@ -16,49 +16,49 @@ use std::collections::BTreeMap;
 
 use super::{
     history::Operation, model::Model, quick::Quick, register::Access, space::Space, split::Part,
-    window::loosened,
+    window::with_unknown_outcome,
 };
 
 /// The call or the answer of an operation, by its place in the history.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct At {
+pub(super) struct OpIndex {
     place: u32,
     /// The same for calls, or answers, that are known to be equal.
     kind: u32,
 }
 
-impl PartialEq for At {
+impl PartialEq for OpIndex {
     fn eq(&self, other: &Self) -> bool {
         self.kind == other.kind
     }
 }
 
-impl Eq for At {}
+impl Eq for OpIndex {}
 
-impl Hash for At {
+impl Hash for OpIndex {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.kind.hash(hasher);
     }
 }
 
 /// An operation of a history whose model is behind it.
-pub(super) type Op = Operation<At, At>;
+pub(super) type Op = Operation<OpIndex, OpIndex>;
 /// An operation of the model behind it.
-type Real<M> = Operation<<M as Model>::Call, <M as Model>::Reply>;
+type TypedOperation<M> = Operation<<M as Model>::Call, <M as Model>::Reply>;
 
 /// A model, and the history that is asked about.
-pub(super) struct Known<M: Model> {
+pub(super) struct BoundModel<M: Model> {
     model: M,
-    history: Vec<Real<M>>,
+    history: Vec<TypedOperation<M>>,
     /// In order, and for each operation which of them.
     keys: Vec<M::Key>,
     key_of: Vec<u32>,
     /// The same operations as if nobody had seen their outcome, made when somebody asks.
-    loose: Vec<OnceCell<Box<Real<M>>>>,
+    loose: Vec<OnceCell<Box<TypedOperation<M>>>>,
 }
 
-impl<M: Model<State: 'static>> Known<M> {
-    pub(super) fn new(model: M, history: Vec<Real<M>>) -> Self {
+impl<M: Model<State: 'static>> BoundModel<M> {
+    pub(super) fn new(model: M, history: Vec<TypedOperation<M>>) -> Self {
         let mut numbers: BTreeMap<M::Key, u32> = BTreeMap::new();
         let mut key_of: Vec<u32> = history
             .iter()
@@ -82,13 +82,13 @@ impl<M: Model<State: 'static>> Known<M> {
         }
     }
 
-    /// The model for [`Known::operations`].
+    /// The model for [`BoundModel::operations`].
     pub(super) fn model(&self) -> Erased<'_> {
         Erased(self)
     }
 
     /// The history as its model knows it.
-    pub(super) fn history(&self) -> &[Real<M>] {
+    pub(super) fn history(&self) -> &[TypedOperation<M>] {
         &self.history
     }
 
@@ -100,8 +100,9 @@ impl<M: Model<State: 'static>> Known<M> {
     /// The same with equal calls and equal answers known as such. For a handful of operations.
     pub(super) fn operations_compared(&self) -> Vec<Op> {
         let history = &self.history;
-        let first =
-            |is: &dyn Fn(&Real<M>) -> bool| history.iter().position(is).unwrap_or_default() as u32;
+        let first = |is: &dyn Fn(&TypedOperation<M>) -> bool| {
+            history.iter().position(is).unwrap_or_default() as u32
+        };
         self.each(|place| {
             let operation = &history[place as usize];
             (
@@ -112,36 +113,36 @@ impl<M: Model<State: 'static>> Known<M> {
     }
 
     fn each(&self, kinds: impl Fn(u32) -> (u32, u32)) -> Vec<Op> {
-        let erase = |(operation, place): (&Real<M>, u32)| {
+        let erase = |(operation, place): (&TypedOperation<M>, u32)| {
             let (call, reply) = kinds(place);
             Operation {
                 op: operation.op,
                 client: operation.client,
                 invoked: operation.invoked,
                 returned: operation.returned,
-                call: At { place, kind: call },
-                reply: operation.reply.is_some().then_some(At { place, kind: reply }),
+                call: OpIndex { place, kind: call },
+                reply: operation.reply.is_some().then_some(OpIndex { place, kind: reply }),
                 index: operation.index,
             }
         };
         self.history.iter().zip(0..).map(erase).collect()
     }
 
-    fn call(&self, at: At) -> &M::Call {
+    fn call(&self, at: OpIndex) -> &M::Call {
         &self.history[at.place as usize].call
     }
 
-    fn reply(&self, at: Option<&At>) -> Option<&M::Reply> {
+    fn reply(&self, at: Option<&OpIndex>) -> Option<&M::Reply> {
         self.history[at?.place as usize].reply.as_ref()
     }
 
-    fn one(&self, operation: &Op) -> &Real<M> {
+    fn one(&self, operation: &Op) -> &TypedOperation<M> {
         let place = operation.call.place as usize;
         let known = &self.history[place];
         if operation.reply.is_some() || known.reply.is_none() {
             return known;
         }
-        self.loose[place].get_or_init(|| Box::new(loosened(known)))
+        self.loose[place].get_or_init(|| Box::new(with_unknown_outcome(known)))
     }
 
     fn all(&self, operations: &[&Op]) -> Part<'_, M> {
@@ -150,26 +151,26 @@ impl<M: Model<State: 'static>> Known<M> {
 }
 
 /// What a model is asked, in terms that are the same for all.
-trait Answers {
-    fn key(&self, call: At) -> u32;
+trait DynModel {
+    fn key(&self, call: OpIndex) -> u32;
     fn print_key(&self, key: u32, f: &mut fmt::Formatter<'_>) -> fmt::Result;
     fn initial(&self) -> State;
     fn initial_of(&self, key: u32) -> State;
-    fn apply(&self, state: &mut State, call: At, reply: Option<&At>) -> bool;
-    fn is_read(&self, call: At, reply: Option<&At>) -> bool;
-    fn fits(&self, call: At, reply: At) -> bool;
-    fn access(&self, call: At, reply: Option<&At>) -> Option<Access>;
+    fn apply(&self, state: &mut State, call: OpIndex, reply: Option<&OpIndex>) -> bool;
+    fn is_read(&self, call: OpIndex, reply: Option<&OpIndex>) -> bool;
+    fn fits(&self, call: OpIndex, reply: OpIndex) -> bool;
+    fn access(&self, call: OpIndex, reply: Option<&OpIndex>) -> Option<Access>;
     fn decide(&self, history: &[&Op]) -> Quick;
     fn heap_bytes(&self, state: &State) -> usize;
     fn may_see(&self, other: &Op, write: &Op) -> bool;
     fn space(&self, history: &[&Op], first: Option<State>) -> Box<dyn Space + '_>;
     fn space_behind(&self, window: &[&Op], before: &[&Op], first: State) -> Box<dyn Space + '_>;
     fn seems_to_begin(&self, history: &[&Op]) -> Option<(u32, State)>;
-    fn shows(&self, call: At, reply: At) -> Option<State>;
+    fn shows(&self, call: OpIndex, reply: OpIndex) -> Option<State>;
 }
 
-impl<M: Model<State: 'static>> Answers for Known<M> {
-    fn key(&self, call: At) -> u32 {
+impl<M: Model<State: 'static>> DynModel for BoundModel<M> {
+    fn key(&self, call: OpIndex) -> u32 {
         self.key_of[call.place as usize]
     }
 
@@ -185,20 +186,20 @@ impl<M: Model<State: 'static>> Answers for Known<M> {
         State::of(self.model.initial_of(&self.keys[key as usize]))
     }
 
-    fn apply(&self, state: &mut State, call: At, reply: Option<&At>) -> bool {
+    fn apply(&self, state: &mut State, call: OpIndex, reply: Option<&OpIndex>) -> bool {
         self.model.apply(state.get_mut(), self.call(call), self.reply(reply))
     }
 
-    fn is_read(&self, call: At, reply: Option<&At>) -> bool {
+    fn is_read(&self, call: OpIndex, reply: Option<&OpIndex>) -> bool {
         self.model.is_read(self.call(call), self.reply(reply))
     }
 
-    fn fits(&self, call: At, reply: At) -> bool {
+    fn fits(&self, call: OpIndex, reply: OpIndex) -> bool {
         let reply = self.reply(Some(&reply));
         reply.is_none_or(|reply| self.model.fits(self.call(call), reply))
     }
 
-    fn access(&self, call: At, reply: Option<&At>) -> Option<Access> {
+    fn access(&self, call: OpIndex, reply: Option<&OpIndex>) -> Option<Access> {
         self.model.access(self.call(call), self.reply(reply))
     }
 
@@ -231,22 +232,22 @@ impl<M: Model<State: 'static>> Answers for Known<M> {
         Some((position, State::of(first)))
     }
 
-    fn shows(&self, call: At, reply: At) -> Option<State> {
+    fn shows(&self, call: OpIndex, reply: OpIndex) -> Option<State> {
         self.model.shows(self.call(call), self.reply(Some(&reply))?).map(State::of)
     }
 }
 
-/// The model of a [`Known`] history.
+/// The model of a [`BoundModel`] history.
 #[derive(Clone, Copy)]
-pub(super) struct Erased<'a>(&'a dyn Answers);
+pub(super) struct Erased<'a>(&'a dyn DynModel);
 
 impl<'t> Model for Erased<'t> {
-    type Call = At;
-    type Reply = At;
+    type Call = OpIndex;
+    type Reply = OpIndex;
     type State = State;
     type Key = Key<'t>;
 
-    fn key(&self, call: &At) -> Key<'t> {
+    fn key(&self, call: &OpIndex) -> Key<'t> {
         Key { rank: self.0.key(*call), of: self.0 }
     }
 
@@ -258,19 +259,19 @@ impl<'t> Model for Erased<'t> {
         self.0.initial_of(key.rank)
     }
 
-    fn apply(&self, state: &mut State, call: &At, reply: Option<&At>) -> bool {
+    fn apply(&self, state: &mut State, call: &OpIndex, reply: Option<&OpIndex>) -> bool {
         self.0.apply(state, *call, reply)
     }
 
-    fn is_read(&self, call: &At, reply: Option<&At>) -> bool {
+    fn is_read(&self, call: &OpIndex, reply: Option<&OpIndex>) -> bool {
         self.0.is_read(*call, reply)
     }
 
-    fn fits(&self, call: &At, reply: &At) -> bool {
+    fn fits(&self, call: &OpIndex, reply: &OpIndex) -> bool {
         self.0.fits(*call, *reply)
     }
 
-    fn access(&self, call: &At, reply: Option<&At>) -> Option<Access> {
+    fn access(&self, call: &OpIndex, reply: Option<&OpIndex>) -> Option<Access> {
         self.0.access(*call, reply)
     }
 
@@ -307,7 +308,7 @@ impl<'t> Model for Erased<'t> {
         self.0.seems_to_begin(history)
     }
 
-    fn shows(&self, call: &At, reply: &At) -> Option<State> {
+    fn shows(&self, call: &OpIndex, reply: &OpIndex) -> Option<State> {
         self.0.shows(*call, *reply)
     }
 }
@@ -316,7 +317,7 @@ impl<'t> Model for Erased<'t> {
 #[derive(Clone, Copy)]
 pub(super) struct Key<'a> {
     rank: u32,
-    of: &'a dyn Answers,
+    of: &'a dyn DynModel,
 }
 
 impl Debug for Key<'_> {
@@ -356,17 +357,17 @@ impl State {
     /// The state itself. A history has one model, and so states of one type.
     pub(super) fn get<S: 'static>(&self) -> &S {
         let state: &dyn Any = &*self.0;
-        state.downcast_ref().expect("a state of the model that made it")
+        state.downcast_ref().expect("a state is only used with the model that created it")
     }
 
     fn get_mut<S: 'static>(&mut self) -> &mut S {
         let state: &mut dyn Any = &mut *self.0;
-        state.downcast_mut().expect("a state of the model that made it")
+        state.downcast_mut().expect("a state is only used with the model that created it")
     }
 
     fn take<S: 'static>(self) -> S {
         let state: Box<dyn Any> = self.0;
-        *state.downcast().expect("a state of the model that made it")
+        *state.downcast().expect("a state is only used with the model that created it")
     }
 }
 

@@ -17,19 +17,19 @@ mod tests;
 use core::mem;
 
 pub(super) use draw::{bars, draw};
-use few::{Few, Whole, shrink, worth};
+use few::{ConflictSet, FullHistoryCheck, relaxation_order, shrink};
 use removal::reduce;
 pub(super) use removal::without;
 use std::collections::BTreeSet;
 
-use shown::since_shown;
+use shown::conflict_since_last_read;
 use tell::tell;
 
 use super::{
     Budget, Illegal,
     cut::until,
     history::Operation,
-    judge::{Judgement, judge, last_needed, moments},
+    judge::{KeyVerdict, judge, last_needed, moments},
     model::Model,
     window::{Finding, Window, Work, contradiction},
 };
@@ -132,10 +132,10 @@ pub fn explain<M: Model>(
     let key = model.key(&part.first()?.call);
     let budget = Budget { configurations: JUDGED_MAX, ..Budget::default() };
     match judge(model, &key, &part.to_vec(), &budget, stop).judgement {
-        Judgement::Illegal(illegal) => {
+        KeyVerdict::Illegal(illegal) => {
             why(model, part, &illegal, stop).map(|found| found.explanation)
         }
-        Judgement::Legal | Judgement::OutOf(_) => None,
+        KeyVerdict::Legal | KeyVerdict::OutOf(_) => None,
     }
 }
 
@@ -157,8 +157,8 @@ pub(super) fn why<M: Model>(
     moments.truncate(MOMENTS_MAX);
     let mut look = |at: u64| {
         let mut open = Vec::new();
-        let few =
-            again().then(|| late(model, &until(part, at, &mut open), &work, &mut again))??;
+        let few = again()
+            .then(|| conflict_near_end(model, &until(part, at, &mut open), &work, &mut again))??;
         tell(model, part, &few, None)
     };
     // What a few operations show early, they still show when all is known.
@@ -176,25 +176,25 @@ pub(super) fn why<M: Model>(
     let seen = until(part, *moments.last().unwrap_or(&u64::MAX), &mut open);
     if seen.len() > SHRUNK_MAX
         && let Some((shown, few)) =
-            since_shown(model, &seen, part[last as usize], &work, &mut again)
+            conflict_since_last_read(model, &seen, part[last as usize], &work, &mut again)
         && let Some(told) = tell(model, part, &few, Some(shown))
     {
         return Some(told);
     }
-    let few = anywhere(model, &seen, &illegal.ops, &work, &mut again);
+    let few = conflict_anywhere(model, &seen, &illegal.ops, &work, &mut again);
     few.and_then(|few| tell(model, part, &few, None)).or_else(|| {
         let facts = seen.iter().map(|operation| operation.op).collect();
-        tell(model, part, &Few { facts, sources: BTreeSet::new(), minimal: false }, None)
+        tell(model, part, &ConflictSet { facts, sources: BTreeSet::new(), minimal: false }, None)
     })
 }
 
 /// A few of the last operations, if they are enough.
-fn late<M: Model>(
+fn conflict_near_end<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
     work: &Work,
     again: &mut dyn FnMut() -> bool,
-) -> Option<Few> {
+) -> Option<ConflictSet> {
     let room = contradiction(model, part)?;
     let mut window = Window::new(model, &room, work)?;
     let mut judge = |facts: &[bool]| window.judge(facts, false);
@@ -202,13 +202,13 @@ fn late<M: Model>(
 }
 
 /// A few of all operations. `core` are enough, as far as is known.
-fn anywhere<M: Model>(
+fn conflict_anywhere<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
     core: &[u64],
     work: &Work,
     again: &mut dyn FnMut() -> bool,
-) -> Option<Few> {
+) -> Option<ConflictSet> {
     let core: BTreeSet<u64> = core.iter().copied().collect();
     let (mut inside, mut outside): (Vec<_>, Vec<_>) =
         part.iter().partition(|operation| core.contains(&operation.op));
@@ -220,7 +220,7 @@ fn anywhere<M: Model>(
         // leaves less to think about than loosening it.
         inside = reduce(model, &inside, &mut |rest| {
             again().then(|| {
-                let whole = Whole::new(model, rest, &[], work);
+                let whole = FullHistoryCheck::new(model, rest, &[], work);
                 whole.judge(&vec![true; rest.len()], false) == Finding::Contradiction
             })
         });
@@ -229,7 +229,7 @@ fn anywhere<M: Model>(
         // What the chosen ones may have seen; what none of them can see does not matter.
         let seen = |other: &&Operation<_, _>| inside.iter().any(|one| model.may_see(one, other));
         let (around, rest): (Vec<_>, Vec<_>) = mem::take(&mut outside).into_iter().partition(seen);
-        let whole = Whole::new(model, &inside, &around, work);
+        let whole = FullHistoryCheck::new(model, &inside, &around, work);
         let facts = vec![true; inside.len()];
         let mut judge = |facts: &[bool]| whole.judge(facts, false);
         if judge(&facts) == Finding::Contradiction {
@@ -256,16 +256,16 @@ fn settle<M: Model>(
     judge: &mut dyn FnMut(&[bool]) -> Finding,
     work: &Work,
     again: &mut dyn FnMut() -> bool,
-) -> Few {
+) -> ConflictSet {
     let places: Vec<u64> = inside.iter().map(|operation| operation.op).collect();
     let can_be_fact = facts.clone();
-    let few = shrink(&places, facts, &worth(model, inside), judge, again);
+    let few = shrink(&places, facts, &relaxation_order(model, inside), judge, again);
     let mut few = with_needed_sources(model, part, few, work);
     while few.minimal {
         let chosen = choose(part, &few);
-        let whole = Whole::new(model, &chosen, &[], work);
+        let whole = FullHistoryCheck::new(model, &chosen, &[], work);
         let ids: Vec<u64> = chosen.iter().map(|operation| operation.op).collect();
-        let order = worth(model, &chosen);
+        let order = relaxation_order(model, &chosen);
         let fewer = (0..chosen.len()).filter(|&at| few.facts.contains(&ids[at])).find_map(|at| {
             let mut needed = vec![true; chosen.len()];
             needed[at] = false;
@@ -294,12 +294,12 @@ fn settle<M: Model>(
 fn with_needed_sources<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
-    mut few: Few,
+    mut few: ConflictSet,
     work: &Work,
-) -> Few {
-    let enough = |few: &Few| {
+) -> ConflictSet {
+    let enough = |few: &ConflictSet| {
         let chosen = choose(part, few);
-        let whole = Whole::new(model, &chosen, &[], work);
+        let whole = FullHistoryCheck::new(model, &chosen, &[], work);
         let facts: Vec<bool> = chosen.iter().map(|op| few.facts.contains(&op.op)).collect();
         (0..chosen.len()).filter(|&at| facts[at]).all(|at| {
             let mut facts = facts.clone();
@@ -323,11 +323,11 @@ fn with_needed_sources<M: Model>(
 fn with_past<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
-    mut few: Few,
+    mut few: ConflictSet,
     work: &Work,
-) -> Few {
+) -> ConflictSet {
     let chosen = choose(part, &few);
-    let whole = Whole::new(model, &chosen, &[], work);
+    let whole = FullHistoryCheck::new(model, &chosen, &[], work);
     let mut facts: Vec<bool> = chosen.iter().map(|op| few.facts.contains(&op.op)).collect();
     if whole.judge(&facts, true) == Finding::Contradiction {
         return few;
@@ -353,9 +353,9 @@ const ADDED_MAX: usize = 12;
 fn with_sources_of_sources<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
-    few: Few,
+    few: ConflictSet,
     work: &Work,
-) -> Few {
+) -> ConflictSet {
     let mut all = few.clone();
     let mut fresh: Vec<u64> = few.sources.iter().copied().collect();
     while let Some(op) = fresh.pop() {
@@ -366,14 +366,14 @@ fn with_sources_of_sources<M: Model>(
         let given = choose(part, &all);
         let given: Vec<_> = given.into_iter().filter(|operation| operation.op != op).collect();
         if matches!(
-            Whole::new(model, &[source], &given, work).judge(&[true], false),
+            FullHistoryCheck::new(model, &[source], &given, work).judge(&[true], false),
             Finding::Order(_)
         ) {
             continue;
         }
         let seen = |other: &&&Operation<_, _>| other.op != op && model.may_see(source, other);
         let around: Vec<_> = part.iter().filter(seen).copied().collect();
-        let whole = Whole::new(model, &[source], &around, work).judge(&[true], false);
+        let whole = FullHistoryCheck::new(model, &[source], &around, work).judge(&[true], false);
         let Finding::Order(used) = whole else { return few };
         for used in used {
             if used != op && !all.facts.contains(&used) && all.sources.insert(used) {
@@ -387,12 +387,12 @@ fn with_sources_of_sources<M: Model>(
     // What was added may also make room for an order.
     let chosen = choose(part, &all);
     let facts: Vec<bool> = chosen.iter().map(|op| all.facts.contains(&op.op)).collect();
-    let stands =
-        Whole::new(model, &chosen, &[], work).judge(&facts, true) == Finding::Contradiction;
+    let stands = FullHistoryCheck::new(model, &chosen, &[], work).judge(&facts, true)
+        == Finding::Contradiction;
     if stands { all } else { few }
 }
 
-fn choose<'a, C, R>(part: &[&'a Operation<C, R>], few: &Few) -> Vec<&'a Operation<C, R>> {
+fn choose<'a, C, R>(part: &[&'a Operation<C, R>], few: &ConflictSet) -> Vec<&'a Operation<C, R>> {
     let chosen =
         |op: &&&Operation<C, R>| few.facts.contains(&op.op) || few.sources.contains(&op.op);
     part.iter().filter(chosen).copied().collect()

@@ -163,6 +163,6 @@ pub(super) fn answer(state: &mut Option<Vec<u64>>, call: &Call) -> Reply {
             Reply::Swapped { ok }
         }
     };
-    assert!(Kv.apply(state, call, Some(&reply)), "one reply is right in every state");
+    assert!(Kv.apply(state, call, Some(&reply)), "every call has a valid reply in every state");
     reply
 }

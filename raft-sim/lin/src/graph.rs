@@ -111,12 +111,12 @@ impl Graph {
         if order.len() == count {
             return Ok(order);
         }
-        Err(circle(count, &waits, &behind))
+        Err(find_cycle(count, &waits, &behind))
     }
 }
 
 /// A short circle among the nodes that still wait.
-fn circle<'a>(count: usize, waits: &[u32], behind: &impl Fn(u32) -> &'a [u32]) -> Vec<u32> {
+fn find_cycle<'a>(count: usize, waits: &[u32], behind: &impl Fn(u32) -> &'a [u32]) -> Vec<u32> {
     const STARTS_MAX: usize = 32;
     let mut before = vec![u32::MAX; count];
     for node in (0..count as u32).filter(|&node| waits[node as usize] > 0) {

@@ -111,38 +111,55 @@ impl fmt::Display for HistoryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::DuplicateOperation { op } => {
-                write!(f, "operation {op} appears twice: give each operation its own id")
+                write!(f, "operation {op} appears twice; give each operation its own id")
             }
             Self::EndpointsTie { at, op, other } => write!(
                 f,
-                "operations {op} and {other} both have an endpoint at time {at}: \
-                 number invocations and returns so that no two are equal"
+                "operations {op} and {other} are both invoked or return at time {at}; give \
+                 every invocation and return a distinct time"
             ),
             Self::ReturnsBeforeInvoked { op } => {
-                write!(f, "operation {op} returns before it is invoked")
+                write!(
+                    f,
+                    "operation {op} returns before it is invoked; `returned` must be greater \
+                     than `invoked`"
+                )
             }
-            Self::ReturnWithoutReply { op } => write!(f, "operation {op} returns without a reply"),
+            Self::ReturnWithoutReply { op } => write!(
+                f,
+                "operation {op} has a return time but no reply; set both, or neither if its \
+                 outcome is unknown"
+            ),
             Self::ReplyWithoutReturn { op } => {
-                write!(f, "operation {op} has a reply but no return")
+                write!(
+                    f,
+                    "operation {op} has a reply but no return time; set both, or neither if its \
+                     outcome is unknown"
+                )
             }
             Self::ForeignReply { op } => {
-                write!(f, "operation {op} has a reply of a kind its call never gets")
+                write!(
+                    f,
+                    "the reply of operation {op} is of the wrong kind for its call; record the \
+                     reply that the model defines for this call"
+                )
             }
             Self::TooManyOperations { max } => {
-                write!(f, "more than {max} operations: split the history")
+                write!(f, "the history has more than {max} operations; split it by key")
             }
             Self::ClientOverlaps { client, op, other } => write!(
                 f,
-                "client {client} has operations {op} and {other} open at once: \
-                 give each thread of asking its own number"
+                "operations {op} and {other} of client {client} overlap; give each concurrent \
+                 caller its own client id"
             ),
             Self::NotARegister { op } => write!(
                 f,
-                "operation {op} is neither a read nor a write with a value of its own: \
-                 ask for linearizable or sequential instead"
+                "this consistency model supports only reads and writes of unique values, and \
+                 operation {op} is neither; check for linearizability or sequential consistency \
+                 instead"
             ),
             Self::Line { line, reason } => write!(f, "line {line}: {reason}"),
-            Self::Empty => f.write_str("the history is empty: there is nothing to check"),
+            Self::Empty => f.write_str("the history is empty; record at least one operation"),
             Self::Format { reason } => f.write_str(reason),
         }
     }

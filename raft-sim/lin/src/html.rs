@@ -32,15 +32,16 @@ stroke:#c05600}.stuck{fill:#ffb3ab;stroke:#a8071a}.open{stroke-dasharray:5 3}\
 #[must_use]
 pub fn page(name: &str, key: &str, stuck: u64, explanation: &Explanation) -> String {
     let intro = format!(
-        "<p>On key <code>{}</code>, {} operations are enough to show it; {}. Operation {stuck} of \
-         the history (or whatever the table below names) has no place behind them.</p>\n",
+        "<p>On key <code>{}</code>, {} operations are enough to show the violation; {}. The \
+         longest valid order cannot be extended with operation {stuck}. The table below gives \
+         the reasons.</p>\n",
         escape(key),
         explanation.core.len(),
         minimal(explanation)
     );
     let client = |drawn: &Drawn| format!("client {}", drawn.client);
     let names = Names { label: &|op| op.to_string(), client: &client };
-    whole(name, &intro, stuck, explanation, &names)
+    render_page(name, &intro, stuck, explanation, &names)
 }
 
 /// The same for a file, in its own words.
@@ -62,7 +63,11 @@ pub fn page_in_words(
     }
     let core = explanation.core.len();
     let are = if core == 1 { "operation is" } else { "operations are" };
-    let _ = writeln!(intro, "<p>{core} {are} enough to show it; {}.</p>", minimal(explanation));
+    let _ = writeln!(
+        intro,
+        "<p>{core} {are} enough to show the violation; {}.</p>",
+        minimal(explanation)
+    );
     let told = |op: u64| violation.drawn.iter().find(|told| told.op == op);
     let label = |op: u64| {
         told(op).map_or_else(|| format!("operation {op}"), |told| format!("line {}", told.asked))
@@ -72,7 +77,7 @@ pub fn page_in_words(
         told(drawn.op).map_or_else(|| format!("client {}", drawn.client), name)
     };
     let stuck = violation.stuck.unwrap_or(u64::MAX);
-    whole(name, &intro, stuck, explanation, &Names { label: &label, client: &client })
+    render_page(name, &intro, stuck, explanation, &Names { label: &label, client: &client })
 }
 
 /// What operations and clients are called on the page.
@@ -85,11 +90,11 @@ const fn minimal(explanation: &Explanation) -> &'static str {
     if explanation.minimal {
         "none of them can be left out"
     } else {
-        "the budget for making it smaller was hit, so fewer may do"
+        "minimisation reached its budget, so fewer operations may be enough"
     }
 }
 
-fn whole(
+fn render_page(
     name: &str,
     intro: &str,
     stuck: u64,
@@ -103,8 +108,8 @@ fn whole(
         "<!doctype html><html lang=\"en\"><head><meta charset=\"utf-8\">\
          <title>{name}: not linearizable</title><style>{STYLE}</style></head><body>\n\
          <h1>{name} is not linearizable</h1>\n{intro}\
-         <p>The numbers in the drawing are the longest legal order. Grey operations are \
-         neighbours, for context. Time runs by order of events, not to scale.</p>\n"
+         <p>The numbers in the drawing show the longest valid order. Grey operations are \
+         neighbours, for context. The time axis shows the order of events, not to scale.</p>\n"
     );
     drawing(&mut page, explanation, stuck, names);
     page.push_str("<h2>Why nothing can come next</h2>\n<table>\n<tr><th>operation<th>reason\n");

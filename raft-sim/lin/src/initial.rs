@@ -11,7 +11,7 @@ use super::{
     Budget, Illegal,
     cut::until,
     history::Operation,
-    judge::{Judgement, judge},
+    judge::{KeyVerdict, judge},
     model::Model,
     quick::Quick,
     register::{self, Access},
@@ -190,7 +190,7 @@ pub fn suspect<M: Model + Clone>(
     let mut holds = |at: u64| {
         let mut open = Vec::new();
         let judged = judge(&from, &key, &until(&part, at, &mut open), budget, stop);
-        matches!(judged.judgement, Judgement::Legal)
+        matches!(judged.judgement, KeyVerdict::Legal)
     };
     // Something that appears out of nowhere in the middle was not there from the beginning.
     holds(clue.returned?).then(|| Suspicion { op: clue.op, first, settles: holds(u64::MAX) })

@@ -15,13 +15,13 @@ use super::{
     quick::Quick,
     search::{Answer, Cost, Stuck, search, search_far, search_plainly},
     split::Part,
-    window::unheard,
+    window::with_unknown_reply,
 };
 use crate::hash::{FixedMap, FixedSet};
 
 /// What was found about the operations of one key.
 #[derive(Debug)]
-pub(super) enum Judgement {
+pub(super) enum KeyVerdict {
     /// There is an order.
     Legal,
     /// There is none.
@@ -32,8 +32,8 @@ pub(super) enum Judgement {
 
 /// A judgement, and what it took.
 #[derive(Debug)]
-pub(super) struct Judged {
-    pub(super) judgement: Judgement,
+pub(super) struct CheckResult {
+    pub(super) judgement: KeyVerdict,
     /// Whether the model's own algorithm decided.
     pub(super) sorted: bool,
     pub(super) cost: Cost,
@@ -46,53 +46,56 @@ pub(super) fn judge<M: Model>(
     part: &Part<'_, M>,
     budget: &Budget,
     stop: &mut dyn FnMut() -> bool,
-) -> Judged {
-    let budget = &budget.suiting(part.len());
+) -> CheckResult {
+    let budget = &budget.scaled_for(part.len());
     let mut cost = Cost::default();
     match model.decide(part) {
         Quick::Ok => {
-            return Judged { judgement: Judgement::Legal, sorted: true, cost };
+            return CheckResult { judgement: KeyVerdict::Legal, sorted: true, cost };
         }
         Quick::Illegal(core) => {
             let (illegal, spent) = few(model, key, part, &core, budget, stop);
             cost.add(spent);
             if let Some(illegal) = illegal {
-                let judgement = Judgement::Illegal(illegal);
-                return Judged { judgement, sorted: true, cost };
+                let judgement = KeyVerdict::Illegal(illegal);
+                return CheckResult { judgement, sorted: true, cost };
             }
             // Never seen; then what was decided is worth nothing.
-            debug_assert!(false, "{key:?}: {core:?} has an order");
+            debug_assert!(
+                false,
+                "key {key:?}: the conflicting operations {core:?} have a valid order"
+            );
         }
         Quick::NotApplicable => {}
     }
     if part.len() as u64 > LITTLE
         && let Some((position, _)) = model.seems_to_begin(part)
     {
-        let (stuck, spent) = unfounded(model, part, position, budget, stop);
+        let (stuck, spent) = unexplained_read(model, part, position, budget, stop);
         cost.add(spent);
         if let Some(stuck) = stuck {
-            let judgement = Judgement::Illegal(illegal(key, part, &stuck));
-            return Judged { judgement, sorted: false, cost };
+            let judgement = KeyVerdict::Illegal(illegal(key, part, &stuck));
+            return CheckResult { judgement, sorted: false, cost };
         }
     }
     let (answer, spent) = search(part, &mut *model.space(part), budget, stop);
     cost.add(spent);
     let judgement = match answer {
-        Answer::Order(_) => Judgement::Legal,
+        Answer::Order(_) => KeyVerdict::Legal,
         Answer::Impossible(stuck) => {
             let left = budget.configurations.saturating_sub(cost.configurations);
             let left = Budget { configurations: left, ..*budget };
             let (answer, spent) = confirm(model, part, stuck, &left, stop);
             cost.add(spent);
             match answer {
-                Answer::Order(_) => Judgement::Legal,
-                Answer::Impossible(stuck) => Judgement::Illegal(illegal(key, part, &stuck)),
-                Answer::OutOf(exhausted) => Judgement::OutOf(exhausted),
+                Answer::Order(_) => KeyVerdict::Legal,
+                Answer::Impossible(stuck) => KeyVerdict::Illegal(illegal(key, part, &stuck)),
+                Answer::OutOf(exhausted) => KeyVerdict::OutOf(exhausted),
             }
         }
-        Answer::OutOf(exhausted) => Judgement::OutOf(exhausted),
+        Answer::OutOf(exhausted) => KeyVerdict::OutOf(exhausted),
     };
-    Judged { judgement, sorted: false, cost }
+    CheckResult { judgement, sorted: false, cost }
 }
 
 fn illegal<K: Debug, C, R>(key: &K, part: &[&Operation<C, R>], stuck: &Stuck) -> Illegal {
@@ -134,7 +137,7 @@ fn few<M: Model>(
             .iter()
             .map(|&at| {
                 let is_named = named.contains(&(at as u32));
-                if is_named || !deaf { part[at].clone() } else { unheard(part[at]) }
+                if is_named || !deaf { part[at].clone() } else { with_unknown_reply(part[at]) }
             })
             .collect();
         let few: Part<'_, M> = few.iter().collect();
@@ -161,7 +164,7 @@ fn few<M: Model>(
 /// Whether the answer at `position` cannot have come about, whatever happened: then `part` has no order
 /// that goes further than to it. A search would say so as well, after it tried every order of all that
 /// came before.
-fn unfounded<M: Model>(
+fn unexplained_read<M: Model>(
     model: &M,
     part: &Part<'_, M>,
     position: u32,
@@ -171,7 +174,7 @@ fn unfounded<M: Model>(
     let one = part[position as usize];
     // What others saw of what it may have seen is nobody's concern here.
     let seen = part.iter().filter(|other| other.op != one.op && model.may_see(one, other));
-    let seen: Vec<Operation<_, _>> = seen.map(|other| unheard(other)).collect();
+    let seen: Vec<Operation<_, _>> = seen.map(|other| with_unknown_reply(other)).collect();
     let mut few: Part<'_, M> = seen.iter().chain([one]).collect();
     few.sort_by_key(|operation| operation.invoked);
     let little = Budget { configurations: FEW.min(budget.configurations), ..*budget };
@@ -239,7 +242,7 @@ fn confirm<M: Model>(
     let bound = Budget { configurations: most.min(budget.configurations), ..*budget };
     match search_plainly(part, &mut *model.space(part), &bound, stop) {
         (Answer::OutOf(_), cost) => {
-            let (stuck, _) = go_on(model, part, stuck, &FURTHER, &mut || false);
+            let (stuck, _) = extend_prefix(model, part, stuck, &FURTHER, &mut || false);
             (Answer::Impossible(stuck), cost)
         }
         decided => decided,
@@ -267,7 +270,7 @@ pub(super) fn last_needed<M: Model>(
         return Some(last.unwrap_or(stuck));
     }
     let prefix = illegal.prefix.iter().filter_map(|op| places.get(op).copied()).collect();
-    Some(go_on(model, part, Stuck { prefix, stuck }, &FURTHER, &mut stop).1)
+    Some(extend_prefix(model, part, Stuck { prefix, stuck }, &FURTHER, &mut stop).1)
 }
 
 /// When it may become known that no order passes the return of `last`: the answers of what was open
@@ -286,7 +289,7 @@ const RECONSIDERED: usize = 64;
 
 /// Takes the order on which the search got furthest as far as it goes: the search looks ahead and
 /// turns back early. Also gives the last operation whose return is not passed that way.
-fn go_on<M: Model>(
+fn extend_prefix<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
     stuck: Stuck,

@@ -1,37 +1,91 @@
-//! Linearizability: is there one order of all operations that explains what every client saw?
+//! A linearizability checker for recorded histories of concurrent operations.
 //!
-//! First try the order the system itself claims (`witness`): verifying an order is cheap, and a
-//! verified order is a proof whoever proposed it. If that fails, split the history by key (`split`)
-//! and search each part without hints (`search`) within a budget. There are three verdicts and none
-//! stands for another: `Ok` has an order behind it, `Illegal` an exhausted search, `Unknown` a
-//! spent budget. Herlihy and Wing 1990; Wing and Gong 1993; Lowe 2017; Horn and Kroening 2015.
+//! A history is *linearizable* if each operation can be given one instant between its invocation
+//! and its return, such that executing the operations in that order gives the replies that the
+//! clients saw. This crate decides that question and explains violations. It does not depend on
+//! Raft, so it can check any database, queue or lock service.
 //!
-//! | file | job |
+//! # Example
+//!
+//! Client 0 writes 5. After that write has returned, client 1 reads the key and finds it absent.
+//!
+//! ```
+//! use raft_lin::{
+//!     Budget, Verdict,
+//!     history::Operation,
+//!     models::kv::{Call, Reply},
+//! };
+//!
+//! let write = Operation {
+//!     op: 0,
+//!     client: 0,
+//!     invoked: 10,
+//!     returned: Some(20),
+//!     call: Call::Put { key: 1, value: 5 },
+//!     reply: Some(Reply::Done),
+//!     index: None,
+//! };
+//! let read = Operation {
+//!     op: 1,
+//!     client: 1,
+//!     invoked: 30,
+//!     returned: Some(40),
+//!     call: Call::Get { key: 1 },
+//!     reply: Some(Reply::Value { value: None }),
+//!     index: None,
+//! };
+//! let report = raft_lin::check(&[write.clone(), read.clone()], &Budget::default())?;
+//! assert!(matches!(report.verdict, Verdict::Illegal(_)));
+//!
+//! // If the read overlaps the write, it may have taken effect first.
+//! let overlapping = Operation { invoked: 15, ..read };
+//! let report = raft_lin::check(&[write, overlapping], &Budget::default())?;
+//! assert!(matches!(report.verdict, Verdict::Ok { .. }));
+//! # Ok::<(), raft_lin::history::HistoryError>(())
+//! ```
+//!
+//! Record an operation that timed out with `returned: None` and `reply: None`. The checker then
+//! allows it to take effect at any time after its invocation, or never.
+//!
+//! # Where to start
+//!
+//! | task | use |
 //! | --- | --- |
-//! | `history` | operations; what is refused as no history |
-//! | `model`, `models/` | sequential specifications |
-//! | `space` | numbered states for the search |
-//! | `initial` | keys that begin elsewhere than the model does |
-//! | `erased` | any model without its types, so that the rest is compiled once |
-//! | `witness` | verify a claimed order |
-//! | `split` | by key |
-//! | `judge` | one key |
-//! | `window` | a few late operations that contradict each other |
-//! | `quick`, `register`, `graph` | decide by sorting where that is possible |
-//! | `search` | decide without hints |
-//! | `stream` | decide while the history grows |
-//! | `weak` | weaker levels |
-//! | `reference` | brute force, to compare with |
-//! | `cut` | a history as it was known at some moment |
-//! | `explain` | a few operations that are enough, and why nothing works |
-//! | `generate` | histories that are linearizable by construction |
-//! | `formats/` | histories in files |
+//! | check a key-value history | [`check`] |
+//! | check a counter, set, queue, lock, bank or transactions | [`check_model`] and [`models`] |
+//! | check your own data type | implement [`model::Model`] |
+//! | check a Jepsen EDN, JSON or log file | [`check_file`] |
+//! | find a few operations that show a violation | [`explain()`], and [`html`] to draw them |
+//! | check a history while it is being recorded | [`stream::Stream`] |
+//! | check sequential consistency or session guarantees | [`check_level`] |
+//! | test a model against a brute-force checker | [`reference::compare`] |
+//!
+//! The command `raft-sim check FILE` runs this checker on a file.
+//!
+//! # Verdicts
+//!
+//! [`Verdict::Ok`] means that a valid order exists, and [`Verdict::Illegal`] means that none does.
+//! The problem is NP-complete, so a check can also exhaust its [`Budget`]. The verdict is then
+//! [`Verdict::Unknown`], which is not a pass.
+//!
+//! # How a history is checked
+//!
+//! 1. If the operations carry log indexes, the checker verifies the order of those indexes. A valid
+//!    order proves linearizability, so a wrong index can only cost time.
+//! 2. Otherwise it splits the history by key, because keys are independent (Herlihy and Wing 1990;
+//!    Horn and Kroening 2015).
+//! 3. It decides a key with a specialised algorithm if the model has one, for example for a
+//!    register whose written values are unique.
+//! 4. It searches the orders of each remaining key, and remembers the states that it has visited
+//!    (Wing and Gong 1993; Lowe 2017).
 
 mod cut;
 mod erased;
 pub mod explain;
 pub mod formats;
+#[doc(hidden)]
 pub mod generate;
+#[doc(hidden)]
 pub mod graph;
 mod hash;
 pub mod history;
@@ -44,12 +98,15 @@ mod planted;
 pub mod quick;
 pub mod reference;
 pub mod register;
+#[doc(hidden)]
 pub mod search;
 pub mod space;
+#[doc(hidden)]
 pub mod split;
 pub mod stream;
 pub mod weak;
 mod window;
+#[doc(hidden)]
 pub mod witness;
 
 #[cfg(test)]
@@ -63,7 +120,7 @@ use core::fmt;
 pub use explain::{Contradiction, Explanation, Right};
 pub use formats::{FileOptions, FileReport, Format, ModelName, check_file};
 use history::{HistoryError, Operation, validate};
-use judge::{Judged, Judgement, judge};
+use judge::{CheckResult, KeyVerdict, judge};
 use model::Model;
 use models::kv::Kv;
 use search::Cost;
@@ -93,7 +150,7 @@ const CONFIGURATIONS_EACH: u64 = 200;
 
 impl Budget {
     /// For a key of so many `operations`.
-    pub(crate) fn suiting(self, operations: usize) -> Self {
+    pub(crate) fn scaled_for(self, operations: usize) -> Self {
         let each = CONFIGURATIONS_EACH.saturating_mul(operations as u64);
         let more = if self.configurations == CONFIGURATIONS { each } else { 0 };
         Self { configurations: self.configurations.max(more), ..self }
@@ -183,8 +240,8 @@ impl fmt::Display for Illegal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "key {}: no order explains its {} operation{}; the longest legal order places {} \
-             and cannot place operation {}",
+            "key {}: no valid order exists for its {} operation{}; the longest valid order \
+             contains {} and cannot be extended with operation {}",
             self.key,
             self.ops.len(),
             if self.ops.len() == 1 { "" } else { "s" },
@@ -281,15 +338,15 @@ fn search_keys<M: Model>(
 ) -> Verdict {
     let mut unknown = None;
     for (key, part) in split::by_key(model, history) {
-        let Judged { judgement, sorted, cost, .. } = judge(model, &key, &part, budget, stop);
+        let CheckResult { judgement, sorted, cost, .. } = judge(model, &key, &part, budget, stop);
         report.add(cost);
         report.keys_sorted += usize::from(sorted);
         report.keys_searched += usize::from(!sorted);
         match judgement {
-            Judgement::Legal => {}
-            Judgement::Illegal(illegal) => return Verdict::Illegal(illegal),
+            KeyVerdict::Legal => {}
+            KeyVerdict::Illegal(illegal) => return Verdict::Illegal(illegal),
             // Another key may still be illegal, which is worth more.
-            Judgement::OutOf(exhausted) => {
+            KeyVerdict::OutOf(exhausted) => {
                 unknown
                     .get_or_insert_with(|| Verdict::Unknown { key: format!("{key:?}"), exhausted });
             }

@@ -75,7 +75,7 @@ fn every_planted_line_is_noticed_by_the_comparison() {
         (Mistake::StreamCoversTooMuch, Subject::Append, "the stream"),
         (Mistake::SearchCoversTooMuch, Subject::Kv, "the search over plain states"),
         (Mistake::OnlyHelpAtOnce, Subject::Kv, "the search over plain states"),
-        (Mistake::OpenForgotten, Subject::Kv, "what is said of the last operations"),
+        (Mistake::OpenForgotten, Subject::Kv, "the check of the last operations"),
         (Mistake::ReadsAnyTime, Subject::RwRegister, "the pipeline"),
     ] {
         let found = with(mistake, || campaign(subject, 77, 200_000));

@@ -29,7 +29,7 @@ use super::{
     space::Interned,
     split::by_key,
     stream::{self, Progress},
-    window::{Finding, Room, Window, Work, loosened},
+    window::{Finding, SplitHistory, Window, Work, with_unknown_outcome},
 };
 
 /// Whether `history` (any keys) is linearizable. Exponential: for a handful of operations a key.
@@ -83,7 +83,11 @@ pub struct Disagreement {
 impl fmt::Display for Disagreement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { decider, linearizable, history } = self;
-        write!(f, "{decider} differs from brute force, which says {linearizable}, on {history}")
+        write!(
+            f,
+            "bug in the checker: {decider} disagrees with the brute-force reference \
+             (linearizable: {linearizable}); please report this history: {history}"
+        )
     }
 }
 
@@ -125,7 +129,7 @@ pub fn compare<M: Model + Clone>(
     }
     let parts = by_key(model, history);
     if expected && parts.values().any(|part| late_contradiction(model, part)) {
-        return Err(differs("what is said of the last operations"));
+        return Err(differs("the check of the last operations"));
     }
     let each = |search: &dyn Fn(&Part<'_, M>) -> Answer| {
         let mut all = Some(true);
@@ -164,7 +168,7 @@ pub fn compare<M: Model + Clone>(
     )?;
     // What explanations take away must never turn right into wrong.
     if expected && !removals_are_sound(model, history) {
-        return Err(differs("what explanations take away"));
+        return Err(differs("the removal of operations from explanations"));
     }
     Ok(expected)
 }
@@ -181,7 +185,7 @@ fn removals_are_sound<M: Model>(model: &M, history: &[Operation<M::Call, M::Repl
 /// Whether a few of the last operations of a key are said to contradict each other.
 fn late_contradiction<M: Model>(model: &M, part: &Part<'_, M>) -> bool {
     [1, 2, 4].into_iter().any(|facts| {
-        let room = Room::new(part, facts);
+        let room = SplitHistory::new(part, facts);
         Window::new(model, &room, &Work::default()).is_some_and(|mut window| {
             let mut said = |plainly| window.judge(&room.facts(), plainly);
             said(true) == Finding::Contradiction || said(false) == Finding::Contradiction
@@ -202,7 +206,11 @@ fn is_explained<M: Model>(
     let few: Vec<Operation<_, _>> = history.iter().filter(named).cloned().collect();
     let given = |operations: &[Operation<_, _>], facts: &[u64]| {
         let loose = |operation: &Operation<_, _>| {
-            if facts.contains(&operation.op) { operation.clone() } else { loosened(operation) }
+            if facts.contains(&operation.op) {
+                operation.clone()
+            } else {
+                with_unknown_outcome(operation)
+            }
         };
         linearizable(model, &operations.iter().map(loose).collect::<Vec<_>>())
     };

@@ -49,7 +49,7 @@ mod used;
 use branches::Branches;
 use layout::{Group, Layout, NONE, UNKNOWN};
 use mask::{Mask, Wide};
-use used::Used;
+use used::UsageCounts;
 
 use super::{
     Budget, Exhausted,
@@ -195,7 +195,7 @@ const GROUPS_AT_ONCE: usize = 64;
 
 /// A situation without the unknown outcomes used in it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Situation<M> {
+struct SearchState<M> {
     next_return: u32,
     state: StateId,
     placed: M,
@@ -204,7 +204,7 @@ struct Situation<M> {
 /// A situation on the path, and which candidates are still to be tried there.
 #[derive(Debug)]
 struct Frame<M> {
-    situation: Situation<M>,
+    situation: SearchState<M>,
     used: u32,
     order: u32,
     /// Range of the candidate stack still to be tried.
@@ -238,9 +238,9 @@ struct Search<'a, M> {
     stamps: Vec<u32>,
     stamp: u32,
     // What led nowhere: the situation, and a chain of sets of unknown outcomes used.
-    seen: FixedMap<Situation<M>, u32>,
+    seen: FixedMap<SearchState<M>, u32>,
     chains: Vec<(u32, u32)>,
-    sets: Used,
+    sets: UsageCounts,
     // The longest order so far, and how much of `order` it shares.
     best: Vec<u32>,
     best_shared: usize,
@@ -282,7 +282,7 @@ impl<'a, M: Mask> Search<'a, M> {
             stamp: 0,
             seen: FixedMap::default(),
             chains: Vec::new(),
-            sets: Used::new(layout.groups.len()),
+            sets: UsageCounts::new(layout.groups.len()),
             best: Vec::new(),
             best_shared: 0,
             best_stuck: NONE,
@@ -327,7 +327,7 @@ impl<'a, M: Mask> Search<'a, M> {
         if self.cost.configurations > self.budget.configurations {
             return Some(Exhausted::Configurations);
         }
-        let situation = size_of::<(Situation<M>, u32)>() + self.placed.heap_bytes();
+        let situation = size_of::<(SearchState<M>, u32)>() + self.placed.heap_bytes();
         let frame = size_of::<Frame<M>>() + self.placed.heap_bytes();
         let bytes = self.layout.bytes()
             + self.space.bytes()
@@ -417,7 +417,7 @@ impl<'a, M: Mask> Search<'a, M> {
 
     /// Whether this situation has not been visited with the same unknown outcomes or fewer.
     fn is_new(&mut self) -> bool {
-        let situation = Situation {
+        let situation = SearchState {
             next_return: self.next_return,
             state: self.state,
             placed: self.placed.clone(),
@@ -497,7 +497,7 @@ impl<'a, M: Mask> Search<'a, M> {
         let start = self.candidates.len() as u32;
         self.candidates.extend(self.scratch.iter().map(|&(_, code, next)| (code, next)));
         self.frames.push(Frame {
-            situation: Situation {
+            situation: SearchState {
                 next_return: self.next_return,
                 state: self.state,
                 placed: self.placed.clone(),
@@ -547,7 +547,7 @@ impl<'a, M: Mask> Search<'a, M> {
     fn undo_to(&mut self, next_return: u32, order: u32) {
         self.retreat(next_return);
         for position in self.order.drain(order as usize..) {
-            self.branches.take_back(position);
+            self.branches.undo(position);
         }
         self.best_shared = self.best_shared.min(order as usize);
     }

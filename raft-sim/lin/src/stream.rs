@@ -74,17 +74,25 @@ impl fmt::Display for StreamError {
         match self {
             Self::StillOpen { client, op } => write!(
                 f,
-                "client {client} still has operation {op} open: \
-                 after an unknown outcome it must go on under a new number"
+                "operation {op} of client {client} is still pending; after an unknown outcome, \
+                 continue with a new client id"
             ),
             Self::NothingOpen { client } => {
-                write!(f, "client {client} is answered but has nothing open")
+                write!(
+                    f,
+                    "client {client} receives a response but has no pending operation; call \
+                     `invoked` first"
+                )
             }
             Self::ForeignReply { op } => {
-                write!(f, "operation {op} has a reply of a kind its call never gets")
+                write!(
+                    f,
+                    "the reply of operation {op} is of the wrong kind for its call; record the \
+                     reply that the model defines for this call"
+                )
             }
             Self::DuplicateOperation { op } => {
-                write!(f, "operation {op} appears twice: give each operation its own id")
+                write!(f, "operation {op} appears twice; give each operation its own id")
             }
         }
     }
@@ -94,7 +102,7 @@ impl std::error::Error for StreamError {}
 
 /// How an operation ended, as far as is known.
 #[derive(Clone, Debug)]
-enum Fate<R> {
+enum Outcome<R> {
     Open,
     Answered(R),
     /// Unknown outcome: open for ever.
@@ -107,7 +115,7 @@ enum Fate<R> {
 struct Entry<M: Model> {
     op: u64,
     call: M::Call,
-    fate: Fate<M::Reply>,
+    fate: Outcome<M::Reply>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -167,7 +175,7 @@ impl<M: Model> Stream<M> {
         let number = self.next;
         self.next += 1;
         self.clients.insert(client, (number, op, false));
-        self.entries.insert(number, Entry { op, call, fate: Fate::Open });
+        self.entries.insert(number, Entry { op, call, fate: Outcome::Open });
         self.events.push_back(Event::Invoked(number));
         Ok(())
     }
@@ -182,11 +190,11 @@ impl<M: Model> Stream<M> {
             if !self.model.fits(&entry.call, &reply) {
                 return Err(StreamError::ForeignReply { op: entry.op });
             }
-            entry.fate = Fate::Answered(reply);
+            entry.fate = Outcome::Answered(reply);
         }
         self.clients.remove(&client);
         self.events.push_back(Event::Returned(number));
-        Ok(self.take_up())
+        Ok(self.process_events())
     }
 
     /// `client` gives up: its operation may take effect at any later time, or never. It must go on
@@ -196,11 +204,11 @@ impl<M: Model> Stream<M> {
     /// When it has nothing open.
     pub fn gave_up(&mut self, client: u64) -> Result<Progress, StreamError> {
         let number = self.open(client)?;
-        self.end(number, Fate::GivenUp);
+        self.end(number, Outcome::GivenUp);
         if let Some((_, _, gave_up)) = self.clients.get_mut(&client) {
             *gave_up = true;
         }
-        Ok(self.take_up())
+        Ok(self.process_events())
     }
 
     /// `client` learns that its operation definitely had no effect and never will.
@@ -209,17 +217,17 @@ impl<M: Model> Stream<M> {
     /// When it has nothing open.
     pub fn failed(&mut self, client: u64) -> Result<Progress, StreamError> {
         let number = self.open(client)?;
-        self.end(number, Fate::Failed);
+        self.end(number, Outcome::Failed);
         self.clients.remove(&client);
-        Ok(self.take_up())
+        Ok(self.process_events())
     }
 
     /// The history ends here: what is open has an unknown outcome.
     pub fn finish(mut self) -> Progress {
-        for entry in self.entries.values_mut().filter(|entry| matches!(entry.fate, Fate::Open)) {
-            entry.fate = Fate::GivenUp;
+        for entry in self.entries.values_mut().filter(|entry| matches!(entry.fate, Outcome::Open)) {
+            entry.fate = Outcome::GivenUp;
         }
-        self.take_up()
+        self.process_events()
     }
 
     /// What is known so far.
@@ -241,14 +249,14 @@ impl<M: Model> Stream<M> {
         }
     }
 
-    fn end(&mut self, number: u64, fate: Fate<M::Reply>) {
+    fn end(&mut self, number: u64, fate: Outcome<M::Reply>) {
         if let Some(entry) = self.entries.get_mut(&number) {
             entry.fate = fate;
         }
     }
 
     /// Takes up events until one needs an answer that is not there yet.
-    fn take_up(&mut self) -> Progress {
+    fn process_events(&mut self) -> Progress {
         while self.illegal.is_none() {
             let Some(&event) = self.events.front() else { break };
             let (Event::Invoked(number) | Event::Returned(number)) = event;
@@ -260,16 +268,16 @@ impl<M: Model> Stream<M> {
                 .or_insert_with(|| Frontier::new(self.model.initial_of(&key)));
             match (event, &entry.fate) {
                 // Everything behind it waits for its answer.
-                (_, Fate::Open) => break,
+                (_, Outcome::Open) => break,
                 (Event::Invoked(_), fate) => {
                     let reply = match fate {
-                        Fate::Answered(reply) => Some(reply.clone()),
+                        Outcome::Answered(reply) => Some(reply.clone()),
                         _ => None,
                     };
-                    if !matches!(fate, Fate::Failed) {
+                    if !matches!(fate, Outcome::Failed) {
                         frontier.invoke(&self.model, number, entry.call.clone(), reply);
                     }
-                    if !matches!(fate, Fate::Answered(_)) {
+                    if !matches!(fate, Outcome::Answered(_)) {
                         self.entries.remove(&number);
                     }
                 }
@@ -293,7 +301,7 @@ impl<M: Model> Stream<M> {
 
 /// One way in which everything so far could have happened.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Situation {
+struct SearchState {
     state: u32,
     /// Operations that took effect and have not returned yet, in order of number.
     placed: Vec<u64>,
@@ -302,7 +310,7 @@ struct Situation {
 }
 
 #[derive(Debug)]
-struct Pending<M: Model> {
+struct PendingOperation<M: Model> {
     call: M::Call,
     /// `None`: an unknown outcome.
     reply: Option<M::Reply>,
@@ -315,15 +323,15 @@ struct Frontier<M: Model> {
     states: Vec<M::State>,
     ids: FixedMap<M::State, u32>,
     heap_bytes: usize,
-    pending: BTreeMap<u64, Pending<M>>,
-    situations: BTreeSet<Situation>,
+    pending: BTreeMap<u64, PendingOperation<M>>,
+    situations: BTreeSet<SearchState>,
     visited: u64,
     spent: Option<Exhausted>,
 }
 
 impl<M: Model> Frontier<M> {
     fn new(initial: M::State) -> Self {
-        let first = Situation { state: 0, placed: Vec::new(), used: Vec::new() };
+        let first = SearchState { state: 0, placed: Vec::new(), used: Vec::new() };
         let mut ids = FixedMap::default();
         ids.insert(initial.clone(), 0);
         Self {
@@ -341,7 +349,7 @@ impl<M: Model> Frontier<M> {
         let read = model.is_read(&call, reply.as_ref());
         // A read nobody saw the answer of does nothing.
         if !(read && reply.is_none()) {
-            self.pending.insert(number, Pending { call, reply, read });
+            self.pending.insert(number, PendingOperation { call, reply, read });
         }
     }
 
@@ -352,7 +360,8 @@ impl<M: Model> Frontier<M> {
         }
         let mut seen = BTreeSet::new();
         let mut next = BTreeSet::new();
-        let mut work: Vec<Situation> = core::mem::take(&mut self.situations).into_iter().collect();
+        let mut work: Vec<SearchState> =
+            core::mem::take(&mut self.situations).into_iter().collect();
         while let Some(mut situation) = work.pop() {
             self.visited += 1;
             let held = seen.len() + next.len() + work.len();
@@ -377,13 +386,13 @@ impl<M: Model> Frontier<M> {
             }
         }
         self.pending.remove(&number);
-        self.situations = without_the_covered(next);
+        self.situations = remove_subsumed(next);
         Ok(!self.situations.is_empty())
     }
 
     fn over_budget(&self, held: usize, budget: &Budget) -> Option<Exhausted> {
         let open = self.pending.len() * 16;
-        let bytes = held * (size_of::<Situation>() + open)
+        let bytes = held * (size_of::<SearchState>() + open)
             + self.states.len() * 2 * size_of::<M::State>()
             + 2 * self.heap_bytes;
         if self.visited > budget.configurations {
@@ -396,7 +405,7 @@ impl<M: Model> Frontier<M> {
     }
 
     /// Reads that are right now are placed now: that takes nothing from any future.
-    fn place_reads(&self, model: &M, situation: &mut Situation) {
+    fn place_reads(&self, model: &M, situation: &mut SearchState) {
         for (number, pending) in self.pending.iter().filter(|(_, pending)| pending.read) {
             if let Err(at) = situation.placed.binary_search(number) {
                 let mut state = self.states[situation.state as usize].clone();
@@ -407,7 +416,7 @@ impl<M: Model> Frontier<M> {
         }
     }
 
-    fn place(&mut self, model: &M, situation: &Situation, number: u64) -> Option<Situation> {
+    fn place(&mut self, model: &M, situation: &SearchState, number: u64) -> Option<SearchState> {
         let pending = self.pending.get(&number)?;
         let unknown = pending.reply.is_none();
         let list = if unknown { &situation.used } else { &situation.placed };
@@ -425,7 +434,7 @@ impl<M: Model> Frontier<M> {
         if unknown && id == situation.state {
             return None; // Left out instead.
         }
-        let mut after = Situation { state: id, ..situation.clone() };
+        let mut after = SearchState { state: id, ..situation.clone() };
         let list = if unknown { &mut after.used } else { &mut after.placed };
         list.insert(at, number);
         Some(after)
@@ -433,13 +442,13 @@ impl<M: Model> Frontier<M> {
 }
 
 /// A situation in which fewer unknown outcomes were used covers one that is equal otherwise.
-fn without_the_covered(all: BTreeSet<Situation>) -> BTreeSet<Situation> {
+fn remove_subsumed(all: BTreeSet<SearchState>) -> BTreeSet<SearchState> {
     /// Compared with at most so many.
     const COMPARED_MAX: usize = 64;
     let mut kept: BTreeMap<(u32, Vec<u64>), Vec<Vec<u64>>> = BTreeMap::new();
-    let mut sorted: Vec<Situation> = all.into_iter().collect();
+    let mut sorted: Vec<SearchState> = all.into_iter().collect();
     sorted.sort_by_key(|situation| situation.used.len());
-    for Situation { state, placed, used } in sorted {
+    for SearchState { state, placed, used } in sorted {
         let list = kept.entry((state, placed)).or_default();
         let covers = |few: &Vec<u64>| {
             planted(Mistake::StreamCoversTooMuch)
@@ -451,7 +460,7 @@ fn without_the_covered(all: BTreeSet<Situation>) -> BTreeSet<Situation> {
     }
     kept.into_iter()
         .flat_map(|((state, placed), list)| {
-            list.into_iter().map(move |used| Situation { state, placed: placed.clone(), used })
+            list.into_iter().map(move |used| SearchState { state, placed: placed.clone(), used })
         })
         .collect()
 }

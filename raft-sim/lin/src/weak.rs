@@ -10,7 +10,7 @@ mod session;
 #[cfg(test)]
 mod tests;
 
-use session::Promises;
+use session::Guarantees;
 
 use super::{
     Budget, How, Report, Verdict, check_model,
@@ -87,14 +87,14 @@ pub fn check_level<M: Model>(
     let promises = match level {
         Level::Linearizable => return check_model(model, history, budget, stop),
         Level::Sequential => None,
-        Level::Session => Some(Promises { reads: true, writes: true, own: true, follow: true }),
-        Level::MonotonicReads => Some(Promises { reads: true, ..Promises::default() }),
+        Level::Session => Some(Guarantees { reads: true, writes: true, own: true, follow: true }),
+        Level::MonotonicReads => Some(Guarantees { reads: true, ..Guarantees::default() }),
         Level::MonotonicWrites => {
-            Some(Promises { reads: true, writes: true, ..Promises::default() })
+            Some(Guarantees { reads: true, writes: true, ..Guarantees::default() })
         }
-        Level::ReadYourWrites => Some(Promises { own: true, ..Promises::default() }),
+        Level::ReadYourWrites => Some(Guarantees { own: true, ..Guarantees::default() }),
         Level::WritesFollowReads => {
-            Some(Promises { reads: true, follow: true, ..Promises::default() })
+            Some(Guarantees { reads: true, follow: true, ..Guarantees::default() })
         }
     };
     validate(history)?;

@@ -30,7 +30,7 @@ const CONFIGURATIONS_MAX: u64 = 20_000;
 
 /// One key's operations, apart by a moment.
 #[derive(Debug)]
-pub(super) struct Room<'a, C, R> {
+pub(super) struct SplitHistory<'a, C, R> {
     /// Returned by then.
     before: Vec<&'a Operation<C, R>>,
     /// Open then, or invoked later; in order of invocation.
@@ -41,7 +41,7 @@ pub(super) struct Room<'a, C, R> {
     pub(super) first_fact: usize,
 }
 
-impl<'a, C: Clone, R: Clone> Room<'a, C, R> {
+impl<'a, C: Clone, R: Clone> SplitHistory<'a, C, R> {
     /// With the last `facts` operations of `part`, which is in order of invocation.
     pub(super) fn new(part: &[&'a Operation<C, R>], facts: usize) -> Self {
         let from = part.len().saturating_sub(facts);
@@ -50,7 +50,7 @@ impl<'a, C: Clone, R: Clone> Room<'a, C, R> {
         let (before, open): (Vec<_>, Vec<_>) = part[..from].iter().partition(over);
         let first_fact = open.len();
         let within: Vec<_> = open.into_iter().chain(part[from..].iter().copied()).collect();
-        let loose = within.iter().map(|&operation| loosened(operation)).collect();
+        let loose = within.iter().map(|&operation| with_unknown_outcome(operation)).collect();
         Self { before, within, loose, first_fact }
     }
 
@@ -62,12 +62,16 @@ impl<'a, C: Clone, R: Clone> Room<'a, C, R> {
 
 /// An operation as if nobody had seen its outcome: it may have taken effect at any time after its
 /// invocation, or never. Whatever has an order keeps it.
-pub(super) fn loosened<C: Clone, R: Clone>(operation: &Operation<C, R>) -> Operation<C, R> {
+pub(super) fn with_unknown_outcome<C: Clone, R: Clone>(
+    operation: &Operation<C, R>,
+) -> Operation<C, R> {
     Operation { returned: None, reply: None, ..operation.clone() }
 }
 
 /// An operation as if nobody had heard its answer: it took effect while it was open, whatever it saw.
-pub(super) fn unheard<C: Clone, R: Clone>(operation: &Operation<C, R>) -> Operation<C, R> {
+pub(super) fn with_unknown_reply<C: Clone, R: Clone>(
+    operation: &Operation<C, R>,
+) -> Operation<C, R> {
     Operation { reply: None, ..operation.clone() }
 }
 
@@ -85,10 +89,10 @@ pub(super) enum Finding {
 /// Situations visited so far to answer questions of one kind.
 pub(super) type Work = Cell<u64>;
 
-/// A [`Room`] ready for questions.
+/// A [`SplitHistory`] ready for questions.
 pub(super) struct Window<'a, C, R> {
     work: &'a Work,
-    room: &'a Room<'a, C, R>,
+    room: &'a SplitHistory<'a, C, R>,
     space: Box<dyn Space + 'a>,
     /// Whether an operation does something even if nobody saw its outcome.
     acts: Vec<bool>,
@@ -100,10 +104,10 @@ impl<'a, C, R> Window<'a, C, R> {
     /// `None` if there are too many states to begin in.
     pub(super) fn new<M: Model<Call = C, Reply = R>>(
         model: &'a M,
-        room: &'a Room<'a, C, R>,
+        room: &'a SplitHistory<'a, C, R>,
         work: &'a Work,
     ) -> Option<Self> {
-        let Room { before, within, loose, .. } = room;
+        let SplitHistory { before, within, loose, .. } = room;
         // Each operation twice: as it was, and loosened.
         let both: Vec<&Operation<C, R>> = within.iter().copied().chain(loose).collect();
         let first = first_state(model, if before.is_empty() { within } else { before });
@@ -167,7 +171,7 @@ impl<'a, C, R> Window<'a, C, R> {
         let mut left = CONFIGURATIONS_MAX;
         for start in 0..self.starts.len() {
             let first = self.starts[start].0;
-            let mut space = Begun { inner: &mut *self.space, classes: &classes, first };
+            let mut space = ResumedSpace { inner: &mut *self.space, classes: &classes, first };
             let budget = Budget { configurations: left, ..Budget::default() };
             let search = if plainly { search_plainly } else { search };
             let (answer, cost) = search(&chosen, &mut space, &budget, &mut || false);
@@ -178,7 +182,7 @@ impl<'a, C, R> Window<'a, C, R> {
                 Answer::Impossible(_) => left = left.saturating_sub(spent),
                 Answer::OutOf(_) => return Finding::TooMuch,
                 Answer::Order(order) => {
-                    let mut ids = self.way_to(start);
+                    let mut ids = self.path_to(start);
                     ids.extend(order.iter().map(|&at| chosen[at as usize].op));
                     // The next question is likely answered from here as well.
                     return Finding::Order(ids);
@@ -189,7 +193,7 @@ impl<'a, C, R> Window<'a, C, R> {
     }
 
     /// Operations from before that lead to a start: of several that do the same, the latest.
-    fn way_to(&self, start: usize) -> Vec<u64> {
+    fn path_to(&self, start: usize) -> Vec<u64> {
         let within = self.room.within.len();
         let mut way = Vec::new();
         let mut at = start;
@@ -212,13 +216,13 @@ impl<'a, C, R> Window<'a, C, R> {
 }
 
 /// A space that begins in another state, for some of its operations.
-struct Begun<'a> {
+struct ResumedSpace<'a> {
     inner: &'a mut dyn Space,
     classes: &'a [ClassId],
     first: StateId,
 }
 
-impl Space for Begun<'_> {
+impl Space for ResumedSpace<'_> {
     fn initial(&self) -> StateId {
         self.first
     }
@@ -281,13 +285,13 @@ const FACTS: [usize; 4] = [8, 32, 128, 512];
 pub(super) fn contradiction<'a, M: Model>(
     model: &M,
     part: &[&'a Operation<M::Call, M::Reply>],
-) -> Option<Room<'a, M::Call, M::Reply>> {
-    let enough = |room: &Room<'a, M::Call, M::Reply>| {
+) -> Option<SplitHistory<'a, M::Call, M::Reply>> {
+    let enough = |room: &SplitHistory<'a, M::Call, M::Reply>| {
         let work = Work::default();
         Window::new(model, room, &work)
             .is_some_and(|mut window| window.judge(&room.facts(), true) == Finding::Contradiction)
     };
     // Those that are larger than the history are all alike.
     let larger = FACTS.iter().position(|&facts| facts >= part.len()).unwrap_or(FACTS.len() - 1);
-    FACTS[..=larger].iter().map(|&facts| Room::new(part, facts)).find(enough)
+    FACTS[..=larger].iter().map(|&facts| SplitHistory::new(part, facts)).find(enough)
 }

@@ -129,7 +129,7 @@ mod imp {
     }
 }
 
-/// The serialised form of a node takes as long to compile as all the rest: only who needs it has it.
+/// Importing needs the serialised form of a node, which only the feature `recordings` provides.
 #[cfg(not(feature = "recordings"))]
 mod imp {
     use std::path::PathBuf;

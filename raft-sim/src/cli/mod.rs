@@ -11,6 +11,7 @@
 //! | `subject` | which run is meant: a file or a seed |
 //! | one file a command | `run`, `fuzz`, `replay`, `look`, `branch`, `shrink`, `explain`, `diff`, `view`, `check`, `doctor`, `selftest`, `bench`, `zoo` |
 
+#[doc(hidden)]
 pub mod args;
 mod bench;
 mod branch;
@@ -21,12 +22,16 @@ mod explain;
 mod export;
 mod fuzz;
 mod import;
+#[doc(hidden)]
 pub mod interrupt;
 mod look;
 mod merge;
+#[doc(hidden)]
 pub mod print;
+#[doc(hidden)]
 pub mod progress;
 mod replay;
+#[doc(hidden)]
 pub mod resolve;
 mod run;
 mod selftest;
@@ -35,6 +40,7 @@ mod subject;
 mod view;
 mod zoo;
 
+#[doc(hidden)]
 pub use crate::{error, exit};
 
 use std::process::ExitCode;

@@ -354,7 +354,7 @@ mod tests {
     #[test]
     fn refusals_tell_what_to_give() {
         let say = |e: crate::cli::error::CliError| e.to_string();
-        assert!(say(seed(Some("lucky")).unwrap_err()).contains("0x hex"));
+        assert!(say(seed(Some("lucky")).unwrap_err()).contains("a hex number with 0x"));
         assert!(say(duration_ms("10").unwrap_err()).contains("90s"));
         assert!(say(jobs(Some(0)).unwrap_err()).contains("1 or more"));
         assert!(say(oracles(&["nope".into()]).unwrap_err()).contains("election-safety"));

@@ -8,7 +8,7 @@ use super::{Disk, Write};
 
 /// What a crash took.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Lost {
+pub(crate) struct LostWrites {
     /// Writes that did not survive.
     pub(crate) writes: u64,
     /// Those among them that had been acknowledged.
@@ -24,11 +24,11 @@ impl<A: Copy> Disk<A> {
     }
 
     /// Drops what did not survive.
-    pub(crate) fn lose_rest(&mut self) -> Lost {
+    pub(crate) fn lose_rest(&mut self) -> LostWrites {
         let writes = self.open.len() as u64;
         let acknowledged = self.open.iter().filter(|write| write.complete).count() as u64;
         self.open.clear();
-        Lost { writes, acknowledged }
+        LostWrites { writes, acknowledged }
     }
 }
 
@@ -48,7 +48,7 @@ mod tests {
         while let Some(write) = disk.next_survivor(&mut keep) {
             disk.publish(write);
         }
-        assert_eq!(disk.lose_rest(), Lost { writes: 2, acknowledged: 1 });
+        assert_eq!(disk.lose_rest(), LostWrites { writes: 2, acknowledged: 1 });
         assert_eq!(disk.image.entries.len(), 1);
         assert_eq!(disk.ids.len(), 1);
     }

@@ -130,7 +130,10 @@ impl<A: Copy> Disk<A> {
     pub(crate) fn compact_to(&mut self, index: LogIndex) -> Result<(), String> {
         let covered = self.image.snapshot.as_ref().map_or(LogIndex::ZERO, Snapshot::index);
         if index > covered {
-            return Err(format!("it compacts to {index}, but its snapshot stands at {covered}"));
+            return Err(format!(
+                "the log is compacted up to index {index}, but the newest snapshot covers only \
+                 index {covered}; compact only entries that a durable snapshot covers"
+            ));
         }
         let gone = index.0.saturating_sub(self.image.gone).min(self.image.entries.len() as u64);
         self.image.entries.drain(..gone as usize);
@@ -151,7 +154,10 @@ impl<A: Copy> Disk<A> {
         if let Some((snapshot, keep_log)) = &snapshot {
             if *keep_log && snapshot.index() > last {
                 let index = snapshot.index();
-                return Err(format!("a write keeps a log above {index} that ends at {last}"));
+                return Err(format!(
+                    "a write publishes a snapshot at index {index} and keeps the log, but the \
+                     log ends at index {last}; discard the log with such a snapshot"
+                ));
             }
             if !keep_log {
                 last = snapshot.index();
@@ -159,14 +165,20 @@ impl<A: Copy> Disk<A> {
         }
         if let Some(from) = truncate_from {
             if from == LogIndex::ZERO || from > last {
-                return Err(format!("a write cuts at {from}, but the log ends at {last}"));
+                return Err(format!(
+                    "a write truncates the log from index {from}, but the log ends at index \
+                     {last}; truncate only entries that exist"
+                ));
             }
             last = from.prev();
         }
         for entry in &entries {
             if entry.position.index != last.next() {
                 let index = entry.position.index;
-                return Err(format!("a write appends entry {index} to a log that ends at {last}"));
+                return Err(format!(
+                    "a write appends entry {index} to a log that ends at index {last}; append \
+                     at the next index, or truncate first"
+                ));
             }
             last = last.next();
         }

@@ -75,7 +75,7 @@ struct ListedNumber {
 
 /// What healing made of everything.
 #[derive(Clone, Copy, Debug)]
-struct Healed {
+struct HealedNodes {
     link_ns: Ns,
     disk_ns: Ns,
 }
@@ -105,7 +105,7 @@ pub struct Fates {
     disk: DiskPlan,
     /// Chance that a block of a link is bad; nothing with independent losses.
     bad_block: Option<Chance>,
-    healed: Option<Healed>,
+    healed: Option<HealedNodes>,
     listed_messages: FixedMap<MessageId, ListedMessage>,
     listed_disks: FixedMap<DiskOpId, ListedNumber>,
     listed_power: BTreeMap<(u64, u64), ListedNumber>,
@@ -205,7 +205,7 @@ impl Fates {
     /// `disk_ns`, applying takes no longer than `disk_ns` an entry, nothing is lost, power loss
     /// keeps nothing. The slow node stays slow by its factor.
     pub fn heal(&mut self, link_ns: Ns, disk_ns: Ns) {
-        self.healed = Some(Healed { link_ns, disk_ns });
+        self.healed = Some(HealedNodes { link_ns, disk_ns });
     }
 
     /// What becomes of message `id`. Its fate depends on the identity alone; `now`, the world time

@@ -3,6 +3,8 @@
 //! Each line names a fingerprint and says what it waits for. Runs that fail so are counted and
 //! named, and nothing else is muted: another finding of the same oracle is told as ever.
 
+use serde::Serialize;
+
 use super::fingerprint::Fingerprint;
 
 /// The file that is read where none is named.
@@ -54,7 +56,7 @@ impl Known {
 }
 
 /// How often one line of the file muted something.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Muted {
     /// The fingerprint as the file has it.
     pub fingerprint: String,

@@ -24,19 +24,26 @@
 //! | `shard` | one part of a campaign of several |
 //! | `corpus` | schedules that reached something new |
 
+#[doc(hidden)]
 pub mod branch;
 pub mod corpus;
 mod discover;
 pub mod divergence;
 pub mod finding;
 pub mod fingerprint;
+#[doc(hidden)]
 pub mod gate;
+#[doc(hidden)]
 pub mod guard;
+#[doc(hidden)]
 pub mod kin;
 pub mod known;
+#[doc(hidden)]
 pub mod percentile;
 mod place;
+#[doc(hidden)]
 pub mod pool;
+#[doc(hidden)]
 pub mod rates;
 pub mod recipe;
 pub mod seeds;
@@ -45,6 +52,7 @@ pub mod shard;
 pub mod shrink;
 mod smaller;
 pub mod summary;
+#[doc(hidden)]
 pub mod trial;
 
 use std::{ops::ControlFlow, path::PathBuf, sync::Arc};

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::Serialize;
+
 use crate::{
     fuzz::{
         percentile::Histogram,
@@ -24,7 +26,7 @@ use crate::{
 const EXCUSES_MAX: usize = 20;
 
 /// Sums of one axis over runs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct AxisSum {
     /// Runs that had it on.
     pub on: u64,
@@ -35,7 +37,7 @@ pub struct AxisSum {
 }
 
 /// How linearizability was decided, in runs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct LinSum {
     /// By the verified log order.
     pub witness: u64,

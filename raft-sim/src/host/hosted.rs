@@ -14,8 +14,8 @@ use super::{
     apply::ended,
     log::Log,
     members::{Members, configuration},
-    reads::Rounds,
-    show::Shown,
+    reads::ReadRounds,
+    show::Tracker,
     snapshots::snapshot_of,
 };
 use crate::{
@@ -46,7 +46,7 @@ pub(super) struct Host {
     pub(super) core: Box<dyn Raft>,
     /// Inputs taken in at once.
     pub(super) batch: usize,
-    pub(super) shown: Shown,
+    pub(super) shown: Tracker,
     pub(super) log: Log,
     pub(super) members: Members,
     pub(super) own: NodeId,
@@ -76,7 +76,7 @@ pub(super) struct Host {
     /// Proposals appended and not yet decided.
     pub(super) tickets: Vec<(LogPosition, u64)>,
     pub(super) reads: Vec<u64>,
-    pub(super) rounds: Rounds,
+    pub(super) rounds: ReadRounds,
     pub(super) issued: u64,
     /// Last index handed out for apply.
     pub(super) handed: LogIndex,
@@ -94,7 +94,10 @@ impl Host {
     pub(super) fn boot(kind: &Kind, start: &Start<'_>, words: Bytes) -> Result<Self, BootRefused> {
         let maker = kind.maker.and_then(|maker| maker.downcast_ref::<Maker>());
         let Some(maker) = maker else {
-            return Err(BootRefused("no core was named for the host".to_owned()));
+            return Err(BootRefused(
+                "the system has no `Raft` implementation to host; create it with `System::hosted`"
+                    .to_owned(),
+            ));
         };
         let log = Log::from_disk(start.image);
         let newest = start.image.snapshot.as_ref();
@@ -122,13 +125,13 @@ impl Host {
             .ok_or_else(|| BootRefused("there are no voters".to_owned()))?;
         let at = newest.filter(|_| snapshot.is_some()).map(|it| it.meta.configuration_index);
         let mut members = Members::new(at.unwrap_or_default(), first);
-        members.go_on(log.base.index, &log.entries).map_err(BootRefused)?;
+        members.append(log.base.index, &log.entries).map_err(BootRefused)?;
         // The machine begins there.
         let saved = newest.map_or(LogIndex::ZERO, |it| it.meta.index());
         let mut host = Self {
             core,
             batch: (maker.batch)(kind.variant).max(1),
-            shown: Shown::default(),
+            shown: Tracker::default(),
             log,
             members,
             own: start.node,
@@ -151,7 +154,7 @@ impl Host {
             words,
             tickets: Vec::new(),
             reads: Vec::new(),
-            rounds: Rounds::default(),
+            rounds: ReadRounds::default(),
             issued: 0,
             handed: saved,
             applied: saved,
@@ -176,7 +179,7 @@ impl Host {
                 break;
             }
             if let Some(work) = self.todo.pop_front() {
-                self.carry_out(work);
+                self.execute(work);
                 continue;
             }
             let mut work = Vec::new();
@@ -186,18 +189,21 @@ impl Host {
                 continue;
             }
             self.rest();
-            if !core::mem::take(&mut fresh) || !self.take_in() {
+            if !core::mem::take(&mut fresh) || !self.deliver_inputs() {
                 return;
             }
         }
         if self.writing || self.halted {
             self.shown.busy(&self.core.status(), self.hard, self.settled());
         } else {
-            self.halt("it hands out work without end".to_owned());
+            self.halt(format!(
+                "it hands out work without end: the node was still busy after {WORK_MAX} pieces \
+                 of work in one step; `Raft::work` must eventually return none"
+            ));
         }
     }
 
-    fn take_in(&mut self) -> bool {
+    fn deliver_inputs(&mut self) -> bool {
         let count = self.batch.min(self.inbox.len());
         for _ in 0..count {
             let Some(arrival) = self.inbox.pop_front() else { break };
@@ -235,7 +241,7 @@ impl Host {
         count > 0
     }
 
-    fn carry_out(&mut self, work: Work) {
+    fn execute(&mut self, work: Work) {
         match work {
             Work::Save(save) => self.save(save),
             Work::Send { to, mut message } => {
@@ -296,10 +302,10 @@ impl Host {
         }
         let (after, entries) = log.unwrap_or_else(|| (self.log.last().index, Vec::new()));
         let sound = self.log.check(after, &entries);
-        if let Err(how) = sound.and_then(|()| self.members.go_on(after, &entries)) {
+        if let Err(how) = sound.and_then(|()| self.members.append(after, &entries)) {
             return self.halt(how);
         }
-        let cut = self.log.go_on(after, &entries);
+        let cut = self.log.append(after, &entries);
         if !hard && cut.is_none() && entries.is_empty() {
             return;
         }
@@ -364,10 +370,10 @@ impl Host {
         self.apply(status.commit);
         let voters = if status.voters.is_empty() { &self.voters } else { &status.voters };
         for (ticket, index) in self.rounds.confirmed(self.own, [voters, &status.outgoing]) {
-            self.carry_out(Work::ReadReady { ticket, index });
+            self.execute(Work::ReadReady { ticket, index });
         }
         if !self.shown.leads() {
-            self.rounds.give_up();
+            self.rounds.abort();
             let given_up = self.reads.drain(..).map(|ticket| Effect::ReadFailed { ticket });
             self.out.extend(given_up);
         }

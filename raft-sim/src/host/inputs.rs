@@ -106,7 +106,10 @@ impl Process for Hosted {
     }
 
     fn boot(_: &Start<'_>) -> Result<Self, BootRefused> {
-        Err(BootRefused("no core was named for the host".to_owned()))
+        Err(BootRefused(
+            "the system has no `Raft` implementation to host; create it with `System::hosted`"
+                .to_owned(),
+        ))
     }
 
     fn boot_as(kind: &Kind, start: &Start<'_>, told: &Told<'_>) -> Result<Self, BootRefused> {

@@ -37,20 +37,28 @@ impl Log {
     pub(super) fn check(&self, index: LogIndex, entries: &[Entry]) -> Result<(), String> {
         let last = self.last().index;
         if index > last || index < self.base.index {
-            return Err(format!("it writes after {index} in a log of {} to {last}", self.base));
+            return Err(format!(
+                "the node writes after index {index}, but its log starts after position {} and \
+                 ends at index {last}; write only after an index in that range",
+                self.base
+            ));
         }
         let mut next = index;
         for entry in entries {
             next = next.next();
             if entry.position.index != next {
-                return Err(format!("it writes entry {} as number {next}", entry.position));
+                return Err(format!(
+                    "the node writes entry {} where index {next} is expected; the entries of a \
+                     write must have consecutive indexes",
+                    entry.position
+                ));
             }
         }
         Ok(())
     }
 
     /// Goes on with `entries` after `index`. Returns where it was cut, if it was.
-    pub(super) fn go_on(&mut self, index: LogIndex, entries: &[Entry]) -> Option<LogIndex> {
+    pub(super) fn append(&mut self, index: LogIndex, entries: &[Entry]) -> Option<LogIndex> {
         let cut = (index < self.last().index).then(|| index.next());
         self.entries.truncate(self.place(index.next()).unwrap_or(0));
         self.entries.extend_from_slice(entries);

@@ -45,12 +45,16 @@ impl Members {
     }
 
     /// The log goes on with `entries` after `index`.
-    pub(super) fn go_on(&mut self, index: LogIndex, entries: &[Entry]) -> Result<(), String> {
+    pub(super) fn append(&mut self, index: LogIndex, entries: &[Entry]) -> Result<(), String> {
         let keep = self.0.partition_point(|(at, _)| *at <= index).max(1);
         self.0.truncate(keep);
         for entry in entries.iter().filter(|it| EntryKind(it.kind) == EntryKind::CONFIGURATION) {
             let Ok(new) = Configuration::decode(entry.payload.clone()) else {
-                return Err(format!("the configuration at {} can be none", entry.position));
+                return Err(format!(
+                    "the configuration entry at position {} cannot be decoded; its payload must \
+                     be an encoded `Configuration`",
+                    entry.position
+                ));
             };
             self.0.push((entry.position.index, new));
         }

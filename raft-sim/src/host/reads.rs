@@ -9,7 +9,7 @@ use raft_core::{LogIndex, NodeId, Term};
 use crate::process::{MessageKind, MessageLabel};
 
 #[derive(Debug)]
-struct Open {
+struct PendingRead {
     ticket: u64,
     index: LogIndex,
     term: Term,
@@ -18,17 +18,17 @@ struct Open {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Rounds {
+pub(super) struct ReadRounds {
     round: u64,
-    open: Vec<Open>,
+    open: Vec<PendingRead>,
     /// The term and round of each leader's last append.
     asked: Vec<(NodeId, Term, u64)>,
 }
 
-impl Rounds {
+impl ReadRounds {
     pub(super) fn begin(&mut self, ticket: u64, index: LogIndex, term: Term) {
         self.round += 1;
-        self.open.push(Open { ticket, index, term, round: self.round, heard: Vec::new() });
+        self.open.push(PendingRead { ticket, index, term, round: self.round, heard: Vec::new() });
     }
 
     /// The round that goes with a message to `to`.
@@ -52,7 +52,8 @@ impl Rounds {
                 self.asked.push((from, label.term, round));
             }
             MessageKind::APPEND_REPLY => {
-                let asked = |read: &&mut Open| read.term == label.term && read.round <= round;
+                let asked =
+                    |read: &&mut PendingRead| read.term == label.term && read.round <= round;
                 for read in self.open.iter_mut().filter(asked) {
                     if !read.heard.contains(&from) {
                         read.heard.push(from);
@@ -69,7 +70,7 @@ impl Rounds {
         own: NodeId,
         halves: [&[NodeId]; 2],
     ) -> Vec<(u64, LogIndex)> {
-        let enough = |read: &mut Open| {
+        let enough = |read: &mut PendingRead| {
             let says = |node: &&NodeId| **node == own || read.heard.contains(node);
             halves
                 .iter()
@@ -79,7 +80,7 @@ impl Rounds {
     }
 
     /// This node leads no more.
-    pub(super) fn give_up(&mut self) {
+    pub(super) fn abort(&mut self) {
         self.open.clear();
     }
 }

@@ -10,14 +10,14 @@ use super::{Status, hosted::Host};
 use crate::process::{HardRecord, NodeView};
 
 #[derive(Debug, Default)]
-pub(super) struct Shown {
+pub(super) struct Tracker {
     /// The view, without what the host knows better.
     pub(super) view: NodeView,
     /// The newest vote written, and in which term.
     voted: (Term, Option<NodeId>),
 }
 
-impl Shown {
+impl Tracker {
     pub(super) fn leads(&self) -> bool {
         self.view.role == Role::Leader
     }

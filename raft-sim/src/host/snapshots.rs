@@ -19,12 +19,15 @@ impl Host {
 
     pub(super) fn install(&mut self, snapshot: &Snapshot) {
         let Some(meta) = meta_of(snapshot) else {
-            return self.halt(format!("no snapshot has such data: {snapshot:?}"));
+            return self.halt(format!(
+                "no snapshot has such data: {snapshot:?}; install only a snapshot that the \
+                 simulator delivered"
+            ));
         };
         let index = snapshot.last.index;
         let keep_log = self.log.begin_after(snapshot.last);
         self.members = Members::new(meta.configuration_index, meta.configuration.clone());
-        if let Err(how) = self.members.go_on(index, &self.log.entries) {
+        if let Err(how) = self.members.append(index, &self.log.entries) {
             return self.halt(how);
         }
         if !keep_log {

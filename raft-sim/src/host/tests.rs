@@ -94,5 +94,9 @@ fn a_core_that_leaves_a_hole_in_its_log_is_a_finding() {
     assert!(matches!(host.poll(), Some(Effect::Persist { .. })));
     host.step(0, Input::Persisted(1));
     let Some(Effect::Halted(why)) = host.poll() else { panic!("it goes on") };
-    assert_eq!(why, "it writes after 3 in a log of 0/0 to 0");
+    assert_eq!(
+        why,
+        "the node writes after index 3, but its log starts after position 0/0 and ends at index \
+         0; write only after an index in that range"
+    );
 }

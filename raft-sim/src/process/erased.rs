@@ -23,14 +23,14 @@ use crate::digest::Digest;
 pub(crate) type Running = Box<dyn AnyProcess>;
 
 /// The hard state of a fork, and the entry that it appends.
-type Forked = (HardRecord, Entry);
+type ForkedState = (HardRecord, Entry);
 
 /// What a type of process does before there is one; each as in [`Process`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Family {
     pub(crate) boot: fn(&Start<'_>) -> Result<Running, BootRefused>,
     pub(crate) boot_as: fn(&Kind, &Start<'_>, &Told<'_>) -> Result<Running, BootRefused>,
-    pub(crate) fork: fn(&Start<'_>, u64) -> Result<Forked, String>,
+    pub(crate) fork: fn(&Start<'_>, u64) -> Result<ForkedState, String>,
     pub(crate) plan_recovery: fn(&[Start<'_>], u64) -> Result<RecoveryPlan, String>,
     pub(crate) answers_itself: fn(u8) -> bool,
 }
@@ -38,8 +38,8 @@ pub(crate) struct Family {
 impl Family {
     pub(crate) fn of<P: Process>() -> Self {
         Self {
-            boot: |start| P::boot(start).map(Typed::erase),
-            boot_as: |kind, start, told| P::boot_as(kind, start, told).map(Typed::erase),
+            boot: |start| P::boot(start).map(TypedProcess::erase),
+            boot_as: |kind, start, told| P::boot_as(kind, start, told).map(TypedProcess::erase),
             fork: P::fork,
             plan_recovery: P::plan_recovery,
             answers_itself: P::answers_itself,
@@ -47,34 +47,34 @@ impl Family {
     }
 }
 
-struct Typed<P: Process> {
+struct TypedProcess<P: Process> {
     process: P,
     acks: Acks<P>,
 }
 
-impl<P: Process> Typed<P> {
+impl<P: Process> TypedProcess<P> {
     fn erase(process: P) -> Running {
         Box::new(Self { process, acks: Acks::new() })
     }
 }
 
-impl<P: Process> fmt::Debug for Typed<P> {
+impl<P: Process> fmt::Debug for TypedProcess<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.process.fmt(f)
     }
 }
 
-/// Declares [`Plain`], with these methods of [`Process`] as they are.
-macro_rules! passing_on {
+/// Declares [`UntypedProcess`], with these methods of [`Process`] as they are.
+macro_rules! forward_methods {
     ($(fn $name:ident($($self:ident)+ $(, $arg:ident: $of:ty)*) $(-> $to:ty)?;)*) => {
         /// What names no type of a process's own, as in [`Process`].
-        pub(crate) trait Plain {
+        pub(crate) trait UntypedProcess {
             $(fn $name(&$($self)+ $(, $arg: $of)*) $(-> $to)?;)*
         }
 
-        impl<P: Process> Plain for Typed<P> {
+        impl<P: Process> UntypedProcess for TypedProcess<P> {
             $(fn $name(&$($self)+ $(, $arg: $of)*) $(-> $to)? {
-                passing_on!(@last $($self)+).process.$name($($arg),*)
+                forward_methods!(@last $($self)+).process.$name($($arg),*)
             })*
         }
     };
@@ -82,7 +82,7 @@ macro_rules! passing_on {
     (@last $self:ident) => { $self };
 }
 
-passing_on! {
+forward_methods! {
     fn heard(mut self) -> Option<(NodeId, MessageLabel)>;
     fn settled(mut self) -> Stepped;
     fn image(mut self, id: u64) -> Bytes;
@@ -101,7 +101,7 @@ passing_on! {
 }
 
 /// A [`Process`] whose writes have numbers, and whose messages are in boxes.
-pub(crate) trait AnyProcess: Plain + Any + fmt::Debug {
+pub(crate) trait AnyProcess: UntypedProcess + Any + fmt::Debug {
     fn step(&mut self, now: Ns, input: Input<Erased>) -> Stepped;
 
     /// Adds its work to `effects`, until there is no more or they are `most`.
@@ -119,7 +119,7 @@ pub(crate) trait AnyProcess: Plain + Any + fmt::Debug {
     fn names_writes_as(&self, twin: &dyn AnyProcess) -> bool;
 }
 
-impl<P: Process> AnyProcess for Typed<P> {
+impl<P: Process> AnyProcess for TypedProcess<P> {
     fn step(&mut self, now: Ns, input: Input<Erased>) -> Stepped {
         let input = input_of(input, &mut self.acks);
         input.map(|input| self.process.step(now, input)).unwrap_or_default()
@@ -159,7 +159,7 @@ impl Process for Erased {
     }
 
     fn boot(_: &Start<'_>) -> Result<Self, BootRefused> {
-        Err(BootRefused("only a family can start a process".to_owned()))
+        Err(BootRefused("`Erased` cannot boot; use `Family::boot`".to_owned()))
     }
 
     fn step(&mut self, _: Ns, _: Input<Self>) -> Stepped {

@@ -399,8 +399,13 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
     /// # Errors
     /// Why there is no plan.
     fn plan_recovery(survivors: &[Start<'_>], plan_id: u64) -> Result<RecoveryPlan, String> {
-        let _ = (survivors, plan_id);
-        Err(format!("{} has no recovery by plan", Self::NAME))
+        let _ = plan_id;
+        Err(format!(
+            "{} has no recovery by plan: {} nodes survive, but `Process::plan_recovery` is not \
+             implemented; run with --without recovery",
+            Self::NAME,
+            survivors.len()
+        ))
     }
 
     /// Whether this variant has a machine of its own, and answers clients by [`Effect::Told`]. It is
@@ -417,8 +422,13 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
     /// # Errors
     /// Why it cannot be.
     fn fork(start: &Start<'_>, plan_id: u64) -> Result<(HardRecord, Entry), String> {
-        let _ = (start, plan_id);
-        Err(format!("{} has no forks", Self::NAME))
+        let _ = plan_id;
+        Err(format!(
+            "{} has no forks: cannot fork the disk of {}, because `Process::fork` is not \
+             implemented; run with --without founding",
+            Self::NAME,
+            start.node
+        ))
     }
 
     /// Starts from a disk of which its driver tells something else than most.
@@ -429,7 +439,11 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
         if *told == Told::default() {
             return Self::boot(start);
         }
-        Err(BootRefused(format!("{} knows nothing of {told:?}", Self::NAME)))
+        Err(BootRefused(format!(
+            "{} knows nothing of {told:?}; implement `Process::boot_told`, or use a profile \
+             other than harsh",
+            Self::NAME
+        )))
     }
 
     /// Starts as one of the systems that this type stands for.

@@ -7,7 +7,9 @@
 
 pub(crate) mod nth;
 pub mod prf;
+#[doc(hidden)]
 pub mod sample;
+#[doc(hidden)]
 pub mod stream;
 mod tables;
 pub mod token;

@@ -54,7 +54,11 @@ pub struct BadRunKey(pub String);
 
 impl fmt::Display for BadRunKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "run key {:?} is not 32 lower-case hex digits", self.0)
+        write!(
+            f,
+            "run key {:?} is not 32 lower-case hex digits; copy the key from a generated schedule",
+            self.0
+        )
     }
 }
 

@@ -69,21 +69,26 @@ impl fmt::Display for SeedError {
         match self {
             Self::Form { text } => write!(
                 f,
-                "seed {text:?} is neither decimal, 0x hex, a token like \
-                 rs{GENERATOR}:default:00c0ffee, nor a 40-digit git hash"
+                "invalid seed {text:?}; use a decimal number, a hex number with 0x, a token \
+                 such as rs{GENERATOR}:default:00c0ffee, or a 40-digit git hash"
             ),
             Self::TooLarge { text } => {
-                write!(f, "seed {text:?} does not fit in 64 bits")
+                write!(
+                    f,
+                    "seed {text:?} does not fit in 64 bits; the largest seed is \
+                     18446744073709551615"
+                )
             }
             Self::Generator { text, version } => write!(
                 f,
-                "seed token {text:?} is for generator rs{version}, this is rs{GENERATOR}: the \
-                 same seed would be another run; use the schedule instead"
+                "seed token {text:?} is for generator rs{version}, but this release has only \
+                 rs{GENERATOR}; use the release that printed the token, or replay the run's \
+                 schedule.json"
             ),
             Self::Profile { text } => write!(
                 f,
-                "seed token {text:?} names no profile: expected lower-case letters, digits and \
-                 hyphens between the colons"
+                "seed token {text:?} has an invalid profile name; expected lower-case letters, \
+                 digits and hyphens between the colons"
             ),
         }
     }
@@ -172,9 +177,9 @@ mod tests {
     #[test]
     fn refusals_say_what_to_do() {
         let say = |text: &str| parse(text).unwrap_err().to_string();
-        assert!(say("rs2:default:1").contains("use the schedule instead"));
-        assert!(say("rs99999999999:default:1").contains("use the schedule instead"));
-        assert!(say("rs1:Default:1").contains("names no profile"));
+        assert!(say("rs2:default:1").contains("replay the run's schedule.json"));
+        assert!(say("rs99999999999:default:1").contains("replay the run's schedule.json"));
+        assert!(say("rs1:Default:1").contains("invalid profile name"));
         assert!(say("18446744073709551616").contains("64 bits"));
         assert!(say("0x1ffffffffffffffff").contains("64 bits"));
         for text in [
@@ -191,7 +196,7 @@ mod tests {
             "0x+1",
             "deadbeef",
         ] {
-            assert!(say(text).contains("neither decimal"), "{text}");
+            assert!(say(text).contains("invalid seed"), "{text}");
         }
     }
 }

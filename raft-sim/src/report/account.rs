@@ -1,5 +1,7 @@
 //! What is told of a campaign, whether it ran here or was joined from parts.
 
+use serde::Serialize;
+
 use crate::{
     exit::Exit,
     fuzz::{Campaign, CampaignResult, Stop, corpus::Score, recipe, seeds::SeedSet, shard::Shard},
@@ -117,7 +119,7 @@ pub struct Asked {
 }
 
 /// Some parts of a campaign.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Parts {
     /// Their numbers, ascending.
     pub numbers: Vec<u32>,

@@ -3,9 +3,15 @@
 //! Every figure that anyone is asked for is a field here. Fields are only ever
 //! added; a reader ignores those it does not know.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-use super::account::{self, Account};
+use super::{
+    account::{self, Account},
+    schema::{
+        CorpusScore, CoverageCount, Determinism, Difference, DivergedRun, ExitStatus, FindingEntry,
+        FindingGroup, Named, OracleCount, PlanFlags, Report, Request, SourceLine, Versions,
+    },
+};
 use crate::{
     exit::Exit,
     fuzz::{
@@ -21,7 +27,6 @@ use crate::{
     },
     oracle::{OracleId, sometimes::Mark},
     report::rate::{per_second, seconds},
-    schedule::plan::Axis,
 };
 
 /// Version of the report's format. Readers refuse another.
@@ -40,84 +45,73 @@ pub fn report(campaign: &Campaign, result: &CampaignResult, wall_ms: u64, progra
 #[must_use]
 pub fn of(account: &Account<'_>) -> Value {
     let Account { subject, asked, result, wall_ms, program, .. } = *account;
-    let (sums, exit) = (&result.summary, account.exit());
-    json!({
-        "format": FORMAT,
-        "version": VERSION,
-        "complete": result.complete,
-        "stopped": result.stopped.map(stopped),
-        "exit": { "code": exit.code(), "name": exit.name() },
-        "versions": {
-            "simulator": subject.simulator,
-            "generator": subject.generator,
-            "system": subject.system,
-            "system_version": subject.system_version,
+    let (sums, findings, exit) = (&result.summary, &result.findings, account.exit());
+    json!(Report {
+        format: FORMAT,
+        version: VERSION,
+        complete: result.complete,
+        stopped: result.stopped.map(stopped),
+        exit: ExitStatus { code: exit.code(), name: exit.name() },
+        versions: Versions {
+            simulator: &subject.simulator,
+            generator: subject.generator,
+            system: &subject.system,
+            system_version: &subject.system_version,
         },
-        "plan": {
-            "profile": subject.profile,
-            "only": subject.only,
-            "without": subject.without,
-            "set": subject.set,
-            "without_oracle": subject.without_oracle,
+        plan: PlanFlags {
+            profile: &subject.profile,
+            only: &subject.only,
+            without: &subject.without,
+            set: &subject.set,
+            without_oracle: &subject.without_oracle,
         },
-        "asked": {
-            "seeds": intervals(&asked.seeds),
-            "open": asked.open,
-            "parts": asked.parts.as_ref()
-                .map(|parts| json!({ "numbers": parts.numbers, "of": parts.of })),
-            "gate": asked.gate,
+        asked: Request {
+            seeds: intervals(&asked.seeds),
+            open: asked.open,
+            parts: asked.parts.as_ref(),
+            gate: asked.gate,
         },
-        "seeds": intervals(&sums.seeds),
-        "runs": sums.runs,
-        "failed": sums.failed,
-        "excused": sums.excused,
-        "excuses": sums.excuses,
-        "inconclusive": sums.inconclusive,
-        "internal": sums.internal,
-        "first_internal": sums.first_internal,
-        "strata": sums.strata,
-        "traits": result.findings.rates().with(),
-        "wall_s": decimal(&seconds(wall_ms)),
-        "events": sums.events,
-        "events_per_s": per_second(sums.events, wall_ms),
-        "runs_per_s": per_second(sums.runs, wall_ms),
-        "virtual_s": u64::try_from(sums.virtual_ns / NS_PER_S).unwrap_or(u64::MAX),
-        "virtual_ns": u64::try_from(sums.virtual_ns % NS_PER_S).unwrap_or(0),
-        "per_run": per_run(sums),
-        "axes": axes(sums),
-        "oracles": OracleId::ALL.iter().zip(&sums.checks)
-            .map(|(id, checks)| (id.name().to_owned(), json!({ "checks": checks })))
-            .collect::<Map<_, _>>(),
-        "marks": marks(sums),
-        "lin": {
-            "witness": sums.lin.witness,
-            "search": sums.lin.search,
-            "unknown": sums.lin.unknown,
-            "skipped": sums.lin.skipped,
+        seeds: intervals(&sums.seeds),
+        runs: sums.runs,
+        failed: sums.failed,
+        excused: sums.excused,
+        excuses: &sums.excuses,
+        inconclusive: sums.inconclusive,
+        internal: sums.internal,
+        first_internal: sums.first_internal.as_deref(),
+        strata: &sums.strata,
+        traits: findings.rates().with(),
+        wall_s: decimal(&seconds(wall_ms)),
+        events: sums.events,
+        events_per_s: per_second(sums.events, wall_ms),
+        runs_per_s: per_second(sums.runs, wall_ms),
+        virtual_s: u64::try_from(sums.virtual_ns / NS_PER_S).unwrap_or(u64::MAX),
+        virtual_ns: u64::try_from(sums.virtual_ns % NS_PER_S).unwrap_or(0),
+        per_run: per_run(sums),
+        axes: Named(sums.listed_axes().map(|(axis, sum)| (axis.name(), sum)).collect()),
+        oracles: oracles(sums),
+        marks: marks(sums),
+        lin: sums.lin,
+        determinism: Determinism {
+            rechecked: sums.rechecked,
+            diverged: sums.diverged,
+            divergences: result
+                .divergences
+                .iter()
+                .map(|(seed, at)| divergence(*seed, at))
+                .collect(),
         },
-        "determinism": {
-            "rechecked": sums.rechecked,
-            "diverged": sums.diverged,
-            "divergences": result.divergences.iter()
-                .map(|(seed, at)| divergence(*seed, at)).collect::<Vec<_>>(),
-        },
-        "corpus": account.corpus.map(corpus),
-        "vacuous": account.lacks().collect::<Vec<_>>(),
-        "muted": result.findings.muted().iter()
-            .map(|muted| json!({
-                "fingerprint": muted.fingerprint,
-                "why": muted.why,
-                "count": muted.count,
-                "first_seed": muted.first_seed,
-            })).collect::<Vec<_>>(),
-        "findings": result.findings.groups().iter()
-            .map(|group| {
-                let one = |found: &&Finding| finding(found, &result.findings, program);
-                let mut value = one(&group.first);
-                value["also"] = group.also.iter().map(one).collect();
-                value
+        corpus: account.corpus.map(corpus),
+        vacuous: account.lacks().collect(),
+        muted: findings.muted(),
+        findings: findings
+            .groups()
+            .iter()
+            .map(|group| FindingGroup {
+                first: finding(group.first, findings, program),
+                also: group.also.iter().map(|found| finding(found, findings, program)).collect(),
             })
-            .collect::<Vec<_>>(),
+            .collect(),
     })
 }
 
@@ -125,15 +119,9 @@ fn intervals(seeds: &SeedSet) -> Vec<[u64; 2]> {
     seeds.intervals().iter().map(|i| [i.start, i.end]).collect()
 }
 
-fn corpus(score: Score) -> Value {
-    json!({
-        "schedules": score.schedules,
-        "replayed": score.replayed,
-        "failed": score.failed,
-        "kept_for": score.kept_for,
-        "reached": score.reached,
-        "added": score.added,
-    })
+const fn corpus(score: Score) -> CorpusScore {
+    let Score { schedules, replayed, failed, kept_for, reached, added } = score;
+    CorpusScore { schedules, replayed, failed, kept_for, reached, added }
 }
 
 const fn stopped(stop: Stop) -> &'static str {
@@ -180,69 +168,59 @@ fn counts(h: &Histogram) -> String {
     h.counts().map(one).collect::<Vec<_>>().join(" ")
 }
 
-fn axes(sums: &Summary) -> Value {
-    let one = |(axis, sum): (&Axis, &crate::fuzz::summary::AxisSum)| {
-        let value = json!({ "on": sum.on, "injected": sum.injected, "refused": sum.refused });
-        (axis.name().to_owned(), value)
-    };
-    Value::Object(Axis::ALL.iter().zip(&sums.axes).map(one).collect())
+fn oracles(sums: &Summary) -> Named<OracleCount> {
+    let all = OracleId::ALL.iter().zip(&sums.checks);
+    Named(all.map(|(id, &checks)| (id.name(), OracleCount { checks })).collect())
 }
 
-fn marks(sums: &Summary) -> Value {
+fn marks(sums: &Summary) -> Named<CoverageCount> {
     let of = |at: usize, list: &[u64]| list.get(at).copied().unwrap_or(0);
-    let one = |(at, mark): (usize, &Mark)| {
-        let value = json!({
-            "armed": of(at, &sums.marks.armed),
-            "runs": of(at, &sums.marks.hit),
-            "hits": of(at, &sums.mark_hits),
-        });
-        (mark.name().to_owned(), value)
+    let count = |at| CoverageCount {
+        armed: of(at, &sums.marks.armed),
+        runs: of(at, &sums.marks.hit),
+        hits: of(at, &sums.mark_hits),
     };
-    Value::Object(Mark::ALL.iter().enumerate().map(one).collect())
+    Named(Mark::ALL.iter().enumerate().map(|(at, mark)| (mark.name(), count(at))).collect())
 }
 
-fn divergence(seed: u64, divergence: &Divergence) -> Value {
-    let place = divergence.at.as_ref().map(|place| {
-        json!({
-            "event": place.event,
-            "t": place.t,
-            "node": place.node,
-            "kind": place.ev,
-            "field": place.field,
-            "left": place.left,
-            "right": place.right,
-        })
+fn divergence(seed: u64, divergence: &Divergence) -> DivergedRun<'_> {
+    let place = divergence.at.as_ref().map(|place| Difference {
+        event: place.event,
+        t: place.t,
+        node: place.node,
+        kind: &place.ev,
+        field: &place.field,
+        left: &place.left,
+        right: &place.right,
     });
-    json!({ "seed": seed, "agreed_until": divergence.agreed_until, "place": place })
+    DivergedRun { seed, agreed_until: divergence.agreed_until, place }
 }
 
-fn finding(found: &Finding, all: &Findings, program: &str) -> Value {
-    let again = all.unwritten(found);
-    let panic = match &found.cause {
-        Cause::Oracle(_) => Value::Null,
-        Cause::Panic(crash) => json!({ "file": crash.file, "line": crash.line }),
-    };
-    json!({
-        "fingerprint": found.fingerprint.to_string(),
-        "oracle": found.cause.name(),
-        "rule": found.rule_id(),
-        "panic": panic,
-        "reason": found.reason,
-        "event": found.event,
-        "t": found.at_ns,
-        "node": found.node,
-        "count": found.count,
-        "seeds": found.seeds,
-        "token": found.token.as_ref().map(ToString::to_string),
-        "confirmed": found.confirmed,
-        "schedule": found.schedule_file,
-        "command": all.command(found, program),
-        "unwritten": again,
-        "shrunk": all.shrunk(found).map(Shrunk::to_json),
-        "beside": all.beside(found).iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "when": all.rates().told(found.fingerprint),
-        "traits": all.rates().found_with(found.fingerprint),
-    })
+fn finding<'a>(found: &'a Finding, all: &'a Findings, program: &str) -> FindingEntry<'a> {
+    FindingEntry {
+        fingerprint: found.fingerprint.to_string(),
+        oracle: found.cause.name(),
+        rule: found.rule_id(),
+        panic: match &found.cause {
+            Cause::Oracle(_) => None,
+            Cause::Panic(crash) => Some(SourceLine { file: &crash.file, line: crash.line }),
+        },
+        reason: &found.reason,
+        event: found.event,
+        t: found.at_ns,
+        node: found.node,
+        count: found.count,
+        seeds: &found.seeds,
+        token: found.token.as_ref().map(ToString::to_string),
+        confirmed: found.confirmed,
+        schedule: &found.schedule_file,
+        command: all.command(found, program),
+        unwritten: all.unwritten(found),
+        shrunk: all.shrunk(found).map(Shrunk::to_json),
+        beside: all.beside(found).iter().map(ToString::to_string).collect(),
+        when: all.rates().told(found.fingerprint),
+        traits: all.rates().found_with(found.fingerprint),
+    }
 }
 
 #[cfg(test)]

@@ -14,14 +14,20 @@
 //! | `view` | one run as a page |
 
 pub mod account;
+#[doc(hidden)]
 pub mod brief;
+#[doc(hidden)]
 pub mod github;
 pub mod json;
 pub mod junit;
 pub mod merge;
+#[doc(hidden)]
 pub mod rate;
 pub mod read;
+mod schema;
 pub mod text;
+#[doc(hidden)]
 pub mod view;
 
+#[doc(hidden)]
 pub use crate::{files, fuzz::summary, story};

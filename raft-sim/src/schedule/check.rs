@@ -44,31 +44,33 @@ pub const DRIFT_MAX_PPB: i64 = 500_000_000;
 /// Largest bound on clocks: beyond it no lease is left.
 pub(crate) const CLOCK_ERROR_MAX_PPM: u64 = 499_999;
 
-type Checked = Result<(), Impossible>;
+type CheckResult = Result<(), Impossible>;
 
 /// A field of one element of a list. Written out only when it is to blame.
 #[derive(Clone, Copy)]
-struct Of {
+struct ElementField {
     list: &'static str,
     at: usize,
     name: &'static str,
 }
 
-impl Display for Of {
+impl Display for ElementField {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         write!(f, "{}[{}].{}", self.list, self.at, self.name)
     }
 }
 
-fn ensure(fine: bool, field: impl Display, message: impl FnOnce() -> String) -> Checked {
+fn ensure(fine: bool, field: impl Display, message: impl FnOnce() -> String) -> CheckResult {
     if fine { Ok(()) } else { Err(Impossible { field: field.to_string(), message: message() }) }
 }
 
-fn in_range(value: u64, low: u64, high: u64, field: impl Display) -> Checked {
-    ensure((low..=high).contains(&value), field, || format!("{value} is not in {low}..={high}"))
+fn in_range(value: u64, low: u64, high: u64, field: impl Display) -> CheckResult {
+    ensure((low..=high).contains(&value), field, || {
+        format!("{value} is out of range; use a value from {low} to {high}")
+    })
 }
 
-fn time(value: Ns, field: impl Display) -> Checked {
+fn time(value: Ns, field: impl Display) -> CheckResult {
     in_range(value, 0, TIME_MAX_NS, field)
 }
 
@@ -97,7 +99,7 @@ impl Plan {
     ///
     /// # Errors
     /// Names the first field that is not.
-    pub fn check(&self) -> Checked {
+    pub fn check(&self) -> CheckResult {
         for Limit { field, value, low, high } in self.limits() {
             in_range(value, low, high, field)?;
         }
@@ -192,7 +194,7 @@ impl Schedule {
     ///
     /// # Errors
     /// Names the first field that cannot be.
-    pub fn check(&self) -> Checked {
+    pub fn check(&self) -> CheckResult {
         self.plan.check().map_err(|e| Impossible { field: format!("plan.{}", e.field), ..e })?;
         for Limit { field, value, low, high } in self.plan_extension()?.limits() {
             in_range(value, low, high, format_args!("{SCHEDULE_KEY}.{field}"))?;
@@ -200,20 +202,32 @@ impl Schedule {
         time(self.heal_at_ns, "heal_at_ns")?;
         let voters = u64::from(self.plan.voters);
         let nodes = u64::from(self.plan.nodes());
-        ensure(!self.core.is_empty(), "core", || "no node is healed".to_owned())?;
+        ensure(!self.core.is_empty(), "core", || {
+            "the list of nodes to heal is empty; name at least one node".to_owned()
+        })?;
         for node in &self.core {
             in_range(*node, 1, nodes, "core")?;
         }
         let ascending = self.core.windows(2).all(|pair| pair[0] < pair[1]);
-        ensure(ascending, "core", || "nodes are not ascending".to_owned())?;
+        ensure(ascending, "core", || {
+            format!(
+                "the nodes to heal are {:?}; list them in ascending order without duplicates",
+                self.core
+            )
+        })?;
         let entries = self.drift_ppb.len() as u64;
         // Those who join later may have one as well.
         ensure((voters..=nodes).contains(&entries), "drift_ppb", || {
-            format!("{entries} entries for {voters} nodes")
+            format!(
+                "the list has {entries} entries, but the plan has {voters} voters and {nodes} \
+                 nodes in total; give one entry per voter, and optionally one per spare node"
+            )
         })?;
         for ppb in &self.drift_ppb {
             ensure(ppb.unsigned_abs() <= DRIFT_MAX_PPB.unsigned_abs(), "drift_ppb", || {
-                format!("{ppb} is beyond {DRIFT_MAX_PPB}")
+                format!(
+                    "{ppb} is out of range; use a value from -{DRIFT_MAX_PPB} to {DRIFT_MAX_PPB}"
+                )
             })?;
         }
         self.check_ops()?;
@@ -221,16 +235,23 @@ impl Schedule {
         self.check_exceptions()
     }
 
-    fn check_ops(&self) -> Checked {
+    fn check_ops(&self) -> CheckResult {
         let mut seen = BTreeSet::new();
         for (at, op) in self.ops.iter().enumerate() {
-            let field = |name| Of { list: "ops", at, name };
+            let field = |name| ElementField { list: "ops", at, name };
             let clients = self.plan.work.clients;
             ensure(op.client < clients, field("client"), || {
-                format!("client {} of a plan with {clients}, counted from 0", op.client)
+                format!(
+                    "client {} does not exist; use a number below {clients}, or raise \
+                     plan.work.clients",
+                    op.client
+                )
             })?;
             ensure(seen.insert((op.client, op.number)), field("number"), || {
-                format!("client {} has two operations of number {}", op.client, op.number)
+                format!(
+                    "client {} has two operations with number {}; give each its own number",
+                    op.client, op.number
+                )
             })?;
             time(op.think_ns, field("think_ns"))?;
             time(op.with.within_ns.unwrap_or(0), field("with.within_ns"))?;
@@ -246,12 +267,14 @@ impl Schedule {
         Ok(())
     }
 
-    fn check_faults(&self, nodes: u64) -> Checked {
+    fn check_faults(&self, nodes: u64) -> CheckResult {
         let mut seen = BTreeSet::new();
         for (at, timed) in self.faults.iter().enumerate() {
-            let field = |name| Of { list: "faults", at, name };
+            let field = |name| ElementField { list: "faults", at, name };
             let node = |value, name| in_range(value, 1, nodes, field(name));
-            ensure(seen.insert(timed.id), field("id"), || format!("id {} comes twice", timed.id))?;
+            ensure(seen.insert(timed.id), field("id"), || {
+                format!("two faults have the id {}; give each its own id", timed.id)
+            })?;
             time(timed.at_ns, field("at_ns"))?;
             match &timed.fault {
                 Fault::Cut { links, for_ns, .. } => {
@@ -276,7 +299,12 @@ impl Schedule {
                         node(*who, "fault.nodes")?;
                     }
                     ensure(nodes.len() == down_ns.len(), field("fault.down_ns"), || {
-                        format!("{} times for {} nodes", down_ns.len(), nodes.len())
+                        format!(
+                            "the list has {} durations, but `nodes` has {} entries; give one \
+                             duration per node",
+                            down_ns.len(),
+                            nodes.len()
+                        )
                     })?;
                     for down_ns in down_ns {
                         time(*down_ns, field("fault.down_ns"))?;
@@ -327,9 +355,9 @@ impl Schedule {
         Ok(())
     }
 
-    fn check_exceptions(&self) -> Checked {
+    fn check_exceptions(&self) -> CheckResult {
         for (at, exception) in self.exceptions.iter().enumerate() {
-            let field = |name| Of { list: "exceptions", at, name };
+            let field = |name| ElementField { list: "exceptions", at, name };
             match exception {
                 Exception::Message { delay_ns, copies_ns, .. } => {
                     in_range(copies_ns.len() as u64, 0, 3, field("copies_ns"))?;

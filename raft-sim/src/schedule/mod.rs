@@ -11,6 +11,7 @@ mod exception;
 mod extension;
 mod fault;
 mod generate;
+#[doc(hidden)]
 pub mod keep;
 mod kinds;
 mod operation;

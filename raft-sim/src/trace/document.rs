@@ -75,14 +75,9 @@ pub(crate) fn value_hash(value: &Value) -> u64 {
     digest.value()
 }
 
-/// What a JSON value means. By way of its text: a second kind of source would have every type
-/// compiled twice.
+/// Converts `value` to a `T`, or returns serde's error message.
 pub(crate) fn typed<T: DeserializeOwned>(value: &Value) -> Result<T, String> {
-    serde_json::from_slice(value.to_string().as_bytes()).map_err(|error| {
-        // The place is one in this text, which nobody sees.
-        let words = error.to_string();
-        words.split(" at line ").next().unwrap_or_default().to_owned()
-    })
+    T::deserialize(value).map_err(|error| error.to_string())
 }
 
 /// A schedule as JSON, unknown fields included.

@@ -11,6 +11,7 @@ pub mod read;
 pub mod record;
 pub mod write;
 
+#[doc(hidden)]
 pub use crate::{digest, schedule::keep};
 
 #[cfg(test)]

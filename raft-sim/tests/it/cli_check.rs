@@ -145,7 +145,7 @@ fn what_is_converted_is_the_same_history_or_refused() {
         for to in formats {
             let ran = run(folder.path(), &format!("check {name} --convert {to}"));
             if ran.code == Some(2) {
-                assert!(ran.err.contains(&format!("this cannot be said in {to}")), "{ran:?}");
+                assert!(ran.err.contains(&format!("the format {to} cannot represent")), "{ran:?}");
                 continue;
             }
             assert_eq!(ran.code, Some(0), "{name} as {to}: {ran:?}");
@@ -189,7 +189,7 @@ fn a_violation_is_explained_on_the_terminal_and_as_a_page() {
         "2 operations show the violation (none can be removed)",
         "line      1 |",
         "longest valid order: line 1",
-        "as the next operation, line 3 is impossible: it held 1",
+        "as the next operation, line 3 is impossible: the value was 1",
     ] {
         assert!(ran.out.contains(said), "{said}: {}", ran.out);
     }
@@ -218,12 +218,18 @@ fn a_weaker_level_can_be_asked_for() {
     write(folder.path(), "own.edn", &STALE.replace(":process 1", ":process 0"));
     let ran = run(folder.path(), "check own.edn --level read-your-writes");
     assert_eq!(ran.code, Some(1), "{ran:?}");
-    assert!(ran.out.contains("NOT READ-YOUR-WRITES: these 2 operations contradict"), "{ran:?}");
+    assert!(
+        ran.out.contains("NOT READ-YOUR-WRITES: these 2 operations together violate"),
+        "{ran:?}"
+    );
     let ran = run(folder.path(), "check own.edn --level perfect");
     assert!(ran.code == Some(2) && ran.err.contains("monotonic-reads"), "{ran:?}");
     write(folder.path(), "queue.jsonl", FILES[2].3);
     let ran = run(folder.path(), "check queue.jsonl --level session");
-    assert!(ran.code == Some(2) && ran.err.contains("neither a read nor a write"), "{ran:?}");
+    assert!(
+        ran.code == Some(2) && ran.err.contains("only reads and writes of unique values"),
+        "{ran:?}"
+    );
 }
 
 #[test]
@@ -232,18 +238,22 @@ fn bad_files_of_all_kinds_are_refused_with_clear_words() {
     let line = STALE.lines().next().unwrap();
     let cases: [(&str, Vec<u8>, &str); 14] = [
         ("empty", b" \n".to_vec(), "the history is empty"),
-        ("binary", vec![b'{', b'\n', 0xff], "line 2: not UTF-8"),
-        ("poem", b"roses are red\n".to_vec(), "the format is not recognised"),
+        ("binary", vec![b'{', b'\n', 0xff], "line 2: byte 0xff is not valid UTF-8"),
+        ("poem", b"roses are red\n".to_vec(), "cannot detect the format"),
         ("cut", STALE.as_bytes()[..60].to_vec(), "line 2: "),
-        ("twice", format!("{line}\n{line}\n").into(), "line 2: client 0 already has"),
-        ("orphan", STALE.lines().nth(1).unwrap().into(), "line 1: client 0 is answered"),
+        (
+            "twice",
+            format!("{line}\n{line}\n").into(),
+            "line 2: client 0 invokes an operation while",
+        ),
+        ("orphan", STALE.lines().nth(1).unwrap().into(), "line 1: client 0 receives a response"),
         ("type", STALE.replacen(":ok", ":okay", 1).into(), "line 2: unknown type"),
-        ("float", STALE.replacen("1}", "1.5}", 1).into(), "line 2: the answer says 1"),
-        ("f", STALE.replacen(":f :read", ":f :peek", 2).into(), "no model knows all"),
+        ("float", STALE.replacen("1}", "1.5}", 1).into(), "line 2: the response contains 1"),
+        ("f", STALE.replacen(":f :read", ":f :peek", 2).into(), "no model supports all"),
         (
             "answer",
             STALE.replacen(":ok, :f :write", ":ok, :f :read", 1).into(),
-            "line 2: answer to",
+            "line 2: this is a response to",
         ),
         ("key", "{:process 0 :type :invoke :f :txn :value [[:append 1]]}".into(), "line 1: a step"),
         ("json", "{\"process\":0,\n\"type\":\"ok\"".into(), "line 2: EOF while parsing"),

@@ -72,19 +72,19 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
 
         check array_pretty_printed.json
         ---- 1
-        array_pretty_printed.json: NOT LINEARIZABLE: read "b", which no operation wrote (2 operations, 0 with unknown outcome, model cas-register)
+        array_pretty_printed.json: NOT LINEARIZABLE: read "b", but no operation wrote that value (2 operations, 0 with unknown outcome, model cas-register)
           array_pretty_printed.json:14: client 0: read "b" (completed on line 19)
 
         check bank_is_overdrawn.edn
         ---- 1
-        bank_is_overdrawn.edn: NOT LINEARIZABLE: read {7 -2, 8 12} when account 7 was below zero since line 1 (2 operations, 0 with unknown outcome, model bank)
+        bank_is_overdrawn.edn: NOT LINEARIZABLE: read {7 -2, 8 12}, but account 7 had a negative balance since line 1 (2 operations, 0 with unknown outcome, model bank)
           bank_is_overdrawn.edn:1: client 0: transfer 5 from 7 to 8 (completed on line 2)
           bank_is_overdrawn.edn:3: client 1: read {7 -2, 8 12} (completed on line 4) <- cannot be ordered
-          hint: line 4: an account is below zero; if that may be, say --model bank-overdrawn
+          hint: line 4: an account has a negative balance; if overdrafts are allowed, pass --model bank-overdrawn
 
         check bank_loses_money.json
         ---- 1
-        bank_loses_money.json: NOT LINEARIZABLE: read {0 30, 1 50} (80 in all) when they held {0 30, 1 70} (100 in all) since line 3 (3 operations, 0 with unknown outcome, model bank)
+        bank_loses_money.json: NOT LINEARIZABLE: read {0 30, 1 50} (total 80), but the balances were {0 30, 1 70} (total 100) since line 3 (3 operations, 0 with unknown outcome, model bank)
           bank_loses_money.json:3: client 0: transfer 20 from 0 to 1 (completed on line 4)
           bank_loses_money.json:5: client 1: read {0 30, 1 50} (completed on line 6) <- cannot be ordered
 
@@ -100,19 +100,19 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
 
         check counter_that_began_at_100.edn
         ---- 1
-        counter_that_began_at_100.edn: NOT LINEARIZABLE: read 102 when it was 2 since line 1 (2 operations, 0 with unknown outcome, model counter)
+        counter_that_began_at_100.edn: NOT LINEARIZABLE: read 102, but the counter was 2 since line 1 (2 operations, 0 with unknown outcome, model counter)
           counter_that_began_at_100.edn:1: client 0: add 2 (completed on line 2)
           counter_that_began_at_100.edn:3: client 0: read 102 (completed on line 4) <- cannot be ordered
-          hint: 100 came from no operation; if it was there before the first, say --initial 100
+          hint: no operation wrote 100; if that is the initial value, pass --initial 100
 
         check discarded_by_the_reader.edn
         ---- 1
-        discarded_by_the_reader.edn: NOT LINEARIZABLE: read 9, which no operation wrote (2 operations, 0 with unknown outcome, model cas-register)
+        discarded_by_the_reader.edn: NOT LINEARIZABLE: read 9, but no operation wrote that value (2 operations, 0 with unknown outcome, model cas-register)
           discarded_by_the_reader.edn:5: client 1: read 9 (completed on line 6)
 
         check elle_writes_no_name.edn
         ---- 1
-        elle_writes_no_name.edn: NOT LINEARIZABLE: read nothing of key 9, append 2 to key 9 when key 9 held [1] since line 1 (2 operations, 0 with unknown outcome, model list-append)
+        elle_writes_no_name.edn: NOT LINEARIZABLE: read nothing of key 9, append 2 to key 9, but key 9 contained [1] since line 1 (2 operations, 0 with unknown outcome, model list-append)
           elle_writes_no_name.edn:1: the client: append 1 to key 9 (completed on line 2)
           elle_writes_no_name.edn:3: the client: read nothing of key 9, append 2 to key 9 (completed on line 4) <- cannot be ordered
 
@@ -126,9 +126,9 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
 
         check jepsen_2018.log
         ---- 1
-        jepsen_2018.log: NOT LINEARIZABLE: read 1, which no operation wrote (1 operation, 0 with unknown outcome, model cas-register)
+        jepsen_2018.log: NOT LINEARIZABLE: read 1, but no operation wrote that value (1 operation, 0 with unknown outcome, model cas-register)
           jepsen_2018.log:2: client 3: read 1 (completed on line 3)
-          hint: 1 came from no operation; if it was there before the first, say --initial 1
+          hint: no operation wrote 1; if that is the initial value, pass --initial 1
 
         check jepsen_2022.log
         ---- 0
@@ -136,11 +136,11 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
 
         check keyed_lists_that_may_be_values.edn
         ---- 2
-        raft-sim: `keyed_lists_that_may_be_values.edn`: values may be [key value] or lists: if each is [key value] the history is fine, else it is a violation; say --keyed if they have keys, --whole if not
+        raft-sim: `keyed_lists_that_may_be_values.edn`: the values could be [key value] pairs or plain lists: if they are [key value] pairs, the history is valid, and otherwise it is a violation; pass --keyed if the values have keys, or --whole if they do not
 
         check keyed_locks.edn
         ---- 1
-        keyed_locks.edn: NOT LINEARIZABLE: key "b": acquire when it was held since line 3 (3 operations, 0 with unknown outcome, model lock)
+        keyed_locks.edn: NOT LINEARIZABLE: key "b": acquire, but the lock was held since line 3 (3 operations, 0 with unknown outcome, model lock)
           keyed_locks.edn:3: client 1: acquire (completed on line 4)
           keyed_locks.edn:5: client 2: acquire (completed on line 6) <- cannot be ordered
 
@@ -155,22 +155,22 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
         check keys_number_and_text.jsonl
         ---- 0
         keys_number_and_text.jsonl: linearizable, verified by sorting (2 operations, 0 with unknown outcome, model cas-register)
-          hint: line 3: the key "12" is another one than 12; write both the same way
+          hint: line 3: the keys "12" and 12 count as different keys; if they are the same key, write them the same way
 
         check lists_under_names.jsonl
         ---- 1
-        lists_under_names.jsonl: NOT LINEARIZABLE: key "log": get ["y" "x"] when it held ["x" "y"] since line 3 (3 operations, 0 with unknown outcome, model kv)
+        lists_under_names.jsonl: NOT LINEARIZABLE: key "log": get returned ["y" "x"], but the value was ["x" "y"] since line 3 (3 operations, 0 with unknown outcome, model kv)
           lists_under_names.jsonl:1: client 0: append "x" (completed on line 2)
           lists_under_names.jsonl:3: client 1: append "y" (completed on line 4)
-          lists_under_names.jsonl:5: client 0: get ["y" "x"] (completed on line 6) <- cannot be ordered
+          lists_under_names.jsonl:5: client 0: get returned ["y" "x"] (completed on line 6) <- cannot be ordered
 
         check logs_joined_behind_each_other.jsonl
         ---- 2
-        raft-sim: `logs_joined_behind_each_other.jsonl`: these seem to be logs of several clients, one behind the other: in order of their times the history is fine, else it is a violation; sort the lines by time, or drop the times if the lines are right
+        raft-sim: `logs_joined_behind_each_other.jsonl`: the file looks like the concatenated logs of several clients: if the lines are sorted by time, the history is valid, and otherwise it is a violation; sort the lines by time, or remove the times if the order of the lines is correct
 
         check long_fork.edn
         ---- 1
-        long_fork.edn: NOT LINEARIZABLE: read 1 of key 2, read nothing of key 1 when key 1 held 1 and key 2 held 1 since line 2 (4 operations, 0 with unknown outcome, model rw-register)
+        long_fork.edn: NOT LINEARIZABLE: read 1 of key 2, read nothing of key 1, but key 1 contained 1 and key 2 contained 1 since line 2 (4 operations, 0 with unknown outcome, model rw-register)
           long_fork.edn:1: client 0: write 1 to key 1 (completed on line 7)
           long_fork.edn:2: client 1: write 1 to key 2 (completed on line 8)
           long_fork.edn:3: client 2: read 1 of key 1, read nothing of key 2 (completed on line 5)
@@ -178,16 +178,16 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
 
         check long_texts.edn
         ---- 1
-        long_texts.edn: NOT LINEARIZABLE: key "log": get …"the page even more; second; first; " when it held …"the page even more; first; second; " since line 7 (5 operations, 0 with unknown outcome, model kv-string)
+        long_texts.edn: NOT LINEARIZABLE: key "log": get returned …"the page even more; second; first; ", but the value was …"the page even more; first; second; " since line 7 (5 operations, 0 with unknown outcome, model kv-string)
           long_texts.edn:1: client 0: append "a rather long line that nobody would want to read twice; " (completed on line 2)
           long_texts.edn:3: client 0: append "and another one, which is there to fill the page even more; " (completed on line 4)
           long_texts.edn:5: client 0: append "first; " (completed on line 6)
           long_texts.edn:7: client 0: append "second; " (completed on line 8)
-          long_texts.edn:9: client 1: get "a rather long line that nobody would want to read twice; and another one, which is there to fill the page even more; se… (completed on line 10) <- cannot be ordered
+          long_texts.edn:9: client 1: get returned "a rather long line that nobody would want to read twice; and another one, which is there to fill the page even more; se… (completed on line 10) <- cannot be ordered
 
         check nobody_knows_what_was_added.edn
         ---- 2
-        raft-sim: `nobody_knows_what_was_added.edn`: add fits two models: counter, where a read answers the sum, and set, where it answers all elements. No read tells which: say --model counter or --model set
+        raft-sim: `nobody_knows_what_was_added.edn`: add fits both a counter and a set, and no read shows which is meant; pass --model counter if a read returns the sum, or --model set if it returns all elements
 
         check nothing_took_effect.edn
         ---- 0
@@ -195,7 +195,7 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
 
         check python_prints_dictionaries.txt
         ---- 2
-        raft-sim: `python_prints_dictionaries.txt`: line 1: key must be a string (column 2); this is how Python prints, write it with json.dumps
+        raft-sim: `python_prints_dictionaries.txt`: line 1: key must be a string (column 2); this looks like a printed Python dictionary, so write it with json.dumps instead
 
         check question_of_a_read_holds_its_answer.edn
         ---- 0
@@ -203,25 +203,25 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
 
         check reads_show_all_writes.edn
         ---- 2
-        raft-sim: `reads_show_all_writes.edn`: line 6: this read shows several values that were written one by one, which no register does. If it is a set, name its operations add and read; if newer values may be seen without older ones, elle-cli has the models comments and sequential
+        raft-sim: `reads_show_all_writes.edn`: line 6: this read returns several values that were written separately, so the object is not a register. If it is a set, name its operations add and read. To check that newer values never appear without older ones, use elle-cli with its model `comments` or `sequential`
 
         check records_in_a_vector.edn
         ---- 1
-        records_in_a_vector.edn: NOT LINEARIZABLE: dequeue 2, which no operation had put there (2 operations, 0 with unknown outcome, model queue)
+        records_in_a_vector.edn: NOT LINEARIZABLE: dequeue 2, but no operation added that value (2 operations, 0 with unknown outcome, model queue)
           records_in_a_vector.edn:3: client 2: dequeue 2 (completed on line 4)
-          hint: the model queue is first in, first out
+          hint: the model `queue` requires first-in, first-out order
 
         check register_that_began_with_0.edn
         ---- 1
-        register_that_began_with_0.edn: NOT LINEARIZABLE: cas from 0 to 4, though no operation wrote 0 (2 operations, 0 with unknown outcome, model cas-register)
+        register_that_began_with_0.edn: NOT LINEARIZABLE: cas from 0 to 4, but no operation wrote 0 (2 operations, 0 with unknown outcome, model cas-register)
           register_that_began_with_0.edn:1: client 0: cas from 0 to 4 (completed on line 3)
-          hint: 0 came from no operation; if it was there before the first, say --initial 0
+          hint: no operation wrote 0; if that is the initial value, pass --initial 0
 
         check registers_that_began_differently.jsonl
         ---- 1
-        registers_that_began_differently.jsonl: NOT LINEARIZABLE: key "a": read "old", which no operation wrote (2 operations, 0 with unknown outcome, model cas-register)
+        registers_that_began_differently.jsonl: NOT LINEARIZABLE: key "a": read "old", but no operation wrote that value (2 operations, 0 with unknown outcome, model cas-register)
           registers_that_began_differently.jsonl:1: client 0: read "old" (completed on line 2)
-          hint: "old" came from no operation; if it was there before the first, say --initial 'a="old"'
+          hint: no operation wrote "old"; if that is the initial value, pass --initial 'a="old"'
 
         check stale_read_of_a_key.jsonl
         ---- 1
@@ -236,9 +236,9 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
 
         check text_was_read_and_a_number_written.jsonl
         ---- 1
-        text_was_read_and_a_number_written.jsonl: NOT LINEARIZABLE: key "n": read "30", which no operation wrote (2 operations, 0 with unknown outcome, model cas-register)
+        text_was_read_and_a_number_written.jsonl: NOT LINEARIZABLE: key "n": read "30", but no operation wrote that value (2 operations, 0 with unknown outcome, model cas-register)
           text_was_read_and_a_number_written.jsonl:3: client 0: read "30" (completed on line 4)
-          hint: read the text "30"; only the number 30 was written
+          hint: the read returned the text "30", but the write had the number 30; use the same type in both
 
         check times_of_threads_cross.edn
         ---- 0
@@ -250,7 +250,7 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
 
         check transactions_on_registers.edn
         ---- 1
-        transactions_on_registers.edn: NOT LINEARIZABLE: read 1 of key :x, read nothing of key :y when key :x held 1 and key :y held 1 since line 1 (2 operations, 0 with unknown outcome, model rw-register)
+        transactions_on_registers.edn: NOT LINEARIZABLE: read 1 of key :x, read nothing of key :y, but key :x contained 1 and key :y contained 1 since line 1 (2 operations, 0 with unknown outcome, model rw-register)
           transactions_on_registers.edn:1: client 0: write 1 to key :x, write 1 to key :y (completed on line 2)
           transactions_on_registers.edn:3: client 1: read 1 of key :x, read nothing of key :y (completed on line 4) <- cannot be ordered
 
@@ -293,16 +293,16 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
             line      5                |-------|                  client 0: write "dog"
             line      7                                |-------|  client 1: read "cat"
           longest valid order: line 1, line 5
-          as the next operation, line 7 is impossible: it held "dog"
+          as the next operation, line 7 is impossible: the value was "dog"
 
         check keyed_locks.edn --explain
         ---- 1
-        keyed_locks.edn: NOT LINEARIZABLE: key "b": acquire when it was held since line 3 (3 operations, 0 with unknown outcome, model lock)
+        keyed_locks.edn: NOT LINEARIZABLE: key "b": acquire, but the lock was held since line 3 (3 operations, 0 with unknown outcome, model lock)
           2 operations show the violation (none can be removed):
             line      3 |------------|                            client 1: acquire
             line      5                           |------------|  client 2: acquire
           longest valid order: line 3
-          as the next operation, line 5 is impossible: it was held
+          as the next operation, line 5 is impossible: the lock was held
 
     "#]].assert_eq(&told);
 }

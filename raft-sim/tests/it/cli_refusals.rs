@@ -10,8 +10,8 @@ fn bad_arguments_are_usage_errors_that_say_what_to_give() {
     for (words, said) in [
         ("fuzz --bogus", "--bogus"),
         ("frobnicate", "frobnicate"),
-        ("fuzz --seed lucky", "0x hex"),
-        ("fuzz --seed rs999:default:00000001", "use the schedule"),
+        ("fuzz --seed lucky", "a hex number with 0x"),
+        ("fuzz --seed rs999:default:00000001", "replay the run's schedule.json"),
         ("fuzz --seed rs1:default:00000001 --profile smoke", "the profile in the seed token"),
         ("fuzz --seeds 9..3", "A..B"),
         ("fuzz --seeds 0..3 --runs 4", "cannot be used with"),

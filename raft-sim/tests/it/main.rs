@@ -19,6 +19,7 @@ mod manual;
 mod own_model;
 mod own_raft;
 mod pipe;
+mod public_paths;
 mod recipes;
 mod rules;
 mod seed_tokens;

@@ -76,14 +76,18 @@ pub(super) fn candidates<M: Model>(
         .map(|operation| {
             let mut after = state.clone();
             let reason = if first_return.is_some_and(|at| at < operation.invoked) {
-                "was invoked after another one that must come first had returned".to_owned()
+                "is too early: it was invoked after another remaining operation had returned"
+                    .to_owned()
             } else if !model.apply(&mut after, &operation.call, operation.reply.as_ref()) {
                 match &operation.reply {
-                    Some(reply) => format!("cannot answer {reply:?} in state {state:?}"),
-                    None => format!("is impossible in state {state:?}"),
+                    Some(reply) => format!("cannot return {reply:?} in state {state:?}"),
+                    None => format!("cannot take effect in state {state:?}"),
                 }
             } else {
-                format!("would leave state {after:?}, from which the rest cannot be placed")
+                format!(
+                    "would lead to state {after:?}, in which the remaining operations have no \
+                     valid order"
+                )
             };
             (operation.op, reason)
         })
@@ -124,7 +128,7 @@ pub(super) fn timeline<C: Debug, R: Debug>(part: &[&Operation<C, R>]) -> String 
     for (operation, bar) in part.iter().zip(bars(COLUMNS, &spans)) {
         let Operation { op, client, .. } = operation;
         writeln!(text, "client {client:>4} {bar} op {op}: {}", in_words(operation))
-            .expect("a string takes everything");
+            .expect("writing to a string cannot fail");
     }
     text
 }

@@ -15,12 +15,12 @@ use crate::{
     model::Model,
     quick::Quick,
     search::{Answer, search, search_plainly},
-    window::{Finding, Work, loosened},
+    window::{Finding, Work, with_unknown_outcome},
 };
 
 /// Operations that are enough, by id.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Few {
+pub(super) struct ConflictSet {
     /// They contradict each other.
     pub(super) facts: BTreeSet<u64>,
     /// What the facts saw comes from them.
@@ -29,14 +29,14 @@ pub(super) struct Few {
     pub(super) minimal: bool,
 }
 
-impl Few {
+impl ConflictSet {
     pub(super) fn len(&self) -> usize {
         self.facts.len() + self.sources.len()
     }
 }
 
 /// Answers which choices of facts contradict themselves.
-type Judge<'a> = dyn FnMut(&[bool]) -> Finding + 'a;
+type SubsetCheck<'a> = dyn FnMut(&[bool]) -> Finding + 'a;
 
 /// Loosens as many of `facts` as possible, of which `ids` are the names; those first in `order`
 /// before others. `None` from `again` ends it.
@@ -44,9 +44,9 @@ pub(super) fn shrink(
     ids: &[u64],
     mut facts: Vec<bool>,
     order: &[usize],
-    judge: &mut Judge<'_>,
+    judge: &mut SubsetCheck<'_>,
     again: &mut dyn FnMut() -> bool,
-) -> Few {
+) -> ConflictSet {
     let mut minimal = true;
     let mut left: Vec<usize> = order.iter().copied().filter(|&place| facts[place]).collect();
     let mut chunk = left.len().div_ceil(2).max(1);
@@ -86,12 +86,15 @@ pub(super) fn shrink(
     for op in facts.iter() {
         sources.remove(op);
     }
-    Few { facts, sources, minimal }
+    ConflictSet { facts, sources, minimal }
 }
 
 /// The places of `part` in the order in which they are better loosened: reads first, then the
 /// oldest.
-pub(super) fn worth<M: Model>(model: &M, part: &[&Operation<M::Call, M::Reply>]) -> Vec<usize> {
+pub(super) fn relaxation_order<M: Model>(
+    model: &M,
+    part: &[&Operation<M::Call, M::Reply>],
+) -> Vec<usize> {
     let read = |&at: &usize| model.is_read(&part[at].call, part[at].reply.as_ref());
     let (reads, others): (Vec<usize>, Vec<usize>) = (0..part.len()).partition(read);
     reads.into_iter().chain(others).collect()
@@ -104,7 +107,7 @@ const SIFTED_MAX: usize = 250;
 
 /// Judges choices of facts among `part`, which is one key's in order of invocation, from its
 /// beginning or from `first`. `around` may have happened as well.
-pub(super) struct Whole<'a, M: Model> {
+pub(super) struct FullHistoryCheck<'a, M: Model> {
     work: &'a Work,
     model: &'a M,
     part: &'a [&'a Operation<M::Call, M::Reply>],
@@ -113,15 +116,15 @@ pub(super) struct Whole<'a, M: Model> {
     first: Option<M::State>,
 }
 
-impl<'a, M: Model> Whole<'a, M> {
+impl<'a, M: Model> FullHistoryCheck<'a, M> {
     pub(super) fn new(
         model: &'a M,
         part: &'a [&'a Operation<M::Call, M::Reply>],
         around: &[&Operation<M::Call, M::Reply>],
         work: &'a Work,
     ) -> Self {
-        let loose = part.iter().map(|operation| loosened(operation)).collect();
-        let around = around.iter().map(|operation| loosened(operation)).collect();
+        let loose = part.iter().map(|operation| with_unknown_outcome(operation)).collect();
+        let around = around.iter().map(|operation| with_unknown_outcome(operation)).collect();
         Self { work, model, part, loose, around, first: None }
     }
 
@@ -138,7 +141,7 @@ impl<'a, M: Model> Whole<'a, M> {
             .chain(around)
             .filter(|operation| operation.returned.is_some() || acts(operation))
             .collect();
-        sift(*model, &mut chosen);
+        drop_unobserved(*model, &mut chosen);
         chosen.sort_by_key(|operation| operation.invoked);
         if !plainly && first.is_none() && matches!(model.decide(&chosen), Quick::Illegal(_)) {
             return Finding::Contradiction;
@@ -166,7 +169,7 @@ impl<'a, M: Model> Whole<'a, M> {
 
 /// Leaves out what may have happened and nobody can have seen: if there is an order with it, there is
 /// one without.
-fn sift<M: Model>(model: &M, chosen: &mut Vec<&Operation<M::Call, M::Reply>>) {
+fn drop_unobserved<M: Model>(model: &M, chosen: &mut Vec<&Operation<M::Call, M::Reply>>) {
     let (mut seen, mut optional): (Vec<_>, Vec<_>) =
         chosen.iter().copied().partition(|operation| operation.returned.is_some());
     if optional.len() > SIFTED_MAX {

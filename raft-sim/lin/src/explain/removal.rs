@@ -31,14 +31,14 @@ pub(crate) fn without<'a, M: Model>(
 }
 
 /// Answers whether some operations have no order; `None`: no more questions.
-type Impossible<'a, 'b, C, R> = dyn FnMut(&[&'a Operation<C, R>]) -> Option<bool> + 'b;
+type ConflictTest<'a, 'b, C, R> = dyn FnMut(&[&'a Operation<C, R>]) -> Option<bool> + 'b;
 
 /// The operations of `part` that are left when as much as possible is taken out while the rest
 /// stays `impossible`.
 pub(super) fn reduce<'a, M: Model>(
     model: &M,
     part: &[&'a Operation<M::Call, M::Reply>],
-    impossible: &mut Impossible<'a, '_, M::Call, M::Reply>,
+    impossible: &mut ConflictTest<'a, '_, M::Call, M::Reply>,
 ) -> Vec<&'a Operation<M::Call, M::Reply>> {
     let mut kept = part.to_vec();
     let mut chunk = kept.len().div_ceil(2);

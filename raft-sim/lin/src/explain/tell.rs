@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::{
-    CONFIGURATIONS_MAX, Contradiction, Explanation, Right, SHRUNK_MAX, choose, draw, few::Few,
-    shown::Shown,
+    CONFIGURATIONS_MAX, Contradiction, Explanation, Right, SHRUNK_MAX, choose, draw,
+    few::ConflictSet, shown::ObservedState,
 };
 use crate::{
     Budget,
@@ -14,11 +14,11 @@ use crate::{
     initial::first_state,
     model::Model,
     search::{Answer, Stuck, search, search_plainly},
-    window::{loosened, unheard},
+    window::{with_unknown_outcome, with_unknown_reply},
 };
 
 /// A way to take the operations that are no facts.
-type Way<M> = fn(
+type Relaxation<M> = fn(
     &Operation<<M as Model>::Call, <M as Model>::Reply>,
 ) -> Operation<<M as Model>::Call, <M as Model>::Reply>;
 
@@ -26,21 +26,21 @@ type Way<M> = fn(
 pub(super) fn tell<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
-    few: &Few,
-    shown: Option<Shown<'_, M>>,
+    few: &ConflictSet,
+    shown: Option<ObservedState<'_, M>>,
 ) -> Option<Contradiction<M::State>> {
     let core = choose(part, few);
     let timeline = draw::timeline(&core);
     let is_fact = |op: u64| few.facts.contains(&op);
     let (by, first) = match shown {
-        Some(Shown { by, state }) => (Some(by.op), state),
+        Some(ObservedState { by, state }) => (Some(by.op), state),
         None => (None, first_state(model, &core)),
     };
     let behind: Vec<&Operation<_, _>> =
         core.iter().copied().filter(|operation| Some(operation.op) != by).collect();
     // As they were, unless a source then has no place itself. Of those matters what they did, and at
     // last not even when.
-    let ways: [Way<M>; 3] = [Clone::clone, unheard, loosened];
+    let ways: [Relaxation<M>; 3] = [Clone::clone, with_unknown_reply, with_unknown_outcome];
     let (told, prefix, stuck) = ways.iter().enumerate().find_map(|(number, way)| {
         let told: Vec<Operation<_, _>> = behind
             .iter()
@@ -76,7 +76,7 @@ pub(super) fn tell<M: Model>(
     }
     let mut met = true;
     if core.len() == 1 {
-        match found_by(model, part, stuck) {
+        match state_seen_by(model, part, stuck) {
             Some(found) => (state, since) = found,
             None => met = false,
         }
@@ -107,7 +107,7 @@ pub(super) fn tell<M: Model>(
 
 /// What `fact`, which is wrong whatever the others did, would have found behind an order of what was
 /// known by then, and the operation that left it so.
-fn found_by<M: Model>(
+fn state_seen_by<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
     fact: &Operation<M::Call, M::Reply>,

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use super::{
     FileOptions, FileReport, Initial, ModelName, Read, Subject,
-    codec::told,
+    codec::format_value,
     datum::Datum,
-    events::{Event, Lines, Paired},
-    file::{File, Reading},
-    initial::typed,
-    tell::{Teller, Violation, is_alike, spelled},
+    events::{Event, Lines, PairedEvents},
+    file::{File, Interpretation},
+    initial::initial_flag_value,
+    tell::{Explainer, Violation, is_spelled_alike, spelled},
 };
 use crate::{
     Budget, Contradiction, Illegal, Level, Report, Verdict, check_level, check_model,
@@ -58,15 +58,15 @@ pub fn check_file_as(
     stop: &mut dyn FnMut() -> bool,
     enough: &mut dyn FnMut() -> bool,
 ) -> Result<FileAnswer, HistoryError> {
-    let mut judge = |reading: Reading| -> (Doubts, Result<FileAnswer, HistoryError>) {
+    let mut judge = |reading: Interpretation| -> (Ambiguities, Result<FileAnswer, HistoryError>) {
         let mut file = match File::read(content, options, reading) {
             Ok(file) => file,
-            Err(error) => return (Doubts::default(), Err(error)),
+            Err(error) => return (Ambiguities::default(), Err(error)),
         };
-        let doubts = Doubts { keyed: file.maybe_keyed, order: file.joined };
+        let doubts = Ambiguities { keyed: file.maybe_keyed, order: file.joined };
         let answer = file.model(options).and_then(|model| {
-            let mut hints: Vec<String> = alike_keys(&file.events).into_iter().collect();
-            let overdrawn = below_zero(&file.events).filter(|_| model == ModelName::Bank);
+            let mut hints: Vec<String> = similar_keys_hint(&file.events).into_iter().collect();
+            let overdrawn = overdraft_hint(&file.events).filter(|_| model == ModelName::Bank);
             let File { format, events, clients, .. } = file;
             let subject = Subject { format, model, events, clients };
             let mut answer = check(Read::new(subject)?, options, read, &mut *stop, &mut *enough)?;
@@ -74,38 +74,38 @@ pub fn check_file_as(
             if answer.violation.is_some() {
                 hints.extend(overdrawn);
                 if model == ModelName::Queue {
-                    hints.push("the model queue is first in, first out".to_owned());
+                    hints.push("the model `queue` requires first-in, first-out order".to_owned());
                 }
             }
             Ok(FileAnswer { hints, ..answer })
         });
         (doubts, answer)
     };
-    let reading = Reading { keyed: read.keyed, by_time: false };
+    let reading = Interpretation { keyed: read.keyed, by_time: false };
     let (doubts, mut answer) = judge(reading);
     if doubts.keyed
-        && let (_, Ok(keyed)) = judge(Reading { keyed: Some(true), ..reading })
+        && let (_, Ok(keyed)) = judge(Interpretation { keyed: Some(true), ..reading })
     {
         answer = match answer {
-            Ok(whole) => agree(
+            Ok(whole) => require_same_verdict(
                 whole,
                 &keyed,
-                "values may be [key value] or lists",
-                "if each is [key value]",
-                "say --keyed if they have keys, --whole if not",
+                "the values could be [key value] pairs or plain lists",
+                "if they are [key value] pairs",
+                "pass --keyed if the values have keys, or --whole if they do not",
             ),
             Err(_) => Ok(keyed),
         };
     }
     if doubts.order
-        && let (_, Ok(sorted)) = judge(Reading { by_time: true, ..reading })
+        && let (_, Ok(sorted)) = judge(Interpretation { by_time: true, ..reading })
     {
-        answer = agree(
+        answer = require_same_verdict(
             answer?,
             &sorted,
-            "these seem to be logs of several clients, one behind the other",
-            "in order of their times",
-            "sort the lines by time, or drop the times if the lines are right",
+            "the file looks like the concatenated logs of several clients",
+            "if the lines are sorted by time",
+            "sort the lines by time, or remove the times if the order of the lines is correct",
         );
     }
     answer
@@ -113,13 +113,13 @@ pub fn check_file_as(
 
 /// What a file leaves open.
 #[derive(Clone, Copy, Debug, Default)]
-struct Doubts {
+struct Ambiguities {
     keyed: bool,
     order: bool,
 }
 
 /// The answer, if both readings lead to the same.
-fn agree(
+fn require_same_verdict(
     one: FileAnswer,
     other: &FileAnswer,
     doubt: &str,
@@ -127,32 +127,36 @@ fn agree(
     advice: &str,
 ) -> Result<FileAnswer, HistoryError> {
     let is = |answer: &FileAnswer| match answer.file.report.verdict {
-        Verdict::Ok { .. } => "fine",
+        Verdict::Ok { .. } => "valid",
         Verdict::Illegal(_) => "a violation",
-        Verdict::Unknown { .. } => "not decided",
+        Verdict::Unknown { .. } => "undecided",
     };
     if is(&one) == is(other) {
         return Ok(one);
     }
-    let reason =
-        format!("{doubt}: {how} the history is {}, else it is {}; {advice}", is(other), is(&one));
+    let reason = format!(
+        "{doubt}: {how}, the history is {}, and otherwise it is {}; {advice}",
+        is(other),
+        is(&one)
+    );
     Err(HistoryError::Format { reason })
 }
 
 /// Whether accounts may be overdrawn is for people to say.
-fn below_zero(events: &[Event]) -> Option<String> {
+fn overdraft_hint(events: &[Event]) -> Option<String> {
     let negative = |(_, held): &(Datum, Datum)| matches!(held, Datum::Int(held) if *held < 0);
     let shows = |event: &&Event| matches!(&event.ret, Datum::Map(all) if all.iter().any(negative));
     events.iter().find(shows).map(|event| {
         format!(
-            "line {}: an account is below zero; if that may be, say --model bank-overdrawn",
+            "line {}: an account has a negative balance; if overdrafts are allowed, pass \
+             --model bank-overdrawn",
             event.line
         )
     })
 }
 
 /// Two keys that differ only in kind are hardly meant to be two.
-fn alike_keys(events: &[Event]) -> Option<String> {
+fn similar_keys_hint(events: &[Event]) -> Option<String> {
     let kind = |event: &Event| match event.key {
         Datum::Int(_) => 1,
         Datum::Text(_) => 2,
@@ -166,9 +170,10 @@ fn alike_keys(events: &[Event]) -> Option<String> {
     let mut seen: BTreeMap<String, &Datum> = BTreeMap::new();
     events.iter().find_map(|event| {
         let first = *seen.entry(spelled(&event.key)?).or_insert(&event.key);
-        is_alike(first, &event.key).then(|| {
+        is_spelled_alike(first, &event.key).then(|| {
             format!(
-                "line {}: the key {} is another one than {first}; write both the same way",
+                "line {}: the keys {} and {first} count as different keys; if they are the same \
+                 key, write them the same way",
                 event.line, event.key
             )
         })
@@ -183,18 +188,19 @@ fn check(
     stop: &mut dyn FnMut() -> bool,
     enough: &mut dyn FnMut() -> bool,
 ) -> Result<FileAnswer, HistoryError> {
-    let Read { format, model: name, clients, paired: Paired { lines, asked }, mut meaning } = file;
+    let Read { format, model: name, clients, paired: PairedEvents { lines, asked }, mut meaning } =
+        file;
     if asked == 0 {
         return Err(HistoryError::Empty);
     }
     let begin = read.initial.states(&mut *meaning, lines.len())?;
     let history = meaning.operations();
     let model = begin.of(meaning.model(), &history);
-    let Judged { report, found, begun } =
+    let CheckResult { report, found, begun } =
         judge(meaning.model(), &model, &history, options, read, stop, enough)
             .map_err(|error| with_line(error, &history, &lines))?;
     let in_order = history.is_sorted_by_key(|operation| operation.op);
-    let teller = Teller {
+    let explainer = Explainer {
         meaning: &*meaning,
         model: &model,
         history: &history,
@@ -207,36 +213,37 @@ fn check(
     match &mut answer.file.report.verdict {
         Verdict::Ok { .. } => {}
         Verdict::Unknown { key, .. } => {
-            if let Some(name) = teller.key_named(key) {
+            if let Some(name) = explainer.key_named(key) {
                 *key = name;
             }
         }
         Verdict::Illegal(illegal) => {
-            let (mut violation, hint) = teller.violation(illegal, found.as_ref());
+            let (mut violation, hint) = explainer.violation(illegal, found.as_ref());
             if !matches!(options.level, Level::Linearizable | Level::Sequential) {
                 // Promises to one client: there is no state that an answer could contradict.
                 let many = illegal.ops.len();
-                violation.sentence = format!("these {many} operations contradict each other");
+                violation.sentence =
+                    format!("these {many} operations together violate the consistency model");
             }
             let hint = hint.or_else(|| {
-                let Begun { state, by, all, key } = begun?;
+                let InitialValueGuess { state, by, all, key } = begun?;
                 let value = meaning.begun(&state)?;
                 // Other keys may have begun with nothing.
                 let name = Some(meaning.key_of(by));
                 let name = name.filter(|name| !all && *name != Datum::Nil);
-                let more = if all || key { "" } else { "; that is not all, though" };
+                let more =
+                    if all || key { "" } else { " (this alone does not make the history valid)" };
                 Some(format!(
-                    "{} came from no operation; if it was there before the first, say --initial \
-                     {}{more}",
-                    told(&value),
-                    typed(name.as_ref(), &value)
+                    "no operation wrote {}; if that is the initial value, pass --initial {}{more}",
+                    format_value(&value),
+                    initial_flag_value(name.as_ref(), &value)
                 ))
             });
             if let Some(name) = &violation.key {
                 illegal.key.clone_from(name);
             }
             if options.explain {
-                answer.file.explanation = found.map(|found| teller.reword(found));
+                answer.file.explanation = found.map(|found| explainer.reword(found));
             }
             answer.violation = Some(violation);
             answer.hints.extend(hint);
@@ -246,15 +253,15 @@ fn check(
 }
 
 /// What was found out about a history, whatever its model.
-struct Judged {
+struct CheckResult {
     report: Report,
     /// The operations that contradict each other, if there are some.
     found: Option<Contradiction<State>>,
-    begun: Option<Begun>,
+    begun: Option<InitialValueGuess>,
 }
 
 /// An answer shows something that may have been there from the beginning.
-struct Begun {
+struct InitialValueGuess {
     state: State,
     /// The place of that answer's operation.
     by: usize,
@@ -273,7 +280,7 @@ fn judge(
     read: &ReadOptions,
     stop: &mut dyn FnMut() -> bool,
     enough: &mut dyn FnMut() -> bool,
-) -> Result<Judged, HistoryError> {
+) -> Result<CheckResult, HistoryError> {
     let report = check_level(model, history, options.level, &options.budget, stop)?;
     let (mut found, mut begun) = (None, None);
     if let Verdict::Illegal(illegal) = &report.verdict
@@ -282,18 +289,18 @@ fn judge(
         let mut until = || if options.explain { stop() } else { enough() };
         found = contradiction(model, history, illegal, &mut until);
         if read.initial == Initial::Empty {
-            begun = began_elsewhere(plain, history, illegal, &mut until);
+            begun = infer_initial_state(plain, history, illegal, &mut until);
         }
     }
-    Ok(Judged { report, found, begun })
+    Ok(CheckResult { report, found, begun })
 }
 
-fn began_elsewhere(
+fn infer_initial_state(
     model: Erased<'_>,
     history: &[Op],
     illegal: &Illegal,
     stop: &mut dyn FnMut() -> bool,
-) -> Option<Begun> {
+) -> Option<InitialValueGuess> {
     // A hint is worth about as much as a legal history takes.
     let budget = &Budget { configurations: 2 * history.len() as u64 + 5_000, ..Budget::default() };
     let found = suspect(&model, history, illegal, budget, stop)?;
@@ -301,7 +308,7 @@ fn began_elsewhere(
     let everywhere = Starting::every(model, found.first.clone());
     let report = check_model(&everywhere, history, budget, stop).ok()?;
     let all = matches!(report.verdict, Verdict::Ok { .. });
-    Some(Begun { state: found.first, by, all, key: found.settles })
+    Some(InitialValueGuess { state: found.first, by, all, key: found.settles })
 }
 
 /// The checker names operations by number; people look for lines.
@@ -313,15 +320,15 @@ fn with_line(error: HistoryError, history: &[Op], lines: &[Lines]) -> HistoryErr
     match error {
         HistoryError::NotARegister { op } => HistoryError::Line {
             line: line(op),
-            reason: "neither a read nor a write with a value of its own, which this level is \
-                     defined for: ask for linearizable or sequential instead"
+            reason: "this consistency model supports only reads and writes of unique values, and \
+                 this operation is neither; use --level linearizable or --level sequential"
                 .into(),
         },
         HistoryError::ClientOverlaps { op, other, .. } => HistoryError::Line {
             line: line(other),
             reason: format!(
-                "the client still has the operation of line {} open, so its order is not known: \
-                 give each thread of asking its own number",
+                "the client's operation from line {} is still pending, so the order of its \
+                 operations is unknown; give each concurrent caller its own client id",
                 line(op)
             ),
         },

@@ -79,7 +79,7 @@ pub trait Codec {
         call: &<Self::Model as Model>::Call,
         reply: Option<&<Self::Model as Model>::Reply>,
     ) -> String {
-        format!("{} when {}", self.words(call, reply), self.finds(state, call))
+        format!("{}, but {}", self.words(call, reply), self.finds(state, call))
     }
 
     /// The state that `value` stands for, of an object that begins with it.
@@ -87,7 +87,7 @@ pub trait Codec {
     /// # Errors
     /// A value of the wrong kind, or an object that always begins empty; the reason in words.
     fn begin(&mut self, _value: &Datum) -> Result<<Self::Model as Model>::State, String> {
-        Err("this model always begins empty".to_owned())
+        Err("this model always starts empty; remove the initial value".to_owned())
     }
 
     /// The value that [`Codec::begin`] takes for `state`, if there is one.
@@ -124,7 +124,7 @@ const VALUE_MAX: usize = 120;
 
 /// A value in the middle of a sentence.
 #[must_use]
-pub(super) fn told(value: &Datum) -> String {
+pub(super) fn format_value(value: &Datum) -> String {
     if *value == Datum::Nil {
         return "nothing".to_owned();
     }
@@ -136,7 +136,7 @@ pub(super) fn told(value: &Datum) -> String {
 }
 
 /// `text` in a sentence that tells it from `other`: of a long one, what is around the difference.
-pub(super) fn told_beside(text: &str, other: &str) -> String {
+pub(super) fn format_near_difference(text: &str, other: &str) -> String {
     /// Characters before the difference, and in all.
     const SHOWN: (usize, usize) = (20, 60);
     if text.chars().count().max(other.chars().count()) <= VALUE_MAX {
@@ -152,13 +152,13 @@ pub(super) fn told_beside(text: &str, other: &str) -> String {
 
 /// An operation in words: its name, what was asked, and whether anybody knows how it ended.
 pub(super) fn asked(f: &str, arg: &Datum, known: bool) -> String {
-    let arg = if *arg == Datum::Nil { String::new() } else { format!(" {}", told(arg)) };
+    let arg = if *arg == Datum::Nil { String::new() } else { format!(" {}", format_value(arg)) };
     format!("{f}{arg}{}", if known { "" } else { ", outcome unknown" })
 }
 
 /// An error for an unknown name.
 pub fn unknown_name(f: &str, known: &str) -> String {
-    format!("unknown operation {f:?}; this model knows {known}")
+    format!("unknown operation {f:?}; this model supports: {known}")
 }
 
 /// An error for a value of the wrong kind.

@@ -62,7 +62,7 @@ impl Datum {
     /// A number that may be written with a fraction.
     pub(super) fn float(number: f64) -> Result<Self, String> {
         if number.abs() >= EXACT_MAX {
-            return Err(format!("{number} is no 64-bit integer: write it as text"));
+            return Err(format!("{number} is not a 64-bit integer; write it as a string"));
         }
         Ok(Self::atom(format!("{number:?}")))
     }
@@ -77,7 +77,7 @@ impl Datum {
     }
 
     /// The same where a number is sure to be meant, so that it may be spelled as text.
-    pub(super) fn counted(&self) -> Option<u64> {
+    pub(super) fn as_count(&self) -> Option<u64> {
         match self {
             Self::Text(digits) => digits.trim().parse().ok(),
             _ => self.unsigned(),
@@ -170,7 +170,7 @@ impl<'de> Visitor<'de> for AnyValue {
 impl fmt::Display for Datum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(text) = self.as_atom() {
-            return harmless(text, f);
+            return write_escaped(text, f);
         }
         match self {
             Self::Nil => f.write_str("nil"),
@@ -179,7 +179,7 @@ impl fmt::Display for Datum {
             Self::Text(text) => write!(f, "{text:?}"),
             Self::Keyword(word) => {
                 f.write_str(":")?;
-                harmless(word, f)
+                write_escaped(word, f)
             }
             Self::List(items) => {
                 f.write_str("[")?;
@@ -202,7 +202,7 @@ impl fmt::Display for Datum {
 }
 
 /// Text that is shown without quotes; what would steer a terminal is spelled out.
-fn harmless(text: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+fn write_escaped(text: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     for c in text.chars() {
         if c.is_control() {
             write!(f, "{}", c.escape_default())?

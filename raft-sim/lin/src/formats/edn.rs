@@ -8,7 +8,7 @@
 use super::{
     datum::Datum,
     events::Event,
-    fields::{Fields, Jepsen, Spelled},
+    fields::{FieldName, Fields, JepsenReader},
     json::newlines,
 };
 use crate::history::HistoryError;
@@ -25,7 +25,7 @@ pub fn read_one(text: &str) -> Result<Datum, String> {
     let value = reader.value(0)?;
     match reader.peek()? {
         None => Ok(value),
-        Some(_) => Err(format!("unexpected {:?} behind the value", reader.rest_start())),
+        Some(_) => Err(format!("unexpected {:?} after the value; remove it", reader.rest_start())),
     }
 }
 
@@ -38,10 +38,10 @@ pub(super) fn read_first(text: &str) -> Result<(Datum, &str), String> {
 
 /// The events of `text`: maps, one after another or in one vector.
 pub fn events(text: &str) -> Vec<Result<Event, HistoryError>> {
-    read(text, &mut Jepsen::default())
+    read(text, &mut JepsenReader::default())
 }
 
-pub(super) fn read(text: &str, jepsen: &mut Jepsen) -> Vec<Result<Event, HistoryError>> {
+pub(super) fn read(text: &str, jepsen: &mut JepsenReader) -> Vec<Result<Event, HistoryError>> {
     let mut reader = Reader { text, at: 0 };
     let mut events = Vec::new();
     let (mut counted_to, mut line) = (0, 1);
@@ -52,7 +52,11 @@ pub(super) fn read(text: &str, jepsen: &mut Jepsen) -> Vec<Result<Event, History
         counted_to = reader.at;
         let event = match next {
             Ok(None) if end.is_none() => return events,
-            Ok(None) => Err("the vector of events has no end".into()),
+            Ok(None) => {
+                Err("the vector of events is not closed; add `]`, or check whether the file is \
+                 truncated"
+                    .into())
+            }
             Ok(next) if next == end => {
                 (end, reader.at) = (None, reader.at + 1);
                 continue;
@@ -123,20 +127,20 @@ impl<'a> Reader<'a> {
         let mut fields = Fields::default();
         loop {
             match self.peek()? {
-                None => return Err("'}' is missing at the end".into()),
+                None => return Err("the map is not closed; add '}'".into()),
                 Some('}') => {
                     self.at += 1;
                     return Ok(fields);
                 }
                 Some(':') => {
                     self.at += 1;
-                    let name = Spelled::new(self.word());
+                    let name = FieldName::new(self.word());
                     fields.set(name, self.value_of_entry()?);
                 }
                 Some(_) => {
                     let name = self.value(1)?;
                     let name = name.word().map_or_else(|| name.to_string(), str::to_owned);
-                    fields.set(Spelled::new(&name), self.value_of_entry()?);
+                    fields.set(FieldName::new(&name), self.value_of_entry()?);
                 }
             }
         }
@@ -144,16 +148,18 @@ impl<'a> Reader<'a> {
 
     fn value_of_entry(&mut self) -> Result<Datum, String> {
         if self.peek()? == Some('}') {
-            return Err("a map with a key but no value".into());
+            return Err("the last key of a map has no value; add one".into());
         }
         self.value(1)
     }
 
     fn value(&mut self, depth: usize) -> Result<Datum, String> {
         if depth > DEPTH_MAX {
-            return Err(format!("nested deeper than {DEPTH_MAX}"));
+            return Err(format!(
+                "the value is nested more than {DEPTH_MAX} levels deep; flatten it"
+            ));
         }
-        match self.peek_within(depth)?.ok_or("the value is missing")? {
+        match self.peek_within(depth)?.ok_or("the value is missing; write nil if there is none")? {
             '[' => Ok(Datum::List(self.items(']', depth)?)),
             '(' => Ok(Datum::List(self.items(')', depth)?)),
             '{' => self.map(depth),
@@ -170,12 +176,15 @@ impl<'a> Reader<'a> {
             _ => {
                 let start = self.rest_start();
                 match self.word() {
-                    "" => Err(format!("unexpected {start:?}")),
+                    "" => Err(format!("expected an EDN value, found {start:?}")),
                     "nil" => Ok(Datum::Nil),
                     "true" => Ok(Datum::Bool(true)),
                     "false" => Ok(Datum::Bool(false)),
                     word => match word.strip_prefix(':') {
-                        Some("") => Err("a keyword without a name".into()),
+                        Some("") => {
+                            Err("a keyword has no name; write the name directly after the colon"
+                                .into())
+                        }
                         Some(name) => Ok(Datum::Keyword(name.to_owned())),
                         None => number_or_symbol(word),
                     },
@@ -187,7 +196,7 @@ impl<'a> Reader<'a> {
     fn map(&mut self, depth: usize) -> Result<Datum, String> {
         let items = self.items('}', depth)?;
         if items.len() % 2 == 1 {
-            return Err("a map with a key but no value".into());
+            return Err("the last key of a map has no value; add one".into());
         }
         let mut entries: Vec<(Datum, Datum)> = Vec::with_capacity(items.len() / 2);
         let mut items = items.into_iter();
@@ -196,7 +205,9 @@ impl<'a> Reader<'a> {
         }
         entries.sort();
         match entries.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-            Some(pair) => Err(format!("a map with {} twice", pair[0].0)),
+            Some(pair) => {
+                Err(format!("a map contains the key {} twice; remove one of them", pair[0].0))
+            }
             None => Ok(Datum::Map(entries)),
         }
     }
@@ -213,7 +224,7 @@ impl<'a> Reader<'a> {
             return Ok(Datum::List(items));
         }
         if rest.starts_with('<') {
-            let end = rest.find('>').ok_or("'>' is missing at the end")?;
+            let end = rest.find('>').ok_or("the value is not closed; add '>'")?;
             self.at += end + 1;
             return Ok(Datum::atom(&self.text[start..self.at]));
         }
@@ -236,7 +247,7 @@ impl<'a> Reader<'a> {
         let mut items = Vec::new();
         loop {
             match self.peek_within(depth)? {
-                None => return Err(format!("{end:?} is missing at the end")),
+                None => return Err(format!("the collection is not closed; add {end:?}")),
                 Some(next) if next == end => {
                     self.at += 1;
                     return Ok(items);
@@ -270,16 +281,18 @@ impl<'a> Reader<'a> {
                             u32::from_str_radix(&digits, 16)
                                 .ok()
                                 .and_then(char::from_u32)
-                                .ok_or_else(|| format!("unknown escape \\u{digits} in a string"))?
+                                .ok_or_else(|| format!("invalid escape \\u{digits} in a string; expected four hex \
+                                     digits of a Unicode character"))?
                         }
                         Some(escaped @ ('"' | '\\' | '/' | '\'')) => escaped,
-                        other => return Err(format!("unknown escape {other:?} in a string")),
+                        other => return Err(format!("unknown escape {other:?} in a string; write a literal backslash as \
+                             \\\\")),
                     });
                 }
                 _ => string.push(next),
             }
         }
-        Err("a string without an end".into())
+        Err("a string is not closed; add the closing quote".into())
     }
 
     fn word(&mut self) -> &'a str {
@@ -309,6 +322,6 @@ fn number_or_symbol(word: &str) -> Result<Datum, String> {
     match word.strip_suffix('M').unwrap_or(word).parse::<f64>() {
         Ok(number) => Datum::float(number),
         Err(_) if unsigned.contains('/') => Ok(Datum::atom(word)),
-        Err(_) => Err(format!("{word:?} is no number")),
+        Err(_) => Err(format!("{word:?} is not a number; put it in quotes if it is text")),
     }
 }

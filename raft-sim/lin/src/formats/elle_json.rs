@@ -3,15 +3,15 @@
 //! What Elle's command line takes: `{"process":0,"type":"ok","f":"txn",
 //! "value":[["append",1,2],["r",1,[2]]]}`. The maps say what EDN maps say.
 
-use super::{events::Event, fields::Jepsen, json::Values};
+use super::{events::Event, fields::JepsenReader, json::Values};
 use crate::history::HistoryError;
 
 /// The events of `text`.
 pub fn events(text: &str) -> Vec<Result<Event, HistoryError>> {
-    read(text, &mut Jepsen::default())
+    read(text, &mut JepsenReader::default())
 }
 
-pub(super) fn read(text: &str, jepsen: &mut Jepsen) -> Vec<Result<Event, HistoryError>> {
+pub(super) fn read(text: &str, jepsen: &mut JepsenReader) -> Vec<Result<Event, HistoryError>> {
     let mut values = Values::new(text);
     let mut events = Vec::new();
     while let Some(value) = values.next() {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use super::{
     codec::Codec,
     datum::Datum,
-    meaning::{Record, Recorded},
+    meaning::{Record, Recorder},
 };
 use crate::{
     hash::FixedSet,
@@ -70,7 +70,7 @@ pub(super) struct Lines {
 
 /// What a file says of its operations beside what they mean.
 #[derive(Debug)]
-pub(super) struct Paired {
+pub(super) struct PairedEvents {
     /// For each operation, without those that had no effect for certain.
     pub(super) lines: Vec<Lines>,
     /// Operations asked for, those without effect among them.
@@ -87,7 +87,7 @@ pub fn pair<C: Codec>(
     events: impl IntoIterator<Item = Result<Event, HistoryError>>,
 ) -> Result<History<C::Model>, HistoryError> {
     let mut events = in_time(events, true);
-    let mut record = Recorded::new(codec, events.size_hint().0 / 2 + 1);
+    let mut record = Recorder::new(codec, events.size_hint().0 / 2 + 1);
     pair_all(&mut record, &mut events, &|client| format!("client {client}"))?;
     if record.history.is_empty() { Err(HistoryError::Empty) } else { Ok(record.history) }
 }
@@ -102,7 +102,8 @@ pub(super) fn in_time(
         let event = event?;
         if let Some(time) = event.time.filter(|_| strict) {
             if time < now {
-                let reason = format!("time goes backwards, from {now} to {time}");
+                let reason =
+                    format!("time goes backwards, from {now} to {time}; sort the events by time");
                 return Err(HistoryError::Line { line: event.line, reason });
             }
             now = time;
@@ -112,7 +113,7 @@ pub(super) fn in_time(
 }
 
 /// An open question: where its operation is, and the line that asked.
-struct Open {
+struct PendingOperation {
     position: usize,
     op: u64,
     line: usize,
@@ -130,8 +131,8 @@ pub(super) fn pair_all(
     record: &mut dyn Record,
     events: &mut dyn Iterator<Item = Result<Event, HistoryError>>,
     who: &dyn Fn(u64) -> String,
-) -> Result<Paired, HistoryError> {
-    let mut open: BTreeMap<u64, Open> = BTreeMap::new();
+) -> Result<PairedEvents, HistoryError> {
+    let mut open: BTreeMap<u64, PendingOperation> = BTreeMap::new();
     // Most operations have two events.
     let mut lines: Vec<Lines> = Vec::with_capacity(events.size_hint().0 / 2 + 1);
     let mut without_effect: Vec<usize> = Vec::new();
@@ -145,7 +146,9 @@ pub(super) fn pair_all(
             // A client that gave up goes on; what it asked for may still happen.
             if let Some(pending) = open.get(&client).filter(|pending| !pending.gave_up) {
                 return Err(wrong(format!(
-                    "{} already has the operation of line {} open: it has no answer yet",
+                    "{} invokes an operation while its operation from line {} is still pending; \
+                     add an ok, fail or info event for that operation, or give each concurrent \
+                     caller its own client id",
                     who(client),
                     pending.line
                 )));
@@ -154,22 +157,27 @@ pub(super) fn pair_all(
             let op = event.op.unwrap_or(position as u64);
             record.ask(&event, op, endpoint).map_err(wrong)?;
             if event.op.is_some_and(|op| !ids.insert(op)) {
-                return Err(wrong(format!("operation {op} is invoked twice")));
+                return Err(wrong(format!(
+                    "operation {op} is invoked twice; give each operation its own id"
+                )));
             }
             lines.push(Lines { asked: line as u32, answered: 0 });
             let Event { f, key, arg, .. } = event;
-            open.insert(client, Open { position, op, line, f, key, arg, gave_up: false });
+            open.insert(
+                client,
+                PendingOperation { position, op, line, f, key, arg, gave_up: false },
+            );
             continue;
         }
 
         let Some(pending) = open.get_mut(&client).filter(|pending| !pending.gave_up) else {
             return Err(wrong(format!(
-                "{} is answered but has nothing open: an event of type invoke must tell when it \
-                 asked",
+                "{} receives a response but has no pending operation; add an event of type \
+                 invoke before this line",
                 who(client)
             )));
         };
-        answers(&event, pending, who).map_err(wrong)?;
+        check_response(&event, pending, who).map_err(wrong)?;
         let position = pending.position;
         let known = record.answer(position, &event, endpoint).map_err(wrong)?;
         if known || event.kind == Kind::Info {
@@ -191,17 +199,22 @@ pub(super) fn pair_all(
         let mut kept = kept.iter();
         lines.retain(|_| kept.next().is_none_or(|kept| *kept));
     }
-    Ok(Paired { lines, asked })
+    Ok(PairedEvents { lines, asked })
 }
 
 /// Whether `event` belongs to the question that is open.
-fn answers(event: &Event, pending: &Open, who: &dyn Fn(u64) -> String) -> Result<(), String> {
+fn check_response(
+    event: &Event,
+    pending: &PendingOperation,
+    who: &dyn Fn(u64) -> String,
+) -> Result<(), String> {
     let Event { client, .. } = *event;
     let op = pending.op;
     // Some leave the name out where it is the same.
     if pending.f != event.f && !event.f.is_empty() {
         return Err(format!(
-            "answer to {:?}, but {} asked {:?} on line {}",
+            "this is a response to {:?}, but {} invoked {:?} on line {}; a response must name \
+             the same operation as its invocation",
             event.f,
             who(client),
             pending.f,
@@ -210,7 +223,8 @@ fn answers(event: &Event, pending: &Open, who: &dyn Fn(u64) -> String) -> Result
     }
     if let Some(other) = event.op.filter(|&other| other != op) {
         return Err(format!(
-            "answer to operation {other}, but {} has operation {op} open",
+            "this is a response to operation {other}, but the pending operation of {} is {op}; \
+             a response must have the same id as its invocation",
             who(client)
         ));
     }
@@ -219,7 +233,8 @@ fn answers(event: &Event, pending: &Open, who: &dyn Fn(u64) -> String) -> Result
     {
         if *said != Datum::Nil && said != asked {
             return Err(format!(
-                "the {name} is {said}, but line {} asked with {asked}",
+                "the {name} is {said}, but the invocation on line {} has {asked}; use the same \
+                 {name} in both events",
                 pending.line
             ));
         }

@@ -50,11 +50,11 @@ pub(super) struct Fields {
 }
 
 impl Fields {
-    pub(super) fn set(&mut self, name: Spelled, value: Datum) {
+    pub(super) fn set(&mut self, name: FieldName, value: Datum) {
         match name {
-            Spelled::Known(at) if self.known[at].is_none() => self.known[at] = Some(value),
-            Spelled::Known(at) => self.twice = Some(NAMES[at]),
-            Spelled::Other(name) => drop(self.unknown.get_or_insert(name)),
+            FieldName::Known(at) if self.known[at].is_none() => self.known[at] = Some(value),
+            FieldName::Known(at) => self.twice = Some(NAMES[at]),
+            FieldName::Other(name) => drop(self.unknown.get_or_insert(name)),
         }
     }
 
@@ -75,7 +75,9 @@ impl Fields {
         let given = self.take(Name::Type);
         let Some(word) = given.word() else {
             return Err(match given {
-                Datum::Nil => "the map has no :type (invoke, ok, fail or info)".to_owned(),
+                Datum::Nil => {
+                    "the event has no :type; add one of invoke, ok, fail or info".to_owned()
+                }
                 other => format!("the type must be invoke, ok, fail or info, found {other}"),
             });
         };
@@ -87,12 +89,16 @@ impl Fields {
         match self.take(Name::F) {
             Datum::Nil => Ok(None),
             Datum::Keyword(word) | Datum::Text(word) => Ok(Some(operation_named(word))),
-            other => Err(format!("the name of the operation, :f, must be a word, found {other}")),
+            other => {
+                Err(format!("the operation name :f must be a keyword or a string, found {other}"))
+            }
         }
     }
 
     pub(super) fn check(&self) -> Result<(), String> {
-        self.twice.map_or(Ok(()), |name| Err(format!("a map with :{name} twice")))
+        self.twice.map_or(Ok(()), |name| {
+            Err(format!("the event contains :{name} twice; remove one of them"))
+        })
     }
 }
 
@@ -117,7 +123,7 @@ pub(super) fn kind_named(word: &str) -> Result<Kind, String> {
     let found = kinds.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(word.trim()));
     found
         .map(|(_, kind)| kind)
-        .ok_or_else(|| format!("unknown type {word:?}; known: invoke, ok, fail, info"))
+        .ok_or_else(|| format!("unknown type {word:?}; use invoke, ok, fail or info"))
 }
 
 impl<'de> Deserialize<'de> for Fields {
@@ -128,13 +134,13 @@ impl<'de> Deserialize<'de> for Fields {
             type Value = Fields;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a map of one event")
+                f.write_str("a map that describes one event")
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields, A::Error> {
                 let mut fields = Fields::default();
-                while let Some(name) = map.next_key::<Spelled>()? {
-                    if matches!(name, Spelled::Known(TYPE)) && fields.kind.is_none() {
+                while let Some(name) = map.next_key::<FieldName>()? {
+                    if matches!(name, FieldName::Known(TYPE)) && fields.kind.is_none() {
                         // Every event has one, so it is worth not to copy it.
                         match map.next_value()? {
                             Type::Known(kind) => fields.kind = Some(kind),
@@ -188,13 +194,13 @@ impl<'de> Deserialize<'de> for Type {
 
 /// The name of an entry.
 #[derive(Debug)]
-pub(super) enum Spelled {
+pub(super) enum FieldName {
     /// Its place among the known ones.
     Known(usize),
     Other(String),
 }
 
-impl Spelled {
+impl FieldName {
     pub(super) fn new(name: &str) -> Self {
         let name = name.trim();
         let known = NAMES.iter().position(|known| known.eq_ignore_ascii_case(name));
@@ -209,19 +215,19 @@ impl Spelled {
     }
 }
 
-impl<'de> Deserialize<'de> for Spelled {
+impl<'de> Deserialize<'de> for FieldName {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Text;
 
         impl Visitor<'_> for Text {
-            type Value = Spelled;
+            type Value = FieldName;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a name")
             }
 
-            fn visit_str<E: Error>(self, name: &str) -> Result<Spelled, E> {
-                Ok(Spelled::new(name))
+            fn visit_str<E: Error>(self, name: &str) -> Result<FieldName, E> {
+                Ok(FieldName::new(name))
             }
         }
 
@@ -240,7 +246,7 @@ impl Clients {
     const NAMED: u64 = 1 << 62;
 
     pub(super) fn number(&mut self, name: Datum) -> u64 {
-        if let Some(small) = name.counted().filter(|&number| number < Self::NAMED) {
+        if let Some(small) = name.as_count().filter(|&number| number < Self::NAMED) {
             return small;
         }
         let fresh = Self::NAMED + self.named.len() as u64;
@@ -271,12 +277,12 @@ pub(super) fn number_from_zero(events: &mut [Event]) {
 
 /// Reads maps with Jepsen's names.
 #[derive(Debug, Default)]
-pub(super) struct Jepsen {
+pub(super) struct JepsenReader {
     pub(super) clients: Clients,
     index: Option<u64>,
 }
 
-impl Jepsen {
+impl JepsenReader {
     /// The event of one map; `None` for the nemesis.
     pub(super) fn event(&mut self, line: usize, mut map: Fields) -> Result<Option<Event>, String> {
         map.check()?;
@@ -287,10 +293,12 @@ impl Jepsen {
         let has_value = map.has(Name::Value);
         let (kind, f) = (map.kind()?, map.operation()?);
         // Times are notes here: threads take them before they write.
-        let time = map.take(Name::Time).counted();
-        if let Some(index) = map.take(Name::Index).counted() {
+        let time = map.take(Name::Time).as_count();
+        if let Some(index) = map.take(Name::Index).as_count() {
             if let Some(seen) = self.index.filter(|&seen| index <= seen) {
-                return Err(format!("the index {index} stands behind {seen}: sort by :index"));
+                return Err(format!(
+                    "index {index} comes after index {seen}; sort the events by :index"
+                ));
             }
             self.index = Some(index);
         }
@@ -300,10 +308,14 @@ impl Jepsen {
             // Elle leaves the name out: its values say that they are transactions.
             None if kind != Kind::Invoke => String::new(),
             None if is_steps(&value) => "txn".to_owned(),
-            None => return Err("the map has no :f, the name of the operation".into()),
+            None => return Err("the event has no :f; add the name of the operation".into()),
         };
         if kind == Kind::Invoke && !has_value && map.has(Name::Arg) {
-            return Err("the map has a :process and an :arg; the argument belongs in :value".into());
+            return Err(
+                "the event has both :process and :arg; Jepsen's format expects the argument in \
+                 :value"
+                    .into(),
+            );
         }
         let client = self.clients.number(process);
         // In these formats one entry holds the argument and later the result.

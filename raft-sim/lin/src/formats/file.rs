@@ -7,7 +7,7 @@ use super::{
     datum::Datum,
     edn, elle_json,
     events::{Event, Kind},
-    fields::{Clients, Jepsen, is_steps, name_steps},
+    fields::{Clients, JepsenReader, is_steps, name_steps},
     jepsen_log, jsonl,
     keyed::{self, Keyed},
     recognise,
@@ -17,7 +17,7 @@ use crate::history::HistoryError;
 
 /// Which of several possible readings is meant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Reading {
+pub(super) struct Interpretation {
     /// Values are `[key value]`; `None`: if the file proves it.
     pub(super) keyed: Option<bool>,
     /// Events in order of their times instead of their lines.
@@ -40,7 +40,7 @@ impl File {
     pub(super) fn read(
         content: &[u8],
         options: &FileOptions,
-        reading: Reading,
+        reading: Interpretation,
     ) -> Result<Self, HistoryError> {
         let Text { text, broken } = text::decode(content)?;
         if text.trim_start_matches('\u{feff}').trim().is_empty() {
@@ -52,7 +52,7 @@ impl File {
         };
         let (format, mut events, clients) = match (read(&text), broken) {
             (Err(_), Some(broken)) => return Err(broken),
-            (Ok((_, events, _)), Some(broken)) if events.iter().any(is_broken) => {
+            (Ok((_, events, _)), Some(broken)) if events.iter().any(has_lost_characters) => {
                 return Err(broken);
             }
             (read, _) => read?,
@@ -63,7 +63,7 @@ impl File {
             Some(format) => format,
             None => recognise::kind_of(format, &events),
         };
-        let joined = format.has_one_value() && !reading.by_time && is_joined(&events);
+        let joined = format.has_one_value() && !reading.by_time && is_concatenated(&events);
         if reading.by_time {
             events.sort_by_key(|event| event.time);
         }
@@ -115,7 +115,7 @@ impl File {
 }
 
 /// Whether a value of the event lost characters in decoding.
-fn is_broken(event: &Event) -> bool {
+fn has_lost_characters(event: &Event) -> bool {
     fn lost(value: &Datum) -> bool {
         match value {
             Datum::Text(text) | Datum::Keyword(text) => text.contains(char::REPLACEMENT_CHARACTER),
@@ -128,7 +128,7 @@ fn is_broken(event: &Event) -> bool {
 }
 
 fn events_of(format: Format, text: &str) -> Result<(Vec<Event>, Clients), HistoryError> {
-    let mut jepsen = Jepsen::default();
+    let mut jepsen = JepsenReader::default();
     let events: Result<Vec<Event>, _> = match format {
         Format::Jsonl => jsonl::events(text).collect(),
         Format::JepsenLog => jepsen_log::events(text).collect(),
@@ -142,10 +142,11 @@ fn events_of(format: Format, text: &str) -> Result<(Vec<Event>, Clients), Histor
     for event in &events {
         let reason = match format {
             Format::Porcupine if !matches!(event.key, Datum::Text(_)) => {
-                "the map has no string :key"
+                "the event has no :key of type string; add one"
             }
             Format::Elle | Format::ElleJson if !matches!(&event.f[..], "txn" | "") => {
-                "not a transaction"
+                "the value is not a transaction; expected a list of steps such as [[:append 1 \
+                 2] [:r 1 nil]]"
             }
             _ => continue,
         };
@@ -172,7 +173,7 @@ fn fill_names(events: &mut [Event]) {
 /// Whether logs of several clients stand one behind the other: all events of a client together, and
 /// the next client begins when the one before was half-way at most. Times that cross otherwise are
 /// those of threads that take the time before they write.
-fn is_joined(events: &[Event]) -> bool {
+fn is_concatenated(events: &[Event]) -> bool {
     let mut clients = BTreeSet::new();
     let (mut middle, mut joined) = (None, false);
     for block in events.chunk_by(|one, next| one.client == next.client) {

@@ -1,6 +1,6 @@
 //! Objects that begin with something: what people say of it, and as states of a model.
 
-use super::{datum::Datum, edn, meaning::Meaning};
+use super::{datum::Datum, edn, meaning::DecodedHistory};
 use crate::{
     erased::{Erased, Op, State},
     history::HistoryError,
@@ -41,7 +41,7 @@ impl Initial {
         }
         let keys: Option<Vec<(Datum, Datum)>> = given.iter().map(entry).collect();
         match keys {
-            None => Err("one value for all keys, or KEY=VALUE for each".to_owned()),
+            None => Err("one value for all keys, or KEY=VALUE for each key".to_owned()),
             Some(keys) if keys.is_empty() => Ok(Self::Empty),
             Some(keys) => Ok(Self::Keys(keys)),
         }
@@ -50,41 +50,45 @@ impl Initial {
     /// What that is to a model.
     pub(super) fn states(
         &self,
-        meaning: &mut dyn Meaning,
+        meaning: &mut dyn DecodedHistory,
         operations: usize,
-    ) -> Result<Begin, HistoryError> {
+    ) -> Result<InitialStates, HistoryError> {
         let refused =
             |reason: String| HistoryError::Format { reason: format!("--initial: {reason}") };
         match self {
-            Self::Empty => Ok(Begin::Keys(Vec::new())),
-            Self::Everywhere(value) => meaning.begin(value).map(Begin::Everywhere).map_err(refused),
+            Self::Empty => Ok(InitialStates::Keys(Vec::new())),
+            Self::Everywhere(value) => {
+                meaning.begin(value).map(InitialStates::Everywhere).map_err(refused)
+            }
             Self::Keys(keys) => {
                 let mut states = Vec::with_capacity(keys.len());
                 for (key, value) in keys {
                     let state = meaning.begin(value).map_err(refused)?;
                     let touches = |&at: &usize| {
                         let named = meaning.key_of(at);
-                        named == *key || key.counted().is_some_and(|n| named.counted() == Some(n))
+                        named == *key || key.as_count().is_some_and(|n| named.as_count() == Some(n))
                     };
                     let Some(at) = (0..operations).find(touches) else {
-                        return Err(refused(format!("no operation is on the key {key}")));
+                        return Err(refused(format!(
+                            "no operation uses the key {key}; check its spelling"
+                        )));
                     };
                     states.push((at, state));
                 }
-                Ok(Begin::Keys(states))
+                Ok(InitialStates::Keys(states))
             }
         }
     }
 }
 
 /// States that keys begin in.
-pub(super) enum Begin {
+pub(super) enum InitialStates {
     Everywhere(State),
     /// Each for the key of the operation at a place.
     Keys(Vec<(usize, State)>),
 }
 
-impl Begin {
+impl InitialStates {
     /// `model`, begun like this.
     pub(super) fn of<'a>(self, model: Erased<'a>, history: &[Op]) -> Starting<Erased<'a>> {
         match self {
@@ -109,14 +113,14 @@ fn literal(text: &str) -> Datum {
 }
 
 /// How to type `value`, under `key` if it is not the same everywhere.
-pub(super) fn typed(key: Option<&Datum>, value: &Datum) -> String {
-    let text = key.map_or_else(|| value.to_string(), |key| format!("{}={value}", bare(key)));
+pub(super) fn initial_flag_value(key: Option<&Datum>, value: &Datum) -> String {
+    let text = key.map_or_else(|| value.to_string(), |key| format!("{}={value}", unquoted(key)));
     let plain = |c: char| c.is_ascii_alphanumeric() || "=_-:.".contains(c);
     if text.chars().all(plain) { text } else { format!("'{}'", text.replace('\'', "'\\''")) }
 }
 
 /// A key without quotes, where it can do without.
-fn bare(key: &Datum) -> String {
+fn unquoted(key: &Datum) -> String {
     match key {
         Datum::Text(text) if literal(text) == *key && !text.contains('=') => text.clone(),
         _ => key.to_string(),
@@ -140,10 +144,10 @@ mod tests {
         assert!(Initial::parse(&["x=3", "4"]).is_err());
         assert_eq!(Initial::parse::<&str>(&[]), Ok(Initial::Empty));
         for value in [Datum::Int(-3), text("0"), text("it's"), Datum::Keyword("a".into())] {
-            let typed = typed(None, &value);
+            let typed = initial_flag_value(None, &value);
             let unquoted = typed.trim_matches('\'').replace("'\\''", "'");
             assert_eq!(one(&unquoted), Ok(Initial::Everywhere(value)), "{typed}");
         }
-        assert_eq!(typed(Some(&text("x")), &Datum::Int(3)), "x=3");
+        assert_eq!(initial_flag_value(Some(&text("x")), &Datum::Int(3)), "x=3");
     }
 }

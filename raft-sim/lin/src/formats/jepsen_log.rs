@@ -21,7 +21,7 @@ const LOGGER: &str = "jepsen.util";
 /// The events of `text`, line by line.
 pub fn events(text: &str) -> impl Iterator<Item = Result<Event, HistoryError>> {
     text.lines().enumerate().filter_map(|(line, content)| {
-        let rest = said(content)?;
+        let rest = event_text(content)?;
         // Behind a dash a refusal says that the value differed; later logs tell of errors in the same
         // way.
         let before = &content[..content.len() - rest.len()];
@@ -65,7 +65,7 @@ fn at(line: usize, event: Result<Event, String>) -> Option<Result<Event, History
 }
 
 /// What the logger of events said on this line, if it is an event of a client.
-pub(super) fn said(content: &str) -> Option<&str> {
+pub(super) fn event_text(content: &str) -> Option<&str> {
     let (_, rest) = content.split_once(LOGGER)?;
     let rest = rest.trim_start_matches(|c| is_gap(c) || c == ':' || DASHES.contains(&c));
     // A process is a number; anything else (":nemesis", words) is no client.
@@ -102,7 +102,11 @@ fn event(rest: &str, answers: bool, clients: &mut Clients) -> Result<Option<Even
     let mut word = |what: &str| {
         let (word, tail) = rest.split_once(is_gap).unwrap_or((rest, ""));
         rest = tail.trim_start_matches(is_gap);
-        if word.is_empty() { Err(format!("the {what} is missing")) } else { Ok(word.trim_end()) }
+        if word.is_empty() {
+            Err(format!("the {what} is missing; expected a line such as `0 :invoke :write 3`"))
+        } else {
+            Ok(word.trim_end())
+        }
     };
     let process = edn::read_one(word("process")?)?;
     if process.word().is_some_and(|word| word.eq_ignore_ascii_case("nemesis")) {
@@ -110,15 +114,17 @@ fn event(rest: &str, answers: bool, clients: &mut Clients) -> Result<Option<Even
     }
     let kind = word("type")?;
     let kind = kind_named(kind.strip_prefix(':').unwrap_or(kind))
-        .map_err(|_| format!("unknown type {kind:?}; known: invoke, ok, fail, info"))?;
+        .map_err(|_| format!("unknown type {kind:?}; use invoke, ok, fail or info"))?;
     let f = word("operation")?;
-    let f = f.strip_prefix(':').ok_or_else(|| format!("{f:?} is no operation name"))?;
+    let f = f.strip_prefix(':').ok_or_else(|| {
+        format!("{f:?} is not an operation name; expected a keyword such as :read")
+    })?;
     let f = operation_named(f.to_owned());
     let client = clients.number(process);
     let (mut arg, mut ret) = (Datum::Nil, Datum::Nil);
     match kind {
-        Kind::Invoke => arg = whole(rest)?,
-        Kind::Ok => ret = whole(rest)?,
+        Kind::Invoke => arg = parse_value(rest)?,
+        Kind::Ok => ret = parse_value(rest)?,
         Kind::Fail => {
             // The argument again, and nothing else.
             let alone = |(value, behind): (Datum, &str)| {
@@ -135,11 +141,11 @@ fn event(rest: &str, answers: bool, clients: &mut Clients) -> Result<Option<Even
 }
 
 /// The value; an error may stand behind it, after a tab.
-fn whole(rest: &str) -> Result<Datum, String> {
+fn parse_value(rest: &str) -> Result<Datum, String> {
     let (value, behind) = edn::read_first(rest)?;
     if behind.starts_with(['\t', ',', ';']) || behind.trim().is_empty() {
         return Ok(value);
     }
     let behind: String = behind.trim_start().chars().take(20).collect();
-    Err(format!("unexpected {behind:?} behind the value"))
+    Err(format!("unexpected {behind:?} after the value; remove it, or separate it with a tab"))
 }

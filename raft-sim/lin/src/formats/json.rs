@@ -30,7 +30,11 @@ impl<'a> Values<'a> {
         loop {
             self.skip_blanks();
             match self.text.as_bytes().get(self.at) {
-                None if self.in_array => return Some(self.wrong("the array has no end, \"]\"")),
+                None if self.in_array => {
+                    return Some(self.wrong(
+                        "the array is not closed; add `]`, or check whether the file is truncated",
+                    ));
+                }
                 None => return None,
                 Some(b'[') if !self.in_array => self.in_array = true,
                 Some(b']') if self.in_array => self.in_array = false,
@@ -60,21 +64,22 @@ impl<'a> Values<'a> {
                 let words = error.to_string();
                 let words = words.split(" at line ").next().unwrap_or_default();
                 let advice = if words.contains("EOF while") {
-                    "; the file ends within this map, as if it was cut short"
+                    "; the file ends inside this object, so check whether it is truncated"
                 } else if rest.starts_with("{'") {
-                    "; this is how Python prints, write it with json.dumps"
+                    "; this looks like a printed Python dictionary, so write it with json.dumps \
+                     instead"
                 } else if rest
                     .lines()
                     .nth(error.line().saturating_sub(1))
                     .is_some_and(|line| line.contains('\u{a0}'))
                 {
-                    "; the line has no-break spaces, as web pages have them: make them plain ones"
+                    "; the line contains non-breaking spaces, so replace them with ordinary spaces"
                 } else {
                     ""
                 };
                 self.wrong(&format!("{words} (column {column}){advice}"))
             }
-            None => self.wrong("a value is missing"),
+            None => self.wrong("expected a JSON value, found the end of the file"),
         }
     }
 
@@ -153,7 +158,10 @@ mod tests {
         assert!(
             last("{}\n{\"a\":").starts_with("line 2: EOF while parsing a value (column 5); the")
         );
-        assert_eq!(last("[{}"), "line 1: the array has no end, \"]\"");
+        assert_eq!(
+            last("[{}"),
+            "line 1: the array is not closed; add `]`, or check whether the file is truncated"
+        );
         assert!(last("{'a': 1}").ends_with("write it with json.dumps"));
     }
 }

@@ -4,9 +4,7 @@
 //! later `{"i":4,"t":30,"client":1,"op":7,"type":"ok","f":"put","key":3,"ret":null,"idx":2}`. The
 //! order of the lines is the order of events; `t` is the recorder's clock and only has to agree.
 
-use core::fmt::Write;
-
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{
@@ -93,37 +91,44 @@ fn event(line: usize, mut map: Fields, next: u64) -> Result<Event, String> {
         (Name::Index, "index"),
     ] {
         if map.has(foreign) {
-            return Err(format!("unknown field `{name}`; that is Jepsen's, as in --format json"));
+            return Err(format!(
+                "unknown field `{name}`; it belongs to Jepsen's format, which --format json reads"
+            ));
         }
     }
     if let Some(unknown) = &map.unknown {
         return Err(format!(
-            "unknown field `{}`; known: i, t, client, op, type, f, key, arg, ret, idx",
+            "unknown field `{}`; the valid fields are i, t, client, op, type, f, key, arg, ret, \
+             idx",
             unknown.escape_debug()
         ));
     }
     let mut number = |name, spelled| match map.take(name) {
-        Datum::Nil => Err(format!("missing field `{spelled}`")),
+        Datum::Nil => Err(format!("missing field `{spelled}`; every event needs it")),
         value => value
-            .counted()
-            .ok_or_else(|| format!("{spelled} must be a whole number from 0 on, found {value}")),
+            .as_count()
+            .ok_or_else(|| format!("`{spelled}` must be a non-negative integer, found {value}")),
     };
     let i = number(Name::I, "i")?;
     let (time, client) = (number(Name::T, "t")?, number(Name::Client, "client")?);
     let op = number(Name::Op, "op")?;
     let index = match map.take(Name::Idx) {
         Datum::Nil => None,
-        value => Some(value.counted().ok_or_else(|| format!("idx must be a number: {value}"))?),
+        value => Some(
+            value
+                .as_count()
+                .ok_or_else(|| format!("`idx` must be a non-negative integer, found {value}"))?,
+        ),
     };
     if i != next {
-        return Err(format!("i is {i}, expected {next}"));
+        return Err(format!("`i` is {i}, expected {next}; number the events consecutively from 0"));
     }
     let event = Event {
         line,
         time: Some(time),
         client,
         kind: map.kind()?,
-        f: map.operation()?.ok_or("missing field `f`")?,
+        f: map.operation()?.ok_or("missing field `f`; add the name of the operation")?,
         key: map.take(Name::Key),
         arg: map.take(Name::Arg),
         ret: map.take(Name::Ret),
@@ -131,7 +136,7 @@ fn event(line: usize, mut map: Fields, next: u64) -> Result<Event, String> {
         index,
     };
     if event.kind != Kind::Ok && event.ret != Datum::Nil {
-        return Err("only an event of type ok has a ret".into());
+        return Err("this event has a `ret` but its type is not ok; remove `ret`".into());
     }
     Ok(event)
 }
@@ -161,31 +166,45 @@ pub fn write(history: &[Operation]) -> Result<String, HistoryError> {
             Call::Cas { key, old, new } => ("cas", key, json!({"old": old, "new": new})),
             Call::Append { key, value } => ("append", key, json!(value)),
         };
-        let kind = if invoke { "invoke" } else { "ok" };
-        let start = format!(
-            r#"{{"i":{i},"t":{t},"client":{client},"op":{op},"type":"{kind}","f":"{f}","key":{key}"#
-        );
-        text.push_str(&start);
-        if invoke {
-            if !arg.is_null() {
-                write!(text, r#","arg":{arg}"#).expect("a string takes everything");
-            }
-        } else {
-            let ret = match reply {
-                Some(Reply::Value { value }) => json!(value),
-                Some(Reply::Swapped { ok }) => json!(ok),
-                Some(Reply::Done) | None => Value::Null,
-            };
-            write!(text, r#","ret":{ret}"#).expect("a string takes everything");
-        }
-        // A hint is known when the operation returns; for one that never does, it goes with the
-        // invocation.
-        if let Some(index) = index
-            && (!invoke || reply.is_none())
-        {
-            write!(text, r#","idx":{index}"#).expect("a string takes everything");
-        }
-        text.push_str("}\n");
+        let ret = (!invoke).then(|| match reply {
+            Some(Reply::Value { value }) => json!(value),
+            Some(Reply::Swapped { ok }) => json!(ok),
+            Some(Reply::Done) | None => Value::Null,
+        });
+        let line = OutputLine {
+            i,
+            t,
+            client: *client,
+            op: *op,
+            r#type: if invoke { "invoke" } else { "ok" },
+            f,
+            key,
+            arg: if invoke { arg } else { Value::Null },
+            ret,
+            // A hint is known when the operation returns; for one that never does, it goes with the
+            // invocation.
+            idx: index.filter(|_| !invoke || reply.is_none()),
+        };
+        text += &serde_json::to_string(&line).expect("numbers and strings always serialize");
+        text.push('\n');
     }
     Ok(text)
+}
+
+/// One line that [`write()`] produces.
+#[derive(Serialize)]
+struct OutputLine {
+    i: usize,
+    t: u64,
+    client: u64,
+    op: u64,
+    r#type: &'static str,
+    f: &'static str,
+    key: u32,
+    #[serde(skip_serializing_if = "Value::is_null")]
+    arg: Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ret: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    idx: Option<u64>,
 }

@@ -67,7 +67,8 @@ pub(super) fn judge(events: &[Event]) -> Result<Keyed, HistoryError> {
         (Proof::Certain, Some(by), Some(against)) => Err(HistoryError::Line {
             line: against.line,
             reason: format!(
-                "not [key value], as {} on line {} is: say --whole if that is a value like any other",
+                "this value is not a [key value] pair, but {} on line {} is; pass --whole if \
+                 such pairs are plain values",
                 by.arg, by.line
             ),
         }),
@@ -90,7 +91,8 @@ pub(super) fn split(events: &mut [Event]) -> Result<(), HistoryError> {
             Kind::Ok | Kind::Fail | Kind::Info => continue,
         };
         let Some((key, rest)) = pair(&event.f, value) else {
-            let reason = format!("{value} is no [key value]; without --keyed it may be a value");
+            let reason =
+                format!("{value} is not a [key value] pair; omit --keyed if it is a plain value");
             return Err(HistoryError::Line { line: event.line, reason });
         };
         if event.f == "txn" || is_steps(&rest) {
@@ -205,7 +207,12 @@ mod tests {
     #[test]
     fn a_value_that_fits_neither_way_is_named() {
         let error = judged(&["read [0 nil]", "write 3"]).unwrap_err();
-        assert!(error.starts_with("line 2: not [key value], as [0 nil] on line 1 is"), "{error}");
+        assert!(
+            error.starts_with(
+                "line 2: this value is not a [key value] pair, but [0 nil] on line 1 is"
+            ),
+            "{error}"
+        );
         assert_eq!(judged(&["write [0 nil]", "read nil"]), Ok(Keyed::No));
     }
 }

@@ -10,7 +10,7 @@ use super::{
     events::{Event, History, Kind},
 };
 use crate::{
-    erased::{Erased, Known, Op, State},
+    erased::{BoundModel, Erased, Op, State},
     history::Operation,
     model::Model,
 };
@@ -28,19 +28,19 @@ pub(super) trait Record {
 }
 
 /// A history in the calls and answers of one model.
-pub(super) struct Recorded<'c, C: Codec> {
+pub(super) struct Recorder<'c, C: Codec> {
     codec: &'c mut C,
     pub(super) history: History<C::Model>,
 }
 
-impl<'c, C: Codec> Recorded<'c, C> {
+impl<'c, C: Codec> Recorder<'c, C> {
     /// `expected`: about how many operations there will be.
     pub(super) fn new(codec: &'c mut C, expected: usize) -> Self {
         Self { codec, history: Vec::with_capacity(expected) }
     }
 }
 
-impl<C: Codec> Record for Recorded<'_, C> {
+impl<C: Codec> Record for Recorder<'_, C> {
     fn ask(&mut self, event: &Event, op: u64, time: u64) -> Result<(), String> {
         let call = self.codec.call(&event.f, &event.key, &event.arg)?;
         self.history.push(Operation {
@@ -75,7 +75,7 @@ impl<C: Codec> Record for Recorded<'_, C> {
 }
 
 /// A history with its model and its words. Operations are named by their places.
-pub(super) trait Meaning {
+pub(super) trait DecodedHistory {
     fn model(&self) -> Erased<'_>;
     fn operations(&self) -> Vec<Op>;
 
@@ -95,14 +95,14 @@ pub(super) trait Meaning {
 }
 
 /// What a codec and a model know of one history.
-pub(super) struct Understood<C: Codec> {
+pub(super) struct TypedHistory<C: Codec> {
     codec: C,
-    known: Known<C::Model>,
+    known: BoundModel<C::Model>,
 }
 
-impl<C: Codec<Model: Model<State: 'static>>> Understood<C> {
+impl<C: Codec<Model: Model<State: 'static>>> TypedHistory<C> {
     pub(super) fn new(codec: C, model: C::Model, history: History<C::Model>) -> Self {
-        Self { codec, known: Known::new(model, history) }
+        Self { codec, known: BoundModel::new(model, history) }
     }
 
     fn at(&self, at: usize) -> &Operation<<C::Model as Model>::Call, <C::Model as Model>::Reply> {
@@ -110,7 +110,7 @@ impl<C: Codec<Model: Model<State: 'static>>> Understood<C> {
     }
 }
 
-impl<C: Codec<Model: Model<State: 'static>>> Meaning for Understood<C> {
+impl<C: Codec<Model: Model<State: 'static>>> DecodedHistory for TypedHistory<C> {
     fn model(&self) -> Erased<'_> {
         self.known.model()
     }

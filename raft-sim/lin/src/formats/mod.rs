@@ -35,6 +35,7 @@ mod meaning;
 mod names;
 mod recognise;
 mod tell;
+#[doc(hidden)]
 pub mod text;
 mod write;
 
@@ -43,10 +44,10 @@ mod tests;
 
 use codec::{Codec, KvCodec, RegisterCodec, StringsCodec};
 use codecs::lists::ListsCodec;
-use events::{Event, History, Paired, in_time, pair, pair_all};
+use events::{Event, History, PairedEvents, in_time, pair, pair_all};
 use fields::Clients;
-use file::{File, Reading};
-use meaning::{Meaning, Record, Recorded, Understood};
+use file::{File, Interpretation};
+use meaning::{DecodedHistory, Record, Recorder, TypedHistory};
 use objects::{
     BankCodec, CounterCodec, ListAppendCodec, LockCodec, QueueCodec, RwRegisterCodec, SetCodec,
 };
@@ -112,7 +113,7 @@ struct Subject {
 
 impl Subject {
     fn read(content: &[u8], options: &FileOptions) -> Result<Self, HistoryError> {
-        let reading = Reading { keyed: None, by_time: false };
+        let reading = Interpretation { keyed: None, by_time: false };
         let mut file = File::read(content, options, reading)?;
         let model = file.model(options)?;
         let File { format, events, clients, .. } = file;
@@ -125,12 +126,12 @@ struct Read {
     format: Format,
     model: ModelName,
     clients: Clients,
-    paired: Paired,
-    meaning: Box<dyn Meaning>,
+    paired: PairedEvents,
+    meaning: Box<dyn DecodedHistory>,
 }
 
 /// Takes the operations of a file down.
-type Reader<'a> = dyn FnMut(&mut dyn Record) -> Result<Paired, HistoryError> + 'a;
+type Reader<'a> = dyn FnMut(&mut dyn Record) -> Result<PairedEvents, HistoryError> + 'a;
 
 impl Read {
     fn new(subject: Subject) -> Result<Self, HistoryError> {
@@ -183,12 +184,12 @@ fn understand<C: Codec<Model: Model<State: 'static> + 'static> + 'static>(
     mut codec: C,
     model: impl FnOnce(&History<C::Model>) -> C::Model,
     (expected, read): (usize, &mut Reader<'_>),
-) -> Result<(Paired, Box<dyn Meaning>), HistoryError> {
-    let mut record = Recorded::new(&mut codec, expected);
+) -> Result<(PairedEvents, Box<dyn DecodedHistory>), HistoryError> {
+    let mut record = Recorder::new(&mut codec, expected);
     let paired = read(&mut record)?;
     let history = record.history;
     let model = model(&history);
-    Ok((paired, Box::new(Understood::new(codec, model, history))))
+    Ok((paired, Box::new(TypedHistory::new(codec, model, history))))
 }
 
 /// Checks one file. `stop` is polled during a search; the command line ends a search by time
@@ -227,19 +228,23 @@ pub fn convert(content: &[u8], options: &FileOptions, to: Format) -> Result<Stri
     let was = plain(subject)?;
     let options = FileOptions { format: Some(to), model: Some(model), ..Default::default() };
     let cannot = |why: &str| {
-        Err(HistoryError::Format { reason: format!("this cannot be said in {to}: {why}") })
+        Err(HistoryError::Format {
+            reason: format!(
+                "the format {to} cannot represent this history: {why}; choose another format"
+            ),
+        })
     };
     match Subject::read(text.as_bytes(), &options).and_then(plain) {
         Ok(is) => match write::difference(&was, &is) {
             None => Ok(text),
             Some(why) => cannot(&why),
         },
-        Err(why) => cannot(&format!("what was written reads \"{why}\"")),
+        Err(why) => cannot(&format!("reading the converted history fails with \"{why}\"")),
     }
 }
 
 /// A history as plain text, to compare two readings of it.
-fn plain(subject: Subject) -> Result<Vec<write::Said>, HistoryError> {
+fn plain(subject: Subject) -> Result<Vec<write::OperationSummary>, HistoryError> {
     // Readings of two formats are compared.
     let Read { meaning, .. } = Read::with(subject, false)?;
     Ok(write::plain(&meaning.operations(), &|at| meaning.plain(at)))

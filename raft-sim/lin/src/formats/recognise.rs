@@ -38,12 +38,13 @@ pub(super) fn format(text: &str) -> Result<Format, HistoryError> {
     if jepsen_log::is_event(first) {
         return Ok(Format::HistoryTxt);
     }
-    if text.lines().any(|line| jepsen_log::said(line).is_some()) {
+    if text.lines().any(|line| jepsen_log::event_text(line).is_some()) {
         return Ok(Format::JepsenLog);
     }
     Err(HistoryError::Format {
         reason: format!(
-            "the format is not recognised from {:?}; name one of {} with --format",
+            "cannot detect the format of a file that starts with {:?}; pass --format with one \
+             of: {}",
             first.chars().take(40).collect::<String>(),
             list(Format::ALL.iter().map(|format| format.name()))
         ),
@@ -136,8 +137,9 @@ pub(super) fn model(format: Format, events: &[Event]) -> Result<ModelName, Histo
             Some(Datum::Int(_)) => Ok(ModelName::Counter),
             _ => Err(HistoryError::Format {
                 reason: format!(
-                    "{} fits two models: counter, where a read answers the sum, and set, where it \
-                     answers all elements. No read tells which: say --model counter or --model set",
+                    "{} fits both a counter and a set, and no read shows which is meant; pass \
+                     --model counter if a read returns the sum, or --model set if it returns all \
+                     elements",
                     list(names.iter().map(|name| name.escape_debug()))
                 ),
             }),
@@ -162,9 +164,10 @@ fn register(events: &[Event]) -> Result<ModelName, HistoryError> {
     }
     Err(HistoryError::Line {
         line,
-        reason: "this read shows several values that were written one by one, which no register \
-                 does. If it is a set, name its operations add and read; if newer values may be \
-                 seen without older ones, elle-cli has the models comments and sequential"
+        reason: "this read returns several values that were written separately, so the object is \
+             not a register. If it is a set, name its operations add and read. To check that \
+             newer values never appear without older ones, use elle-cli with its model \
+             `comments` or `sequential`"
             .into(),
     })
 }
@@ -193,7 +196,8 @@ fn transactions(events: &[Event]) -> Result<ModelName, HistoryError> {
 fn unknown(names: &[&str]) -> HistoryError {
     HistoryError::Format {
         reason: format!(
-            "no model knows all of the operations {}; name one of {} with --model",
+            "no model supports all of the operations {}; correct their names, or pass --model \
+             with one of: {}",
             list(names.iter().map(|name| name.escape_debug())),
             list(ModelName::ALL.iter().map(|model| model.name()))
         ),
@@ -223,9 +227,10 @@ fn key_value(format: Format, events: &[Event], names: &[&str]) -> Result<ModelNa
     }
     if lists && others {
         return Err(HistoryError::Format {
-            reason: "get answers a list here and one value there: name one of kv (lists), \
-                     cas-register (values) with --model"
-                .into(),
+            reason:
+                "some gets return a list and others a single value; pass --model kv for lists, \
+                 or --model cas-register for single values"
+                    .into(),
         });
     }
     if lists || (format == Format::Jsonl && !others && numbered(events)) {
@@ -236,9 +241,10 @@ fn key_value(format: Format, events: &[Event], names: &[&str]) -> Result<ModelNa
         Ok(ModelName::CasRegister)
     } else if others {
         Err(HistoryError::Format {
-            reason: "append adds to a list, which get answers as a list (model kv), or to a text \
-                     (kv-string); these answers are neither"
-                .into(),
+            reason:
+                "the history uses append, but its gets return neither lists nor strings; return \
+                 lists for --model kv, or strings for --model kv-string"
+                    .into(),
         })
     } else {
         Ok(ModelName::Kv)

@@ -5,7 +5,9 @@
 
 use core::fmt::Write;
 
-use super::{codec::told, datum::Datum, events::Lines, fields::Clients, meaning::Meaning};
+use super::{
+    codec::format_value, datum::Datum, events::Lines, fields::Clients, meaning::DecodedHistory,
+};
 use crate::{
     Contradiction, Explanation, Illegal,
     erased::{Erased, Op, State},
@@ -62,8 +64,8 @@ impl ToldOperation {
 }
 
 /// Tells of one history.
-pub(super) struct Teller<'a, 'm> {
-    pub(super) meaning: &'a dyn Meaning,
+pub(super) struct Explainer<'a, 'm> {
+    pub(super) meaning: &'a dyn DecodedHistory,
     pub(super) model: &'a Starting<Erased<'m>>,
     pub(super) history: &'a [Op],
     pub(super) lines: &'a [Lines],
@@ -73,7 +75,7 @@ pub(super) struct Teller<'a, 'm> {
 }
 
 /// What is there behind the longest legal order.
-struct Behind {
+struct PrefixOutcome {
     state: State,
     /// What left it so.
     since: Option<usize>,
@@ -85,7 +87,7 @@ struct Behind {
 
 /// What is wrong.
 #[derive(Debug, Default)]
-struct Why {
+struct Diagnosis {
     sentence: String,
     /// The operation that cannot be right.
     stuck: Option<usize>,
@@ -99,7 +101,7 @@ const TOLD_MAX: usize = 12;
 /// Most lines of a drawing as text: the last ones tell what broke.
 const LINES_MAX: usize = 60;
 
-impl Teller<'_, '_> {
+impl Explainer<'_, '_> {
     /// Tells why `illegal` is, from what was `found` if anything was. Also gives what may be behind
     /// it, if a value was read that is only spelled like one that was written.
     pub(super) fn violation(
@@ -115,18 +117,18 @@ impl Teller<'_, '_> {
         let (core, prefix) = (self.find(core), self.find_in_order(prefix));
         let place = |op: u64| self.find(&[op]).first().copied();
         let behind = match found {
-            Some(found) => Behind {
+            Some(found) => PrefixOutcome {
                 state: found.state.clone(),
                 since: found.since.and_then(place),
                 stuck: place(found.stuck),
                 met: found.met,
             },
             None => {
-                let state = self.state_behind(&core, &prefix);
-                Behind { state, since: None, stuck: None, met: false }
+                let state = self.state_after(&core, &prefix);
+                PrefixOutcome { state, since: None, stuck: None, met: false }
             }
         };
-        let Why { sentence, stuck, before, hint } = self.why(&core, &prefix, &behind);
+        let Diagnosis { sentence, stuck, before, hint } = self.why(&core, &prefix, &behind);
         let mut few: Vec<usize> = before.into_iter().chain(stuck).collect();
         if core.len() <= TOLD_MAX {
             few.extend(&core);
@@ -168,9 +170,11 @@ impl Teller<'_, '_> {
             .map(|&at| {
                 let operation = &self.history[at];
                 let reason = if first_return.is_some_and(|end| end < operation.invoked) {
-                    "began only after another one that has no place yet had ended".to_owned()
-                } else if self.is_right(&state, at) {
-                    "would leave no place for the rest".to_owned()
+                    "is too early: it was invoked after another remaining operation had \
+                     returned"
+                        .to_owned()
+                } else if self.is_valid_in(&state, at) {
+                    "leaves no valid order for the remaining operations".to_owned()
                 } else {
                     format!("is impossible: {}{since}", self.meaning.finds(&state, at))
                 };
@@ -192,44 +196,47 @@ impl Teller<'_, '_> {
     }
 
     /// What is wrong with `core`, of which `prefix` has an order.
-    fn why(&self, core: &[usize], prefix: &[usize], behind: &Behind) -> Why {
-        let Behind { state, since, stuck, met } = behind;
+    fn why(&self, core: &[usize], prefix: &[usize], behind: &PrefixOutcome) -> Diagnosis {
+        let PrefixOutcome { state, since, stuck, met } = behind;
         let mut placed = prefix.to_vec();
         placed.sort();
         let open = || core.iter().copied().filter(|at| placed.binary_search(at).is_err());
         let returned = |at: usize| self.history[at].returned;
         let first_return = open().filter_map(returned).min();
         // Of those that could come next, the first whose answer is wrong.
-        let wrong = stuck.filter(|&at| !self.is_right(state, at)).or_else(|| {
+        let wrong = stuck.filter(|&at| !self.is_valid_in(state, at)).or_else(|| {
             open()
                 .filter(|&at| first_return.is_none_or(|end| self.history[at].invoked <= end))
-                .filter(|&at| !self.is_right(state, at))
+                .filter(|&at| !self.is_valid_in(state, at))
                 .min_by_key(|&at| (returned(at).is_none(), returned(at)))
         });
         let Some(wrong) = wrong else {
-            let sentence = format!("these {} operations have no order", core.len());
-            return Why { sentence, ..Why::default() };
+            let sentence = format!("these {} operations have no valid order", core.len());
+            return Diagnosis { sentence, ..Diagnosis::default() };
         };
         let words = self.meaning.words(wrong);
         let seen = self.meaning.saw(wrong);
-        let why = seen.and_then(|seen| self.about_value(core, wrong, &words, &seen));
+        let why = seen.and_then(|seen| self.diagnose_register(core, wrong, &words, &seen));
         let why = why.unwrap_or_else(|| {
             // Alone it contradicts whatever the others may have done.
             if core == [wrong] && !met {
-                let sentence = format!("{words}, which no order of the others can give");
-                return Why { sentence, ..Why::default() };
+                let sentence =
+                    format!("{words}, which is impossible in every order of the other operations");
+                return Diagnosis { sentence, ..Diagnosis::default() };
             }
             if let Some(taken) = self.meaning.takes(wrong) {
                 let takes = |&at: &usize| self.meaning.takes(at).as_ref() == Some(&taken);
                 if let Some(before) = prefix.iter().copied().find(takes) {
                     let line = self.lines[before].asked;
-                    let sentence = format!("{words}, which had been taken on line {line} already");
-                    return Why { sentence, before: Some(before), ..Why::default() };
+                    let sentence = format!(
+                        "{words}, but the operation on line {line} had already removed that value"
+                    );
+                    return Diagnosis { sentence, before: Some(before), ..Diagnosis::default() };
                 }
                 if (0..self.history.len()).all(|at| self.meaning.puts(at).as_ref() != Some(&taken))
                 {
-                    let sentence = format!("{words}, which no operation had put there");
-                    return Why { sentence, ..Why::default() };
+                    let sentence = format!("{words}, but no operation added that value");
+                    return Diagnosis { sentence, ..Diagnosis::default() };
                 }
             }
             let mut sentence = self.meaning.contradiction(state, wrong);
@@ -237,13 +244,19 @@ impl Teller<'_, '_> {
                 sentence += &self.since(since);
             }
             let before = since.or(prefix.last().copied());
-            Why { sentence, before, ..Why::default() }
+            Diagnosis { sentence, before, ..Diagnosis::default() }
         });
-        Why { stuck: Some(wrong), ..why }
+        Diagnosis { stuck: Some(wrong), ..why }
     }
 
     /// The same for an object that holds one value at a time, of which `wrong` saw `seen`.
-    fn about_value(&self, core: &[usize], wrong: usize, words: &str, seen: &Datum) -> Option<Why> {
+    fn diagnose_register(
+        &self,
+        core: &[usize],
+        wrong: usize,
+        words: &str,
+        seen: &Datum,
+    ) -> Option<Diagnosis> {
         let reader = &self.history[wrong];
         let key = self.model.key(&reader.call);
         if *seen != Datum::Nil {
@@ -257,25 +270,31 @@ impl Teller<'_, '_> {
                         first = Some(at);
                         break;
                     }
-                    Some(put) if alike.is_none() && is_alike(&put, seen) => alike = Some(put),
+                    Some(put) if alike.is_none() && is_spelled_alike(&put, seen) => {
+                        alike = Some(put)
+                    }
                     _ => {}
                 }
             }
             let Some(first) = first else {
                 let hint = alike.map(|written| {
-                    format!("read {}; only {} was written", kind(seen), kind(&written))
+                    format!(
+                        "the read returned {}, but the write had {}; use the same type in both",
+                        kind(seen),
+                        kind(&written)
+                    )
                 });
-                let seen = told(seen);
+                let seen = format_value(seen);
                 let sentence = if words.ends_with(&seen) {
-                    format!("{words}, which no operation wrote")
+                    format!("{words}, but no operation wrote that value")
                 } else {
-                    format!("{words}, though no operation wrote {seen}")
+                    format!("{words}, but no operation wrote {seen}")
                 };
-                return Some(Why { sentence, hint, ..Why::default() });
+                return Some(Diagnosis { sentence, hint, ..Diagnosis::default() });
             };
             if reader.returned.is_some_and(|end| end < self.history[first].invoked) {
-                let sentence = format!("{words} before it was written");
-                return Some(Why { sentence, before: Some(first), ..Why::default() });
+                let sentence = format!("{words} before that value was written");
+                return Some(Diagnosis { sentence, before: Some(first), ..Diagnosis::default() });
             }
         }
         // What the register showed last before this began.
@@ -291,18 +310,18 @@ impl Teller<'_, '_> {
             .filter(|&at| shown(at).is_some())
             .max_by_key(|&at| self.history[at].returned)?;
         let (value, how) = shown(before)?;
-        let sentence = format!("{words} after {} was {how}", told(&value));
-        Some(Why { sentence, before: Some(before), ..Why::default() })
+        let sentence = format!("{words} after {} was {how}", format_value(&value));
+        Some(Diagnosis { sentence, before: Some(before), ..Diagnosis::default() })
     }
 
     /// Whether the answer of the operation at `at` is the right one in `state`.
-    fn is_right(&self, state: &State, at: usize) -> bool {
+    fn is_valid_in(&self, state: &State, at: usize) -> bool {
         let operation = &self.history[at];
         self.model.apply(&mut state.clone(), &operation.call, operation.reply.as_ref())
     }
 
     /// The state of the key that `core` is about, behind `prefix`.
-    fn state_behind(&self, core: &[usize], prefix: &[usize]) -> State {
+    fn state_after(&self, core: &[usize], prefix: &[usize]) -> State {
         let key = core.first().map(|&at| self.model.key(&self.history[at].call));
         let mut state = key.map_or_else(|| self.model.initial(), |key| self.model.initial_of(&key));
         for &at in prefix {
@@ -337,7 +356,7 @@ impl Teller<'_, '_> {
 
     fn key(&self, at: usize) -> Option<String> {
         let key = self.meaning.key_of(at);
-        (key != Datum::Nil).then(|| told(&key))
+        (key != Datum::Nil).then(|| format_value(&key))
     }
 
     fn operation(&self, at: usize) -> ToldOperation {
@@ -361,7 +380,8 @@ impl Teller<'_, '_> {
         let spans: Vec<_> = shown.iter().map(span).collect();
         let mut text = String::new();
         if shown.len() < core.len() {
-            let _ = writeln!(text, "… {} more before these", core.len() - shown.len());
+            let _ =
+                writeln!(text, "… {} earlier operations are not shown", core.len() - shown.len());
         }
         for (&at, bar) in shown.iter().zip(bars(COLUMNS, &spans)) {
             let ToldOperation { client, asked, text: words, .. } = self.operation(at);
@@ -379,11 +399,11 @@ fn kind(value: &Datum) -> String {
         Datum::Keyword(_) => "the keyword ",
         _ => "",
     };
-    format!("{kind}{}", told(value))
+    format!("{kind}{}", format_value(value))
 }
 
 /// Whether two different values are spelled the same: the number 1 and the text "1".
-pub(super) fn is_alike(one: &Datum, other: &Datum) -> bool {
+pub(super) fn is_spelled_alike(one: &Datum, other: &Datum) -> bool {
     one != other && spelled(one).is_some_and(|text| spelled(other).as_ref() == Some(&text))
 }
 

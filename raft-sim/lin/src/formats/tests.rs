@@ -79,22 +79,24 @@ fn bad_jsonl_lines_are_named_with_line_and_reason() {
     let cases = [
         (
             second(r#"{"i":1,"t":6,"client":1,"op":2,"type":"invoke","f":"get","key":0}"#),
-            "line 2: client 1 already has the operation of line 1 open: it has no answer yet",
+            "line 2: client 1 invokes an operation while its operation from line 1 is still \
+             pending; add an ok, fail or info event for that operation, or give each concurrent \
+             caller its own client id",
         ),
         (
             second(r#"{"i":1,"t":6,"client":2,"op":2,"type":"ok","f":"get","key":0}"#),
-            "line 2: client 2 is answered but has nothing open: an event of type invoke must tell \
-             when it asked",
+            "line 2: client 2 receives a response but has no pending operation; add an event of \
+             type invoke before this line",
         ),
         (
             second(r#"{"i":1,"t":4,"client":1,"op":1,"type":"ok","f":"put"}"#),
-            "line 2: time goes backwards, from 5 to 4",
+            "line 2: time goes backwards, from 5 to 4; sort the events by time",
         ),
         (
             second(r#"{"i":1,"t":6,"client":2,"op":2,"type":"invoke","f":"putt","key":0}"#),
-            "no model knows all of the operations put, putt; name one of kv, register, \
-             cas-register, kv-string, \
-             counter, set, queue, lock, list-append, rw-register, bank, bank-overdrawn with --model",
+            "no model supports all of the operations put, putt; correct their names, or pass \
+             --model with one of: kv, register, cas-register, kv-string, counter, set, queue, \
+             lock, list-append, rw-register, bank, bank-overdrawn",
         ),
         (
             second(r#"{"i":1,"t":6,"client":1,"op":1,"type":"ok","f":"put"} x"#),
@@ -102,24 +104,27 @@ fn bad_jsonl_lines_are_named_with_line_and_reason() {
         ),
         (
             second(r#"{"i":1,"t":6,"client":1"#),
-            "line 2: EOF while parsing an object (column 23); the file ends within this map, as if \
-             it was cut short",
+            "line 2: EOF while parsing an object (column 23); the file ends inside this object, \
+             so check whether it is truncated",
         ),
         (
             second(r#"{"i":2,"t":6,"client":1,"op":1,"type":"ok","f":"put"}"#),
-            "line 2: i is 2, expected 1",
+            "line 2: `i` is 2, expected 1; number the events consecutively from 0",
         ),
         (
             second(r#"{"i":1,"t":6,"client":1,"op":9,"type":"ok","f":"put"}"#),
-            "line 2: answer to operation 9, but client 1 has operation 1 open",
+            "line 2: this is a response to operation 9, but the pending operation of client 1 \
+             is 1; a response must have the same id as its invocation",
         ),
         (
             second(r#"{"i":1,"t":6,"client":1,"op":1,"type":"ok","f":"get","ret":[3]}"#),
-            "line 2: answer to \"get\", but client 1 asked \"put\" on line 1",
+            "line 2: this is a response to \"get\", but client 1 invoked \"put\" on line 1; a \
+             response must name the same operation as its invocation",
         ),
         (
             second(r#"{"i":1,"t":6,"client":1,"op":1,"type":"ok","f":"put","key":4}"#),
-            "line 2: the key is 4, but line 1 asked with 0",
+            "line 2: the key is 4, but the invocation on line 1 has 0; use the same key in both \
+             events",
         ),
         (
             second(r#"{"i":1,"t":6,"client":1,"op":1,"type":"ok","f":"put","ret":true}"#),
@@ -127,13 +132,13 @@ fn bad_jsonl_lines_are_named_with_line_and_reason() {
         ),
         (
             second(r#"{"i":1,"t":6,"client":2,"op":1,"type":"invoke","f":"get","key":0}"#),
-            "line 2: operation 1 is invoked twice",
+            "line 2: operation 1 is invoked twice; give each operation its own id",
         ),
         (
             second(
                 r#"{"i":1,"t":6.5,"client":2,"op":2,"type":"invoke","f":"put","key":0,"arg":1}"#,
             ),
-            "line 2: t must be a whole number from 0 on, found 6.5",
+            "line 2: `t` must be a non-negative integer, found 6.5",
         ),
     ];
     for (found, expected) in cases {
@@ -143,12 +148,15 @@ fn bad_jsonl_lines_are_named_with_line_and_reason() {
     let unknown = r#"{"i":0,"t":5,"client":1,"op":1,"type":"invoke","f":"putt","key":0,"arg":3}"#;
     assert_eq!(
         read_jsonl(unknown).unwrap_err().to_string(),
-        "line 1: unknown operation \"putt\"; this model knows get, put, delete, cas, append"
+        "line 1: unknown operation \"putt\"; this model supports: get, put, delete, cas, append"
     );
     let field = second(r#"{"i":1,"t":6,"client":1,"op":1,"type":"ok","f":"put","rett":1}"#);
     assert!(field.starts_with("line 2: unknown field `rett`"), "{field}");
     assert_eq!(check_text(" \n\n"), Err(HistoryError::Empty));
-    assert!(refused(&["hello"]).starts_with("the format is not recognised from \"hello\""));
+    assert!(
+        refused(&["hello"])
+            .starts_with("cannot detect the format of a file that starts with \"hello\"")
+    );
 }
 
 #[test]
@@ -188,11 +196,11 @@ fn edn_is_read_in_its_common_shapes_and_refused_otherwise() {
     assert!(matches!(check_text(&stale).unwrap().report.verdict, Verdict::Illegal(_)));
 
     for (change, expected) in [
-        ((":value 3, :time", ":value 3x, :time"), "line 1: \"3x\" is no number"),
+        ((":value 3, :time", ":value 3x, :time"), "line 1: \"3x\" is not a number"),
         ((":info, :f :write", ":gone, :f :write"), "line 2: unknown type \"gone\""),
-        ((":process 0, :type :invoke", ":process 0"), "line 1: the map has no :type"),
-        ((":ok, :f :read", ":ok, :f :write"), "line 5: answer to \"write\""),
-        ((":index 0}", ":index 0, :index 1}"), "line 1: a map with :index twice"),
+        ((":process 0, :type :invoke", ":process 0"), "line 1: the event has no :type"),
+        ((":ok, :f :read", ":ok, :f :write"), "line 5: this is a response to \"write\""),
+        ((":index 0}", ":index 0, :index 1}"), "line 1: the event contains :index twice"),
     ] {
         let broken = register.replacen(change.0, change.1, 1);
         assert_ne!(broken, register, "the pattern is in the text");
@@ -200,9 +208,16 @@ fn edn_is_read_in_its_common_shapes_and_refused_otherwise() {
         assert!(error.starts_with(expected), "{error}");
     }
     let open = check_text(&format!("[{register}")).unwrap_err().to_string();
-    assert_eq!(open, "line 6: the vector of events has no end");
+    assert_eq!(
+        open,
+        "line 6: the vector of events is not closed; add `]`, or check whether the file is \
+         truncated"
+    );
     let deep = format!("{{:process 0 :type :invoke :f :write :value {}", "[".repeat(100_000));
-    assert_eq!(check_text(&deep).unwrap_err().to_string(), "line 1: nested deeper than 64");
+    assert_eq!(
+        check_text(&deep).unwrap_err().to_string(),
+        "line 1: the value is nested more than 64 levels deep; flatten it"
+    );
 }
 
 #[test]
@@ -215,7 +230,7 @@ fn a_jepsen_log_line_of_a_process_must_be_complete() {
         (good.replace(":ok\t", ""), "line 2: unknown type \":write\""),
         (good.replace("\t:write\t3\nINFO", "\nINFO"), "line 1: the operation is missing"),
         (good.replacen("\t3\n", "\n", 1), "line 1: the value is missing"),
-        (good.replacen("\t3\n", "\t3 4\n", 1), "line 1: unexpected \"4\" behind the value"),
+        (good.replacen("\t3\n", "\t3 4\n", 1), "line 1: unexpected \"4\" after the value"),
     ] {
         let error = check_text(&broken).unwrap_err().to_string();
         assert!(error.starts_with(expected), "{error}");
@@ -236,8 +251,8 @@ fn an_explanation_is_small_and_speaks_of_lines_and_values() {
     }
     told += &explanation.timeline;
     expect_test::expect![[r#"
-        op 39 is impossible: it held 2
-        op 43 began only after another one that has no place yet had ended
+        op 39 is impossible: the value was 2
+        op 43 is too early: it was invoked after another remaining operation had returned
         line     65 |------|                                  client 2: write 2
         line     78                |-------|                  client 3: cas from 2 to 2 refused
         line     85                                |-------|  client 11: read 2

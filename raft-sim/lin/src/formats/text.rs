@@ -24,13 +24,13 @@ const RATIO_MAX: u64 = 200;
 const GZIP: &[u8] = &[0x1f, 0x8b];
 /// How other packed or binary files begin, and what to do with them.
 const OTHERS: [(&[u8], &str); 7] = [
-    (b"PK\x03\x04", "a zip archive: unpack it first"),
-    (b"BZh", "packed with bzip2: unpack it first"),
-    (b"\xfd7zXZ\0", "packed with xz: unpack it first"),
-    (b"\x28\xb5\x2f\xfd", "packed with zstd: unpack it first"),
-    (b"JEPSEN", "Jepsen's binary file of a whole test: take the history.edn beside it"),
-    (b"SQLite format 3\0", "a database: write the history out as text first"),
-    (b"%PDF-", "a PDF: take the history itself"),
+    (b"PK\x03\x04", "a zip archive; extract the history first"),
+    (b"BZh", "compressed with bzip2; decompress it first"),
+    (b"\xfd7zXZ\0", "compressed with xz; decompress it first"),
+    (b"\x28\xb5\x2f\xfd", "compressed with zstd; decompress it first"),
+    (b"JEPSEN", "Jepsen's binary test file; use the history.edn in the same directory"),
+    (b"SQLite format 3\0", "an SQLite database; export the history as text first"),
+    (b"%PDF-", "a PDF document; pass the history file instead"),
 ];
 
 /// Reads all of `source`, up to [`TEXT_MAX`] bytes; `expected`: about how many there are.
@@ -45,7 +45,7 @@ pub fn read_all(source: impl Read, expected: u64) -> io::Result<Vec<u8>> {
 }
 
 fn too_large() -> io::Error {
-    let why = format!("more than {} GiB: split the history by key", TEXT_MAX >> 30);
+    let why = format!("the history is larger than {} GiB; split it by key", TEXT_MAX >> 30);
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
@@ -67,7 +67,10 @@ fn read_limited(
         blank =
             blank && content[before..].iter().all(|&byte| byte == 0 || byte.is_ascii_whitespace());
         if blank && content.len() >= BLANK_MAX {
-            return refused(format!("the first {} MiB are blank", BLANK_MAX >> 20));
+            return refused(format!(
+                "the first {} MiB of the file are blank; check that this is the right file",
+                BLANK_MAX >> 20
+            ));
         }
         let size = content.len() as u64;
         if size > TEXT_MAX {
@@ -75,8 +78,8 @@ fn read_limited(
         }
         if !plausible(size) {
             return refused(format!(
-                "it unpacks to more than {RATIO_MAX} times its size: \
-                 unpack it yourself if it really is a history"
+                "the file decompresses to more than {RATIO_MAX} times its size; if it really is \
+                 a history, decompress it yourself first"
             ));
         }
     }
@@ -100,8 +103,11 @@ pub(super) fn decode(content: &[u8]) -> Result<Text<'_>, HistoryError> {
     if content.starts_with(GZIP) {
         let packed = content.len() as u64;
         let plausible = |size| size <= BLANK_MAX as u64 || size / RATIO_MAX <= packed;
-        let plain = read_limited(MultiGzDecoder::new(content), 0, &plausible)
-            .map_err(|error| refused(format!("cannot be unpacked as gzip: {error}")))?;
+        let plain = read_limited(MultiGzDecoder::new(content), 0, &plausible).map_err(|error| {
+            refused(format!(
+                "cannot decompress the gzip file: {error}; check whether it is truncated or corrupt"
+            ))
+        })?;
         let Text { text, broken } = decode_plain(&plain)?;
         return Ok(Text { text: Cow::Owned(text.into_owned()), broken });
     }
@@ -110,7 +116,7 @@ pub(super) fn decode(content: &[u8]) -> Result<Text<'_>, HistoryError> {
 
 fn decode_plain(content: &[u8]) -> Result<Text<'_>, HistoryError> {
     if let Some((_, what)) = OTHERS.iter().find(|(start, _)| content.starts_with(start)) {
-        return Err(HistoryError::Format { reason: format!("this is {what}") });
+        return Err(HistoryError::Format { reason: format!("the file is {what}") });
     }
     let mut broken = None;
     let text = match content {
@@ -142,7 +148,7 @@ fn utf8(content: &[u8]) -> Result<&str, HistoryError> {
         let before = &content[..error.valid_up_to()];
         let line = before.iter().filter(|&&byte| byte == b'\n').count() + 1;
         let byte = content.get(error.valid_up_to()).copied().unwrap_or_default();
-        let reason = format!("not UTF-8 (byte 0x{byte:02x}): save the file as UTF-8");
+        let reason = format!("byte 0x{byte:02x} is not valid UTF-8; save the file as UTF-8");
         HistoryError::Line { line, reason }
     })
 }
@@ -151,15 +157,15 @@ fn utf16(content: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, HistoryErro
     let (units, rest) = content.as_chunks::<2>();
     let mut text = String::with_capacity(units.len());
     for decoded in char::decode_utf16(units.iter().map(|&pair| unit(pair))) {
-        let next = decoded.map_err(|_| half_a_character(&text))?;
+        let next = decoded.map_err(|_| incomplete_utf16(&text))?;
         text.push(next);
     }
-    if rest.is_empty() { Ok(text) } else { Err(half_a_character(&text)) }
+    if rest.is_empty() { Ok(text) } else { Err(incomplete_utf16(&text)) }
 }
 
-fn half_a_character(before: &str) -> HistoryError {
+fn incomplete_utf16(before: &str) -> HistoryError {
     let line = before.matches('\n').count() + 1;
-    let reason = "half a character of UTF-16: save the file as UTF-8".into();
+    let reason = "the file contains an incomplete UTF-16 character; save it as UTF-8".into();
     HistoryError::Line { line, reason }
 }
 
@@ -204,13 +210,16 @@ mod tests {
     fn what_is_no_text_is_refused_with_what_to_do() {
         let said = |content: &[u8]| decode(content).err().map(|error| error.to_string()).unwrap();
         let broken = decode(b"{\n\xe9").unwrap().broken.unwrap().to_string();
-        assert_eq!(broken, "line 2: not UTF-8 (byte 0xe9): save the file as UTF-8");
-        assert!(said(b"\xff\xfea\0\n\0b").starts_with("line 2: half a character"));
-        assert_eq!(said(b"PK\x03\x04rest"), "this is a zip archive: unpack it first");
-        assert!(said(&packed(b"whole")[..12]).starts_with("cannot be unpacked as gzip"));
+        assert_eq!(broken, "line 2: byte 0xe9 is not valid UTF-8; save the file as UTF-8");
+        assert!(said(b"\xff\xfea\0\n\0b").starts_with("line 2: the file contains an incomplete"));
+        assert_eq!(said(b"PK\x03\x04rest"), "the file is a zip archive; extract the history first");
+        assert!(said(&packed(b"whole")[..12]).starts_with("cannot decompress the gzip file"));
         // Small enough to send, large enough to fill a machine.
         let bomb = packed(&vec![b'1'; BLANK_MAX * 2]);
         assert!(said(&bomb).contains("more than 200 times its size"));
-        assert!(said(&packed(&vec![b' '; BLANK_MAX])).contains("the first 64 MiB are blank"));
+        assert!(
+            said(&packed(&vec![b' '; BLANK_MAX]))
+                .contains("the first 64 MiB of the file are blank")
+        );
     }
 }

@@ -19,7 +19,7 @@ use crate::erased::Op;
 
 /// What became of each call, which some formats write differently.
 #[derive(Debug)]
-struct Asked<'a> {
+struct Invocation<'a> {
     op: u64,
     arg: &'a Datum,
     /// It failed, and that says something (`Codec::refusal`).
@@ -63,7 +63,7 @@ pub(super) fn write(
 }
 
 /// For each event the question it belongs to.
-fn pair_up<'a>(events: &'a [Event], refusal: &dyn Fn(&str) -> bool) -> Vec<Asked<'a>> {
+fn pair_up<'a>(events: &'a [Event], refusal: &dyn Fn(&str) -> bool) -> Vec<Invocation<'a>> {
     let mut open: BTreeMap<u64, usize> = BTreeMap::new();
     let mut invoked: Vec<usize> = Vec::with_capacity(events.len());
     for (at, event) in events.iter().enumerate() {
@@ -89,7 +89,7 @@ fn pair_up<'a>(events: &'a [Event], refusal: &dyn Fn(&str) -> bool) -> Vec<Asked
             let failed = end.is_some();
             // With an error it says nothing.
             let refused = end.is_some_and(|end| end.ret == Datum::Nil) && refusal(&events[at].f);
-            Asked {
+            Invocation {
                 op: events[at]
                     .op
                     .filter(|_| has_ids)
@@ -103,7 +103,7 @@ fn pair_up<'a>(events: &'a [Event], refusal: &dyn Fn(&str) -> bool) -> Vec<Asked
         .collect()
 }
 
-fn kind_name(event: &Event, asked: &Asked<'_>) -> &'static str {
+fn kind_name(event: &Event, asked: &Invocation<'_>) -> &'static str {
     match event.kind {
         Kind::Invoke => "invoke",
         Kind::Fail if asked.refused => "ok",
@@ -114,7 +114,7 @@ fn kind_name(event: &Event, asked: &Asked<'_>) -> &'static str {
 }
 
 /// What is answered: a refusal is `false`.
-fn answer(event: &Event, asked: &Asked<'_>) -> Datum {
+fn answer(event: &Event, asked: &Invocation<'_>) -> Datum {
     match event.kind {
         Kind::Fail if asked.refused => Datum::Bool(false),
         Kind::Ok => event.ret.clone(),
@@ -122,7 +122,7 @@ fn answer(event: &Event, asked: &Asked<'_>) -> Datum {
     }
 }
 
-fn jsonl(i: u64, event: &Event, asked: &Asked<'_>, repeats: bool, timed: bool) -> String {
+fn jsonl(i: u64, event: &Event, asked: &Invocation<'_>, repeats: bool, timed: bool) -> String {
     let mut line = json!({
         "i": i,
         "t": event.time.filter(|_| timed).unwrap_or(i),
@@ -149,7 +149,7 @@ fn jsonl(i: u64, event: &Event, asked: &Asked<'_>, repeats: bool, timed: bool) -
 }
 
 /// The one entry for argument and result.
-fn value(event: &Event, asked: &Asked<'_>) -> Datum {
+fn value(event: &Event, asked: &Invocation<'_>) -> Datum {
     match (event.kind, answer(event, asked)) {
         (Kind::Invoke, _) => event.arg.clone(),
         // Argument repeated, as it was read.
@@ -158,7 +158,7 @@ fn value(event: &Event, asked: &Asked<'_>) -> Datum {
     }
 }
 
-fn edn(event: &Event, asked: &Asked<'_>, i: u64, numbered: bool) -> String {
+fn edn(event: &Event, asked: &Invocation<'_>, i: u64, numbered: bool) -> String {
     let mut line =
         format!("{{:process {}, :type :{}, :f :{}", event.client, kind_name(event, asked), event.f);
     if event.key != Datum::Nil {
@@ -175,7 +175,7 @@ fn edn(event: &Event, asked: &Asked<'_>, i: u64, numbered: bool) -> String {
     line
 }
 
-fn elle_json(event: &Event, asked: &Asked<'_>, i: u64) -> String {
+fn elle_json(event: &Event, asked: &Invocation<'_>, i: u64) -> String {
     let mut line = json!({
         "process": event.client,
         "type": kind_name(event, asked),
@@ -189,7 +189,7 @@ fn elle_json(event: &Event, asked: &Asked<'_>, i: u64) -> String {
     line.to_string()
 }
 
-fn jepsen_line(event: &Event, asked: &Asked<'_>) -> String {
+fn jepsen_line(event: &Event, asked: &Invocation<'_>) -> String {
     let refused = answer(event, asked) == Datum::Bool(false);
     let (kind, value) = match event.kind {
         Kind::Invoke => ("invoke", event.arg.clone()),
@@ -277,15 +277,15 @@ fn to_json(value: &Datum) -> Value {
 
 /// What an operation says, whatever the format it was read from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Said {
+pub(super) struct OperationSummary {
     client: u64,
     text: String,
     ranks: (usize, Option<usize>),
 }
 
 /// Every operation of `history`; `text` is what the one at a place says.
-pub(super) fn plain(history: &[Op], text: &dyn Fn(usize) -> String) -> Vec<Said> {
-    let said = |((at, operation), ranks): ((usize, &Op), _)| Said {
+pub(super) fn plain(history: &[Op], text: &dyn Fn(usize) -> String) -> Vec<OperationSummary> {
+    let said = |((at, operation), ranks): ((usize, &Op), _)| OperationSummary {
         client: operation.client,
         text: text(at),
         ranks,
@@ -294,9 +294,9 @@ pub(super) fn plain(history: &[Op], text: &dyn Fn(usize) -> String) -> Vec<Said>
 }
 
 /// The first difference between what was read and what would be read back, in words.
-pub(super) fn difference(was: &[Said], is: &[Said]) -> Option<String> {
+pub(super) fn difference(was: &[OperationSummary], is: &[OperationSummary]) -> Option<String> {
     for (at, said) in was.iter().enumerate() {
-        let Said { client, text, .. } = said;
+        let OperationSummary { client, text, .. } = said;
         match is.get(at) {
             Some(other) if other == said => {}
             Some(other) => {
@@ -308,7 +308,8 @@ pub(super) fn difference(was: &[Said], is: &[Said]) -> Option<String> {
             None => return Some(format!("{text} of client {client} would be lost")),
         }
     }
-    (is.len() > was.len()).then(|| "operations without effect would come back".to_owned())
+    (is.len() > was.len())
+        .then(|| "failed operations would be read back as if they had taken effect".to_owned())
 }
 
 /// Per operation the places of its endpoints among all.

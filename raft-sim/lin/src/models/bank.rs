@@ -69,7 +69,7 @@ impl Bank {
     /// The one that knows what the accounts held first, where `history` tells it beyond doubt.
     #[must_use]
     pub fn of(history: &[Operation<Call, Reply>]) -> Self {
-        Self::new(told_by_quiet_reads(history))
+        Self::new(initial_balances_from_quiet_reads(history))
     }
 
     /// The same, but a read may show a balance below zero.
@@ -151,7 +151,9 @@ impl Model for Bank {
 
 /// What each bank held first, if it has a read during which no transfer was open: by then exactly
 /// those had taken effect that had returned.
-fn told_by_quiet_reads(history: &[Operation<Call, Reply>]) -> BTreeMap<u64, Balances> {
+fn initial_balances_from_quiet_reads(
+    history: &[Operation<Call, Reply>],
+) -> BTreeMap<u64, Balances> {
     let mut ends: Vec<(u64, bool, usize)> = Vec::with_capacity(history.len() * 2);
     for (position, operation) in history.iter().enumerate() {
         ends.push((operation.invoked, false, position));

@@ -11,7 +11,7 @@ use crate::{
 
 /// A step of a transaction on one list, as its model has it. A register is a list of up to one value.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Asked<'a> {
+pub(super) enum TxnStep<'a> {
     /// A read, with what it saw.
     Read(&'a [u64]),
     /// A read whose answer nobody saw.
@@ -23,7 +23,7 @@ pub(super) enum Asked<'a> {
 
 /// The same in numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Act {
+enum InternedStep {
     Get(StateId),
     GetAny,
     Append(u64),
@@ -38,7 +38,7 @@ type Nodes = Box<[StateId]>;
 pub(super) struct Cells {
     class_of: Vec<ClassId>,
     /// Per class what it does to which list.
-    acts: Vec<Vec<(u32, Act)>>,
+    acts: Vec<Vec<(u32, InternedStep)>>,
     tree: Tree,
     states: Vec<Nodes>,
     ids: FixedMap<Nodes, StateId>,
@@ -48,7 +48,7 @@ pub(super) struct Cells {
 impl Cells {
     /// Makes the space of `transactions`, where lists begin as in `first`.
     pub(super) fn new<'a>(
-        transactions: &[Vec<(u64, Asked<'a>)>],
+        transactions: &[Vec<(u64, TxnStep<'a>)>],
         first: impl Iterator<Item = (u64, &'a [u64])>,
     ) -> Self {
         let mut tree = Tree::new();
@@ -60,27 +60,27 @@ impl Cells {
                 nodes.push(tree.grow(EMPTY, nodes.len() as u64));
                 (nodes.len() as u32 - 1, nodes[nodes.len() - 1])
             });
-            if let Asked::Read(seen) = asked {
+            if let TxnStep::Read(seen) = asked {
                 seen.iter().fold(root, |node, &value| tree.grow(node, value));
             }
         }
         let path =
             |root, values: &[u64]| values.iter().fold(root, |node, &value| tree.walk(node, value));
-        let act = |&(key, asked): &(u64, Asked<'_>)| {
+        let act = |&(key, asked): &(u64, TxnStep<'_>)| {
             let (cell, root) = cells[&key];
             let act = match asked {
-                Asked::Read(seen) => Act::Get(path(root, seen)),
-                Asked::ReadUnseen => Act::GetAny,
-                Asked::Append(value) => Act::Append(value),
-                Asked::Write(value) => Act::Set(path(root, &[value])),
+                TxnStep::Read(seen) => InternedStep::Get(path(root, seen)),
+                TxnStep::ReadUnseen => InternedStep::GetAny,
+                TxnStep::Append(value) => InternedStep::Append(value),
+                TxnStep::Write(value) => InternedStep::Set(path(root, &[value])),
             };
             (cell, act)
         };
-        let mut classes: FixedMap<Vec<(u32, Act)>, ClassId> = FixedMap::default();
+        let mut classes: FixedMap<Vec<(u32, InternedStep)>, ClassId> = FixedMap::default();
         let mut acts = Vec::new();
         let mut class_of = Vec::with_capacity(transactions.len());
         for steps in transactions {
-            let steps: Vec<(u32, Act)> = steps.iter().map(act).collect();
+            let steps: Vec<(u32, InternedStep)> = steps.iter().map(act).collect();
             let fresh = acts.len() as ClassId;
             let class = *classes.entry(steps.clone()).or_insert(fresh);
             if class == fresh {
@@ -105,10 +105,10 @@ impl Cells {
         for &(cell, act) in &self.acts[class as usize] {
             let node = &mut nodes[cell as usize];
             match act {
-                Act::Get(wanted) if *node != wanted => return None,
-                Act::Get(_) | Act::GetAny => {}
-                Act::Append(value) => *node = self.tree.walk(*node, value),
-                Act::Set(next) => *node = next,
+                InternedStep::Get(wanted) if *node != wanted => return None,
+                InternedStep::Get(_) | InternedStep::GetAny => {}
+                InternedStep::Append(value) => *node = self.tree.walk(*node, value),
+                InternedStep::Set(next) => *node = next,
             }
         }
         Some(nodes)
@@ -129,7 +129,9 @@ impl Space for Cells {
     }
 
     fn traits(&self, class: ClassId) -> Traits {
-        let reads = |(_, act): &(u32, Act)| matches!(act, Act::Get(_) | Act::GetAny);
+        let reads = |(_, act): &(u32, InternedStep)| {
+            matches!(act, InternedStep::Get(_) | InternedStep::GetAny)
+        };
         Traits { read: self.acts[class as usize].iter().all(reads), ..Traits::default() }
     }
 

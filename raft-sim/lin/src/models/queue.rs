@@ -114,13 +114,13 @@ impl Model for Queue {
 
 /// A value: who put it in and who took it out.
 #[derive(Clone, Copy, Debug)]
-struct Stay {
+struct QueueItem {
     put: u32,
     taken: Option<u32>,
 }
 
 fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
-    let mut stays: Vec<Stay> = Vec::new();
+    let mut stays: Vec<QueueItem> = Vec::new();
     let mut of_value: FixedMap<u64, usize> = FixedMap::default();
     for (position, operation) in history.iter().enumerate() {
         match (operation.call, operation.reply) {
@@ -128,7 +128,7 @@ fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
                 if of_value.insert(value, stays.len()).is_some() {
                     return Quick::NotApplicable;
                 }
-                stays.push(Stay { put: position as u32, taken: None });
+                stays.push(QueueItem { put: position as u32, taken: None });
             }
             (Call::Dequeue { .. }, None) => return Quick::NotApplicable,
             (Call::Dequeue { .. }, Some(_)) => {}
@@ -171,23 +171,23 @@ fn illegal(core: impl IntoIterator<Item = u32>) -> Quick {
 }
 
 /// When a value was surely put in; `None`: never surely.
-fn put_by(history: &[&Operation<Call, Reply>], stay: &Stay) -> Option<u64> {
+fn put_by(history: &[&Operation<Call, Reply>], stay: &QueueItem) -> Option<u64> {
     history[stay.put as usize].returned
 }
 
 /// Until when a value surely was not taken out.
-fn taken_from(history: &[&Operation<Call, Reply>], stay: &Stay) -> u64 {
+fn taken_from(history: &[&Operation<Call, Reply>], stay: &QueueItem) -> u64 {
     stay.taken.map_or(u64::MAX, |taken| history[taken as usize].invoked)
 }
 
 /// Two values, the first surely put in before the second and surely taken after it.
-fn check_order(history: &[&Operation<Call, Reply>], stays: &mut [Stay]) -> Option<Vec<u32>> {
-    let mut by_put: Vec<(u64, Stay)> =
+fn check_order(history: &[&Operation<Call, Reply>], stays: &mut [QueueItem]) -> Option<Vec<u32>> {
+    let mut by_put: Vec<(u64, QueueItem)> =
         stays.iter().filter_map(|stay| Some((put_by(history, stay)?, *stay))).collect();
     by_put.sort_by_key(|&(at, _)| at);
     stays.sort_by_key(|stay| history[stay.put as usize].invoked);
     // Of all values put in before this one: the one that stayed longest.
-    let (mut next, mut longest): (usize, Option<Stay>) = (0, None);
+    let (mut next, mut longest): (usize, Option<QueueItem>) = (0, None);
     for stay in stays.iter() {
         let begins = history[stay.put as usize].invoked;
         while let Some(&(_, earlier)) = by_put.get(next).filter(|&&(at, _)| at < begins) {
@@ -209,11 +209,11 @@ fn check_order(history: &[&Operation<Call, Reply>], stays: &mut [Stay]) -> Optio
 /// A dequeue that found nothing although some value was inside at every moment of it.
 fn check_empty(
     history: &[&Operation<Call, Reply>],
-    stays: &[Stay],
+    stays: &[QueueItem],
     empty: &[u32],
 ) -> Option<Vec<u32>> {
     // From when to when each value surely was inside.
-    let mut inside: Vec<(u64, u64, Stay)> = stays
+    let mut inside: Vec<(u64, u64, QueueItem)> = stays
         .iter()
         .filter_map(|stay| Some((put_by(history, stay)?, taken_from(history, stay), *stay)))
         .filter(|&(from, to, _)| from < to)

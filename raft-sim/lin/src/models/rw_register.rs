@@ -11,7 +11,7 @@ mod order;
 use core::slice;
 use std::collections::BTreeMap;
 
-use super::cells::{Asked, Cells};
+use super::cells::{Cells, TxnStep};
 use crate::{hash::FixedSet, history::Operation, model::Model, quick::Quick, space::Space};
 
 /// One step of a transaction.
@@ -149,7 +149,7 @@ impl Model for RwRegister {
         history: &[&'a Operation<Call, Reply>],
         first: Self::State,
     ) -> Box<dyn Space + 'a> {
-        let transactions: Vec<_> = history.iter().map(|operation| asked(operation)).collect();
+        let transactions: Vec<_> = history.iter().map(|operation| steps_of(operation)).collect();
         let first = first.iter().map(|(&key, value)| (key, slice::from_ref(value)));
         Box::new(Cells::new(&transactions, first))
     }
@@ -173,12 +173,12 @@ impl Model for RwRegister {
 }
 
 /// The steps of a transaction, with what its reads saw.
-fn asked(operation: &Operation<Call, Reply>) -> Vec<(u64, Asked<'_>)> {
+fn steps_of(operation: &Operation<Call, Reply>) -> Vec<(u64, TxnStep<'_>)> {
     let mut seen = operation.reply.iter().flatten();
     let step = |step: &Step| match *step {
-        Step::Write { key, value } => (key, Asked::Write(value)),
+        Step::Write { key, value } => (key, TxnStep::Write(value)),
         Step::Read { key } => {
-            (key, seen.next().map_or(Asked::ReadUnseen, |held| Asked::Read(held.as_slice())))
+            (key, seen.next().map_or(TxnStep::ReadUnseen, |held| TxnStep::Read(held.as_slice())))
         }
     };
     operation.call.iter().map(step).collect()

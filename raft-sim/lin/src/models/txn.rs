@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cells::{Asked, Cells};
+use super::cells::{Cells, TxnStep};
 use crate::{
     graph::Graph,
     hash::{FixedMap, FixedSet},
@@ -107,19 +107,19 @@ impl Model for ListAppend {
         history: &[&'a Operation<Call, Reply>],
         first: Self::State,
     ) -> Box<dyn Space + 'a> {
-        let transactions: Vec<_> = history.iter().map(|operation| asked(operation)).collect();
+        let transactions: Vec<_> = history.iter().map(|operation| steps_of(operation)).collect();
         let first = first.iter().map(|(&key, list)| (key, &list[..]));
         Box::new(Cells::new(&transactions, first))
     }
 }
 
 /// The steps of a transaction, with what its reads saw.
-fn asked(operation: &Operation<Call, Reply>) -> Vec<(u64, Asked<'_>)> {
+fn steps_of(operation: &Operation<Call, Reply>) -> Vec<(u64, TxnStep<'_>)> {
     let mut seen = operation.reply.iter().flatten();
     let step = |step: &Step| match *step {
-        Step::Append { key, value } => (key, Asked::Append(value)),
+        Step::Append { key, value } => (key, TxnStep::Append(value)),
         Step::Read { key } => {
-            (key, seen.next().map_or(Asked::ReadUnseen, |seen| Asked::Read(seen)))
+            (key, seen.next().map_or(TxnStep::ReadUnseen, |seen| TxnStep::Read(seen)))
         }
     };
     operation.call.iter().map(step).collect()

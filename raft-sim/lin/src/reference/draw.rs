@@ -18,11 +18,17 @@ pub(super) fn draw<M: Model>(
     dice: &mut Dice,
     ops_max: u64,
     ask: impl FnMut(&mut Dice, u64) -> M::Call,
-    truth: impl FnMut(&mut M::State, &M::Call) -> M::Reply,
-    lie: impl FnMut(&mut Dice, &M::Call) -> M::Reply,
+    correct_reply: impl FnMut(&mut M::State, &M::Call) -> M::Reply,
+    random_reply: impl FnMut(&mut Dice, &M::Call) -> M::Reply,
 ) -> History<M> {
-    let mut machine =
-        Machine { model, ask, truth, lie, states: BTreeMap::new(), history: Vec::new() };
+    let mut machine = ModelWorkload {
+        model,
+        ask,
+        correct_reply,
+        random_reply,
+        states: BTreeMap::new(),
+        history: Vec::new(),
+    };
     let spans = take_turns(dice, ops_max, &mut machine);
     let mut operations = Vec::with_capacity(machine.history.len());
     for ((call, reply), (op, span)) in machine.history.into_iter().zip((0..).zip(spans)) {
@@ -34,25 +40,25 @@ pub(super) fn draw<M: Model>(
 }
 
 /// What clients ask, by the place of their operations.
-trait Asked {
+trait Workload {
     fn ask(&mut self, dice: &mut Dice, number: u64);
     /// The operation at `place` takes effect, and is answered rightly.
     fn take_effect(&mut self, place: usize);
     /// It is answered anyhow.
-    fn lie(&mut self, dice: &mut Dice, place: usize);
+    fn random_reply(&mut self, dice: &mut Dice, place: usize);
 }
 
 /// One machine with the calls made so far and what they are answered.
-struct Machine<'a, M: Model, A, T, L> {
+struct ModelWorkload<'a, M: Model, A, T, L> {
     model: &'a M,
     ask: A,
-    truth: T,
-    lie: L,
+    correct_reply: T,
+    random_reply: L,
     states: BTreeMap<M::Key, M::State>,
     history: Vec<(M::Call, Option<M::Reply>)>,
 }
 
-impl<M, A, T, L> Asked for Machine<'_, M, A, T, L>
+impl<M, A, T, L> Workload for ModelWorkload<'_, M, A, T, L>
 where
     M: Model,
     A: FnMut(&mut Dice, u64) -> M::Call,
@@ -69,12 +75,12 @@ where
         let key = self.model.key(call);
         let first = || self.model.initial_of(&key);
         let state = self.states.entry(key.clone()).or_insert_with(first);
-        *reply = Some((self.truth)(state, call));
+        *reply = Some((self.correct_reply)(state, call));
     }
 
-    fn lie(&mut self, dice: &mut Dice, place: usize) {
+    fn random_reply(&mut self, dice: &mut Dice, place: usize) {
         let (call, reply) = &mut self.history[place];
-        *reply = Some((self.lie)(dice, call));
+        *reply = Some((self.random_reply)(dice, call));
     }
 }
 
@@ -93,7 +99,7 @@ struct Client {
 }
 
 /// Lets clients ask and be answered at random.
-fn take_turns(dice: &mut Dice, ops_max: u64, asked: &mut dyn Asked) -> Vec<Span> {
+fn take_turns(dice: &mut Dice, ops_max: u64, asked: &mut dyn Workload) -> Vec<Span> {
     let ops = 1 + dice.below(ops_max);
     let clients = 1 + dice.below(4);
     let honest = dice.one_in(2);
@@ -130,7 +136,7 @@ fn take_turns(dice: &mut Dice, ops_max: u64, asked: &mut dyn Asked) -> Vec<Span>
                 clock += 1;
                 spans[place].returned = Some(clock);
                 if !honest || dice.one_in(12) {
-                    asked.lie(dice, place);
+                    asked.random_reply(dice, place);
                 }
             }
         }

@@ -16,17 +16,17 @@ use crate::{
 /// # Errors
 /// The first disagreement.
 pub fn every_register_history(ops_max: usize) -> Result<Tally, Box<Disagreement>> {
-    let mut every = Every { history: Vec::new(), tally: Tally::default() };
+    let mut every = Enumerator { history: Vec::new(), tally: Tally::default() };
     every.extend([None, None], 0, ops_max, 0)?;
     Ok(every.tally)
 }
 
-struct Every {
+struct Enumerator {
     history: Vec<Operation>,
     tally: Tally,
 }
 
-impl Every {
+impl Enumerator {
     /// Judges the history so far and adds every possible next event: an invocation or an answer of
     /// either client. `values` have appeared.
     fn extend(

@@ -32,7 +32,7 @@ pub(super) fn random_keys(dice: &mut Dice, ops_max: u64, mix: u64, keys: u32) ->
         }
         call
     };
-    draw(&Kv, dice, ops_max, ask, answer, |dice, call| lie(dice, call, values))
+    draw(&Kv, dice, ops_max, ask, answer, |dice, call| random_reply(dice, call, values))
 }
 
 fn ask(dice: &mut Dice, values: u64, mix: u64, key: u32) -> Call {
@@ -53,7 +53,7 @@ fn ask(dice: &mut Dice, values: u64, mix: u64, key: u32) -> Call {
     }
 }
 
-fn lie(dice: &mut Dice, call: &Call, values: u64) -> Reply {
+fn random_reply(dice: &mut Dice, call: &Call, values: u64) -> Reply {
     match call {
         Call::Get { .. } => {
             let length = if dice.one_in(4) { dice.below(3) } else { 1 };
@@ -76,7 +76,7 @@ pub(super) fn random_strings(dice: &mut Dice) -> Vec<Operation<TextCall, TextRep
         4..=5 => TextCall::Put { key: key.clone(), value: text(dice) },
         _ => TextCall::Append { key: key.clone(), value: text(dice) },
     };
-    let truth = |state: &mut String, call: &TextCall| {
+    let correct_reply = |state: &mut String, call: &TextCall| {
         let reply = match call {
             TextCall::Get { .. } => TextReply::Value(state.clone()),
             TextCall::Put { .. } | TextCall::Append { .. } => TextReply::Done,
@@ -84,9 +84,9 @@ pub(super) fn random_strings(dice: &mut Dice) -> Vec<Operation<TextCall, TextRep
         Strings.apply(state, call, None);
         reply
     };
-    let lie = |dice: &mut Dice, call: &TextCall| match call {
+    let random_reply = |dice: &mut Dice, call: &TextCall| match call {
         TextCall::Get { .. } => TextReply::Value(text(dice) + &text(dice)),
         TextCall::Put { .. } | TextCall::Append { .. } => TextReply::Done,
     };
-    draw(&Strings, dice, 7, ask, truth, lie)
+    draw(&Strings, dice, 7, ask, correct_reply, random_reply)
 }

@@ -27,18 +27,18 @@ pub(super) fn random_counter(
         _ => Call::Add { key: 0, by: dice.below(5) as i64 - 2 },
     };
     let tells_sum = dice.one_in(3);
-    let truth = |state: &mut i128, call: &Call| {
+    let correct_reply = |state: &mut i128, call: &Call| {
         Counter.apply(state, call, None);
         match call {
             Call::Add { .. } if !tells_sum => Reply::Done,
             _ => Reply::Sum(*state),
         }
     };
-    let lie = |dice: &mut Dice, call: &Call| match call {
+    let random_reply = |dice: &mut Dice, call: &Call| match call {
         Call::Add { .. } if !tells_sum => Reply::Done,
         _ => Reply::Sum(i128::from(dice.below(5)) - 1),
     };
-    draw(&Counter, dice, 7, ask, truth, lie)
+    draw(&Counter, dice, 7, ask, correct_reply, random_reply)
 }
 
 pub(super) fn random_set(
@@ -60,7 +60,7 @@ pub(super) fn random_set(
         }
     };
     let tells = !grows_only && dice.one_in(3);
-    let truth = |state: &mut BTreeSet<u64>, call: &Call| {
+    let correct_reply = |state: &mut BTreeSet<u64>, call: &Call| {
         let is = match call {
             Call::Add { value, .. } => state.insert(*value),
             Call::Remove { value, .. } => state.remove(value),
@@ -69,13 +69,13 @@ pub(super) fn random_set(
         };
         if tells { Reply::Is(is) } else { Reply::Done }
     };
-    let lie = |dice: &mut Dice, call: &Call| match call {
+    let random_reply = |dice: &mut Dice, call: &Call| match call {
         Call::Read { .. } => Reply::All((0..dice.below(4)).map(|_| dice.below(5)).collect()),
         Call::Contains { .. } => Reply::Is(dice.one_in(2)),
         _ if tells => Reply::Is(dice.one_in(2)),
         _ => Reply::Done,
     };
-    draw(&model, dice, 7, ask, truth, lie)
+    draw(&model, dice, 7, ask, correct_reply, random_reply)
 }
 
 pub(super) fn random_queue(dice: &mut Dice, run: u64) -> Vec<Operation<queue::Call, queue::Reply>> {
@@ -89,19 +89,19 @@ pub(super) fn random_queue(dice: &mut Dice, run: u64) -> Vec<Operation<queue::Ca
             Call::Dequeue { key: 0 }
         }
     };
-    let truth = |state: &mut Vec<u64>, call: &Call| match *call {
+    let correct_reply = |state: &mut Vec<u64>, call: &Call| match *call {
         Call::Enqueue { value, .. } => {
             state.push(value);
             Reply::Done
         }
         Call::Dequeue { .. } => Reply::Taken((!state.is_empty()).then(|| state.remove(0))),
     };
-    let lie = |dice: &mut Dice, call: &Call| match call {
+    let random_reply = |dice: &mut Dice, call: &Call| match call {
         Call::Enqueue { .. } => Reply::Done,
         Call::Dequeue { .. } if dice.one_in(3) => Reply::Taken(None),
         Call::Dequeue { .. } => Reply::Taken(Some(dice.below(6))),
     };
-    let mut history = draw(&Queue, dice, 8, ask, truth, lie);
+    let mut history = draw(&Queue, dice, 8, ask, correct_reply, random_reply);
     if dice.one_in(2) {
         // Without dequeues of unknown outcome the quick decision applies.
         history.retain(|op| op.returned.is_some() || matches!(op.call, Call::Enqueue { .. }));
@@ -121,7 +121,7 @@ pub(super) fn random_lock(dice: &mut Dice) -> Vec<Operation<lock::Call, lock::Re
         }
     };
     let tells = dice.one_in(2);
-    let truth = |state: &mut Option<Option<u64>>, call: &Call| {
+    let correct_reply = |state: &mut Option<Option<u64>>, call: &Call| {
         let before = *state;
         let right = Lock.apply(state, call, Some(&Reply::Done));
         if !right {
@@ -129,10 +129,10 @@ pub(super) fn random_lock(dice: &mut Dice) -> Vec<Operation<lock::Call, lock::Re
         }
         if right { Reply::Done } else { Reply::Refused }
     };
-    let lie = |dice: &mut Dice, _: &Call| {
+    let random_reply = |dice: &mut Dice, _: &Call| {
         if tells && dice.one_in(3) { Reply::Refused } else { Reply::Done }
     };
-    draw(&Lock, dice, 7, ask, truth, lie)
+    draw(&Lock, dice, 7, ask, correct_reply, random_reply)
 }
 
 /// A bank of three accounts, whose first balances the model is not told.
@@ -147,14 +147,14 @@ pub(super) fn random_bank(dice: &mut Dice) -> Vec<Operation<bank::Call, bank::Re
             Call::Transfer { key: 0, from, to, amount: 1 + dice.below(2) as i64 }
         }
     };
-    let truth = |state: &mut Accounts, call: &Call| {
+    let correct_reply = |state: &mut Accounts, call: &Call| {
         known.apply(state, call, None);
         match (call, state) {
             (Call::Read { .. }, Accounts::Hold(balances)) => Reply::All(balances.clone()),
             _ => Reply::Done,
         }
     };
-    let lie = |dice: &mut Dice, call: &Call| match call {
+    let random_reply = |dice: &mut Dice, call: &Call| match call {
         Call::Transfer { .. } => Reply::Done,
         Call::Read { .. } => {
             let (from, to) = (dice.below(3), dice.below(3));
@@ -164,5 +164,5 @@ pub(super) fn random_bank(dice: &mut Dice) -> Vec<Operation<bank::Call, bank::Re
             Reply::All(balances)
         }
     };
-    draw(&known, dice, 7, ask, truth, lie)
+    draw(&known, dice, 7, ask, correct_reply, random_reply)
 }

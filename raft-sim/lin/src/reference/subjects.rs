@@ -11,7 +11,7 @@ use super::{
     transactions::{random_lists, random_registers},
 };
 use crate::{
-    erased::Known,
+    erased::BoundModel,
     generate::Dice,
     history::Operation,
     initial::Starting,
@@ -128,7 +128,7 @@ pub(super) fn judge<M: Model<State: 'static>>(
     history: Vec<Operation<M::Call, M::Reply>>,
 ) -> Result<(bool, bool), Disagreement> {
     let unknown = history.iter().any(|op| op.returned.is_none());
-    let known = Known::new(model, history);
+    let known = BoundModel::new(model, history);
     // Files are judged by the same code.
     let model = Starting::keys(known.model(), BTreeMap::new());
     let legal = compare(&model, &known.operations_compared()).map_err(|differs| Disagreement {

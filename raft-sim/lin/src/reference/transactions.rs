@@ -28,7 +28,7 @@ pub(super) fn random_lists(dice: &mut Dice, run: u64) -> Vec<Operation<Vec<Step>
             })
             .collect::<Vec<Step>>()
     };
-    let truth = |state: &mut BTreeMap<u64, Vec<u64>>, call: &Vec<Step>| {
+    let correct_reply = |state: &mut BTreeMap<u64, Vec<u64>>, call: &Vec<Step>| {
         let mut seen = Vec::new();
         for step in call {
             match *step {
@@ -38,13 +38,13 @@ pub(super) fn random_lists(dice: &mut Dice, run: u64) -> Vec<Operation<Vec<Step>
         }
         seen
     };
-    let lie = |dice: &mut Dice, call: &Vec<Step>| {
+    let random_reply = |dice: &mut Dice, call: &Vec<Step>| {
         call.iter()
             .filter(|step| matches!(step, Step::Read { .. }))
             .map(|_| (1..=dice.below(3)).map(|value| value + dice.below(2)).collect())
             .collect::<Vec<Vec<u64>>>()
     };
-    draw(&ListAppend, dice, 6, ask, truth, lie)
+    draw(&ListAppend, dice, 6, ask, correct_reply, random_reply)
 }
 
 /// Every write has a value of its own, but for one history in eight.
@@ -68,7 +68,7 @@ pub(super) fn random_registers(
             })
             .collect::<Vec<Step>>()
     };
-    let truth = |state: &mut BTreeMap<u64, u64>, call: &Vec<Step>| {
+    let correct_reply = |state: &mut BTreeMap<u64, u64>, call: &Vec<Step>| {
         let mut seen = Vec::new();
         for step in call {
             match *step {
@@ -78,9 +78,9 @@ pub(super) fn random_registers(
         }
         seen
     };
-    let lie = |dice: &mut Dice, call: &Vec<Step>| {
+    let random_reply = |dice: &mut Dice, call: &Vec<Step>| {
         let reads = call.iter().filter(|step| matches!(step, Step::Read { .. }));
         reads.map(|_| Some(dice.below(6)).filter(|&value| value > 0)).collect()
     };
-    draw(&RwRegister::default(), dice, 6, ask, truth, lie)
+    draw(&RwRegister::default(), dice, 6, ask, correct_reply, random_reply)
 }

@@ -11,8 +11,8 @@ use super::{Layout, NONE};
 /// Both are kept as ranks of returns: a read ends at its rank, a supply is there from its rank.
 #[derive(Debug)]
 pub(super) struct Branches {
-    pub(super) needs: Ranked,
-    pub(super) supplies: Ranked,
+    pub(super) needs: RankedOperations,
+    pub(super) supplies: RankedOperations,
 }
 
 impl Branches {
@@ -42,8 +42,8 @@ impl Branches {
         }
         let positions = layout.class_of.len();
         Self {
-            needs: Ranked::new(needs, branches, positions),
-            supplies: Ranked::new(supplies, branches, positions),
+            needs: RankedOperations::new(needs, branches, positions),
+            supplies: RankedOperations::new(supplies, branches, positions),
         }
     }
 
@@ -52,9 +52,9 @@ impl Branches {
         self.supplies.place(position);
     }
 
-    pub(super) fn take_back(&mut self, position: u32) {
-        self.needs.take_back(position);
-        self.supplies.take_back(position);
+    pub(super) fn undo(&mut self, position: u32) {
+        self.needs.undo(position);
+        self.supplies.undo(position);
     }
 
     /// Whether `branch` must not be left.
@@ -70,7 +70,7 @@ impl Branches {
 
 /// Operations by branch and rank, of which the first unplaced one is asked for.
 #[derive(Debug)]
-pub(super) struct Ranked {
+pub(super) struct RankedOperations {
     /// Rank and whether placed, sorted by branch and rank.
     pub(super) items: Vec<(u32, bool)>,
     /// Per branch: where its items end, and up to where they are known to be placed.
@@ -79,7 +79,7 @@ pub(super) struct Ranked {
     pub(super) item_of: Vec<(u32, u32)>,
 }
 
-impl Ranked {
+impl RankedOperations {
     pub(super) fn new(mut sorted: Vec<(u32, u32, u32)>, branches: usize, positions: usize) -> Self {
         sorted.sort_unstable();
         let mut item_of = vec![(NONE, 0); if sorted.is_empty() { 0 } else { positions }];
@@ -105,7 +105,7 @@ impl Ranked {
         }
     }
 
-    pub(super) fn take_back(&mut self, position: u32) {
+    pub(super) fn undo(&mut self, position: u32) {
         if let Some(&(item, branch)) = self.item_of.get(position as usize)
             && item != NONE
         {

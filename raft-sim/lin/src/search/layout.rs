@@ -16,7 +16,7 @@ pub(super) const UNKNOWN: u32 = 1 << 31;
 
 /// A completed operation.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Known {
+pub(super) struct CompletedOp {
     pub(super) position: u32,
     pub(super) class: ClassId,
     pub(super) slot: u32,
@@ -35,7 +35,7 @@ pub(super) struct Group {
 /// The history in the shape the search walks.
 #[derive(Clone, Debug)]
 pub(super) struct Layout {
-    pub(super) known: Vec<Known>,
+    pub(super) known: Vec<CompletedOp>,
     /// Completed operations in order of return.
     pub(super) returns: Vec<u32>,
     /// How many completed operations were invoked before each return.
@@ -73,13 +73,18 @@ impl Layout {
             let class = space.class(position);
             if let Some(returned) = operation.returned {
                 times.push((returned, known.len() as u32));
-                known.push(Known { position: position as u32, class, slot: NONE, rank: NONE });
+                known.push(CompletedOp {
+                    position: position as u32,
+                    class,
+                    slot: NONE,
+                    rank: NONE,
+                });
             } else if !traits[class as usize].read && !traits[class as usize].dead {
                 open.push((position as u32, class, operation.invoked));
             }
         }
         times.sort_unstable();
-        let invoked = |op: &Known| history[op.position as usize].invoked;
+        let invoked = |op: &CompletedOp| history[op.position as usize].invoked;
 
         // One sweep over the returns gives every operation its slot for as long as it is open.
         let (mut free, mut slots, mut next) = (Vec::new(), 0, 0);
@@ -132,7 +137,7 @@ impl Layout {
         let slots = slots as usize;
         let members: usize = groups.iter().map(|group| group.members.len() + 4).sum();
         let classes = traits.len() * (size_of::<Traits>() + 24) + history.len() * 4;
-        let bytes = known.len() * (size_of::<Known>() + 8) + members * 8 + classes;
+        let bytes = known.len() * (size_of::<CompletedOp>() + 8) + members * 8 + classes;
         Self {
             known,
             returns,

@@ -18,13 +18,13 @@ type Node = [u32; FANOUT];
 
 /// Counts per group, each combination numbered once; 0 is "none used".
 #[derive(Debug)]
-pub(super) struct Used {
+pub(super) struct UsageCounts {
     nodes: Vec<Node>,
     ids: FixedMap<Node, u32>,
     levels: u32,
 }
 
-impl Used {
+impl UsageCounts {
     pub(super) fn new(groups: usize) -> Self {
         let mut levels = 1;
         while FANOUT.pow(levels) < groups {
@@ -92,7 +92,7 @@ const fn digit(group: usize, level: u32) -> usize {
 #[test]
 fn sets_count_and_compare_like_plain_ones() {
     for groups in [1, 8, 9, 70, 600] {
-        let mut used = Used::new(groups);
+        let mut used = UsageCounts::new(groups);
         let mut dice = crate::generate::Dice::new(groups as u64);
         let mut sets = vec![(0, vec![0; groups])];
         for _ in 0..200 {

@@ -83,7 +83,7 @@ fn an_unknown_delete_leads_to_what_grows_from_nothing() {
     assert_eq!(reference::compare(&Kv, &history), Ok(true));
     // Histories like this are rare: random ones would not notice that it is forgotten.
     let forgotten = planted::with(Mistake::RootForgotten, || reference::compare(&Kv, &history));
-    assert_eq!(forgotten.unwrap_err().decider, "what is said of the last operations");
+    assert_eq!(forgotten.unwrap_err().decider, "the check of the last operations");
 }
 
 /// The second search overrules a first one that looks ahead wrongly, however long the history is.

@@ -68,7 +68,7 @@ pub(super) fn check<M: Model>(
 }
 
 /// How far each client is, and the state of each key.
-type Situation = (Box<[u32]>, Box<[StateId]>);
+type SearchState = (Box<[u32]>, Box<[StateId]>);
 
 struct Walk<'a, C, R> {
     history: &'a [Operation<C, R>],
@@ -76,7 +76,7 @@ struct Walk<'a, C, R> {
     spaces: Vec<Box<dyn Space + 'a>>,
     /// By position: which space, and which class there.
     of: Vec<(u32, u32)>,
-    seen: FixedSet<Situation>,
+    seen: FixedSet<SearchState>,
     cost: Cost,
 }
 
@@ -105,7 +105,7 @@ impl<'a, C, R> Walk<'a, C, R> {
         let at: Box<[u32]> = vec![0; self.programs.len()].into();
         let states: Box<[StateId]> = self.spaces.iter().map(|space| space.initial()).collect();
         // Depth first; how each situation was reached, to tell the longest order.
-        let mut stack: Vec<(Situation, usize, u32)> = vec![((at, states), usize::MAX, u32::MAX)];
+        let mut stack: Vec<(SearchState, usize, u32)> = vec![((at, states), usize::MAX, u32::MAX)];
         let mut came: Vec<(usize, u32)> = Vec::new();
         let mut best = (0, usize::MAX, u32::MAX);
         while let Some((mut situation, parent, op)) = stack.pop() {
@@ -161,14 +161,14 @@ impl<'a, C, R> Walk<'a, C, R> {
     }
 
     /// A completed operation that is not placed yet.
-    fn waiting(&self, (at, _): &Situation) -> Option<u32> {
+    fn waiting(&self, (at, _): &SearchState) -> Option<u32> {
         self.programs.iter().zip(at).find_map(|(own, &at)| {
             let next = *own.get(at as usize)?;
             self.history[next as usize].returned.map(|_| next)
         })
     }
 
-    fn step(&mut self, situation: &Situation, client: usize) -> Option<(Situation, u32)> {
+    fn step(&mut self, situation: &SearchState, client: usize) -> Option<(SearchState, u32)> {
         let op = *self.programs[client].get(situation.0[client] as usize)?;
         let (space, class) = self.of[op as usize];
         let state = situation.1[space as usize];
@@ -184,7 +184,7 @@ impl<'a, C, R> Walk<'a, C, R> {
 
     fn place_reads(
         &mut self,
-        situation: &mut Situation,
+        situation: &mut SearchState,
         came: &mut Vec<(usize, u32)>,
         here: &mut usize,
     ) {

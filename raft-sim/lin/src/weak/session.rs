@@ -20,7 +20,7 @@ use crate::{
 
 /// Which guarantees are asked for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Promises {
+pub(super) struct Guarantees {
     /// Monotonic reads.
     pub(super) reads: bool,
     /// Monotonic writes.
@@ -84,7 +84,7 @@ pub(super) fn check<M: Model>(
     model: &M,
     history: &[Operation<M::Call, M::Reply>],
     clients: &[Vec<u32>],
-    promises: Promises,
+    promises: Guarantees,
     budget: &Budget,
     stop: &mut dyn FnMut() -> bool,
 ) -> Result<Verdict, HistoryError> {
@@ -120,7 +120,7 @@ pub(super) fn check<M: Model>(
     if words * sets > budget.memory_bytes {
         return unknown(Exhausted::Memory);
     }
-    let mut demands = Demands { graph: Graph::new(count as u32), by: FixedMap::default() };
+    let mut demands = Constraints { graph: Graph::new(count as u32), by: FixedMap::default() };
     let empty = Bits::new(count);
     // What each write brings with it, where that is more than itself.
     let mut brings: Vec<Bits> = vec![empty.clone(); if deep { count } else { 0 }];
@@ -248,12 +248,12 @@ impl Session {
 
 /// Which write must come before which, and the operation because of which.
 #[derive(Debug)]
-struct Demands {
+struct Constraints {
     graph: Graph,
     by: FixedMap<(u32, u32), u32>,
 }
 
-impl Demands {
+impl Constraints {
     fn add(&mut self, before: u32, after: u32, because: u32) {
         if let hashbrown::hash_map::Entry::Vacant(free) = self.by.entry((before, after)) {
             free.insert(because);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{session::Promises, *};
+use super::{session::Guarantees, *};
 use crate::{
     generate::Dice,
     models::kv::{Call, Kv, Reply},
@@ -100,7 +100,7 @@ fn sequential_consistency_agrees_with_trying_every_order() {
 
 /// The definition: some order of all writes, and for each read the least set of visible writes
 /// that the guarantees ask for, grown until nothing changes.
-fn keeps(history: &[Operation], promises: Promises) -> bool {
+fn keeps(history: &[Operation], promises: Guarantees) -> bool {
     let write = |op: &Operation| matches!(op.call, Call::Put { .. });
     let key = |at: usize| Kv.key(&history[at].call);
     let saw = |at: usize| match &history[at].reply {
@@ -208,13 +208,13 @@ fn session_guarantees_agree_with_their_definition() {
     for _ in 0..6_000 {
         let history = draw(&mut dice);
         for (number, &level) in Level::ALL.iter().enumerate().skip(2) {
-            let only = Promises::default();
+            let only = Guarantees::default();
             let promises = match level {
-                Level::Session => Promises { reads: true, writes: true, own: true, follow: true },
-                Level::MonotonicReads => Promises { reads: true, ..only },
-                Level::MonotonicWrites => Promises { reads: true, writes: true, ..only },
-                Level::ReadYourWrites => Promises { own: true, ..only },
-                _ => Promises { reads: true, follow: true, ..only },
+                Level::Session => Guarantees { reads: true, writes: true, own: true, follow: true },
+                Level::MonotonicReads => Guarantees { reads: true, ..only },
+                Level::MonotonicWrites => Guarantees { reads: true, writes: true, ..only },
+                Level::ReadYourWrites => Guarantees { own: true, ..only },
+                _ => Guarantees { reads: true, follow: true, ..only },
             };
             let expected = keeps(&history, promises);
             let report =

@@ -11,7 +11,7 @@ use raft_core::{
 
 use super::{
     content_of,
-    letter::{stored_entry, stored_hard, stored_meta},
+    letter::{round_trip_entry, round_trip_hard_state, round_trip_snapshot_meta},
 };
 use crate::process::{BootRefused, Start};
 
@@ -40,7 +40,7 @@ pub(super) fn boot_of(start: &Start<'_>) -> Result<Boot, BootRefused> {
     hard.mark = kept.mark;
     let bytes = start.level.is_some();
     if bytes {
-        hard = stored_hard(&hard).map_err(BootRefused)?;
+        hard = round_trip_hard_state(&hard).map_err(BootRefused)?;
     }
     let mut terms: Vec<TermRun> = Vec::new();
     for entry in &start.image.entries {
@@ -59,7 +59,8 @@ pub(super) fn boot_of(start: &Start<'_>) -> Result<Boot, BootRefused> {
         stamp = snapshot.meta.stamp;
         above = snapshot.index();
         let meta = &snapshot.meta;
-        let meta = if bytes { stored_meta(meta).map_err(BootRefused)? } else { meta.clone() };
+        let meta =
+            if bytes { round_trip_snapshot_meta(meta).map_err(BootRefused)? } else { meta.clone() };
         boot = boot.with_snapshot(meta);
     }
     boot.first = start.image.first();
@@ -71,7 +72,7 @@ pub(super) fn boot_of(start: &Start<'_>) -> Result<Boot, BootRefused> {
     let mut marks: Vec<_> =
         marks.map(|entry| (entry.position, content_of(entry.clone()))).collect();
     if bytes {
-        let stored = marks.iter().map(|(position, entry)| stored_entry(*position, entry));
+        let stored = marks.iter().map(|(position, entry)| round_trip_entry(*position, entry));
         marks = stored.collect::<Result<_, _>>().map_err(BootRefused)?;
     }
     let stubs = start.image.entries.iter().rev().find(|e| EntryKind(e.kind).is_stub());

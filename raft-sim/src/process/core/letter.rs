@@ -37,10 +37,10 @@ pub struct Letter {
 
 /// What travels.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Said(Words);
+pub struct Said(Content);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Words {
+enum Content {
     /// A frame in this version; `None` if the version has no words for it.
     Frame { version: u8, frame: Option<Bytes> },
     /// Talk of the layer above, between clients and servers. Its envelope is [`BLANK`].
@@ -73,9 +73,9 @@ impl Said {
             }
             Err(wire::EncodeError::NotInVersion(_)) => None,
             // Sizes are the simulator's own: nothing it sends comes near a frame's limit.
-            Err(error) => panic!("the core's message has no bytes: {error}"),
+            Err(error) => panic!("cannot encode a message of the core: {error}"),
         };
-        Box::new(Self(Words::Frame { version, frame }))
+        Box::new(Self(Content::Frame { version, frame }))
     }
 }
 
@@ -87,7 +87,7 @@ impl Letter {
     }
 
     pub(super) fn of_talk(talk: Talk) -> Self {
-        Self { envelope: BLANK, said: Some(Box::new(Said(Words::Talk(talk)))) }
+        Self { envelope: BLANK, said: Some(Box::new(Said(Content::Talk(talk)))) }
     }
 
     /// What arrives: the envelope, or what the receiver reads in the frame; `None` if it refuses
@@ -95,8 +95,8 @@ impl Letter {
     #[inline]
     pub(super) fn read(self, peers: Option<&mut wire::Peers>) -> Option<Envelope> {
         match (self.said.map(|said| said.0), peers) {
-            (Some(Words::Talk(_)), _) => None,
-            (Some(Words::Frame { frame, .. }), Some(peers)) => {
+            (Some(Content::Talk(_)), _) => None,
+            (Some(Content::Frame { frame, .. }), Some(peers)) => {
                 Some(peers.decode(frame?).ok()?.envelope)
             }
             _ => Some(self.envelope),
@@ -104,11 +104,11 @@ impl Letter {
     }
 
     pub(super) fn talk(&self) -> Option<&Talk> {
-        if let Words::Talk(talk) = &self.said.as_ref()?.0 { Some(talk) } else { None }
+        if let Content::Talk(talk) = &self.said.as_ref()?.0 { Some(talk) } else { None }
     }
 
     pub(super) fn into_talk(self) -> Option<Talk> {
-        if let Words::Talk(talk) = self.said?.0 { Some(talk) } else { None }
+        if let Content::Talk(talk) = self.said?.0 { Some(talk) } else { None }
     }
 
     pub(super) fn label(&self) -> MessageLabel {
@@ -119,15 +119,15 @@ impl Letter {
 
     /// How it is said.
     pub(super) fn wording(&self) -> Option<Wording> {
-        let Words::Frame { version, frame } = &self.said.as_ref()?.0 else { return None };
+        let Content::Frame { version, frame } = &self.said.as_ref()?.0 else { return None };
         Some(Wording { version: *version, sayable: frame.is_some() })
     }
 
     /// Folds the bytes that travel, and what they mean.
     pub(super) fn digest(&self, digest: &mut Digest) {
         match self.said.as_ref().map(|said| &said.0) {
-            Some(Words::Talk(talk)) => return digest.bytes(format!("{talk:?}").as_bytes()),
-            Some(Words::Frame { version, frame }) => {
+            Some(Content::Talk(talk)) => return digest.bytes(format!("{talk:?}").as_bytes()),
+            Some(Content::Frame { version, frame }) => {
                 digest.word(u64::from(*version));
                 digest.bytes(frame.as_deref().unwrap_or_default());
             }
@@ -141,7 +141,7 @@ impl Letter {
 ///
 /// # Errors
 /// In words, when the record cannot be read.
-pub(super) fn stored_hard(hard: &HardState) -> Result<HardState, String> {
+pub(super) fn round_trip_hard_state(hard: &HardState) -> Result<HardState, String> {
     HardState::decode(hard.encode()).map_err(|error| format!("hard state: {error}"))
 }
 
@@ -149,7 +149,7 @@ pub(super) fn stored_hard(hard: &HardState) -> Result<HardState, String> {
 ///
 /// # Errors
 /// In words, when the record cannot be read.
-pub(super) fn stored_meta(meta: &SnapshotMeta) -> Result<SnapshotMeta, String> {
+pub(super) fn round_trip_snapshot_meta(meta: &SnapshotMeta) -> Result<SnapshotMeta, String> {
     SnapshotMeta::decode(meta.encode()).map_err(|error| format!("snapshot: {error}"))
 }
 
@@ -157,7 +157,7 @@ pub(super) fn stored_meta(meta: &SnapshotMeta) -> Result<SnapshotMeta, String> {
 ///
 /// # Errors
 /// In words, when the record cannot be read.
-pub(super) fn stored_entry(
+pub(super) fn round_trip_entry(
     position: LogPosition,
     entry: &Entry,
 ) -> Result<(LogPosition, Entry), String> {

@@ -26,7 +26,7 @@ use self::{
     letter::Letter,
     operate::operation_of,
     options::{limit_log, options, tune},
-    serving::Held,
+    serving::NodeHolder,
 };
 use crate::{
     digest::Digest,
@@ -48,7 +48,7 @@ use crate::{
 /// Our node; as variant [`Core::LAYER`] with the layer that applications use on it.
 #[derive(Clone, Debug)]
 pub struct Core {
-    node: Held,
+    node: NodeHolder,
     /// Open reads of entries, by number: the simulator's ids are plain numbers.
     fetches: Vec<FetchId>,
     /// Open requests about snapshots, likewise.
@@ -106,7 +106,7 @@ fn content_of(entry: Entry) -> raft_core::Entry {
     }
 }
 
-fn entries_back(entries: Vec<Entry>) -> Entries {
+fn core_entries_of(entries: Vec<Entry>) -> Entries {
     let core = entries.into_iter().map(|entry| (entry.position, content_of(entry)));
     // A store that gives back a log with a hole gives back nothing: the node halts on it.
     Entries::collect(core).unwrap_or_default()
@@ -159,10 +159,10 @@ impl Core {
             let image = image.cloned().unwrap_or_default();
             let nodes: Vec<NodeId> = (1..=u64::from(start.plan.nodes())).map(NodeId).collect();
             let server = Server::boot(options, boot, image, &nodes, now);
-            Held::Serving(server.map_err(BootRefused)?.into())
+            NodeHolder::Serving(server.map_err(BootRefused)?.into())
         } else {
             let node = Node::boot(options, boot, now);
-            Held::Alone(node.map_err(|error| BootRefused(error.to_string()))?)
+            NodeHolder::Alone(node.map_err(|error| BootRefused(error.to_string()))?)
         };
         let peers = start.level.map(wire::Peers::new);
         let spared = match node.options() {
@@ -322,9 +322,10 @@ impl Core {
             Input::PersistFailed(ack) => CoreInput::PersistFailed(ack),
             Input::Applied(upto) => CoreInput::Applied(upto),
             Input::ApplyFailed(index) => CoreInput::ApplyFailed(index),
-            Input::EntriesRead { id, entries } => {
-                CoreInput::EntriesRead { id: self.take_fetch(id)?, entries: entries_back(entries) }
-            }
+            Input::EntriesRead { id, entries } => CoreInput::EntriesRead {
+                id: self.take_fetch(id)?,
+                entries: core_entries_of(entries),
+            },
             Input::EntriesReadBusy { id } => CoreInput::EntriesReadFailed {
                 id: self.take_fetch(id)?,
                 failure: FetchFailure::Busy,
@@ -370,14 +371,14 @@ impl Core {
         let operated = matches!(input, Input::Operate(_) | Input::Found { .. });
         let Some(input) = self.input_of(input) else { return Stepped::default() };
         let accepted = match &mut self.node {
-            Held::Alone(node) => node.step(Instant(now), input),
-            held @ Held::Serving(_) => {
+            NodeHolder::Alone(node) => node.step(Instant(now), input),
+            held @ NodeHolder::Serving(_) => {
                 held.server().map_or(Err(Rejected::Halted), |it| it.step(Instant(now), input))
             }
         };
         match accepted {
             Ok(accepted) => {
-                debug_assert_eq!(self.node.check(), Ok(()), "the node's own invariants");
+                debug_assert_eq!(self.node.check(), Ok(()), "an invariant of the node is violated");
                 let mut stepped = self.stepped(&accepted);
                 if operated {
                     // Accepted even where nothing is left to end.
@@ -520,8 +521,8 @@ impl Process for Core {
     #[inline]
     fn step(&mut self, now: Ns, input: Input<Self>) -> Stepped {
         match self.node {
-            Held::Alone(_) => self.step_node(now, input),
-            Held::Serving(_) => self.step_served(now, input),
+            NodeHolder::Alone(_) => self.step_node(now, input),
+            NodeHolder::Serving(_) => self.step_served(now, input),
         }
     }
 
@@ -529,8 +530,8 @@ impl Process for Core {
     fn poll(&mut self) -> Option<Effect<Self>> {
         loop {
             let output = match &mut self.node {
-                Held::Alone(node) => node.poll()?,
-                Held::Serving(_) => return self.poll_served(),
+                NodeHolder::Alone(node) => node.poll()?,
+                NodeHolder::Serving(_) => return self.poll_served(),
             };
             if let Some(effect) = self.effect_of(output) {
                 return Some(effect);
@@ -541,8 +542,8 @@ impl Process for Core {
     #[inline]
     fn settled(&mut self) -> Stepped {
         let settled = match &mut self.node {
-            Held::Alone(node) => node.take_settled(),
-            held @ Held::Serving(_) => {
+            NodeHolder::Alone(node) => node.take_settled(),
+            held @ NodeHolder::Serving(_) => {
                 let log_from = held.server().map(Server::take_log_from);
                 return Stepped { log_from: log_from.filter(|at| at.0 > 0), ..Stepped::default() };
             }
@@ -553,8 +554,8 @@ impl Process for Core {
     #[inline]
     fn deadline(&self) -> Option<Ns> {
         let deadline = match &self.node {
-            Held::Alone(node) => node.deadline(),
-            Held::Serving(server) => server.deadline(),
+            NodeHolder::Alone(node) => node.deadline(),
+            NodeHolder::Serving(server) => server.deadline(),
         };
         deadline.map(|at| at.0)
     }

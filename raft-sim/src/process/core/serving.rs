@@ -14,13 +14,13 @@ use crate::{
 /// The node of a process.
 #[derive(Clone)]
 #[expect(clippy::large_enum_variant, reason = "nearly all are nodes alone, and read all the time")]
-pub(super) enum Held {
+pub(super) enum NodeHolder {
     Alone(Node),
     /// Shared only with clones, which can be looked at and do nothing more.
     Serving(Arc<Server>),
 }
 
-impl fmt::Debug for Held {
+impl fmt::Debug for NodeHolder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Alone(node) => node.fmt(f),
@@ -29,7 +29,7 @@ impl fmt::Debug for Held {
     }
 }
 
-impl Deref for Held {
+impl Deref for NodeHolder {
     type Target = Node;
 
     #[inline]
@@ -41,7 +41,7 @@ impl Deref for Held {
     }
 }
 
-impl Held {
+impl NodeHolder {
     pub(super) fn server(&mut self) -> Option<&mut Server> {
         match self {
             Self::Alone(_) => None,

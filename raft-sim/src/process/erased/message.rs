@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// What [`Process`] says of its messages.
-trait Says: Any + fmt::Debug {
+trait DynMessage: Any + fmt::Debug {
     fn copy(&self) -> AnyMessage;
     fn label(&self) -> MessageLabel;
     fn wording(&self) -> Option<Wording>;
@@ -24,7 +24,7 @@ impl<P: Process> fmt::Debug for MessageOf<P> {
     }
 }
 
-impl<P: Process> Says for MessageOf<P> {
+impl<P: Process> DynMessage for MessageOf<P> {
     fn copy(&self) -> AnyMessage {
         AnyMessage::of::<P>(self.0.clone())
     }
@@ -47,7 +47,7 @@ impl<P: Process> Says for MessageOf<P> {
 }
 
 /// One message.
-pub(crate) struct AnyMessage(Box<dyn Says>);
+pub(crate) struct AnyMessage(Box<dyn DynMessage>);
 
 impl AnyMessage {
     #[inline]

@@ -80,7 +80,7 @@ pub(super) fn reports(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
 }
 
 /// Draws who is taken out of service when, and put back.
-pub(super) fn out_of_service(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
+pub(super) fn disabled_nodes(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let e = plan.knobs.election_ns;
     let mut all = Vec::new();
     for at in times(plan, plan.disable.gap_ns, s) {

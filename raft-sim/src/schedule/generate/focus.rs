@@ -93,9 +93,9 @@ impl Focus {
     /// Draws its faults, as far as their axes are on.
     pub(super) fn faults(self, plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
         let (axis, episode): (_, Episode) = match self {
-            Self::Sickness => (Axis::Snapshots, illness),
+            Self::Sickness => (Axis::Snapshots, sick_member),
             Self::Haste => (Axis::Membership, replacement),
-            Self::Succession => (Axis::ConditionalChanges, succession),
+            Self::Succession => (Axis::ConditionalChanges, leader_handover),
             Self::Bulk => return Vec::new(),
         };
         let e = plan.knobs.election_ns;
@@ -122,19 +122,19 @@ impl Focus {
 /// Draws what happens from a time on.
 type Episode = fn(&Plan, Ns, &mut Stream) -> Vec<(Ns, Fault)>;
 
-fn asked(at: Ns, what: Operation) -> (Ns, Fault) {
+fn operator_request(at: Ns, what: Operation) -> (Ns, Fault) {
     (at, Fault::Operate { node: 0, what })
 }
 
 /// One member misses entries, and something of it hangs meanwhile and beyond. A spare has just joined.
-fn illness(plan: &Plan, at: Ns, s: &mut Stream) -> Vec<(Ns, Fault)> {
+fn sick_member(plan: &Plan, at: Ns, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let (e, nodes) = (plan.knobs.election_ns, u64::from(plan.nodes()));
     let node = s.between(1, nodes);
     let (cut_at, away) = (at + s.between(0, 2 * e), s.log_uniform(2 * e, 16 * e));
     let (shape, links) = ("isolate-one".to_owned(), isolate(node, nodes));
     let mut all = vec![(cut_at, Fault::Cut { shape, links, for_ns: away, drop_inflight: false })];
     if node > u64::from(plan.voters) {
-        all.push(asked(at, Operation::AddLearner { member: node, witness: false }));
+        all.push(operator_request(at, Operation::AddLearner { member: node, witness: false }));
     }
     let for_ns = away + s.log_uniform(4 * e, 80 * e);
     match s.weighted(&[2, 1, 2]) {
@@ -161,14 +161,14 @@ fn replacement(plan: &Plan, mut at: Ns, s: &mut Stream) -> Vec<(Ns, Fault)> {
     ];
     let later = |what| {
         at += s.log_uniform(e / 2, 4 * e);
-        asked(at, what)
+        operator_request(at, what)
     };
     steps.into_iter().map(later).collect()
 }
 
 /// A voter is to be a witness, or to hold data again. The leader is cut off before it can say that this is
 /// decided, the voter is told to stand, and whoever is elected is rushed.
-fn succession(plan: &Plan, at: Ns, s: &mut Stream) -> Vec<(Ns, Fault)> {
+fn leader_handover(plan: &Plan, at: Ns, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let (e, member) = (plan.knobs.election_ns, s.between(1, u64::from(plan.voters)));
     let what = match s.weighted(&[3, 1, 1]) {
         0 => Operation::ToWitness { member },
@@ -182,7 +182,7 @@ fn succession(plan: &Plan, at: Ns, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let stand = Fault::Operate { node: member, what: Operation::Campaign { ahead: 0 } };
     let (moment, strike, for_ns) = (Moment::Elected, Strike::Rush, s.log_uniform(e / 4, 2 * e));
     vec![
-        asked(at, what),
+        operator_request(at, what),
         (cut_at, cut),
         (cut_at, Fault::AtMoment { moment, node: 0, after_outputs: 0, strike, for_ns }),
         (cut_at + s.between(e, e + e / 4), stand),

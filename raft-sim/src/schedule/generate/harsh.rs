@@ -10,7 +10,7 @@ use crate::{
         Fault, Operation,
         generate::{
             focus::Focus,
-            leanings::{self, Leanings},
+            leanings::{self, Biases},
             timed::times,
         },
         plan::{Axis, Plan},
@@ -53,7 +53,7 @@ impl Plan {
     }
 
     /// How many nodes timed faults may strike: the first voters, or also those who join later.
-    pub(super) fn struck(&self) -> u32 {
+    pub(super) fn fault_targets(&self) -> u32 {
         if self.is_harsh() { self.nodes() } else { self.voters }
     }
 }
@@ -66,13 +66,13 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     let mut s = Stream::new(seed, Purpose::HARSH);
     let mut all = vec![(0, Fault::Strict { also: DEMANDS.to_vec() })];
     if !plan.axes.is_empty() {
-        all.extend(oddities(plan, Leanings::of(seed).0, &mut s));
+        all.extend(node_overrides(plan, Biases::of(seed).0, &mut s));
         all.extend(hangs(plan, &mut s));
         all.extend(slow_disks(plan, &mut s));
         all.extend(lost_disks(plan, &mut s));
-        all.extend(moments(plan, &mut Stream::new(seed, Purpose::MOMENTS)));
+        all.extend(triggered_faults(plan, &mut Stream::new(seed, Purpose::MOMENTS)));
     }
-    all.extend(upkeep(plan, &mut Stream::new(seed, Purpose::UPKEEP)));
+    all.extend(maintenance(plan, &mut Stream::new(seed, Purpose::UPKEEP)));
     all.extend(leanings::faults(plan, seed));
     all.extend(log_bytes(plan, seed));
     all.extend(chunks(plan, seed));
@@ -91,7 +91,7 @@ fn in_bytes(seed: u64) -> (bool, bool, Stream) {
 }
 
 /// Entries so heavy that a snapshot is due for their bytes before it is for their number.
-pub(super) fn weigh(plan: &mut Plan, seed: u64) {
+pub(super) fn adjust_plan(plan: &mut Plan, seed: u64) {
     let (limited, heavy, _) = in_bytes(seed);
     if limited && heavy {
         plan.work.padding = 8 << 10;
@@ -135,7 +135,7 @@ fn log_bytes(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
 }
 
 /// Members unlike the others in every second run, and in some all with the same driver.
-fn oddities(plan: &Plan, leanings: Leanings, s: &mut Stream) -> Vec<(Ns, Fault)> {
+fn node_overrides(plan: &Plan, leanings: Biases, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let (any, durable) = (s.one_in(1, 2), leanings.restarts);
     let drivers = [Oddity::KeepsAll, Oddity::TellsNoLabel, Oddity::ForgetsMarks];
     let shared = drivers.get(s.below(20) as usize).copied();
@@ -227,7 +227,7 @@ fn lost_disks(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
 }
 
 /// Faults bound to moments, in three of four runs.
-fn moments(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
+fn triggered_faults(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let e = plan.knobs.election_ns;
     let any = s.one_in(3, 4);
     let gap = s.log_uniform(8 * e, 60 * e);
@@ -264,7 +264,7 @@ fn moments(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
 
 /// What operators do when all is mended, in two of three runs. Not where some members never come
 /// back: who works on such a group may well lose it.
-fn upkeep(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
+fn maintenance(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let nodes = u64::from(plan.nodes());
     let busy = s.one_in(2, 3) && !plan.heal_quorum_only;
     let count = if busy { s.between(1, 8) } else { 0 };

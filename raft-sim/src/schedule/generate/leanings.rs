@@ -14,7 +14,7 @@ use crate::{
 
 /// Those of one run.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Leanings {
+pub(super) struct Biases {
     /// Snapshots are frequent and little log is kept, so that who was away needs one.
     lagging: bool,
     /// Voters become witnesses, and data members again.
@@ -29,7 +29,7 @@ pub(super) struct Leanings {
     renewal: bool,
 }
 
-impl Leanings {
+impl Biases {
     /// Those of `seed`, and what is drawn next.
     pub(super) fn of(seed: u64) -> (Self, Stream) {
         let mut s = Stream::new(seed, Purpose::LEANINGS);
@@ -61,8 +61,8 @@ impl Leanings {
 }
 
 /// Moves the amounts of `plan` where its seed leans.
-pub(super) fn lean(plan: &mut Plan, seed: u64) {
-    let (leanings, mut s) = Leanings::of(seed);
+pub(super) fn apply_biases(plan: &mut Plan, seed: u64) {
+    let (leanings, mut s) = Biases::of(seed);
     let e = plan.knobs.election_ns;
     // Operators work on in most runs, and they do so only where everybody comes back.
     plan.heal_quorum_only &= s.one_in(1, 2);
@@ -81,7 +81,7 @@ pub(super) fn lean(plan: &mut Plan, seed: u64) {
 
 /// Draws the limits of members that no plan has a word for, and what operators do where they lean.
 pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
-    let (leanings, _) = Leanings::of(seed);
+    let (leanings, _) = Biases::of(seed);
     let mut s = Stream::new(seed, Purpose::TUNING);
     let (e, nodes) = (plan.knobs.election_ns, u64::from(plan.nodes()));
     let (retained, terms) = (s.log_uniform(1, 16), s.between(1, 8) as u32);

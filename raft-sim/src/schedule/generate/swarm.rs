@@ -19,7 +19,7 @@ use crate::{
             admission, driver,
             focus::Focus,
             harsh,
-            leanings::{self, Leanings},
+            leanings::{self, Biases},
             operate, ops, timed,
         },
         plan::{
@@ -110,7 +110,7 @@ fn draw_base(id: ProfileId, seed: u64) -> (Plan, Vec<Axis>) {
         _ => drawn_axes.extend(rare),
     }
     if is_harsh && matches!(stratum, "swarm" | "everything") {
-        drawn_axes.extend(Leanings::of(seed).0.axes());
+        drawn_axes.extend(Biases::of(seed).0.axes());
     }
     let mut focus = Focus::of(stratum, seed).filter(|_| is_harsh);
     if let Some((focus, s)) = &mut focus {
@@ -150,8 +150,8 @@ fn draw_base(id: ProfileId, seed: u64) -> (Plan, Vec<Axis>) {
         founding,
     };
     if plan.is_harsh() {
-        harsh::weigh(&mut plan, seed);
-        leanings::lean(&mut plan, seed);
+        harsh::adjust_plan(&mut plan, seed);
+        leanings::apply_biases(&mut plan, seed);
     }
     if let Some((focus, s)) = &mut focus {
         focus.shape(&mut plan, s);

@@ -39,7 +39,7 @@ pub(crate) fn draw_faults(plan: &Plan, seed: u64) -> Vec<TimedFault> {
     all.extend(lost_majority(plan, &mut Stream::new(seed, Purpose::RECOVERY)));
     all.extend(driver::full_stores(plan, &mut Stream::new(seed, Purpose::PRESSURE)));
     all.extend(driver::reports(plan, &mut Stream::new(seed, Purpose::UNREACHABLE)));
-    all.extend(driver::out_of_service(plan, &mut Stream::new(seed, Purpose::DISABLE)));
+    all.extend(driver::disabled_nodes(plan, &mut Stream::new(seed, Purpose::DISABLE)));
     all.extend(driver::snapshot_requests(plan, &mut Stream::new(seed, Purpose::POLICY)));
     all.extend(operate::conditional(plan, &mut Stream::new(seed, Purpose::CONDITIONS)));
     all.extend(harsh::faults(plan, seed));
@@ -63,7 +63,7 @@ pub(crate) fn draw_core(plan: &Plan, s: &mut Stream) -> Vec<u64> {
 /// Draws each node's clock rate error.
 pub(crate) fn draw_drift(plan: &Plan, s: &mut Stream) -> Vec<i64> {
     let bound = u64::from(plan.timed.drift_ppb);
-    (0..plan.struck())
+    (0..plan.fault_targets())
         .map(|_| s.between(0, 2 * bound).cast_signed() - bound.cast_signed())
         .collect()
 }
@@ -98,7 +98,7 @@ pub(super) fn last_fault_ns(plan: &Plan) -> Ns {
 fn partitions(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let mut faults = Vec::new();
     let t = &plan.timed;
-    let n = u64::from(plan.struck());
+    let n = u64::from(plan.fault_targets());
     // A gap is counted from the end of the partition before, so that they rarely overlap.
     let mut ended = 0;
     for at_ns in times(plan, t.partition_gap_ns, s) {
@@ -156,7 +156,7 @@ struct Budget {
 
 impl Budget {
     fn new(plan: &Plan) -> Self {
-        let n = plan.struck() as usize;
+        let n = plan.fault_targets() as usize;
         let minority = (n - 1) / 2;
         let most_down = if plan.timed.quorum_loss { n } else { minority };
         Self { until: vec![0; n], most_down }
@@ -195,7 +195,7 @@ fn crashes(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let mut faults = Vec::new();
     let mut budget = Budget::new(plan);
     let t = &plan.timed;
-    let n = u64::from(plan.struck());
+    let n = u64::from(plan.fault_targets());
     let weights = [if t.kill { 45 } else { 0 }, if t.power_loss { 35 } else { 0 }, 10, 5, 5];
     for at in times(plan, t.crash_gap_ns, s) {
         let kind = CRASH_KINDS[s.weighted(&weights)];
@@ -271,7 +271,7 @@ fn draw_down(plan: &Plan, s: &mut Stream) -> Ns {
 
 fn cluster_power(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let e = plan.knobs.election_ns;
-    let n = u64::from(plan.struck());
+    let n = u64::from(plan.fault_targets());
     let nodes: Vec<u64> = (1..=n).collect();
     times(plan, plan.timed.cluster_power_gap_ns, s)
         .into_iter()
@@ -285,7 +285,7 @@ fn cluster_power(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
 }
 
 fn clogs(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
-    let n = u64::from(plan.struck());
+    let n = u64::from(plan.fault_targets());
     let links = n * (n - 1);
     if links == 0 || plan.timed.clog_gap_ns == 0 {
         return Vec::new();
@@ -305,7 +305,7 @@ fn clogs(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
 
 fn lost_disks(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let times = times(plan, plan.replace.gap_ns, s);
-    let lose = |at| (at, Fault::LoseDisk { node: s.between(1, u64::from(plan.struck())) });
+    let lose = |at| (at, Fault::LoseDisk { node: s.between(1, u64::from(plan.fault_targets())) });
     times.into_iter().map(lose).collect()
 }
 
@@ -328,7 +328,7 @@ fn lost_majority(plan: &Plan, s: &mut Stream) -> Option<(Ns, Fault)> {
 }
 
 fn pauses(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
-    let n = u64::from(plan.struck());
+    let n = u64::from(plan.fault_targets());
     times(plan, plan.timed.pause_gap_ns, s)
         .into_iter()
         .map(|at| {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::super::{
-    codec::{Codec, Tokens, told, unknown_name, wrong_kind},
+    codec::{Codec, Tokens, format_value, unknown_name, wrong_kind},
     datum::Datum,
 };
 use crate::models::bank::{Accounts, Balances, Bank, Call, Reply};
@@ -19,7 +19,7 @@ pub struct BankCodec {
 impl BankCodec {
     /// JSON names accounts in text, where transfers have numbers.
     fn account(&mut self, name: &Datum) -> u64 {
-        match name.counted() {
+        match name.as_count() {
             Some(number) => self.accounts.number(&Datum::Int(number.into())),
             None => self.accounts.number(name),
         }
@@ -46,7 +46,7 @@ impl BankCodec {
                     Ok((self.account(&Datum::Int(account as i128)), balance(held)?))
                 })
                 .collect(),
-            other => Err(wrong_kind("what the accounts hold", "a map of balances", other)),
+            other => Err(wrong_kind("the state of the accounts", "a map of balances", other)),
         };
         balances.map(BTreeMap::from_iter)
     }
@@ -96,33 +96,37 @@ impl Codec for BankCodec {
     fn words(&self, call: &Call, reply: Option<&Reply>) -> String {
         match (call, reply) {
             (&Call::Transfer { from, to, amount, .. }, reply) => {
-                let name = |account| told(&self.accounts.name(account));
+                let name = |account| format_value(&self.accounts.name(account));
                 let unknown = if reply.is_some() { "" } else { ", outcome unknown" };
                 format!("transfer {amount} from {} to {}{unknown}", name(from), name(to))
             }
-            (Call::Read { .. }, Some(Reply::All(all))) => format!("read {}", told(&self.all(all))),
-            (Call::Read { .. }, _) => "read, no answer".to_owned(),
+            (Call::Read { .. }, Some(Reply::All(all))) => {
+                format!("read {}", format_value(&self.all(all)))
+            }
+            (Call::Read { .. }, _) => "read, outcome unknown".to_owned(),
         }
     }
 
     fn finds(&self, state: &Accounts, _call: &Call) -> String {
         match state {
-            Accounts::Hold(balances) => format!("they held {}", told(&self.all(balances))),
+            Accounts::Hold(balances) => {
+                format!("the balances were {}", format_value(&self.all(balances)))
+            }
             Accounts::Gained(gained) => {
-                format!("they had gained {}", told(&self.all(gained)))
+                format!("the balances had changed by {}", format_value(&self.all(gained)))
             }
         }
     }
 
     fn contradiction(&self, state: &Accounts, call: &Call, reply: Option<&Reply>) -> String {
         let words = self.words(call, reply);
-        let plain = format!("{words} when {}", self.finds(state, call));
+        let plain = format!("{words}, but {}", self.finds(state, call));
         let (Accounts::Hold(held), Some(Reply::All(all))) = (state, reply) else { return plain };
         if let Some((&account, _)) = all.iter().find(|(_, balance)| **balance < 0)
             && all == held
         {
-            let account = told(&self.accounts.name(account));
-            return format!("{words} when account {account} was below zero");
+            let account = format_value(&self.accounts.name(account));
+            return format!("{words}, but account {account} had a negative balance");
         }
         // Money that appears or is lost is what people look for first.
         let sum = |balances: &Balances| balances.values().sum::<i128>();
@@ -130,7 +134,7 @@ impl Codec for BankCodec {
             return plain;
         }
         let (read, was) = (sum(all), sum(held));
-        format!("{words} ({read} in all) when {} ({was} in all)", self.finds(state, call))
+        format!("{words} (total {read}), but {} (total {was})", self.finds(state, call))
     }
 
     fn begin(&mut self, value: &Datum) -> Result<Accounts, String> {

@@ -5,7 +5,7 @@ use super::{
         codec::{Codec, Tokens, asked, unknown_name, wrong_kind},
         datum::Datum,
     },
-    nothing, repeated,
+    expect_echo, expect_nil,
 };
 use crate::{
     model::Model,
@@ -41,7 +41,7 @@ impl Codec for CounterCodec {
             }
             ("add", other) => Err(wrong_kind("the argument", "a number", other)),
             ("read", other) => {
-                nothing("the argument of a read", other).map(|()| counter::Call::Read { key })
+                expect_nil("the argument of a read", other).map(|()| counter::Call::Read { key })
             }
             _ => Err(unknown_name(f, "add, read")),
         }
@@ -55,7 +55,7 @@ impl Codec for CounterCodec {
                 Ok(counter::Reply::Sum(*sum))
             }
             (counter::Call::Add { by, .. }, _) => {
-                repeated(*ret == Datum::Int(i128::from(*by)), ret).map(|()| counter::Reply::Done)
+                expect_echo(*ret == Datum::Int(i128::from(*by)), ret).map(|()| counter::Reply::Done)
             }
         }
     }
@@ -67,9 +67,9 @@ impl Codec for CounterCodec {
     fn words(&self, call: &counter::Call, reply: Option<&counter::Reply>) -> String {
         match (call, reply) {
             (counter::Call::Read { .. }, Some(counter::Reply::Sum(sum))) => format!("read {sum}"),
-            (counter::Call::Read { .. }, _) => "read, no answer".to_owned(),
+            (counter::Call::Read { .. }, _) => "read, outcome unknown".to_owned(),
             (counter::Call::Add { by, .. }, Some(counter::Reply::Sum(sum))) => {
-                format!("add {by}, which gave {sum}")
+                format!("add {by} returned {sum}")
             }
             (counter::Call::Add { by, .. }, reply) => {
                 asked("add", &Datum::Int((*by).into()), reply.is_some())
@@ -78,13 +78,13 @@ impl Codec for CounterCodec {
     }
 
     fn finds(&self, state: &i128, _call: &counter::Call) -> String {
-        format!("it was {state}")
+        format!("the counter was {state}")
     }
 
     fn begin(&mut self, value: &Datum) -> Result<i128, String> {
         match value {
             Datum::Int(sum) => Ok(*sum),
-            other => Err(wrong_kind("the first state", "a number", other)),
+            other => Err(wrong_kind("the initial state", "a number", other)),
         }
     }
 

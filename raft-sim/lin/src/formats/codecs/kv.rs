@@ -2,10 +2,10 @@
 
 use super::{
     super::{
-        codec::{Codec, asked, told, unknown_name, wrong_kind},
+        codec::{Codec, asked, format_value, unknown_name, wrong_kind},
         datum::Datum,
     },
-    swap_words,
+    describe_cas,
 };
 use crate::{
     model::Model,
@@ -57,7 +57,7 @@ impl Codec for KvCodec {
                 Ok(Reply::Value { value })
             }
             (Call::Get { .. }, _) => {
-                Err(wrong_kind("the result", "null or a list of numbers that is not empty", ret))
+                Err(wrong_kind("the result", "null or a non-empty list of numbers", ret))
             }
             (Call::Cas { .. }, &Datum::Bool(ok)) => Ok(Reply::Swapped { ok }),
             (Call::Cas { .. }, _) => Err(wrong_kind("the result", "true or false", ret)),
@@ -75,21 +75,24 @@ impl Codec for KvCodec {
         let known = reply.is_some();
         match (call, reply) {
             (Call::Get { .. }, Some(Reply::Value { value })) => {
-                format!("get {}", told(&list(value.as_deref(), &number)))
+                format!("get returned {}", format_value(&list(value.as_deref(), &number)))
             }
-            (Call::Get { .. }, _) => "get, no answer".to_owned(),
+            (Call::Get { .. }, _) => "get, outcome unknown".to_owned(),
             (&Call::Put { value, .. }, _) => asked("put", &number(value), known),
             (&Call::Append { value, .. }, _) => asked("append", &number(value), known),
             (Call::Delete { .. }, _) => asked("delete", &Datum::Nil, known),
             (&Call::Cas { old, new, .. }, reply) => {
                 let old = old.map_or(Datum::Nil, number);
-                swap_words("cas", &old, &number(new), reply)
+                describe_cas("cas", &old, &number(new), reply)
             }
         }
     }
 
     fn finds(&self, state: &Option<Vec<u64>>, _call: &Call) -> String {
-        format!("it held {}", told(&list(state.as_deref(), &|token| Datum::Int(token.into()))))
+        format!(
+            "the value was {}",
+            format_value(&list(state.as_deref(), &|token| Datum::Int(token.into())))
+        )
     }
 
     fn begin(&mut self, value: &Datum) -> Result<Option<Vec<u64>>, String> {
@@ -99,7 +102,7 @@ impl Codec for KvCodec {
             one => core::slice::from_ref(one),
         };
         let tokens: Option<Vec<u64>> = items.iter().map(Datum::unsigned).collect();
-        tokens.map(Some).ok_or_else(|| wrong_kind("the first state", "a list of numbers", value))
+        tokens.map(Some).ok_or_else(|| wrong_kind("the initial state", "a list of numbers", value))
     }
 
     fn begun(&self, state: &Option<Vec<u64>>) -> Option<Datum> {

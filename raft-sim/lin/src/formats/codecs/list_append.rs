@@ -2,10 +2,10 @@
 
 use super::{
     super::{
-        codec::{Codec, Tokens, told, unknown_name, wrong_kind},
+        codec::{Codec, Tokens, format_value, unknown_name, wrong_kind},
         datum::Datum,
     },
-    nothing,
+    expect_nil,
 };
 use crate::{
     model::Model,
@@ -54,7 +54,7 @@ impl ListAppendCodec {
         if values.is_empty() {
             return "nothing".to_owned();
         }
-        told(&Datum::List(values.iter().map(|&value| self.values.name(value)).collect()))
+        format_value(&Datum::List(values.iter().map(|&value| self.values.name(value)).collect()))
     }
 }
 
@@ -65,7 +65,7 @@ impl Codec for ListAppendCodec {
         if f != "txn" {
             return Err(unknown_name(f, "txn"));
         }
-        nothing("the key of a transaction", key)?;
+        expect_nil("the key of a transaction", key)?;
         // What an invoked read is said to have seen comes from its answer.
         self.steps(arg).map(|(steps, _)| steps)
     }
@@ -73,7 +73,10 @@ impl Codec for ListAppendCodec {
     fn reply(&mut self, call: &Vec<Step>, ret: &Datum) -> Result<Vec<Vec<u64>>, String> {
         let (steps, seen) = self.steps(ret)?;
         if steps != *call {
-            return Err(format!("the answer says {ret}, which is not what was asked"));
+            return Err(format!(
+                "the response contains {ret}, which does not match its invocation; repeat the \
+                 invocation's value in the response"
+            ));
         }
         seen.into_iter()
             .map(|value| match value {
@@ -82,7 +85,7 @@ impl Codec for ListAppendCodec {
                 Datum::List(items) => {
                     Ok(items.iter().map(|item| self.values.number(item)).collect())
                 }
-                other => Err(wrong_kind("what a read saw", "a list or nil", other)),
+                other => Err(wrong_kind("the result of a read", "a list or nil", other)),
             })
             .collect()
     }
@@ -94,10 +97,10 @@ impl Codec for ListAppendCodec {
             .map(|step| match *step {
                 Step::Append { key, value } => {
                     let (key, value) = (self.keys.name(key), self.values.name(value));
-                    format!("append {} to key {}", told(&value), told(&key))
+                    format!("append {} to key {}", format_value(&value), format_value(&key))
                 }
                 Step::Read { key } => {
-                    let key = format!("key {}", told(&self.keys.name(key)));
+                    let key = format!("key {}", format_value(&self.keys.name(key)));
                     match seen.next() {
                         Some(list) => format!("read {} of {key}", self.list(list)),
                         None => format!("read {key}"),
@@ -120,7 +123,7 @@ impl Codec for ListAppendCodec {
         read.dedup();
         let held = read.into_iter().map(|key| {
             let list = state.get(&key).map_or(&[][..], Vec::as_slice);
-            format!("key {} held {}", told(&self.keys.name(key)), self.list(list))
+            format!("key {} contained {}", format_value(&self.keys.name(key)), self.list(list))
         });
         held.collect::<Vec<_>>().join(" and ")
     }

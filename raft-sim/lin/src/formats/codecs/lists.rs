@@ -5,10 +5,10 @@
 
 use super::{
     super::{
-        codec::{Codec, Tokens, asked, told, unknown_name, wrong_kind},
+        codec::{Codec, Tokens, asked, format_value, unknown_name, wrong_kind},
         datum::Datum,
     },
-    named, swap_words,
+    describe_cas, named,
 };
 use crate::{
     hash::FixedMap,
@@ -86,7 +86,10 @@ impl Codec for ListsCodec {
             (Call::Delete { .. }, _) => true,
         };
         match call {
-            _ if !again => Err(format!("the answer says {ret}, which is not what was asked")),
+            _ if !again => Err(format!(
+                "the response contains {ret}, which does not match its invocation; repeat the \
+                 invocation's value in the response"
+            )),
             Call::Cas { .. } => Ok(Reply::Swapped { ok: true }),
             _ => Ok(Reply::Done),
         }
@@ -100,21 +103,21 @@ impl Codec for ListsCodec {
         let known = reply.is_some();
         match (call, reply) {
             (Call::Get { .. }, Some(Reply::Value { value })) => {
-                format!("get {}", told(&self.list(value.as_deref())))
+                format!("get returned {}", format_value(&self.list(value.as_deref())))
             }
-            (Call::Get { .. }, _) => "get, no answer".to_owned(),
+            (Call::Get { .. }, _) => "get, outcome unknown".to_owned(),
             (&Call::Put { value, .. }, _) => asked("put", &self.tokens.name(value), known),
             (&Call::Append { value, .. }, _) => asked("append", &self.tokens.name(value), known),
             (Call::Delete { .. }, _) => asked("delete", &Datum::Nil, known),
             (&Call::Cas { old, new, .. }, reply) => {
                 let old = old.map_or(Datum::Nil, |old| self.tokens.name(old));
-                swap_words("cas", &old, &self.tokens.name(new), reply)
+                describe_cas("cas", &old, &self.tokens.name(new), reply)
             }
         }
     }
 
     fn finds(&self, state: &Option<Vec<u64>>, _call: &Call) -> String {
-        format!("it held {}", told(&self.list(state.as_deref())))
+        format!("the value was {}", format_value(&self.list(state.as_deref())))
     }
 
     fn begin(&mut self, value: &Datum) -> Result<Option<Vec<u64>>, String> {

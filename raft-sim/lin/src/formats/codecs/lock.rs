@@ -2,10 +2,10 @@
 
 use super::{
     super::{
-        codec::{Codec, Tokens, asked, told, unknown_name},
+        codec::{Codec, Tokens, asked, format_value, unknown_name},
         datum::Datum,
     },
-    repeated,
+    expect_echo,
 };
 use crate::{
     model::Model,
@@ -39,7 +39,7 @@ impl Codec for LockCodec {
             Datum::Bool(true) => Ok(lock::Reply::Done),
             _ => {
                 let again = owner.is_some_and(|owner| self.owners.number(ret) == owner);
-                repeated(again, ret).map(|()| lock::Reply::Done)
+                expect_echo(again, ret).map(|()| lock::Reply::Done)
             }
         }
     }
@@ -60,9 +60,11 @@ impl Codec for LockCodec {
 
     fn finds(&self, state: &Option<Option<u64>>, _call: &lock::Call) -> String {
         match state {
-            None => "it was free".to_owned(),
-            Some(None) => "it was held".to_owned(),
-            Some(Some(owner)) => format!("{} held it", told(&self.owners.name(*owner))),
+            None => "the lock was free".to_owned(),
+            Some(None) => "the lock was held".to_owned(),
+            Some(Some(owner)) => {
+                format!("{} held the lock", format_value(&self.owners.name(*owner)))
+            }
         }
     }
 

@@ -13,7 +13,7 @@ pub(super) mod set;
 pub(super) mod strings;
 
 use super::{
-    codec::{told, wrong_kind},
+    codec::{format_value, wrong_kind},
     datum::Datum,
 };
 use crate::{
@@ -29,24 +29,27 @@ fn named(keys: &FixedMap<Datum, u32>, call: &Call) -> Datum {
     found.map_or(Datum::Nil, |(name, _)| name.clone())
 }
 
-fn swap_words(f: &str, old: &Datum, new: &Datum, reply: Option<&Reply>) -> String {
+fn describe_cas(f: &str, old: &Datum, new: &Datum, reply: Option<&Reply>) -> String {
     let ended = match reply {
         Some(Reply::Swapped { ok: false }) => " refused",
         Some(_) => "",
         None => ", outcome unknown",
     };
-    format!("{f} from {} to {}{ended}", told(old), told(new))
+    format!("{f} from {} to {}{ended}", format_value(old), format_value(new))
 }
 
-fn nothing(what: &str, value: &Datum) -> Result<(), String> {
+fn expect_nil(what: &str, value: &Datum) -> Result<(), String> {
     if *value == Datum::Nil { Ok(()) } else { Err(wrong_kind(what, "nil", value)) }
 }
 
 /// An answer that is nothing, or the argument again.
-fn repeated(arg_again: bool, ret: &Datum) -> Result<(), String> {
+fn expect_echo(arg_again: bool, ret: &Datum) -> Result<(), String> {
     if *ret == Datum::Nil || arg_again {
         Ok(())
     } else {
-        Err(format!("the answer says {ret}, which is not what was asked"))
+        Err(format!(
+            "the response contains {ret}, which does not match its invocation; repeat the \
+             invocation's value in the response"
+        ))
     }
 }

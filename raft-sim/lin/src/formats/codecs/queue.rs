@@ -2,10 +2,10 @@
 
 use super::{
     super::{
-        codec::{Codec, Tokens, asked, told, unknown_name, wrong_kind},
+        codec::{Codec, Tokens, asked, format_value, unknown_name, wrong_kind},
         datum::Datum,
     },
-    nothing, repeated,
+    expect_echo, expect_nil,
 };
 use crate::{
     model::Model,
@@ -29,9 +29,8 @@ impl Codec for QueueCodec {
             ("enqueue", value) => {
                 Ok(queue::Call::Enqueue { key, value: self.values.number(value) })
             }
-            ("dequeue", other) => {
-                nothing("the argument of a dequeue", other).map(|()| queue::Call::Dequeue { key })
-            }
+            ("dequeue", other) => expect_nil("the argument of a dequeue", other)
+                .map(|()| queue::Call::Dequeue { key }),
             _ => Err(unknown_name(f, "enqueue, dequeue")),
         }
     }
@@ -44,7 +43,7 @@ impl Codec for QueueCodec {
             }
             (queue::Call::Enqueue { value, .. }, _) => {
                 let again = self.values.number(ret) == *value;
-                repeated(again, ret).map(|()| queue::Reply::Done)
+                expect_echo(again, ret).map(|()| queue::Reply::Done)
             }
         }
     }
@@ -60,16 +59,18 @@ impl Codec for QueueCodec {
             }
             (queue::Call::Dequeue { .. }, Some(&queue::Reply::Taken(taken))) => {
                 let taken = taken.map_or(Datum::Nil, |value| self.values.name(value));
-                format!("dequeue {}", told(&taken))
+                format!("dequeue {}", format_value(&taken))
             }
-            (queue::Call::Dequeue { .. }, _) => "dequeue, no answer".to_owned(),
+            (queue::Call::Dequeue { .. }, _) => "dequeue, outcome unknown".to_owned(),
         }
     }
 
     fn finds(&self, state: &<Queue as Model>::State, _call: &queue::Call) -> String {
         match state.iter().next() {
-            None => "it was empty".to_owned(),
-            Some(&first) => format!("{} was first in it", told(&self.values.name(first))),
+            None => "the queue was empty".to_owned(),
+            Some(&first) => {
+                format!("the head of the queue was {}", format_value(&self.values.name(first)))
+            }
         }
     }
 
@@ -90,7 +91,7 @@ impl Codec for QueueCodec {
     fn begin(&mut self, value: &Datum) -> Result<Vec<u64>, String> {
         match value {
             Datum::List(items) => Ok(items.iter().map(|item| self.values.number(item)).collect()),
-            other => Err(wrong_kind("the first state", "a list", other)),
+            other => Err(wrong_kind("the initial state", "a list", other)),
         }
     }
 }

@@ -2,10 +2,10 @@
 
 use super::{
     super::{
-        codec::{Codec, Tokens, asked, told, unknown_name, wrong_kind},
+        codec::{Codec, Tokens, asked, format_value, unknown_name, wrong_kind},
         datum::Datum,
     },
-    named, swap_words,
+    describe_cas, named,
 };
 use crate::{
     hash::FixedMap,
@@ -75,7 +75,9 @@ impl Codec for RegisterCodec {
             },
             ("cas", Datum::List(pair)) if self.cas && pair.len() == 2 => {
                 let old = self.held(&pair[0]);
-                let new = self.held(&pair[1]).ok_or("a cas to nil is not known")?;
+                let new = self
+                    .held(&pair[1])
+                    .ok_or("a cas to nil is not supported; use a value other than nil")?;
                 Ok(Call::Cas { key: number, old, new })
             }
             ("cas", other) if self.cas => Err(wrong_kind("the argument", "[from to]", other)),
@@ -104,7 +106,10 @@ impl Codec for RegisterCodec {
             (Call::Cas { .. } | Call::Append { .. }, _) => false,
         };
         if !repeated {
-            return Err(format!("the answer says {ret}, which is not what was asked"));
+            return Err(format!(
+                "the response contains {ret}, which does not match its invocation; repeat the \
+                 invocation's value in the response"
+            ));
         }
         Ok(match call {
             Call::Cas { .. } => Reply::Swapped { ok: true },
@@ -127,23 +132,23 @@ impl Codec for RegisterCodec {
         match (call, reply) {
             (Call::Get { .. }, Some(Reply::Value { value })) => {
                 let value = value.as_ref().and_then(|list| list.first().copied());
-                format!("{read} {}", told(&self.name(value)))
+                format!("{read} {}", format_value(&self.name(value)))
             }
-            (Call::Get { .. }, _) => format!("{read}, no answer"),
+            (Call::Get { .. }, _) => format!("{read}, outcome unknown"),
             (&Call::Put { value, .. } | &Call::Append { value, .. }, _) => {
                 asked(write, &self.name(Some(value)), known)
             }
             (Call::Delete { .. }, _) if self.gets => asked("delete", &Datum::Nil, known),
-            (Call::Delete { .. }, _) => asked("write nothing", &Datum::Nil, known),
+            (Call::Delete { .. }, _) => asked("write nil", &Datum::Nil, known),
             (&Call::Cas { old, new, .. }, reply) => {
-                swap_words("cas", &self.name(old), &self.name(Some(new)), reply)
+                describe_cas("cas", &self.name(old), &self.name(Some(new)), reply)
             }
         }
     }
 
     fn finds(&self, state: &Option<Vec<u64>>, _call: &Call) -> String {
         let value = state.as_ref().and_then(|list| list.first().copied());
-        format!("it held {}", told(&self.name(value)))
+        format!("the value was {}", format_value(&self.name(value)))
     }
 
     fn puts(&self, call: &Call) -> Option<Datum> {

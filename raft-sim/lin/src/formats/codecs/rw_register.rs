@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use super::{
     super::{
-        codec::{Codec, Tokens, told, unknown_name, wrong_kind},
+        codec::{Codec, Tokens, format_value, unknown_name, wrong_kind},
         datum::Datum,
     },
-    nothing,
+    expect_nil,
 };
 use crate::{
     model::Model,
@@ -62,14 +62,17 @@ impl Codec for RwRegisterCodec {
         if f != "txn" {
             return Err(unknown_name(f, "txn"));
         }
-        nothing("the key of a transaction", key)?;
+        expect_nil("the key of a transaction", key)?;
         self.steps(arg).map(|(steps, _)| steps)
     }
 
     fn reply(&mut self, call: &Vec<Step>, ret: &Datum) -> Result<Vec<Option<u64>>, String> {
         let (steps, seen) = self.steps(ret)?;
         if steps != *call {
-            return Err(format!("the answer says {ret}, which is not what was asked"));
+            return Err(format!(
+                "the response contains {ret}, which does not match its invocation; repeat the \
+                 invocation's value in the response"
+            ));
         }
         let held = |value: &&Datum| (**value != Datum::Nil).then(|| self.values.number(value));
         Ok(seen.iter().map(held).collect())
@@ -80,13 +83,13 @@ impl Codec for RwRegisterCodec {
         let steps: Vec<String> = call
             .iter()
             .map(|step| {
-                let key = format!("key {}", told(&self.keys.name(step.key())));
+                let key = format!("key {}", format_value(&self.keys.name(step.key())));
                 match *step {
                     Step::Write { value, .. } => {
-                        format!("write {} to {key}", told(&self.values.name(value)))
+                        format!("write {} to {key}", format_value(&self.values.name(value)))
                     }
                     Step::Read { .. } => match seen.next() {
-                        Some(&held) => format!("read {} of {key}", told(&self.value(held))),
+                        Some(&held) => format!("read {} of {key}", format_value(&self.value(held))),
                         None => format!("read {key}"),
                     },
                 }
@@ -105,14 +108,14 @@ impl Codec for RwRegisterCodec {
         read.dedup();
         let held = read.into_iter().map(|key| {
             let value = self.value(state.get(&key).copied());
-            format!("key {} held {}", told(&self.keys.name(key)), told(&value))
+            format!("key {} contained {}", format_value(&self.keys.name(key)), format_value(&value))
         });
         held.collect::<Vec<_>>().join(" and ")
     }
 
     fn begin(&mut self, value: &Datum) -> Result<<RwRegister as Model>::State, String> {
         let Datum::Map(entries) = value else {
-            return Err(wrong_kind("the first state", "a map of keys and values", value));
+            return Err(wrong_kind("the initial state", "a map of keys and values", value));
         };
         Ok(entries
             .iter()

@@ -2,10 +2,10 @@
 
 use super::{
     super::{
-        codec::{Codec, Tokens, asked, told, unknown_name, wrong_kind},
+        codec::{Codec, Tokens, asked, format_value, unknown_name, wrong_kind},
         datum::Datum,
     },
-    nothing, repeated,
+    expect_echo, expect_nil,
 };
 use crate::models::set::{self, Set};
 
@@ -34,7 +34,7 @@ impl SetCodec {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        told(&Datum::List(most.collect())) + &rest
+        format_value(&Datum::List(most.collect())) + &rest
     }
 }
 
@@ -47,7 +47,7 @@ impl Codec for SetCodec {
     fn call(&mut self, f: &str, key: &Datum, arg: &Datum) -> Result<set::Call, String> {
         let key = self.keys.number(key);
         if f == "read" {
-            return nothing("the argument of a read", arg).map(|()| set::Call::Read { key });
+            return expect_nil("the argument of a read", arg).map(|()| set::Call::Read { key });
         }
         if !matches!(f, "add" | "remove" | "contains") {
             return Err(unknown_name(f, "add, remove, contains, read"));
@@ -68,15 +68,18 @@ impl Codec for SetCodec {
             (set::Call::Read { .. }, Datum::List(items)) => {
                 if items.contains(&Datum::Nil) {
                     return Err(format!(
-                        "the result {} has nil in it, so it is no set; of reads that ask for one \
-                         element after the other, elle-cli's model sequential knows more",
-                        told(ret)
+                        "the result {} contains nil, so it is not a set; if the read fetches \
+                         its elements one by one, use elle-cli with its model `sequential`",
+                        format_value(ret)
                     ));
                 }
                 let all = items.iter().map(|item| self.elements.number(item));
                 let all: std::collections::BTreeSet<u64> = all.collect();
                 if all.len() != items.len() {
-                    return Err(format!("the result {ret} has an element twice"));
+                    return Err(format!(
+                        "the result {ret} contains a duplicate element; a set must list each \
+                         element once"
+                    ));
                 }
                 Ok(set::Reply::All(all))
             }
@@ -92,7 +95,7 @@ impl Codec for SetCodec {
             }
             (set::Call::Add { value, .. } | set::Call::Remove { value, .. }, _) => {
                 let again = self.elements.number(ret) == *value;
-                repeated(again, ret).map(|()| set::Reply::Done)
+                expect_echo(again, ret).map(|()| set::Reply::Done)
             }
         }
     }
@@ -113,7 +116,7 @@ impl Codec for SetCodec {
             set::Call::Read { .. } => {
                 return match reply {
                     Some(set::Reply::All(all)) => format!("read {}", self.all(all)),
-                    _ => "read, no answer".to_owned(),
+                    _ => "read, outcome unknown".to_owned(),
                 };
             }
         };
@@ -125,13 +128,13 @@ impl Codec for SetCodec {
     }
 
     fn finds(&self, state: &std::collections::BTreeSet<u64>, _call: &set::Call) -> String {
-        format!("it held {}", self.all(state))
+        format!("the set was {}", self.all(state))
     }
 
     fn begin(&mut self, value: &Datum) -> Result<std::collections::BTreeSet<u64>, String> {
         match value {
             Datum::List(items) => Ok(items.iter().map(|item| self.elements.number(item)).collect()),
-            other => Err(wrong_kind("the first state", "a list", other)),
+            other => Err(wrong_kind("the initial state", "a list", other)),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Keys that hold text, empty at first.
 
 use super::super::{
-    codec::{Codec, asked, told, told_beside, unknown_name, wrong_kind},
+    codec::{Codec, asked, format_near_difference, format_value, unknown_name, wrong_kind},
     datum::Datum,
 };
 use crate::{model::Model, models::strings};
@@ -39,7 +39,10 @@ impl Codec for StringsCodec {
                 strings::Call::Put { value, .. } | strings::Call::Append { value, .. },
                 Datum::Text(repeated),
             ) if value == repeated => Ok(strings::Reply::Done),
-            (_, other) => Err(format!("the answer says {other}, which is not what was asked")),
+            (_, other) => Err(format!(
+                "the response contains {other}, which does not match its invocation; repeat the \
+                 invocation's value in the response"
+            )),
         }
     }
 
@@ -51,9 +54,9 @@ impl Codec for StringsCodec {
         let text = |value: &str| Datum::Text(value.to_owned());
         match (call, reply) {
             (strings::Call::Get { .. }, Some(strings::Reply::Value(value))) => {
-                format!("get {}", told(&text(value)))
+                format!("get returned {}", format_value(&text(value)))
             }
-            (strings::Call::Get { .. }, _) => "get, no answer".to_owned(),
+            (strings::Call::Get { .. }, _) => "get, outcome unknown".to_owned(),
             (strings::Call::Put { value, .. }, reply) => {
                 asked("put", &text(value), reply.is_some())
             }
@@ -64,7 +67,7 @@ impl Codec for StringsCodec {
     }
 
     fn finds(&self, state: &String, _call: &strings::Call) -> String {
-        format!("it held {}", told(&Datum::Text(state.clone())))
+        format!("the value was {}", format_value(&Datum::Text(state.clone())))
     }
 
     fn contradiction(
@@ -75,18 +78,18 @@ impl Codec for StringsCodec {
     ) -> String {
         match reply {
             Some(strings::Reply::Value(seen)) => format!(
-                "get {} when it held {}",
-                told_beside(seen, state),
-                told_beside(state, seen)
+                "get returned {}, but the value was {}",
+                format_near_difference(seen, state),
+                format_near_difference(state, seen)
             ),
-            _ => format!("{} when {}", self.words(call, reply), self.finds(state, call)),
+            _ => format!("{}, but {}", self.words(call, reply), self.finds(state, call)),
         }
     }
 
     fn begin(&mut self, value: &Datum) -> Result<String, String> {
         match value {
             Datum::Text(text) => Ok(text.clone()),
-            other => Err(wrong_kind("the first state", "a string", other)),
+            other => Err(wrong_kind("the initial state", "a string", other)),
         }
     }
 

@@ -15,7 +15,7 @@ use crate::{
     planted::{Mistake, planted},
     quick::Quick,
     search::mask::{Mask, Wide},
-    window::loosened,
+    window::with_unknown_outcome,
 };
 
 const NONE: u32 = u32::MAX;
@@ -45,7 +45,7 @@ fn illegal(core: impl IntoIterator<Item = u32>) -> Quick {
 
 /// Decides one group of registers, in order of invocation.
 pub(super) fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
-    let (transactions, versions) = match understand(history) {
+    let (transactions, versions) = match resolve_reads(history) {
         Ok(understood) => understood,
         Err(quick) => return quick,
     };
@@ -105,18 +105,18 @@ fn is_contradiction(
         .into_iter()
         .map(|at| {
             let operation = history[at as usize];
-            if core.contains(&at) { operation.clone() } else { loosened(operation) }
+            if core.contains(&at) { operation.clone() } else { with_unknown_outcome(operation) }
         })
         .collect();
     let few: Vec<&Operation<Call, Reply>> = few.iter().collect();
-    let Ok((transactions, versions)) = understand(&few) else { return true };
+    let Ok((transactions, versions)) = resolve_reads(&few) else { return true };
     let events = Events::new(&few, &transactions, &versions);
     let decided = Walk::<Wide>::new(&transactions, &versions, &events).run(&mut |_| None);
     matches!(decided, Quick::Illegal(_))
 }
 
 /// Finds out who read what from whom.
-fn understand(
+fn resolve_reads(
     history: &[&Operation<Call, Reply>],
 ) -> Result<(Vec<Transaction>, Vec<Version>), Quick> {
     let mut keys: FixedMap<u64, u32> = FixedMap::default();
@@ -390,7 +390,7 @@ impl<'a, M: Mask> Walk<'a, M> {
         self.order.push(at);
     }
 
-    fn take_back(&mut self, at: u32) {
+    fn undo(&mut self, at: u32) {
         let Transaction { reads, writes, .. } = &self.transactions[at as usize];
         for &version in writes.iter().rev() {
             let before = self.overwritten.pop().unwrap_or(version);
@@ -450,7 +450,7 @@ impl<'a, M: Mask> Walk<'a, M> {
         }
         while self.order.len() > order {
             if let Some(at) = self.order.pop() {
-                self.take_back(at);
+                self.undo(at);
             }
         }
     }
