@@ -73,7 +73,8 @@
 //! `docs/GUIDE.md` is for authors of drivers: storage, founding, every output and input, what each
 //! failure and each mistake does, all options, and as its last part the exact contract.
 //! `docs/APPLICATIONS.md` is for authors of machines and clients.
-
+#![doc = ""]
+#![doc = include_str!("contract.md")]
 #![no_std]
 #![cfg_attr(
     not(test),
@@ -102,6 +103,11 @@ struct Readme;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/GUIDE.md")]
 struct Driving;
+
+/// Runs the examples of the operating procedures as tests.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/OPERATIONS.md")]
+struct Operations;
 
 /// And those for authors of applications.
 #[cfg(doctest)]

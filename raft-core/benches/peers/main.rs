@@ -92,7 +92,9 @@ fn parse(mut rest: impl Iterator<Item = String>) -> Result<Arguments, String> {
         }
     }
     if out.write && out.only.is_some() {
-        return Err(String::from("--write wants the whole table"));
+        return Err(String::from(
+            "--write updates the whole table, so it cannot be combined with --only",
+        ));
     }
     Ok(out)
 }
@@ -210,5 +212,5 @@ fn parent(arguments: &Arguments) -> Result<(), String> {
     }
     let (headline, details) = (report.headline(), report.details());
     println!("{headline}\n{details}");
-    if arguments.write { table::write_page(&headline, &details) } else { Ok(()) }
+    if arguments.write { table::write_page(&headline) } else { Ok(()) }
 }

@@ -143,30 +143,22 @@ impl Report {
         let text = &mut out;
         let _ = writeln!(
             text,
-            "{}.\n\nNanoseconds on a processor per committed entry of the whole cluster, median of {} \
-             rounds of {ENTRIES} entries, systems in turn. *Shown* means in every round.\n",
+            "{}.\n\nThe figures are nanoseconds of processor time per committed entry for the whole \
+             cluster. Each is the median of {} rounds of {ENTRIES} entries.\n",
             host::describe(),
             self.rounds
         );
-        let shown = [
-            System::OursBounded,
-            System::Noraft,
-            System::RaftRsSingle,
-            System::RaftRsBatched,
-            System::FloorLanes,
-        ];
+        let shown =
+            [System::OursBounded, System::Noraft, System::RaftRsSingle, System::RaftRsBatched];
         let names = shown.map(System::name).join(" | ");
-        let _ = writeln!(text, "| nodes | payload | a round | {names} | of raft 0.7 | goal | |");
-        let _ = writeln!(text, "|---|---|---|{}---|---|---|", "---|".repeat(shown.len()));
-        for (cell, samples) in &self.cells {
+        let _ = writeln!(text, "| nodes | payload | batch size | {names} |");
+        let _ = writeln!(text, "|---|---|---|{}", "---|".repeat(shown.len()));
+        for (cell, samples) in self.cells.iter().filter(|(cell, _)| cell.bytes == 16) {
             text.push_str(&row_name(*cell));
             for system in shown {
                 let _ = write!(text, " {} |", nanoseconds(samples.spread(system).median));
             }
-            let (to, goal) =
-                (samples.ratio(System::OursBounded, System::RaftRsSingle), target(*cell));
-            let (to, goal, verdict) = (ratio(to.median), ratio(goal), to.verdict(goal));
-            let _ = writeln!(text, " {to} | {goal} | {verdict} |");
+            text.push('\n');
         }
         out
     }
@@ -177,21 +169,23 @@ impl Report {
         let text = &mut out;
         let _ = writeln!(
             text,
-            "Minimum / median / maximum of the rounds; the allocator keeps its heap. *Encoded* rows \
-             commit a quarter of the entries. One proposal a round is a batch of one: measured once, \
-             shown in both columns.\n"
+            "Each cell gives the minimum, median and maximum of the rounds. The allocator keeps its \
+             heap between rounds. *Encoded* systems serialize every message and commit a quarter of \
+             the entries. *Floor* exchanges the same messages without any protocol, and *floor with \
+             lanes* adds the writes and applies. For a batch size of 1, both columns of raft 0.7 show \
+             the same measurement.\n"
         );
         times(text, &self.cells);
         let _ = writeln!(
             text,
-            "\nRatios of raft-core with its log bounded, round by round. A spread that covers the \
-             target is not shown.\n"
+            "\nThe next table divides the time of raft-core (log bounded) by that of each peer in the \
+             same round. A goal counts as *shown* only if every round meets it.\n"
         );
         ratios(text, &self.cells);
         if !self.untuned.is_empty() {
             let _ = writeln!(
                 text,
-                "\nThe same with the allocator as the system has it ({}).\n",
+                "\nThe next table uses the allocator's default settings ({}).\n",
                 faults(&self.cells, &self.untuned)
             );
             times(text, &self.untuned);
@@ -206,7 +200,7 @@ impl Report {
 
 /// The table of what is beside replication.
 pub(crate) fn costs(costs: &[Cost]) -> String {
-    let mut text = String::from("| beside replication, ns | min / median / max | goal | |\n");
+    let mut text = String::from("| other costs in ns | min / median / max | goal | |\n");
     text.push_str("|---|---|---|---|\n");
     for cost in costs {
         let spread = Spread::of(cost.picos.clone());
@@ -224,7 +218,7 @@ fn row_name(cell: Cell) -> String {
 
 fn times(text: &mut String, cells: &[(Cell, Samples)]) {
     let names: Vec<&str> = System::ALL.into_iter().map(System::name).collect();
-    let _ = writeln!(text, "| nodes | payload | a round | {} |", names.join(" | "));
+    let _ = writeln!(text, "| nodes | payload | batch size | {} |", names.join(" | "));
     let _ = writeln!(text, "|---|---|---|{}", "---|".repeat(names.len()));
     for (cell, samples) in cells {
         text.push_str(&row_name(*cell));
@@ -237,7 +231,7 @@ fn times(text: &mut String, cells: &[(Cell, Samples)]) {
 
 fn ratios(text: &mut String, cells: &[(Cell, Samples)]) {
     text.push_str(
-        "| nodes | payload | a round | to raft, one at a time | goal | | to raft, batched | \
+        "| nodes | payload | batch size | to raft, one at a time | goal | | to raft, batched | \
          ahead | to noraft | ahead |\n|---|---|---|---|---|---|---|---|---|---|\n",
     );
     for (cell, samples) in cells {
@@ -277,18 +271,14 @@ fn faults(kept: &[(Cell, Samples)], untuned: &[(Cell, Samples)]) -> String {
 const BEGIN: &str =
     "<!-- peers: written by `cargo run --profile dist -p raft-peers -- --write` -->\n";
 const END: &str = "<!-- peers: end -->\n";
-const SUMMARY: &str = "All rows with their spread, ratios, and what ticks, idle groups, catching up \
-                       and a long log cost";
 
-/// Puts the headline between the markers of docs/BENCHMARKS.md, the details folded away behind it.
-pub(crate) fn write_page(headline: &str, details: &str) -> Result<(), String> {
+/// Replaces the table between the markers in docs/BENCHMARKS.md with `headline`.
+pub(crate) fn write_page(headline: &str) -> Result<(), String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/BENCHMARKS.md");
     let page = fs::read_to_string(&path).map_err(|e| format!("docs/BENCHMARKS.md: {e}"))?;
     let found = page.split_once(BEGIN).and_then(|(before, rest)| {
         let (_, after) = rest.split_once(END)?;
-        let (headline, details) = (headline.trim_end(), details.trim_end());
-        let folded = format!("<details>\n<summary>{SUMMARY}</summary>\n\n{details}\n\n</details>");
-        Some(format!("{before}{BEGIN}\n{headline}\n\n{folded}\n\n{END}{after}"))
+        Some(format!("{before}{BEGIN}\n{}\n\n{END}{after}", headline.trim_end()))
     });
     let page = found.ok_or("docs/BENCHMARKS.md has no markers for the table")?;
     fs::write(&path, page).map_err(|e| format!("docs/BENCHMARKS.md: {e}"))

@@ -78,7 +78,7 @@ pub(super) fn rules(story: &str) -> Vec<String> {
 }
 
 fn advice(name: &str, rules: &[String], accept: bool) -> String {
-    let mut text = format!("rule:   {}, docs/ARCHITECTURE.md\n", rules.join(", "));
+    let mut text = format!("rule:   {}, docs/INVARIANTS.md\n", rules.join(", "));
     text += &format!("rerun:  cargo test -p raft-core --test script {name}");
     if accept {
         text += &format!("\naccept: cargo bless -p raft-core --test script {name}");
@@ -106,7 +106,7 @@ mod tests {
         assert_eq!(compare(&transcript(&["one", "two"], &[])), Verdict::Passed);
         let want = "area/name.txt:5: the output differs from the expected output in 2 lines; the \
                     first is:\n-two\n+2\n\
-                    rule:   inv:monotone, docs/ARCHITECTURE.md\n\
+                    rule:   inv:monotone, docs/INVARIANTS.md\n\
                     rerun:  cargo test -p raft-core --test script area/name\n\
                     accept: cargo bless -p raft-core --test script area/name";
         assert_eq!(
