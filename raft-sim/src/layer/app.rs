@@ -131,12 +131,11 @@ impl App {
         swaps.then_some(matches!(reply, KvReply::Done(_)))
     }
 
-    /// Does something to the lock, and tells whether it changed hands.
+    /// Does something to the lock, and records whether its holder or its queue has changed.
     fn with_lock<T>(&mut self, at: &Applying, work: impl FnOnce(&mut Locks) -> T) -> T {
-        let holder = |locks: &Locks| locks.query(LOCK).map(|lock| lock.holder);
-        let before = holder(&self.locks);
+        let before = self.locks.query(LOCK);
         let result = work(&mut self.locks);
-        if holder(&self.locks) != before {
+        if self.locks.query(LOCK) != before {
             self.tell(Deed::Changed { key: LOCK, index: at.index });
         }
         result
