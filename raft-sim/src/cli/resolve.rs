@@ -187,6 +187,16 @@ pub fn system(systems: &[System], name: Option<&str>) -> Result<System, CliError
                     .into(),
         });
     }
+    if found.is_none() && name == Some("recording") {
+        return Err(CliError::BadValue {
+            what: "the system to run".to_owned(),
+            given: "recording".to_owned(),
+            expected: "a \
+            simulated system; a trace written by `import` cannot be run again, so use `explain` \
+            or `view`"
+                .into(),
+        });
+    }
     found.copied().ok_or_else(|| CliError::UnknownName {
         what: "system",
         given: name.unwrap_or_default().to_owned(),

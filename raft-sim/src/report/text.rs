@@ -88,7 +88,7 @@ fn injected(text: &mut String, sums: &Summary) {
 }
 
 fn percentiles(text: &mut String, sums: &Summary) {
-    line!(text, "\nPer run{:>20} {:>9} {:>9} {:>9}", "p10", "p50", "p90", "max");
+    line!(text, "\nPer run{:>21} {:>9} {:>9} {:>9}", "p10", "p50", "p90", "max");
     for (name, h) in sums.per_run.named() {
         line!(
             text,

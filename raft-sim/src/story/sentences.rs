@@ -179,7 +179,8 @@ fn write_gap(
     match (count(Kind::Campaign), wins) {
         (0, _) => {}
         (campaigns, 0) => {
-            let times = words::count(campaigns as u64, "time");
+            let times =
+                if campaigns == 1 { "once".to_owned() } else { format!("{campaigns} times") };
             parts.push(format!("nodes campaign {times}, with no winner yet"));
         }
         (_, 1) => parts.push("one more election is won".to_owned()),

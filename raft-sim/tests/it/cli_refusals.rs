@@ -21,6 +21,7 @@ fn bad_arguments_are_usage_errors_that_say_what_to_give() {
         ("fuzz --profile nope", "unknown profile `nope`: expected one of smoke, default"),
         ("selftest --profile nope", "unknown profile `nope`"),
         ("fuzz --system nope", "naive"),
+        ("run --system recording", "use `explain` or `view`"),
         ("fuzz --only rain", "partition"),
         ("fuzz --without rain", "partition"),
         ("fuzz --without-oracle nope", "election-safety"),
