@@ -206,10 +206,13 @@ fn every_log_is_told_as_it_was() {
 fn stories_name_what_was_missing_and_who_answered() {
     let folder = tempfile::tempdir().unwrap();
     for (words, said) in [
-        ("naive+half-is-majority --seed 0", "BROKEN: a majority was counted that was not there."),
+        (
+            "naive+half-is-majority --seed 0",
+            "BROKEN: a node counted a majority that it did not have.",
+        ),
         ("naive+read-without-round --seed 6", "completed by n"),
         ("naive+commit-by-last --seed 6", "committed entry 149 of term 4"),
-        ("naive+snapshot-misdated --seed 0", "takes a snapshot that says it ends with entry"),
+        ("naive+snapshot-misdated --seed 0", "takes a snapshot whose metadata gives entry"),
     ] {
         let ran = run(folder.path(), &format!("explain --system {words}"));
         let told = ran.out.split_whitespace().collect::<Vec<_>>().join(" ");
