@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 pub use crate::oracle::OracleLevel;
 use crate::{
-    oracle::{OracleId, Violation, sometimes::Mark},
+    oracle::{OracleId, Violation, coverage::Point},
     schedule::{Schedule, plan::AxisId},
     units::Ns,
 };
@@ -93,6 +93,12 @@ pub struct RunStats {
 }
 
 impl RunStats {
+    /// Returns how often the run reached the coverage point `point`.
+    #[must_use]
+    pub fn hits(&self, point: Point) -> u64 {
+        self.marks.get(point as usize).copied().unwrap_or(0)
+    }
+
     /// No counts yet.
     #[must_use]
     pub fn empty() -> Self {
@@ -107,7 +113,7 @@ impl RunStats {
             virtual_ns: 0,
             axes: vec![AxisCount::default(); AxisId::ALL.len()],
             checks: vec![0; OracleId::ALL.len()],
-            marks: vec![0; Mark::ALL.len()],
+            marks: vec![0; Point::ALL.len()],
             lin: LinHow::Skipped,
         }
     }

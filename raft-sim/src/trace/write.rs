@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     digest::{Digest, hex},
-    oracle::{OracleId, OracleLevel, sometimes::Mark},
+    oracle::{OracleId, OracleLevel, coverage::Point},
     outcome::{LinHow, Line, RunOptions, RunOutcome, RunStats, Verdict},
     schedule::{Schedule, plan::AxisId},
     system::System,
@@ -190,7 +190,7 @@ fn counts(stats: &RunStats) -> Map<String, Value> {
             .collect::<Map<String, Value>>()
     };
     let checks = numbers(&mut OracleId::ALL.iter().map(|oracle| oracle.name()), &stats.checks);
-    let marks = numbers(&mut Mark::ALL.iter().map(|mark| mark.name()), &stats.marks);
+    let marks = numbers(&mut Point::ALL.iter().map(|point| point.name()), &stats.marks);
     let plain = stats.named().map(|(name, count)| (name, Value::from(count)));
     let tables = [
         ("axes", Value::Object(axes)),

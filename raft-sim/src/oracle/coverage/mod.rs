@@ -14,7 +14,40 @@ pub(super) use watch::Sometimes;
 use crate::{process::Liberties, schedule::plan::Axis};
 
 macro_rules! marks {
-    ($($(#[$doc:meta])* $variant:ident => $name:literal),+ $(,)?) => {
+    (
+        $($(#[$doc:meta])* $variant:ident => $name:literal),+ $(,)?;
+        $($(#[$new_doc:meta])* $new:ident => $new_name:literal),* $(,)?
+    ) => {
+        /// A coverage point: a state that some bug needs, and that a fuzz campaign should reach.
+        ///
+        /// This is the extensible successor of [`Mark`]. Later releases add points only here.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[non_exhaustive]
+        pub enum Point { $($(#[$doc])* $variant,)+ $($(#[$new_doc])* $new,)* }
+
+        impl Point {
+            /// Every coverage point. The list starts with the points of [`Mark::ALL`].
+            pub const ALL: &'static [Self] = &[$(Self::$variant,)+ $(Self::$new,)*];
+
+            /// Returns the name of this point in reports and traces.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self { $(Self::$variant => $name,)+ $(Self::$new => $new_name,)* }
+            }
+
+            /// Returns the [`Mark`] for this point, or `None` if the point was added later.
+            #[must_use]
+            pub fn mark(self) -> Option<Mark> {
+                Mark::ALL.get(self as usize).copied()
+            }
+        }
+
+        impl From<Mark> for Point {
+            fn from(mark: Mark) -> Self {
+                match mark { $(Mark::$variant => Self::$variant),+ }
+            }
+        }
+
         /// States worth reaching.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Mark { $($(#[$doc])* $variant),+ }
@@ -227,7 +260,8 @@ marks! {
     /// A machine learned of other limits by a snapshot.
     LimitsBySnapshot => "limits-by-snapshot",
     /// A client was told that the group passed over its command.
-    SkipTold => "skipped-command-told",
+    SkipTold => "skipped-command-told";
+    // New points go here, because `Mark` is exhaustive and cannot grow.
 }
 
 /// How many marks there are.
@@ -553,6 +587,14 @@ impl Mark {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_mark_is_a_point_with_the_same_name_and_position() {
+        for (mark, point) in Mark::ALL.iter().zip(Point::ALL) {
+            assert_eq!((Point::from(*mark), mark.name()), (*point, point.name()));
+            assert_eq!(point.mark(), Some(*mark));
+        }
+    }
 
     #[test]
     fn the_catalogue_is_large_and_its_names_differ() {
