@@ -27,13 +27,13 @@ const MILLION: u128 = 1_000_000;
 
 /// When the messages of one round to one peer began to leave.
 #[derive(Clone, Copy, Debug)]
-struct Spoken {
+struct RoundSent {
     term: Term,
     round: u64,
     at: Ns,
 }
 
-impl Spoken {
+impl RoundSent {
     /// Rounds of a leader count upwards, and its terms as well.
     const fn when(&self) -> (Term, u64) {
         (self.term, self.round)
@@ -42,7 +42,7 @@ impl Spoken {
 
 /// The newest thing a peer has answered of what this leader said.
 #[derive(Clone, Copy, Debug)]
-struct Heard {
+struct RoundReplied {
     term: Term,
     at: Ns,
 }
@@ -53,8 +53,8 @@ pub(super) struct Contacts {
     /// How far each clock may be off, in millionths.
     error_ppm: u32,
     /// By slots of leader and peer, in the order of their rounds.
-    spoken: FixedMap<(usize, usize), VecDeque<Spoken>>,
-    answered: FixedMap<(usize, usize), Heard>,
+    spoken: FixedMap<(usize, usize), VecDeque<RoundSent>>,
+    answered: FixedMap<(usize, usize), RoundReplied>,
     /// By slot: when a leader last reached it in this boot.
     reached: Vec<Option<Ns>>,
     /// By slot: when it last began to lead, or since then was in touch with a quorum of the
@@ -110,12 +110,12 @@ impl Contacts {
             return;
         }
         self.rounds = true;
-        let said = Spoken { term: label.term, round: label.round, at };
+        let said = RoundSent { term: label.term, round: label.round, at };
         let spoken = self.spoken.entry((slot, to)).or_default();
         match spoken.back() {
             Some(newest) if newest.when() == said.when() => return,
             Some(newest) if newest.when() > said.when() => {
-                let Err(place) = spoken.binary_search_by_key(&said.when(), Spoken::when) else {
+                let Err(place) = spoken.binary_search_by_key(&said.when(), RoundSent::when) else {
                     return;
                 };
                 spoken.insert(place, said);
@@ -137,7 +137,7 @@ impl Contacts {
         if let Some(newest) = spoken.back().filter(|newest| newest.when() == (term, round)) {
             return Some(newest.at);
         }
-        let place = spoken.binary_search_by_key(&(term, round), Spoken::when).ok()?;
+        let place = spoken.binary_search_by_key(&(term, round), RoundSent::when).ok()?;
         Some(spoken[place].at)
     }
 
@@ -158,7 +158,7 @@ impl Contacts {
         } else if label.kind == MessageKind::APPEND_REPLY
             && let Some(said) = self.spoken(slot, from, label.term, label.round)
         {
-            let heard = Heard { term: label.term, at: said };
+            let heard = RoundReplied { term: label.term, at: said };
             let newest = self.answered.entry((slot, from)).or_insert(heard);
             if newest.term < heard.term || newest.at < heard.at {
                 *newest = heard;
@@ -179,7 +179,7 @@ impl Contacts {
     /// Another configuration is about to count for the node at `slot`. What a quorum of the one
     /// before had answered stays answered: above all, who decided alone was in touch until now.
     pub(super) fn on_configuration(&mut self, mirrors: &Mirrors, slot: usize, at: Ns) {
-        let touch = Touch::of(mirrors, slot);
+        let touch = RoleInTerm::of(mirrors, slot);
         if touch.role == Role::Leader {
             self.touched[slot] = self.touched[slot].max(self.quorum_at(mirrors, slot, touch, at));
         }
@@ -187,7 +187,13 @@ impl Contacts {
 
     /// For how long at most the node at `slot` was out of touch, if it never understates that: a
     /// follower with a leader, a leader with a quorum; `None` if it never was in touch.
-    pub(super) fn age(&self, mirrors: &Mirrors, slot: usize, view: Touch, at: Ns) -> Option<Ns> {
+    pub(super) fn age(
+        &self,
+        mirrors: &Mirrors,
+        slot: usize,
+        view: RoleInTerm,
+        at: Ns,
+    ) -> Option<Ns> {
         if view.role != Role::Leader {
             return self.reached[slot].map(|reached| at.saturating_sub(reached));
         }
@@ -196,7 +202,7 @@ impl Contacts {
     }
 
     /// The newest moment of which a quorum of the leader at `slot` has answered what it said then.
-    fn quorum_at(&self, mirrors: &Mirrors, slot: usize, view: Touch, at: Ns) -> Ns {
+    fn quorum_at(&self, mirrors: &Mirrors, slot: usize, view: RoleInTerm, at: Ns) -> Ns {
         let quorum = mirrors.nodes[slot].quorum;
         let mut moments: Vec<(Ns, u64)> = (0..mirrors.nodes.len())
             .map(|peer| match self.answered.get(&(slot, peer)) {
@@ -219,12 +225,12 @@ impl Contacts {
 
 /// As what a node speaks.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Touch {
+pub(super) struct RoleInTerm {
     pub(super) role: Role,
     pub(super) term: Term,
 }
 
-impl Touch {
+impl RoleInTerm {
     pub(super) fn of(mirrors: &Mirrors, slot: usize) -> Self {
         let node = &mirrors.nodes[slot];
         Self { role: node.role, term: node.term }

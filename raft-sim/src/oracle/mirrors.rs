@@ -6,7 +6,7 @@
 
 use raft_core::{Incarnation, LogIndex, NodeId, Role, Term};
 
-use super::{chain::Chain, safety::epoch::Kept};
+use super::{chain::Chain, safety::epoch::KeptLog};
 use crate::{
     collections::FixedMap,
     process::{EntryId, HardRecord, NodeView},
@@ -131,7 +131,7 @@ pub(super) struct Mirrors {
     /// Highest term that had a leader.
     pub(super) newest_reign: Term,
     /// What the epoch began with, if it is not the first.
-    pub(super) kept: Option<Kept>,
+    pub(super) kept: Option<KeptLog>,
 }
 
 impl Mirrors {

@@ -9,7 +9,7 @@ use crate::collections::FixedMap;
 
 /// What is known of one operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Fate {
+pub(super) struct OperationRecord {
     /// It is a read.
     pub(super) read: bool,
     /// A node accepted it.
@@ -29,7 +29,7 @@ pub(super) struct Fate {
 /// The register.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ops {
-    fates: FixedMap<u64, Fate>,
+    fates: FixedMap<u64, OperationRecord>,
     /// By log index: the operation first applied there.
     applied_at: Vec<Option<u64>>,
     /// How often an operator went on without a majority.
@@ -44,12 +44,12 @@ pub(super) struct Ops {
 
 impl Ops {
     /// What is known of `op`.
-    pub(super) fn fate(&mut self, op: u64) -> &mut Fate {
+    pub(super) fn fate(&mut self, op: u64) -> &mut OperationRecord {
         self.fates.entry(op).or_default()
     }
 
     /// What is known of `op`, if anything.
-    pub(super) fn get(&self, op: u64) -> Option<&Fate> {
+    pub(super) fn get(&self, op: u64) -> Option<&OperationRecord> {
         self.fates.get(&op)
     }
 

@@ -15,7 +15,7 @@ use super::{
     contract::io_order::LaneOrder,
     contract::pure::Pure,
     contract::role_order::RoleOrder,
-    coverage::{MARKS, Sometimes},
+    coverage::{Coverage, MARKS},
     liveness::converges::Convergence,
     liveness::live::Liveness,
     mirrors::Mirrors,
@@ -72,7 +72,7 @@ pub struct Oracles {
     pub(super) mirrors: Mirrors,
     pub(super) ops: Ops,
     pub(super) commit_max: LogIndex,
-    pub(super) sometimes: Sometimes,
+    pub(super) coverage: Coverage,
     election: Election,
     vote: Vote,
     quorum_at_election: QuorumAtElection,
@@ -86,7 +86,7 @@ pub struct Oracles {
     pub(super) apply: Apply,
     pub(super) read_freshness: ReadFreshness,
     bounded: Bounded,
-    lane_order: LaneOrder,
+    io_order: LaneOrder,
     role_order: RoleOrder,
     pure: Pure,
     convergence: Convergence,
@@ -133,7 +133,7 @@ impl Oracles {
             mirrors: Mirrors::new(setup.voters),
             ops: Ops::default(),
             commit_max: LogIndex::ZERO,
-            sometimes: Sometimes::default(),
+            coverage: Coverage::default(),
             election: Election::default(),
             vote: Vote::default(),
             quorum_at_election: QuorumAtElection::default(),
@@ -147,7 +147,7 @@ impl Oracles {
             apply: Apply::new(setup.promises.persist_before_send),
             read_freshness: ReadFreshness::default(),
             bounded: Bounded::default(),
-            lane_order: LaneOrder::default(),
+            io_order: LaneOrder::default(),
             role_order: RoleOrder::default(),
             pure: Pure::default(),
             convergence: Convergence::default(),
@@ -237,7 +237,7 @@ impl Oracles {
             (OracleId::ApplyOnceInOrder, self.apply.checks),
             (OracleId::ReadFreshness, self.read_freshness.checks),
             (OracleId::Bounded, self.bounded.checks),
-            (OracleId::LaneOrder, self.lane_order.checks),
+            (OracleId::LaneOrder, self.io_order.checks),
             (OracleId::Pure, self.pure.checks),
             (OracleId::Converges, self.convergence.checks),
             (OracleId::Live, self.liveness.checks),
@@ -255,7 +255,7 @@ impl Oracles {
     /// Times each mark was hit, by [`super::coverage::Mark::ALL`]. Complete only when everything is checked.
     #[must_use]
     pub fn marks(&self) -> &[u64; MARKS] {
-        &self.sometimes.counts
+        &self.coverage.counts
     }
 
     /// Whether `id` is wanted, promised and not switched off.

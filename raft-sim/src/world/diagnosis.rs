@@ -6,13 +6,13 @@ use super::{World, node::host::Host, phases::Stage};
 use crate::{oracle::Stall, process::MessageKind, units::Ns};
 
 /// Votes that were asked for within so many election timeouts are still being asked for.
-const LATELY: u64 = 10;
+const RECENT_TIMEOUTS: u64 = 10;
 
 /// When somebody last asked for votes.
 #[derive(Debug, Default)]
-pub(super) struct Campaigns(Ns);
+pub(super) struct LastCampaign(Ns);
 
-impl Campaigns {
+impl LastCampaign {
     /// A message of this kind is sent.
     pub(super) fn note(&mut self, kind: MessageKind, now: Ns) {
         if matches!(kind, MessageKind::PRE_VOTE | MessageKind::REQUEST_VOTE) {
@@ -23,12 +23,12 @@ impl Campaigns {
 
 impl World<'_> {
     /// What the present phase waits for, in words without a number.
-    pub(super) fn missing_in_kind(&self) -> Stall {
-        let alive = self.core().filter(|host| host.process.is_some());
+    pub(super) fn diagnose(&self) -> Stall {
+        let alive = self.healed_nodes().filter(|host| host.process.is_some());
         let leader = alive.filter(|host| host.view.role == Role::Leader);
         let Some(leader) = leader.max_by_key(|host| host.view.term) else {
             let since = self.watch.now.saturating_sub(self.campaigns.0);
-            return if since > self.election().saturating_mul(LATELY) {
+            return if since > self.election().saturating_mul(RECENT_TIMEOUTS) {
                 Stall::NoCandidate
             } else {
                 Stall::NoWinner
@@ -39,7 +39,7 @@ impl World<'_> {
             return if view.outgoing.is_empty() { Stall::NoCommit } else { Stall::NoJointCommit };
         }
         if self.stage == Stage::Quiesce {
-            return self.unquiet_in_kind(leader);
+            return self.diagnose_catch_up(leader);
         }
         let open = self.clients.iter().filter_map(|client| client.open.as_ref());
         if open.clone().any(|open| !open.call.is_read()) {
@@ -51,7 +51,7 @@ impl World<'_> {
         }
     }
 
-    fn unquiet_in_kind(&self, leader: &Host) -> Stall {
+    fn diagnose_catch_up(&self, leader: &Host) -> Stall {
         let commit = leader.view.commit;
         if self.replacing.is_open() {
             Stall::DiskNotReplaced

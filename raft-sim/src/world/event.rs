@@ -89,7 +89,7 @@ pub(crate) enum Event {
     /// An operator looks whether all is well.
     Look,
     /// It is time to see whether the group works while faults last.
-    AtWork,
+    Survey,
     /// What one side of a transfer in chunks says to the other arrives.
     Chunk(Box<Flight<ChunkMessage>>),
     /// The driver of a node goes on with a transfer in chunks.
@@ -126,7 +126,7 @@ impl Event {
             Self::Recovery { .. } => 20,
             Self::Found { .. } => 21,
             Self::Look => 22,
-            Self::AtWork => 23,
+            Self::Survey => 23,
             Self::Chunk(_) => 24,
             Self::Piece { .. } => 25,
         }

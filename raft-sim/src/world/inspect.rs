@@ -2,7 +2,7 @@
 
 use raft_core::{LogIndex, NodeId, PeerStatus};
 
-use super::{Event, World, node::host::Asked, phases::Stage, queue::Class};
+use super::{Event, World, node::host::ClientRequest, phases::Stage, queue::Class};
 use crate::{
     oracle::{
         Cluster, Fact, NodeFaults, NodeState, OracleId, PendingRequest, Progress, Rule, Strictness,
@@ -32,7 +32,7 @@ impl World<'_> {
     pub(super) fn schedule_survey(&mut self) {
         if Progress::applies(self) && self.stage == Stage::Chaos {
             let at = self.watch.now.saturating_add(self.election().saturating_mul(SURVEY_EVERY));
-            self.push(at, Class::World, 8 << 32, 0, Event::AtWork);
+            self.push(at, Class::World, 8 << 32, 0, Event::Survey);
         }
     }
 
@@ -51,7 +51,7 @@ impl World<'_> {
     }
 }
 
-fn pending((ticket, request): (&u64, &Asked)) -> PendingRequest {
+fn pending((ticket, request): (&u64, &ClientRequest)) -> PendingRequest {
     let local_read_at = (request.how.level == Level::Local).then_some(request.least);
     PendingRequest { ticket: *ticket, since: request.at, local_read_at }
 }
@@ -93,20 +93,20 @@ impl Cluster for World<'_> {
             omits_marks: host.overrides.no_marks,
             faults: NodeFaults {
                 paused_until: host.paused_until,
-                total_hang: host.condition.longest_hang,
+                total_hang: host.condition.total_hang,
                 io_impaired: host.write_fails || host.condition.hangs(self.watch.now),
                 store_full: host.capacity < ROOMY,
                 machine_failed: host.machine_failed,
                 machine_broken: host.condition.broken,
-                machine_lacks_data: host.condition.hollow_machine,
+                machine_lacks_data: host.condition.machine_lacks_data,
                 disabled: host.disabled,
-                reenabled: host.condition.back_in_service,
+                reenabled: host.condition.reenabled,
                 passive: host.condition.passive,
                 barred: host.condition.barred,
                 wiped: host.condition.emptied,
                 unannounced: host.condition.unannounced,
-                excluded: host.outside,
-                unrepaired: host.condition.useless,
+                excluded: host.excluded,
+                unrepaired: host.condition.unrepaired,
             },
         }
     }
@@ -124,7 +124,7 @@ impl Cluster for World<'_> {
     }
 
     fn can_vote(&self, n: usize) -> bool {
-        !self.hosts[n].is_mute()
+        !self.hosts[n].cannot_vote()
     }
 
     fn reports_lagging(&self, n: usize, peer: NodeId) -> bool {
@@ -148,7 +148,7 @@ impl Cluster for World<'_> {
     }
 
     fn leader(&self) -> Option<usize> {
-        self.asked(0)
+        self.operator_target(0)
     }
 
     fn terms(&self) -> u64 {
@@ -185,7 +185,7 @@ impl Cluster for World<'_> {
     }
 
     fn skip_requested(&self) -> bool {
-        self.poison.skip_asked
+        self.poison.skip_requested
     }
 
     fn poisoned(&self) -> &[LogIndex] {

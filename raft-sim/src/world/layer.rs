@@ -39,7 +39,7 @@ const RUN: u8 = 1;
 
 impl World<'_> {
     /// A read as the layer is asked for it: its machine is not the simulator's.
-    pub(super) fn read_above(&self, op: u64, key: u32) -> Option<bytes::Bytes> {
+    pub(super) fn layer_read_command(&self, op: u64, key: u32) -> Option<bytes::Bytes> {
         let read = || Command { op, call: Call::Get { key } }.encode(0);
         self.layer.is_some().then(read)
     }
@@ -74,7 +74,7 @@ impl World<'_> {
     }
 
     /// The machine of node `n`, which stood at `from`, is that of a snapshot now.
-    pub(super) fn install_above(&mut self, n: usize, from: LogIndex, meta: &SnapshotMeta) {
+    pub(super) fn install_in_layer(&mut self, n: usize, from: LogIndex, meta: &SnapshotMeta) {
         let (Some(judge), index) = (&self.layer, meta.index()) else { return };
         for sight in judge.installed(from, index) {
             self.watch.see(Observation::Met { mark: mark_of(sight) });
@@ -86,18 +86,18 @@ impl World<'_> {
     }
 
     /// Whether nothing is owed to clients any more.
-    pub(super) fn layer_rests(&self) -> bool {
-        self.owed().is_none()
+    pub(super) fn layer_is_idle(&self) -> bool {
+        self.layer_obligation().is_none()
     }
 
-    fn owed(&self) -> Option<(Rule, String)> {
-        let here = |node| self.core().any(|host| host.id == node);
+    fn layer_obligation(&self) -> Option<(Rule, String)> {
+        let here = |node| self.healed_nodes().any(|host| host.id == node);
         self.layer.as_ref()?.owed(here)
     }
 
     /// The time is up in which clients should have got what is owed to them.
-    pub(super) fn judge_debts(&mut self) {
-        if let Some((rule, how)) = self.owed() {
+    pub(super) fn check_layer_obligations(&mut self) {
+        if let Some((rule, how)) = self.layer_obligation() {
             self.record_layer_check(rule, None, Some(&how));
         }
     }

@@ -10,7 +10,7 @@ use crate::{
 impl World<'_> {
     /// Judges the epoch `before`, if there was one, and then the last. The history that speaks for
     /// the run is the last one that was looked at.
-    pub(super) fn judge_epochs(
+    pub(super) fn check_epochs(
         &self,
         before: Option<Vec<Operation>>,
         last: Vec<Operation>,
@@ -18,17 +18,17 @@ impl World<'_> {
     ) -> (LinHow, Vec<Operation>) {
         let mut how = LinHow::Skipped;
         if let Some(before) = before {
-            how = self.judge_history(&before, verdict);
+            how = self.check_history(&before, verdict);
             if matches!(verdict, Verdict::Violation(_)) {
                 return (how, before);
             }
         }
-        (how.max(self.judge_history(&last, verdict)), last)
+        (how.max(self.check_history(&last, verdict)), last)
     }
 
     /// Looks for an order that explains `history`; how it was found. `verdict` becomes what is
     /// wrong with it.
-    fn judge_history(&self, history: &[Operation], verdict: &mut Verdict) -> LinHow {
+    fn check_history(&self, history: &[Operation], verdict: &mut Verdict) -> LinHow {
         match check_history(history, self.watch.events, self.watch.now) {
             Linearizability::ByLogOrder => LinHow::Witness,
             Linearizability::BySearch => LinHow::Search,

@@ -110,9 +110,9 @@ struct World<'s> {
     operations_done: u64,
     versions: faults::versions::Versions,
     poison: faults::poison::Poison,
-    replacing: operator::replace_disk::Replacing,
-    recovering: operator::recover::Recovering,
-    moments: faults::triggered::Moments<AnyMessage>,
+    replacing: operator::replace_disk::DiskReplacement,
+    recovering: operator::recover::RecoveryState,
+    triggers: faults::triggered::Triggers<AnyMessage>,
     strict: Strictness,
     upkeep: operator::upkeep::Upkeep,
     /// Bytes of a chunk and how many travel at once, where snapshots do so.
@@ -128,18 +128,18 @@ struct World<'s> {
     config_changed_at: LogIndex,
     watch: Watch,
     stage: Stage,
-    draining: clients::drain::Draining,
-    campaigns: diagnosis::Campaigns,
+    draining: clients::drain::DrainState,
+    campaigns: diagnosis::LastCampaign,
     excused: Option<String>,
     /// Something happened that may have brought the goal of the phase nearer.
     progress: bool,
     axes: Vec<AxisCount>,
     reordered: u64,
     effects: Vec<Effect<Erased>>,
-    compared: node::shadow::Compared,
+    compared: node::shadow::ShadowBuffers,
     scratch: Vec<EntryId>,
     /// Snapshots taken, where nodes send them in messages of their own.
-    shelf: Vec<Snapshot>,
+    known_snapshots: Vec<Snapshot>,
 }
 
 impl<'s> World<'s> {
@@ -218,9 +218,9 @@ impl<'s> World<'s> {
             operations_done: 0,
             versions: faults::versions::Versions::new(mixed, nodes),
             poison: faults::poison::Poison::default(),
-            replacing: operator::replace_disk::Replacing::default(),
-            recovering: operator::recover::Recovering::default(),
-            moments: faults::triggered::Moments::new(nodes, old_messages),
+            replacing: operator::replace_disk::DiskReplacement::default(),
+            recovering: operator::recover::RecoveryState::default(),
+            triggers: faults::triggered::Triggers::new(nodes, old_messages),
             chunks: node::chunks::sizes(schedule),
             monitors: RefCell::new(Monitors::new(nodes)),
             strict: Strictness::of(schedule),
@@ -232,16 +232,16 @@ impl<'s> World<'s> {
             config_changed_at: LogIndex::ZERO,
             watch: Watch::new(oracles, options.trace),
             stage: Stage::Chaos,
-            draining: clients::drain::Draining::default(),
-            campaigns: diagnosis::Campaigns::default(),
+            draining: clients::drain::DrainState::default(),
+            campaigns: diagnosis::LastCampaign::default(),
             excused: None,
             progress: false,
             axes: vec![AxisCount::default(); AxisId::ALL.len()],
             reordered: 0,
             effects: Vec::with_capacity(64),
-            compared: node::shadow::Compared::default(),
+            compared: node::shadow::ShadowBuffers::default(),
             scratch: Vec::with_capacity(64),
-            shelf: Vec::new(),
+            known_snapshots: Vec::new(),
         }
     }
 
@@ -266,7 +266,7 @@ impl<'s> World<'s> {
     }
 
     fn run(mut self) -> RunOutcome {
-        self.tell_founding();
+        self.report_bootstrap();
         for n in 0..self.hosts.len() {
             let event = Event::Boot { node: n as u8, again_after: 0, down: 0 };
             self.queue.push(0, Class::World, n as u64, event);
@@ -277,7 +277,7 @@ impl<'s> World<'s> {
         }
         for client in 0..self.clients.len() {
             self.clients[client].turn = self.fates.choose(0x13, client as u64, 1 << 16);
-            self.think(client);
+            self.schedule_next_operation(client);
         }
         self.schedule_survey();
         let limit = Event::PhaseLimit { phase: Stage::Chaos as u8 };
@@ -328,7 +328,7 @@ impl<'s> World<'s> {
                     return false;
                 }
                 let event = Event::WriteDone { node, boot, sequence };
-                if self.put_off(n, Hanging::Disk, event).is_none() {
+                if self.defer_if_hanging(n, Hanging::Disk, event).is_none() {
                     return false;
                 }
                 self.begin("write-done", n);
@@ -340,7 +340,7 @@ impl<'s> World<'s> {
                 if !self.is_boot(n, boot) {
                     return false;
                 }
-                if let Some(at) = self.deferred(n) {
+                if let Some(at) = self.paused_until(n) {
                     self.push(at, Class::Storage, 0, 0, Event::WriteTold { node, boot, ack });
                     return false;
                 }
@@ -353,7 +353,7 @@ impl<'s> World<'s> {
                 if !self.is_boot(n, boot) {
                     return false;
                 }
-                if let Some(at) = self.deferred(n).max(self.reads_hang_until(n)) {
+                if let Some(at) = self.paused_until(n).max(self.reads_hang_until(n)) {
                     let event = Event::ReadDone { node, boot, id, first, last, bytes_max };
                     self.push(at, Class::Storage, u64::from(node), id, event);
                     return false;
@@ -376,10 +376,10 @@ impl<'s> World<'s> {
                     return false;
                 }
                 let event = Event::ApplyDone { node, boot, batch };
-                if self.put_off(n, Hanging::Machine, event).is_none() {
+                if self.defer_if_hanging(n, Hanging::Machine, event).is_none() {
                     return false;
                 }
-                if let Some(at) = self.deferred(n) {
+                if let Some(at) = self.paused_until(n) {
                     let event = Event::ApplyDone { node, boot, batch };
                     self.push(at, Class::Storage, u64::from(node), 0, event);
                     return false;
@@ -407,7 +407,7 @@ impl<'s> World<'s> {
             }
             Event::Request(request) => {
                 let n = usize::from(request.node);
-                if let Some(at) = self.deferred(n) {
+                if let Some(at) = self.paused_until(n) {
                     let (a, b) = (u64::from(request.client), request.attempt);
                     self.push(at, Class::Network, a, b, Event::Request(request));
                     return false;
@@ -423,7 +423,7 @@ impl<'s> World<'s> {
                 if !self.is_boot(n, boot) {
                     return false;
                 }
-                if let Some(at) = self.deferred(n) {
+                if let Some(at) = self.paused_until(n) {
                     let event = Event::SnapshotDone { node, boot, id, snapshot };
                     self.push(at, Class::Storage, u64::from(node), id, event);
                     return false;
@@ -439,13 +439,13 @@ impl<'s> World<'s> {
                 false
             }
             Event::Operator => self.on_operator(),
-            Event::Recovery { back: false } => self.on_given_up(),
-            Event::Recovery { back: true } => self.on_heard_again(),
-            Event::Found { node, boot } => self.on_found(usize::from(node), boot),
+            Event::Recovery { back: false } => self.on_recovery(),
+            Event::Recovery { back: true } => self.on_lost_nodes_return(),
+            Event::Found { node, boot } => self.on_bootstrap(usize::from(node), boot),
             Event::Look => self.on_look(),
             Event::Chunk(flight) => self.on_chunk(*flight),
             Event::Piece { node, boot, piece } => self.on_piece(usize::from(node), boot, piece),
-            Event::AtWork => {
+            Event::Survey => {
                 self.on_survey();
                 false
             }
@@ -457,7 +457,7 @@ impl<'s> World<'s> {
     }
 
     /// When a process that stands still goes on.
-    fn deferred(&self, n: usize) -> Option<Ns> {
+    fn paused_until(&self, n: usize) -> Option<Ns> {
         let until = self.hosts[n].paused_until;
         (until > self.watch.now).then_some(until)
     }
@@ -494,7 +494,7 @@ impl<'s> World<'s> {
             && self.watch.oracles.is_on(OracleId::Linearizable);
         if wanted && !matches!(verdict, Verdict::Violation(_)) {
             checks[OracleId::Linearizable as usize] += 1;
-            (how, history) = self.judge_epochs(before, history, &mut verdict);
+            (how, history) = self.check_epochs(before, history, &mut verdict);
         }
         let (applied, listed) = self.fates.applied();
         let fates = FatesMet { applied, listed };

@@ -82,7 +82,7 @@ pub(crate) fn place() -> Arc<Place> {
 
 /// Nodes that live on in an epoch that the others have left.
 #[derive(Debug)]
-struct Behind {
+struct OldEpochNodes {
     nodes: Vec<NodeId>,
     oracles: Box<Oracles>,
     /// Terms that had a leader when they were.
@@ -103,7 +103,7 @@ pub(crate) struct Watch {
     /// Who judges.
     pub(crate) oracles: Oracles,
     /// After a recovery by plan: the nodes left behind, and who judges them.
-    behind: Option<Behind>,
+    behind: Option<OldEpochNodes>,
     /// The event is one of theirs.
     aside: bool,
     /// The first broken invariant.
@@ -236,9 +236,9 @@ impl Watch {
     }
 
     /// From here on `nodes` live in an epoch of their own, with the oracles that there were.
-    pub(crate) fn leave_behind(&mut self, nodes: Vec<NodeId>) {
+    pub(crate) fn split_off_old_epoch(&mut self, nodes: Vec<NodeId>) {
         let (oracles, terms) = (Box::new(self.oracles.clone()), self.oracles.terms());
-        self.behind = Some(Behind { nodes, oracles, terms });
+        self.behind = Some(OldEpochNodes { nodes, oracles, terms });
     }
 
     /// Whether an epoch was begun without `node`.
@@ -255,7 +255,7 @@ impl Watch {
     }
 
     /// Whether the event is of an epoch that the others have left.
-    pub(crate) const fn is_aside(&self) -> bool {
+    pub(crate) const fn in_old_epoch(&self) -> bool {
         self.aside
     }
 

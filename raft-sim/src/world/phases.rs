@@ -54,21 +54,23 @@ impl World<'_> {
         self.schedule.plan.knobs.election_ns.max(1)
     }
 
-    pub(super) fn core(&self) -> impl Iterator<Item = &Host> {
-        self.hosts.iter().filter(|host| !host.outside)
+    pub(super) fn healed_nodes(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.iter().filter(|host| !host.excluded)
     }
 
     /// Whether the core can recover: a quorum of processes that started from intact disks, by the
     /// configuration of any of them.
     fn recoverable(&self) -> bool {
-        let alive = |node: &NodeId| self.core().any(|host| !host.refused && host.id == *node);
+        let alive =
+            |node: &NodeId| self.healed_nodes().any(|host| !host.refused && host.id == *node);
         let majority =
             |half: &[NodeId]| half.iter().filter(|node| alive(node)).count() * 2 > half.len();
         // Who missed a configuration that is committed wins no election by the one before it.
-        let committed = self.core().map(|host| &host.view).filter(|v| v.configuration <= v.commit);
+        let committed =
+            self.healed_nodes().map(|host| &host.view).filter(|v| v.configuration <= v.commit);
         let newest = committed.map(|view| view.configuration).max().unwrap_or_default();
         let counts = |host: &&Host| !host.refused && host.view.configuration >= newest;
-        self.core().filter(counts).any(|host| {
+        self.healed_nodes().filter(counts).any(|host| {
             let view = &host.view;
             let voters = if view.voters.is_empty() { &self.voters } else { &view.voters };
             majority(voters) && (view.outgoing.is_empty() || majority(&view.outgoing))
@@ -77,14 +79,15 @@ impl World<'_> {
 
     /// Whether somebody may depose every leader for ever: without Pre-Vote a node that was removed
     /// and does not know it raises the terms of whoever it asks (thesis §4.2.3).
-    fn is_disturbed(&self) -> bool {
-        let newest = self.core().max_by_key(|host| (host.view.last.term, host.view.last.index));
+    fn has_disruptive_node(&self) -> bool {
+        let newest =
+            self.healed_nodes().max_by_key(|host| (host.view.last.term, host.view.last.index));
         let Some(newest) = newest.filter(|_| !self.schedule.plan.knobs.pre_vote) else {
             return false;
         };
         let votes = |node| newest.view.voters.contains(node) || newest.view.outgoing.contains(node);
         let campaigns = |host: &Host| host.view.role == Role::Candidate;
-        !newest.view.voters.is_empty() && self.core().any(|h| campaigns(h) && !votes(&h.id))
+        !newest.view.voters.is_empty() && self.healed_nodes().any(|h| campaigns(h) && !votes(&h.id))
     }
 
     /// Those of the core that hold data by the configuration of whoever leads; all of it where
@@ -92,9 +95,9 @@ impl World<'_> {
     pub(super) fn members(&self) -> impl Iterator<Item = &Host> {
         let leader = self.watch.oracles.leader_now().and_then(|node| self.place(node));
         let leader = leader.map(|at| &self.hosts[usize::from(at)].view.members);
-        self.core().filter(move |host| {
+        self.healed_nodes().filter(move |host| {
             let member = |members: &Vec<_>| members.is_empty() || members.contains(&host.id);
-            !host.condition.useless && leader.is_none_or(member)
+            !host.condition.unrepaired && leader.is_none_or(member)
         })
     }
 
@@ -114,11 +117,13 @@ impl World<'_> {
                 self.clients.iter().all(|client| client.finished())
                     || self.watch.events >= self.schedule.plan.events_max / 4 * 3
             }
-            Stage::Settle => self.clients[self.keeper()].finished(),
+            Stage::Settle => self.clients[self.probe_client()].finished(),
             Stage::Drain => self.is_drained(),
-            Stage::Quiesce => self.quiet(),
+            Stage::Quiesce => self.has_converged(),
             // A learner may have been promoted since all was quiet, which is one entry more.
-            Stage::FinalReads => self.clients[self.keeper()].finished() && self.quiet(),
+            Stage::FinalReads => {
+                self.clients[self.probe_client()].finished() && self.has_converged()
+            }
             Stage::Upkeep | Stage::Over => return,
         };
         if reached {
@@ -127,8 +132,10 @@ impl World<'_> {
     }
 
     /// Whether all members of the core have applied the same and everything committed.
-    fn quiet(&self) -> bool {
-        let Some(commit) = self.core().map(|host| host.view.commit).max() else { return true };
+    fn has_converged(&self) -> bool {
+        let Some(commit) = self.healed_nodes().map(|host| host.view.commit).max() else {
+            return true;
+        };
         if self.replacing.is_open() {
             return false;
         }
@@ -137,15 +144,15 @@ impl World<'_> {
                 && host.machine.applied() == commit
                 && host.view.applied == commit
                 && host.view.last.index == commit
-                && host.lane_empty()
+                && host.apply_queue_is_empty()
         };
-        self.members().all(rests) && self.layer_rests()
+        self.members().all(rests) && self.layer_is_idle()
     }
 
     /// What the present phase waits for, for people: first in kind, then in detail.
     fn missing(&self) -> String {
-        let mut text = format!("{}: ", self.missing_in_kind().text());
-        for host in self.core() {
+        let mut text = format!("{}: ", self.diagnose().text());
+        for host in self.healed_nodes() {
             let view = &host.view;
             let life = if host.process.is_some() { "" } else { " (down)" };
             text.push_str(&format!(
@@ -166,17 +173,17 @@ impl World<'_> {
 
     /// The time of a phase is up.
     pub(crate) fn on_phase_limit(&mut self, phase: u8) {
-        if phase != self.stage as u8 || (self.stage == Stage::Drain && self.drain_once_more()) {
+        if phase != self.stage as u8 || (self.stage == Stage::Drain && self.extend_draining()) {
             return;
         }
         if self.stage == Stage::Quiesce {
-            self.judge_debts();
+            self.check_layer_obligations();
         }
         self.end_phase(self.stage == Stage::Chaos);
     }
 
     fn end_phase(&mut self, reached: bool) {
-        let recoverable = self.recoverable() && !self.is_disturbed();
+        let recoverable = self.recoverable() && !self.has_disruptive_node();
         let missing = if reached { String::new() } else { self.missing() };
         let phase = self.stage.phase();
         self.watch.digest.word(self.stage as u64 | 16 << 8);
@@ -205,14 +212,14 @@ impl World<'_> {
             }
             Stage::Quiesce if self.strict.on => self.begin_upkeep(),
             Stage::Quiesce => self.read_all(),
-            Stage::Upkeep | Stage::FinalReads | Stage::Over => self.finals(),
+            Stage::Upkeep | Stage::FinalReads | Stage::Over => self.report_final_states(),
         }
     }
 
     /// Every key is read once.
     pub(super) fn read_all(&mut self) {
         self.stage = Stage::FinalReads;
-        let keeper = self.keeper();
+        let keeper = self.probe_client();
         // The key above the plan's is the one that probes write.
         for key in 0..=self.schedule.plan.work.keys {
             self.clients[keeper].extra.push_back(Call::Get { key });
@@ -231,22 +238,22 @@ impl World<'_> {
         self.stage = Stage::Settle;
         let election = self.election();
         self.fates.heal((election / 100).max(1), (election / 1000).max(1));
-        self.draw_core();
-        self.moments.disarm();
-        self.leave_one_useless();
+        self.select_healed_nodes();
+        self.triggers.disarm();
+        self.heal_member_faults();
         let endures = self.strict.demands(Demand::Endurance);
         if !endures && self.hosts.iter().all(|host| host.condition.passive) {
             self.hosts.iter_mut().for_each(|host| host.condition.passive = false);
         }
         for n in 0..self.hosts.len() {
-            if self.hosts[n].outside {
+            if self.hosts[n].excluded {
                 continue;
             }
             if self.hosts[n].paused_until > self.watch.now {
                 self.resume_now(n);
             }
-            self.hurry(n);
-            self.relieve(n);
+            self.speed_up_disk(n);
+            self.heal_driver_faults(n);
             let asked = self.schedule.plan.has(Axis::Leadership) || self.hosts[n].condition.barred;
             if asked && self.hosts[n].process.is_some() {
                 // What operators forbade they allow again, or nobody could be held to lead. Strict
@@ -263,7 +270,7 @@ impl World<'_> {
         }
         self.poison.disarm();
         self.finish_upgrades();
-        let lengths = || self.core().map(|host| host.disk.image.last().0);
+        let lengths = || self.healed_nodes().map(|host| host.disk.image.last().0);
         let lag = lengths().max().unwrap_or(0) - lengths().min().unwrap_or(0);
         let batch = u64::from(self.schedule.plan.knobs.append_entries.max(1));
         let round_trip = election / 50 + 1;
@@ -274,21 +281,21 @@ impl World<'_> {
         // Those of priority 0 leave twice as long to others.
         let passive = endures && self.hosts.iter().any(|host| host.condition.passive);
         self.limit(longest.saturating_mul(if passive { 90 } else { 30 }).saturating_add(catch_up));
-        let keeper = self.keeper();
+        let keeper = self.probe_client();
         let probe = Call::Put { key: self.schedule.plan.work.keys, value: 1 << 62 };
         self.clients[keeper].extra.push_back(probe);
         self.wake_after(keeper, 0);
     }
 
     /// Heals the links within the core, and cuts all others for good.
-    pub(super) fn draw_core(&mut self) {
-        let lost = self.lost_for_good();
+    pub(super) fn select_healed_nodes(&mut self) {
+        let lost = self.permanently_lost();
         let core = &self.schedule.core;
         let mut cut_off = Vec::new();
         for (n, host) in self.hosts.iter_mut().enumerate() {
             // An empty list names everyone.
-            host.outside = (!core.is_empty() && !core.contains(&host.id.0)) || lost.contains(&n);
-            if host.outside {
+            host.excluded = (!core.is_empty() && !core.contains(&host.id.0)) || lost.contains(&n);
+            if host.excluded {
                 cut_off.push(n);
             }
         }
@@ -298,7 +305,7 @@ impl World<'_> {
     }
 
     /// Reports where every member of the core ended.
-    fn finals(&mut self) {
+    fn report_final_states(&mut self) {
         self.stage = Stage::Over;
         let members: Vec<usize> = self
             .members()
@@ -307,7 +314,7 @@ impl World<'_> {
             .map(usize::from)
             .collect();
         for n in members {
-            if self.founding().is_some() && self.layer.is_none() {
+            if self.bootstrap_position().is_some() && self.layer.is_none() {
                 self.fork(n);
             }
             let host = &self.hosts[n];

@@ -12,7 +12,7 @@ use crate::{
 };
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Lanes {
+struct QueueEnds {
     /// Number of the last write.
     sequence: u64,
     /// End of the log after all writes handed out.
@@ -25,19 +25,19 @@ struct Lanes {
 #[derive(Clone, Debug)]
 pub(crate) struct LaneOrder {
     pub(crate) checks: u64,
-    lanes: Vec<Lanes>,
+    lanes: Vec<QueueEnds>,
 }
 
 impl Default for LaneOrder {
     fn default() -> Self {
-        Self { checks: 0, lanes: vec![Lanes::default(); NODES_MAX] }
+        Self { checks: 0, lanes: vec![QueueEnds::default(); NODES_MAX] }
     }
 }
 
 impl LaneOrder {
     /// A process started from a log that ends at `last`, with `applied` done.
     pub(crate) fn on_boot(&mut self, slot: usize, last: LogIndex, applied: LogIndex) {
-        self.lanes[slot] = Lanes { sequence: 0, log_end: last, apply_end: applied };
+        self.lanes[slot] = QueueEnds { sequence: 0, log_end: last, apply_end: applied };
     }
 
     /// A write publishes a snapshot of `index`: without `keep_log` the log goes on from there.

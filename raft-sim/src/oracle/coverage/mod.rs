@@ -9,7 +9,7 @@ mod tally;
 mod watch;
 
 pub use tally::{GATE_RUNS, Missing, Tally};
-pub(super) use watch::Sometimes;
+pub(super) use watch::Coverage;
 
 use crate::{process::Liberties, schedule::plan::Axis};
 

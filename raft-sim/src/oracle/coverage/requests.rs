@@ -5,10 +5,10 @@
 
 use raft_core::{LogIndex, Role};
 
-use super::{Mark, Sometimes};
+use super::{Coverage, Mark};
 use crate::{schedule::Operation, workload::reads::Level};
 
-impl Sometimes {
+impl Coverage {
     /// A node in `role` says that a read may be answered.
     pub(in crate::oracle) fn on_ready(
         &mut self,
@@ -69,13 +69,13 @@ impl Sometimes {
 mod tests {
     use super::*;
 
-    fn hits(sut: &Sometimes, mark: Mark) -> u64 {
+    fn hits(sut: &Coverage, mark: Mark) -> u64 {
         sut.counts[mark as usize]
     }
 
     #[test]
     fn each_level_has_its_mark() {
-        let mut sut = Sometimes::default();
+        let mut sut = Coverage::default();
         sut.on_ready(Role::Leader, Level::Linearizable, LogIndex::ZERO, false);
         sut.on_ready(Role::Leader, Level::Lease, LogIndex(3), false);
         assert!(sut.counts.iter().all(|n| *n == 0), "nothing rare");
@@ -102,7 +102,7 @@ mod tests {
             ("election-lost", Mark::KeptProposalRefused),
         ];
         for (why, mark) in cases {
-            let mut sut = Sometimes::default();
+            let mut sut = Coverage::default();
             sut.on_declined("not-leader");
             assert_eq!(hits(&sut, mark), 0, "nothing rare");
             sut.on_declined(why);
@@ -124,7 +124,7 @@ mod tests {
             (Operation::Lease { on: false }, Mark::LeaseSwitched),
         ];
         for (what, mark) in cases {
-            let mut sut = Sometimes::default();
+            let mut sut = Coverage::default();
             sut.on_operated(&what, false, true);
             assert_eq!(hits(&sut, mark), 0, "{} though refused", mark.name());
             sut.on_operated(&what, true, true);

@@ -13,7 +13,7 @@ use crate::{
 
 /// The marks of one run.
 #[derive(Clone, Debug)]
-pub(in crate::oracle) struct Sometimes {
+pub(in crate::oracle) struct Coverage {
     pub(in crate::oracle) counts: [u64; MARKS],
     /// The newest term anybody was a candidate in, and who (bits by slot).
     candidates: (Term, u64),
@@ -30,7 +30,7 @@ pub(in crate::oracle) struct Sometimes {
     unknown_counted: bool,
 }
 
-impl Default for Sometimes {
+impl Default for Coverage {
     fn default() -> Self {
         Self {
             counts: [0; MARKS],
@@ -45,7 +45,7 @@ impl Default for Sometimes {
     }
 }
 
-impl Sometimes {
+impl Coverage {
     /// Counts `mark`.
     pub(in crate::oracle) fn hit(&mut self, mark: Mark) {
         self.counts[mark as usize] += 1;

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     oracle::{
         Observation, OracleId,
-        contacts::Touch,
+        contacts::RoleInTerm,
         safety::{nothing_lost, read_freshness::Ready},
     },
     units::Ns,
@@ -45,13 +45,13 @@ impl Oracles {
                     let slot = self.mirrors.slot(node);
                     let mirror = &self.mirrors.nodes[slot];
                     if mirror.commit > mirror.applied {
-                        self.sometimes.hit(Mark::ReadWaitedForApply);
+                        self.coverage.hit(Mark::ReadWaitedForApply);
                     }
                 }
                 Ok(())
             }
             Observation::OpDeclined { op, node, why } => {
-                self.sometimes.on_declined(why);
+                self.coverage.on_declined(why);
                 let fate = self.ops.fate(op);
                 fate.declined = true;
                 match fate.applied.filter(|_| !fate.read) {
@@ -66,9 +66,9 @@ impl Oracles {
                 let mirror = &self.mirrors.nodes[slot];
                 let bound = self.lease_bound.bound_to(slot, mirror.term, at);
                 let away = mirror.quorum.all() & !bound;
-                self.sometimes.hit_if(away != 0, Mark::LeaseReadWithoutAll);
+                self.coverage.hit_if(away != 0, Mark::LeaseReadWithoutAll);
                 let down = self.mirrors.which(|voter| !voter.up);
-                self.sometimes.hit_if(away & down != 0, Mark::LeaseReadAfterCrash);
+                self.coverage.hit_if(away & down != 0, Mark::LeaseReadAfterCrash);
                 if self.is_on(OracleId::LeaseBound) {
                     self.lease_bound.on_lease_read(&self.mirrors, slot, at)?;
                 }
@@ -76,8 +76,8 @@ impl Oracles {
             }
             Observation::ReadReady { op, node, level, index, least, staleness, refused } => {
                 let slot = self.mirrors.slot(node);
-                let touch = Touch::of(&self.mirrors, slot);
-                self.sometimes.on_ready(touch.role, level, least, refused);
+                let touch = RoleInTerm::of(&self.mirrors, slot);
+                self.coverage.on_ready(touch.role, level, least, refused);
                 if self.is_on(OracleId::ReadFreshness) {
                     let age = self.contacts.age(&self.mirrors, slot, touch, at);
                     let said = Ready { op, level, index, least, staleness, refused };
@@ -119,7 +119,7 @@ impl Oracles {
                 let (accepted, read) = (fate.accepted, fate.read);
                 self.ops.note_refused(op);
                 if accepted && !read {
-                    self.sometimes.hit(Mark::ProposalSuperseded);
+                    self.coverage.hit(Mark::ProposalSuperseded);
                 }
                 if self.is_on(OracleId::NothingLost) && !read {
                     self.nothing_lost.on_refused(&mut self.ops, op)?;
@@ -132,11 +132,11 @@ impl Oracles {
                 Ok(())
             }
             Observation::ReadFailed { .. } => {
-                self.sometimes.hit(Mark::ReadFailed);
+                self.coverage.hit(Mark::ReadFailed);
                 Ok(())
             }
             Observation::CasFailed { .. } => {
-                self.sometimes.hit(Mark::CasFailed);
+                self.coverage.hit(Mark::CasFailed);
                 Ok(())
             }
             _ => Ok(()),

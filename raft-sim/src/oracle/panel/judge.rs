@@ -54,7 +54,7 @@ impl Oracles {
             }
             Observation::InstallHanded { node, index } => {
                 let slot = self.mirrors.slot(node);
-                self.lane_order.on_install_handed(slot, index);
+                self.io_order.on_install_handed(slot, index);
                 if self.is_on(OracleId::ApplyOnceInOrder) {
                     self.apply.on_install_handed(slot, node, index)?;
                 }
@@ -63,7 +63,7 @@ impl Oracles {
             Observation::Installed { node, index, machine } => {
                 let slot = self.mirrors.slot(node);
                 self.apply.on_installed(slot, index);
-                self.sometimes.hit(Mark::SnapshotInstalled);
+                self.coverage.hit(Mark::SnapshotInstalled);
                 if let Some(machine) = machine.filter(|_| self.is_on(OracleId::SnapshotAgrees)) {
                     let state = self.apply.state_at(index);
                     self.snapshot.on_installed(node, index, machine, state)?;
@@ -76,13 +76,13 @@ impl Oracles {
                     self.apply.on_handed(&self.mirrors, slot, first, last)?;
                 }
                 if self.is_on(OracleId::LaneOrder) {
-                    self.lane_order.on_apply(slot, node, first, last)?;
+                    self.io_order.on_apply(slot, node, first, last)?;
                 }
                 Ok(())
             }
             Observation::Applied { node, entry, machine } => {
                 let slot = self.mirrors.slot(node);
-                self.sometimes.on_applied(slot, entry.position.index);
+                self.coverage.on_applied(slot, entry.position.index);
                 if self.is_on(OracleId::ApplyOnceInOrder) {
                     self.apply.on_applied(&self.mirrors, slot, entry, machine)?;
                 }
@@ -96,7 +96,7 @@ impl Oracles {
             }
             Observation::ReadEntries { node, first, last } => {
                 let slot = self.mirrors.slot(node);
-                self.sometimes.hit(Mark::EntriesRead);
+                self.coverage.hit(Mark::EntriesRead);
                 if self.is_on(OracleId::LaneOrder) {
                     let durable = self.mirrors.nodes[slot].disk.last();
                     self.judged[OracleId::LaneOrder as usize] += 1;
@@ -115,12 +115,12 @@ impl Oracles {
             Observation::LateDelivery { node, term, copy, sender_gone, .. } => {
                 let slot = self.mirrors.slot(node);
                 let receiver = self.mirrors.nodes[slot].term;
-                self.sometimes.on_late(receiver, term, copy, sender_gone);
+                self.coverage.on_late(receiver, term, copy, sender_gone);
                 Ok(())
             }
             Observation::AckedWritesLost { count, .. } => {
                 if count > 0 {
-                    self.sometimes.hit(Mark::AckAboveHoleLost);
+                    self.coverage.hit(Mark::AckAboveHoleLost);
                 }
                 Ok(())
             }
@@ -141,7 +141,7 @@ impl Oracles {
                 Ok(())
             }
             Observation::Operated { what, accepted, displaced } => {
-                self.sometimes.on_operated(what, accepted, displaced);
+                self.coverage.on_operated(what, accepted, displaced);
                 Ok(())
             }
             Observation::ContractBroken { node, how } => {
@@ -187,7 +187,7 @@ impl Oracles {
                 seen.map_or(Ok(()), |how| broken(oracle, node, how.to_owned()))
             }
             Observation::Met { mark } => {
-                self.sometimes.hit(mark);
+                self.coverage.hit(mark);
                 Ok(())
             }
             Observation::Stopped { node, why } => {
@@ -200,7 +200,7 @@ impl Oracles {
                 self.on_phase(phase, reached, recoverable, missing)
             }
             Observation::Final { node, applied, machine, .. } => {
-                self.sometimes.on_final(self.ops.unknown, self.ops.unknown_applied);
+                self.coverage.on_final(self.ops.unknown, self.ops.unknown_applied);
                 if self.is_on(OracleId::NothingLost) {
                     let committed = self.mirrors.committed.last();
                     self.nothing_lost.on_final(node, applied, committed)?;
@@ -228,9 +228,9 @@ impl Oracles {
         let last = self.mirrors.nodes[slot].disk.last();
         self.mirrors.take_quorum(slot, view);
         self.apply.on_boot(slot, view.applied);
-        self.lane_order.on_boot(slot, last, view.applied);
+        self.io_order.on_boot(slot, last, view.applied);
         self.role_order.on_boot(slot, view.term);
-        self.sometimes.on_boot(&self.mirrors, slot);
+        self.coverage.on_boot(&self.mirrors, slot);
         self.contacts.on_boot(slot);
         self.only_voters.on_boot(slot);
         if self.is_on(OracleId::Monotone) {
@@ -267,9 +267,9 @@ impl Oracles {
         let (before, role) = (mirror.hard, mirror.role);
         let cut = self.mirrors.crash(slot, hard, log);
         let grew = hard != before || cut.is_some_and(|from| from <= LogIndex(log.len() as u64));
-        self.sometimes.on_crash(event, &self.mirrors, slot, grew);
-        self.sometimes.hit_if(role == Role::Leader, Mark::LeaderCrashed);
-        self.sometimes.hit_if(lost > 0, Mark::PowerLossLostWrites);
+        self.coverage.on_crash(event, &self.mirrors, slot, grew);
+        self.coverage.hit_if(role == Role::Leader, Mark::LeaderCrashed);
+        self.coverage.hit_if(lost > 0, Mark::PowerLossLostWrites);
         if self.is_on(OracleId::OneVotePerTerm) {
             self.vote.on_durable(slot, node, before, hard)?;
         }
@@ -304,8 +304,8 @@ impl Oracles {
         if changed.any(Changed::CONFIGURATION) {
             self.mirrors.take_quorum(slot, after);
             if after.role == Role::Leader && before.role == Role::Leader {
-                self.sometimes.hit_if(before.voters != after.voters, Mark::VotersChanged);
-                self.sometimes.hit_if(!after.outgoing.is_empty(), Mark::JointEntered);
+                self.coverage.hit_if(before.voters != after.voters, Mark::VotersChanged);
+                self.coverage.hit_if(!after.outgoing.is_empty(), Mark::JointEntered);
             }
             if self.is_on(OracleId::ConfigurationSafety) {
                 self.configuration.on_view(&self.mirrors, slot, before, after)?;
@@ -331,7 +331,7 @@ impl Oracles {
             self.on_elected(at, slot, after.term)?;
         }
         if self.level == OracleLevel::All {
-            self.sometimes.on_view(&self.mirrors, slot, changed, before, after);
+            self.coverage.on_view(&self.mirrors, slot, changed, before, after);
         }
         if self.is_on(OracleId::Bounded) {
             self.bounded.judge(node, &after.loads)?;
@@ -341,7 +341,7 @@ impl Oracles {
 
     fn on_elected(&mut self, at: Ns, slot: usize, term: Term) -> Check {
         let (reign, held) = self.mirrors.begin_reign(slot, term);
-        self.sometimes.hit_if(self.lease_bound.was_asked(slot, term), Mark::LeadershipHandedOver);
+        self.coverage.hit_if(self.lease_bound.was_asked(slot, term), Mark::LeadershipHandedOver);
         self.contacts.on_elected(slot, at);
         self.vote.on_elected(term, self.mirrors.nodes[slot].id);
         if self.is_on(OracleId::ElectionSafety) {
@@ -410,7 +410,7 @@ impl Oracles {
         }
         let commit = mirror.commit;
         if truncated {
-            self.sometimes.on_truncated(from, self.mirrors.nodes[slot].disk.last());
+            self.coverage.on_truncated(from, self.mirrors.nodes[slot].disk.last());
         }
         if self.is_on(OracleId::LogMatching) {
             self.log_matching.on_indexes(node, from, last, entries)?;
@@ -433,11 +433,11 @@ impl Oracles {
     ) -> Check {
         let slot = self.mirrors.slot(node);
         if let Some(published) = snapshot {
-            self.lane_order.on_publish(slot, published.index, published.keep_log);
+            self.io_order.on_publish(slot, published.index, published.keep_log);
         }
         if self.is_on(OracleId::LaneOrder) {
             let commit = self.mirrors.nodes[slot].commit;
-            self.lane_order.on_persist(slot, node, commit, sequence, truncate_from, entries)?;
+            self.io_order.on_persist(slot, node, commit, sequence, truncate_from, entries)?;
         }
         if let Some(hard) = hard {
             let before = self.mirrors.nodes[slot].handed_term;
@@ -459,11 +459,11 @@ impl Oracles {
         snapshot: Option<Published<'_>>,
     ) -> Check {
         let slot = self.mirrors.slot(node);
-        self.sometimes.on_durable(event, slot);
+        self.coverage.on_durable(event, slot);
         if let Some(hard) = hard {
             let before = self.mirrors.nodes[slot].hard;
             let stopped = matches!(hard.disabled, Some(DisableReason::UnsupportedEntry { .. }));
-            self.sometimes
+            self.coverage
                 .hit_if(stopped && hard.disabled != before.disabled, Mark::UnknownEntryStopped);
             self.mirrors.note_hard(slot, hard);
             if self.is_on(OracleId::OneVotePerTerm) {
@@ -527,7 +527,7 @@ impl Oracles {
     fn on_sent(&mut self, at: Ns, node: NodeId, to: NodeId, label: &MessageLabel) -> Check {
         let (slot, to) = (self.mirrors.slot(node), self.mirrors.slot(to));
         self.contacts.on_sent(slot, to, label, at);
-        self.sometimes.hit_if(label.kind == MessageKind::TIMEOUT_NOW, Mark::TransferAsked);
+        self.coverage.hit_if(label.kind == MessageKind::TIMEOUT_NOW, Mark::TransferAsked);
         if self.is_on(OracleId::PersistBeforeSend) {
             self.persist_before_send.on_sent(&self.mirrors, slot, label)?;
         }

@@ -34,8 +34,8 @@ impl Oracles {
         self.mirrors.begin_epoch(keeper, kept);
         self.commit_max = kept;
         let lost = self.ops.begin_epoch(kept);
-        self.sometimes.hit(Mark::MajorityGivenUp);
-        self.sometimes.hit_if(lost, Mark::AcknowledgedWriteGivenUp);
+        self.coverage.hit(Mark::MajorityGivenUp);
+        self.coverage.hit_if(lost, Mark::AcknowledgedWriteGivenUp);
         self.nothing_lost.begin_epoch(&self.ops, kept);
         self.read_freshness.begin_epoch(kept);
         self.apply.begin_epoch(kept);
@@ -56,7 +56,7 @@ impl Oracles {
 
 /// The log that a new epoch begins with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Kept {
+pub(crate) struct KeptLog {
     /// Where it ended.
     pub(crate) last: LogIndex,
     /// Its prefix hash there.
@@ -85,7 +85,7 @@ impl Mirrors {
         }
         let disk = &self.nodes[keeper].disk;
         let last = disk.last();
-        self.kept = disk.at(last).map(|chain| Kept { last, chain });
+        self.kept = disk.at(last).map(|chain| KeptLog { last, chain });
         self.forget_terms(kept);
         // Until the new group has committed, this one disk is all that vouches for it.
         self.decided = Quorum { incoming: 1 << keeper, outgoing: 0 };
@@ -123,7 +123,7 @@ impl crate::oracle::safety::completeness::Completeness {
         slot: usize,
         term: Term,
     ) -> Check {
-        let Some(Kept { last, chain }) = mirrors.kept else { return Ok(()) };
+        let Some(KeptLog { last, chain }) = mirrors.kept else { return Ok(()) };
         self.checks += 1;
         let node = &mirrors.nodes[slot];
         if node.memory.at(last) == Some(chain) {

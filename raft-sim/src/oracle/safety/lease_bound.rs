@@ -22,7 +22,7 @@ use crate::{
 
 /// What a voter has promised.
 #[derive(Clone, Copy, Debug)]
-struct Bound {
+struct VotePromise {
     /// To whom, by slot, and in which term.
     leader: usize,
     term: Term,
@@ -32,7 +32,7 @@ struct Bound {
 
 /// A leader's word that a peer may campaign at once.
 #[derive(Clone, Copy, Debug)]
-struct Handed {
+struct LeadershipTransfer {
     term: Term,
     to: usize,
     /// The peer takes it only while its log ends here.
@@ -46,8 +46,8 @@ struct Handed {
 pub(crate) struct LeaseBound {
     pub(crate) checks: u64,
     /// By slot.
-    bound: Vec<Option<Bound>>,
-    handed: Vec<Handed>,
+    bound: Vec<Option<VotePromise>>,
+    handed: Vec<LeadershipTransfer>,
 }
 
 impl Default for LeaseBound {
@@ -79,12 +79,17 @@ impl LeaseBound {
                 match known {
                     // Asked again, or for another transfer: the last word is what may come true.
                     Some(handed) => handed.told = handed.told.max(label.last),
-                    None => self.handed.push(Handed { term, to, told: label.last, used: false }),
+                    None => self.handed.push(LeadershipTransfer {
+                        term,
+                        to,
+                        told: label.last,
+                        used: false,
+                    }),
                 }
             }
             MessageKind::REQUEST_VOTE => {
                 if let Some(by) = label.authority {
-                    return self.on_authority(mirrors, slot, label, by);
+                    return self.on_transfer_vote_request(mirrors, slot, label, by);
                 }
             }
             MessageKind::APPEND_REPLY if label.promise > 0 => {
@@ -95,7 +100,7 @@ impl LeaseBound {
         Ok(())
     }
 
-    fn on_authority(
+    fn on_transfer_vote_request(
         &mut self,
         mirrors: &Mirrors,
         slot: usize,
@@ -150,7 +155,7 @@ impl LeaseBound {
         }
         let Some(at) = contacts.spoken(to, slot, label.term, label.round) else { return Ok(()) };
         let until = at.saturating_add(contacts.at_least(label.promise));
-        let new = Bound { leader: to, term: label.term, until };
+        let new = VotePromise { leader: to, term: label.term, until };
         match &mut self.bound[slot] {
             Some(held) if held.term > new.term => {}
             Some(held) if held.term == new.term && held.leader == new.leader => {
@@ -257,7 +262,7 @@ impl LeaseBound {
 
     /// Those who surely elect nobody but the leader at `slot` at this moment, bits by slot.
     pub(crate) fn bound_to(&self, slot: usize, term: Term, at: Ns) -> u64 {
-        let holds = |bound: &Bound| {
+        let holds = |bound: &VotePromise| {
             (bound.leader, bound.term) == (slot, term) && bound.until + ROUNDING_NS > at
         };
         let held = self.bound.iter().enumerate();
@@ -300,7 +305,7 @@ impl LeaseBound {
                 ),
             );
         }
-        let alive = |handed: &&Handed| {
+        let alive = |handed: &&LeadershipTransfer| {
             let target = &mirrors.nodes[handed.to];
             // Nor does a majority elect it that holds a committed entry which it lacks.
             let behind = target.term <= term

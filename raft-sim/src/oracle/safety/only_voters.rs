@@ -21,7 +21,7 @@ use crate::{
 
 /// What one node was told in its present term and boot.
 #[derive(Clone, Debug)]
-struct Told {
+struct Replies {
     term: Term,
     /// Who granted its vote, bits by slot.
     granted: u64,
@@ -29,13 +29,13 @@ struct Told {
     matched: Vec<(u64, LogIndex)>,
 }
 
-impl Default for Told {
+impl Default for Replies {
     fn default() -> Self {
         Self { term: Term::ZERO, granted: 0, matched: vec![(0, LogIndex::ZERO); NODES_MAX] }
     }
 }
 
-impl Told {
+impl Replies {
     fn at(&mut self, term: Term) -> &mut Self {
         if self.term != term {
             self.term = term;
@@ -53,9 +53,9 @@ pub(crate) struct OnlyVoters {
     /// A step may take in several messages, of one term and then of the next.
     pub(crate) in_batches: bool,
     /// By slot.
-    told: Vec<Told>,
+    told: Vec<Replies>,
     /// By slot, the same of the term before; empty unless `in_batches`.
-    earlier: Vec<Told>,
+    earlier: Vec<Replies>,
     /// The highest index a leader committed on what it was told.
     backed: LogIndex,
     /// Configurations of any log, ascending by index.
@@ -67,7 +67,7 @@ impl Default for OnlyVoters {
         Self {
             checks: 0,
             in_batches: false,
-            told: vec![Told::default(); NODES_MAX],
+            told: vec![Replies::default(); NODES_MAX],
             earlier: Vec::new(),
             backed: LogIndex::ZERO,
             configurations: Vec::new(),
@@ -83,7 +83,7 @@ impl OnlyVoters {
 
     /// A process started: what the one before was told is gone.
     pub(crate) fn on_boot(&mut self, slot: usize) {
-        self.told[slot] = Told::default();
+        self.told[slot] = Replies::default();
     }
 
     /// A configuration was written as `entry` somewhere.
@@ -98,7 +98,7 @@ impl OnlyVoters {
 
     /// Whether the node at `slot` decides by the newest configuration of its own log, committed or
     /// not. One that is still to be handed out for writing is not known yet.
-    fn judge_configuration(&self, mirrors: &Mirrors, slot: usize) -> Check {
+    fn check_configuration(&self, mirrors: &Mirrors, slot: usize) -> Check {
         let node = &mirrors.nodes[slot];
         let in_log = |(entry, _): &&(EntryId, Quorum)| {
             let link = node.memory.link(entry.position.index);
@@ -143,7 +143,7 @@ impl OnlyVoters {
             return;
         }
         if self.in_batches && self.told[slot].term < label.term {
-            self.earlier.resize(NODES_MAX, Told::default());
+            self.earlier.resize(NODES_MAX, Replies::default());
             self.earlier[slot] = core::mem::take(&mut self.told[slot]);
             self.told[slot].term = label.term;
         }
@@ -164,7 +164,7 @@ impl OnlyVoters {
     /// The node at `slot` became leader of `term`.
     pub(crate) fn on_elected(&mut self, mirrors: &Mirrors, slot: usize, term: Term) -> Check {
         self.checks += 1;
-        self.judge_configuration(mirrors, slot)?;
+        self.check_configuration(mirrors, slot)?;
         let node = &mirrors.nodes[slot];
         let own = mirrors.durable_votes(term, node.id) & 1 << slot;
         let granted = self.told[slot].at(term).granted | own;
@@ -211,7 +211,7 @@ impl OnlyVoters {
         };
         self.checks += 1;
         if after.role == Role::Leader {
-            self.judge_configuration(mirrors, slot)?;
+            self.check_configuration(mirrors, slot)?;
         }
         let earlier = self.earlier.get(slot).filter(|told| told.term == term);
         let told = earlier.unwrap_or(&self.told[slot]);

@@ -54,7 +54,7 @@ impl SnapshotAgrees {
                 },
             );
         }
-        self.judge_state(node, index, machine, state)?;
+        self.check_state(node, index, machine, state)?;
         match self.said.get(&index) {
             Some(said) if said != meta => broken(
                 OracleId::SnapshotAgrees,
@@ -81,10 +81,10 @@ impl SnapshotAgrees {
         state: Option<u64>,
     ) -> Check {
         self.checks += 1;
-        self.judge_state(node, index, machine, state)
+        self.check_state(node, index, machine, state)
     }
 
-    fn judge_state(
+    fn check_state(
         &self,
         node: NodeId,
         index: LogIndex,

@@ -14,7 +14,7 @@ use crate::{
 
 /// A vote that binds: it was shown or stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Bound {
+struct CastVote {
     term: Term,
     vote: Option<NodeId>,
 }
@@ -24,7 +24,7 @@ struct Bound {
 pub(crate) struct Vote {
     pub(crate) checks: u64,
     /// By slot, the newest binding vote.
-    newest: Vec<Bound>,
+    newest: Vec<CastVote>,
     /// Binding votes of earlier terms.
     older: FixedMap<(usize, Term), NodeId>,
     pub(crate) liberties: Liberties,
@@ -38,7 +38,7 @@ impl Default for Vote {
     fn default() -> Self {
         Self {
             checks: 0,
-            newest: vec![Bound::default(); NODES_MAX],
+            newest: vec![CastVote::default(); NODES_MAX],
             older: FixedMap::default(),
             liberties: Liberties::default(),
             carried: 0,
@@ -56,7 +56,7 @@ impl Vote {
     }
 
     /// Whether a vote for `node` in `term` can elect nobody any more but who leads already.
-    fn is_moot(&self, term: Term, node: NodeId) -> bool {
+    fn is_obsolete(&self, term: Term, node: NodeId) -> bool {
         self.leaders.contains(&(term, node))
     }
 
@@ -64,7 +64,7 @@ impl Vote {
     /// had to send asks for nothing any more.
     fn is_overtaken(&self, slot: usize, term: Term) -> bool {
         let vote = self.bound(slot, term);
-        self.liberties.late_votes && vote.is_some_and(|vote| self.is_moot(term, vote))
+        self.liberties.late_votes && vote.is_some_and(|vote| self.is_obsolete(term, vote))
     }
 
     fn bound(&self, slot: usize, term: Term) -> Option<NodeId> {
@@ -84,7 +84,7 @@ impl Vote {
             if let Some(older) = newest.vote {
                 self.older.insert((slot, newest.term), older);
             }
-            *newest = Bound { term, vote: Some(vote) };
+            *newest = CastVote { term, vote: Some(vote) };
         } else if newest.term > term {
             self.older.insert((slot, term), vote);
         }
@@ -103,7 +103,7 @@ impl Vote {
         match self.bound(slot, term) {
             Some(held) => {
                 self.checks += 1;
-                if held != vote && !self.is_moot(term, vote) {
+                if held != vote && !self.is_obsolete(term, vote) {
                     return second(node, term, held, vote, place);
                 }
             }
@@ -130,7 +130,7 @@ impl Vote {
             if let Some(held) = before.vote {
                 self.checks += 1;
                 return match after.vote {
-                    Some(vote) if self.is_moot(after.term, vote) => Ok(()),
+                    Some(vote) if self.is_obsolete(after.term, vote) => Ok(()),
                     Some(vote) => second(node, after.term, held, vote, "its view"),
                     None => broken(
                         OracleId::OneVotePerTerm,

@@ -15,7 +15,7 @@ use crate::{
 
 /// The operation a client is busy with.
 #[derive(Clone, Debug)]
-pub(crate) struct Open {
+pub(crate) struct PendingOperation {
     /// Its number in the run.
     pub(crate) op: u64,
     /// What it does.
@@ -54,7 +54,7 @@ pub(crate) struct Client {
     /// The newest index it knows of.
     pub(crate) seen: LogIndex,
     /// What it is busy with.
-    pub(crate) open: Option<Open>,
+    pub(crate) open: Option<PendingOperation>,
     /// Whether it waits for the pause before its next operation.
     pub(crate) thinking: bool,
 }

@@ -8,7 +8,7 @@ use crate::world::{World, clients::requests::owes};
 
 /// How far draining is.
 #[derive(Debug, Default)]
-pub(crate) struct Draining {
+pub(crate) struct DrainState {
     /// Operations from this number on were begun in it.
     first: u64,
     /// Nobody begins another one.
@@ -20,10 +20,10 @@ impl World<'_> {
     pub(crate) fn begin_draining(&mut self) {
         self.draining.first = self.history.len();
         self.limit_draining();
-        if self.goes_on() {
-            for client in 0..self.keeper() {
+        if self.needs_more_operations() {
+            for client in 0..self.probe_client() {
                 if self.clients[client].open.is_none() {
-                    self.think(client);
+                    self.schedule_next_operation(client);
                 }
             }
         }
@@ -35,20 +35,20 @@ impl World<'_> {
     }
 
     /// Whether clients still begin operations to make up for those of unknown outcome.
-    pub(crate) fn goes_on(&self) -> bool {
+    pub(crate) fn needs_more_operations(&self) -> bool {
         !self.draining.closed && owes(self.unknown_ops, &self.history)
     }
 
     /// Whether nothing is open and nobody has more to ask.
     pub(crate) fn is_drained(&self) -> bool {
         self.clients.iter().all(|client| client.open.is_none())
-            && (!self.goes_on()
+            && (!self.needs_more_operations()
                 || self.clients.iter().all(|client| client.begun >= client.ops.len()))
     }
 
     /// The time is up. Whether it is given once more, because all that is open is younger than the
     /// phase.
-    pub(crate) fn drain_once_more(&mut self) -> bool {
+    pub(crate) fn extend_draining(&mut self) -> bool {
         let open = |client: &crate::world::clients::client::Client| {
             client.open.as_ref().map(|open| open.op)
         };

@@ -26,14 +26,14 @@ pub(crate) struct Request {
     /// The node asked, by position.
     pub(crate) node: u8,
     /// What is asked.
-    pub(crate) ask: Ask,
+    pub(crate) ask: RequestBody,
     /// On which terms.
     pub(crate) with: Terms,
 }
 
 /// What a request asks for.
 #[derive(Clone, Debug)]
-pub(crate) enum Ask {
+pub(crate) enum RequestBody {
     /// A read of this key.
     Read(u32, ReadHow, Wanted),
     /// This command.
@@ -52,12 +52,12 @@ pub(crate) struct Response {
     /// The node that answers, by position.
     pub(crate) node: u8,
     /// The answer.
-    pub(crate) told: Told,
+    pub(crate) told: ClientResult,
 }
 
 /// What a client is told.
 #[derive(Clone, Debug)]
-pub(crate) enum Told {
+pub(crate) enum ClientResult {
     /// The result, and the index of the entry or of the state read.
     Done(Reply, LogIndex),
     /// What a node had, of no particular freshness, and the index of that state.

@@ -3,14 +3,14 @@
 use crate::{
     layer::{Answered, Deed, News, Outcome},
     oracle::Observation,
-    world::{World, clients::history::Told, layer::mark_of},
+    world::{World, clients::history::ClientResult, layer::mark_of},
 };
 
 impl World<'_> {
     /// The layer of node `n` tells something.
     pub(crate) fn on_news(&mut self, n: usize, news: News) {
         match &news {
-            News::Answered(answered) => return self.answer_above(n, answered),
+            News::Answered(answered) => return self.on_layer_response(n, answered),
             News::Met(sight) => {
                 return self.watch.see(Observation::Met { mark: mark_of(*sight) });
             }
@@ -29,18 +29,18 @@ impl World<'_> {
         }
     }
 
-    fn answer_above(&mut self, n: usize, answered: &Answered) {
+    fn on_layer_response(&mut self, n: usize, answered: &Answered) {
         let Answered { caller, read, how } = answered;
         let Some(asked) = self.end_ticket(n, *caller, *read) else { return };
         let told = match how {
-            Outcome::Done(reply, index) => Told::Done(reply.clone(), *index),
-            Outcome::Superseded => Told::Superseded,
-            Outcome::Unknown => Told::Unknown,
+            Outcome::Done(reply, index) => ClientResult::Done(reply.clone(), *index),
+            Outcome::Superseded => ClientResult::Superseded,
+            Outcome::Unknown => ClientResult::Unknown,
             Outcome::Refused => {
                 if !read {
-                    self.note_refusal(n, asked.op, "no-effect");
+                    self.note_rejection(n, asked.op, "no-effect");
                 }
-                Told::Refused(None)
+                ClientResult::Refused(None)
             }
         };
         self.respond(n, asked, told);

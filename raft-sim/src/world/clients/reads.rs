@@ -6,12 +6,12 @@
 
 use raft_core::LogIndex;
 
-use crate::world::{World, node::host::Asked};
+use crate::world::{World, node::host::ClientRequest};
 use crate::{
     oracle::{Fact, Observation},
     units::Ns,
     workload::reads::Level,
-    world::clients::history::Told,
+    world::clients::history::ClientResult,
 };
 
 impl World<'_> {
@@ -39,7 +39,7 @@ impl World<'_> {
         self.report(n, Fact::ReadReleased { index, staleness, too_stale: too_old });
         if too_old {
             self.watch.note(|| format!("operation {} refused: too old", asked.op));
-            self.respond(n, asked, Told::Refused(None));
+            self.respond(n, asked, ClientResult::Refused(None));
         } else if self.hosts[n].machine.applied() >= index {
             self.answer_read(n, asked);
         } else {
@@ -48,12 +48,12 @@ impl World<'_> {
     }
 
     /// Answers a read from the machine as it is.
-    pub(crate) fn answer_read(&mut self, n: usize, asked: Asked) {
+    pub(crate) fn answer_read(&mut self, n: usize, asked: ClientRequest) {
         let machine = &self.hosts[n].machine;
         let (reply, index) = (machine.get(asked.key), machine.applied());
         let told = match asked.how.level {
-            Level::Local => Told::Local(reply, index),
-            _ => Told::Done(reply, index),
+            Level::Local => ClientResult::Local(reply, index),
+            _ => ClientResult::Done(reply, index),
         };
         self.respond(n, asked, told);
     }

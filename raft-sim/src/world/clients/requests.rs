@@ -19,9 +19,9 @@ use crate::{
     },
     world::{
         Event, World,
-        clients::client::Open,
-        clients::history::{Ask, History, Request, Response, Told},
-        node::host::Asked,
+        clients::client::PendingOperation,
+        clients::history::{ClientResult, History, Request, RequestBody, Response},
+        node::host::ClientRequest,
         phases::Stage,
         queue::Class,
     },
@@ -34,7 +34,7 @@ const REQUEST: MessageKind = MessageKind(200);
 /// Kind number of answers in message identities.
 const RESPONSE: MessageKind = MessageKind(201);
 /// One in this many lost client messages is lost for good; the others are sent again.
-const LOST_FOR_GOOD: u64 = 8;
+const LOST_ONE_IN: u64 = 8;
 /// Domain of keyed choices: is a client message lost for good?
 const CHOOSE_LOST: u64 = 0x11;
 /// Domain of keyed choices: does a client repeat a write of unknown outcome?
@@ -42,17 +42,17 @@ const CHOOSE_REPEAT: u64 = 0x12;
 /// At most one operation in this many should stay unknown.
 const UNKNOWN_SHARE: u64 = 5;
 /// One read in this many goes to any node.
-const ASTRAY: u64 = 4;
+const ANY_NODE_ONE_IN: u64 = 4;
 /// Domain of keyed choices: does a read go to any node?
-const CHOOSE_ASTRAY: u64 = 0x14;
+const CHOOSE_ANY_NODE: u64 = 0x14;
 /// Domain of keyed choices: to which node?
 const CHOOSE_TARGET: u64 = 0x15;
 /// Timeouts a client waits at most before it gives up in any case.
-const PATIENCE_MAX: u32 = 16;
+const TIMEOUTS_MAX: u32 = 16;
 
 impl World<'_> {
     /// The client that the world itself uses: probes and final reads.
-    pub(crate) fn keeper(&self) -> usize {
+    pub(crate) fn probe_client(&self) -> usize {
         self.clients.len() - 1
     }
 
@@ -62,7 +62,7 @@ impl World<'_> {
             0 => election.saturating_mul(4),
             timeout => timeout,
         };
-        if self.stage > Stage::Chaos && client == self.keeper() {
+        if self.stage > Stage::Chaos && client == self.probe_client() {
             let slow = self.strict.write_ns.saturating_mul(6);
             return timeout.min(election.saturating_mul(2)).max(slow).max(1);
         }
@@ -79,7 +79,7 @@ impl World<'_> {
 
     /// All clients that are not waiting for an answer go on now, at node `n`.
     pub(crate) fn rush(&mut self, n: usize) {
-        for client in 0..self.keeper() {
+        for client in 0..self.probe_client() {
             let state = &mut self.clients[client];
             if state.open.as_ref().map_or(state.thinking, |open| !open.waiting) {
                 state.hint = Some(n as u8);
@@ -102,7 +102,7 @@ impl World<'_> {
     }
 
     fn begin_operation(&mut self, client: usize) -> bool {
-        let goes_on = self.stage == Stage::Drain && self.goes_on();
+        let goes_on = self.stage == Stage::Drain && self.needs_more_operations();
         let state = &mut self.clients[client];
         let (call, how, with) = if let Some(call) = state.extra.pop_front() {
             (call, ReadHow::default(), Terms::default())
@@ -124,7 +124,8 @@ impl World<'_> {
         let state = &mut self.clients[client];
         let read = call.is_read();
         let op = self.history.invoke(state.process, call.clone());
-        state.open = Some(Open { op, call, waiting: false, patience: 0, how, with, tries: 0 });
+        state.open =
+            Some(PendingOperation { op, call, waiting: false, patience: 0, how, with, tries: 0 });
         self.watch.note(|| format!("client {client} begins operation {op}"));
         self.watch.see(Observation::OpInvoked { op, read });
     }
@@ -143,7 +144,7 @@ impl World<'_> {
             // Some reads go anywhere: a leader that does not know it was deposed is found by those
             // who did not follow its successor.
             let id = (client as u64) << 32 | attempt;
-            if how.anywhere || self.fates.choose(CHOOSE_ASTRAY, id, ASTRAY) == 0 {
+            if how.anywhere || self.fates.choose(CHOOSE_ANY_NODE, id, ANY_NODE_ONE_IN) == 0 {
                 // Where nobody there can say who leads, it goes back to who did.
                 state.hint = self.strict.on.then_some(node);
                 node = targets[self.fates.choose(CHOOSE_TARGET, id, targets.len() as u64) as usize];
@@ -154,12 +155,12 @@ impl World<'_> {
         open.patience = 0;
         let (op, with) = (open.op, open.with.after(open.tries));
         let ask = if open.call.is_read() {
-            Ask::Read(open.call.key(), how, how.wanted(seen))
+            RequestBody::Read(open.call.key(), how, how.wanted(seen))
         } else {
             // Spread sizes over operations without a draw of their own.
             let size = if padding == 0 { 0 } else { op * 2_654_435_761 % u64::from(padding) };
             let command = Command { op, call: open.call.clone() };
-            Ask::Write(command.encode(u16::try_from(size).unwrap_or(u16::MAX)))
+            RequestBody::Write(command.encode(u16::try_from(size).unwrap_or(u16::MAX)))
         };
         let to = self.hosts[usize::from(node)].id.0;
         let id = client_message(CLIENT_IDS + client as u64, to, REQUEST, attempt);
@@ -180,8 +181,7 @@ impl World<'_> {
             return Some(fate.delay_ns);
         }
         self.count_axes(fate.axes);
-        if self.fates.choose(CHOOSE_LOST, id.from << 32 ^ id.to << 20 ^ id.nth, LOST_FOR_GOOD) == 0
-        {
+        if self.fates.choose(CHOOSE_LOST, id.from << 32 ^ id.to << 20 ^ id.nth, LOST_ONE_IN) == 0 {
             return None;
         }
         Some(fate.delay_ns.saturating_add(timeout / 8))
@@ -191,17 +191,17 @@ impl World<'_> {
     pub(crate) fn on_request(&mut self, request: Request) -> bool {
         let n = usize::from(request.node);
         let (key, how, wanted) = match &request.ask {
-            Ask::Read(key, how, wanted) if self.layer.is_none() => (*key, *how, *wanted),
-            Ask::Read(key, ..) => (*key, ReadHow::default(), Wanted::default()),
-            Ask::Write(_) => (0, ReadHow::default(), Wanted::default()),
+            RequestBody::Read(key, how, wanted) if self.layer.is_none() => (*key, *how, *wanted),
+            RequestBody::Read(key, ..) => (*key, ReadHow::default(), Wanted::default()),
+            RequestBody::Write(_) => (0, ReadHow::default(), Wanted::default()),
         };
         let Request { client, attempt, op, .. } = request;
         let at = self.watch.now;
-        let asked = Asked { client, attempt, op, key, how, least: wanted.least, at };
+        let asked = ClientRequest { client, attempt, op, key, how, least: wanted.least, at };
         let host = &self.hosts[n];
-        if host.process.is_none() || self.is_given_up(n) {
+        if host.process.is_none() || self.is_abandoned(n) {
             // Nobody listens: the connection is refused, nothing can have happened.
-            self.respond(n, asked, Told::Refused(None));
+            self.respond(n, asked, ClientResult::Refused(None));
             return false;
         }
         self.begin("request", n);
@@ -209,12 +209,12 @@ impl World<'_> {
         self.watch.field("op", || json!(request.op));
         let (with, now) = (request.with, self.hosts[n].clock.local(self.watch.now));
         let deadline = with.deadline(now);
-        let above = self.read_above(op, key);
+        let above = self.layer_read_command(op, key);
         let input = match request.ask {
-            Ask::Read(..) if above.is_some() => Input::Propose(above.unwrap_or_default()),
-            Ask::Read(..) if how.is_ordinary() && deadline.is_none() => Input::Read,
-            Ask::Read(..) => Input::ReadWith(Wanted { deadline, ..wanted }),
-            Ask::Write(payload) => {
+            RequestBody::Read(..) if above.is_some() => Input::Propose(above.unwrap_or_default()),
+            RequestBody::Read(..) if how.is_ordinary() && deadline.is_none() => Input::Read,
+            RequestBody::Read(..) => Input::ReadWith(Wanted { deadline, ..wanted }),
+            RequestBody::Write(payload) => {
                 self.watch.digest.bytes(&payload);
                 if with.is_ordinary() {
                     Input::Propose(payload)
@@ -228,14 +228,14 @@ impl World<'_> {
     }
 
     /// Node `n` answers a client.
-    pub(crate) fn respond(&mut self, n: usize, asked: Asked, told: Told) {
+    pub(crate) fn respond(&mut self, n: usize, asked: ClientRequest, told: ClientResult) {
         let client = asked.client as usize;
         let timeout = self.timeout_of(client);
         let from = self.hosts[n].id.0;
         let id = client_message(from, CLIENT_IDS + client as u64, RESPONSE, asked.attempt);
         let Some(delay) = self.client_delay(&id, timeout) else { return };
         let at = self.watch.now.saturating_add(delay);
-        let Asked { client, attempt, op, .. } = asked;
+        let ClientRequest { client, attempt, op, .. } = asked;
         let response = Response { client, attempt, op, node: n as u8, told };
         self.push(at, Class::Network, id.to, attempt, Event::Response(Box::new(response)));
     }
@@ -250,9 +250,9 @@ impl World<'_> {
         }
         self.watch.digest.word(response.op << 8 | 14);
         let op = open.op;
-        let local = matches!(response.told, Told::Local(..));
+        let local = matches!(response.told, ClientResult::Local(..));
         match response.told {
-            Told::Done(reply, index) | Told::Local(reply, index) => {
+            ClientResult::Done(reply, index) | ClientResult::Local(reply, index) => {
                 let read = open.call.is_read();
                 state.seen = state.seen.max(index);
                 let failed = matches!(reply, Reply::Swapped { ok: false });
@@ -271,14 +271,14 @@ impl World<'_> {
                 state.backoff_ns = 0;
                 self.finish_operation(client);
             }
-            Told::Refused(hint) => {
+            ClientResult::Refused(hint) => {
                 open.waiting = false;
                 open.tries = open.tries.saturating_add(1);
                 let other = |node: &u8| *node != response.node;
                 state.hint = hint.filter(other).or(state.hint.filter(other));
                 self.retry(client);
             }
-            Told::Superseded => {
+            ClientResult::Superseded => {
                 // It is certain that nothing happened: the operation never was, and what the
                 // client wanted is asked for anew.
                 let call = open.call.clone();
@@ -289,7 +289,7 @@ impl World<'_> {
                 self.invoke(client, call, ReadHow::default(), Terms::default());
                 self.retry(client);
             }
-            Told::Unknown => self.give_up(client),
+            ClientResult::Unknown => self.give_up(client),
         }
     }
 
@@ -319,7 +319,7 @@ impl World<'_> {
         }
         open.patience += 1;
         let may = (self.unknown_ops + 1) * UNKNOWN_SHARE <= self.history.len();
-        if may || self.stage > Stage::Chaos || open.patience >= PATIENCE_MAX {
+        if may || self.stage > Stage::Chaos || open.patience >= TIMEOUTS_MAX {
             self.give_up(client);
             return;
         }
@@ -339,7 +339,7 @@ impl World<'_> {
         state.hint = None;
         self.watch.note(|| format!("operation {op} stays unknown"));
         self.watch.see(Observation::OpUnknown { op });
-        let keeper = client == self.keeper();
+        let keeper = client == self.probe_client();
         let id = (client as u64) << 32 | self.clients[client].attempt;
         if keeper || (self.stage == Stage::Chaos && self.fates.choose(CHOOSE_REPEAT, id, 10) < 3) {
             let call = self.repeated(open.call);
@@ -361,7 +361,7 @@ impl World<'_> {
 
     /// The client's operation is over: think, then the next.
     fn finish_operation(&mut self, client: usize) {
-        let keeper = client == self.keeper();
+        let keeper = client == self.probe_client();
         let state = &mut self.clients[client];
         state.open = None;
         self.progress = true;
@@ -370,15 +370,15 @@ impl World<'_> {
             self.wake_after(client, pause);
             return;
         }
-        self.think(client);
+        self.schedule_next_operation(client);
     }
 
     /// Sets a client going on its next operation of the schedule, if there is one.
-    pub(crate) fn think(&mut self, client: usize) {
+    pub(crate) fn schedule_next_operation(&mut self, client: usize) {
         let state = &mut self.clients[client];
         let Some(&place) = state.ops.get(state.begun) else { return };
         state.thinking = true;
-        let rushed = self.watch.now < self.moments.rush_until;
+        let rushed = self.watch.now < self.triggers.rush_until;
         let pause = if rushed { 0 } else { self.schedule.ops[place as usize].think_ns };
         self.wake_after(client, pause);
     }

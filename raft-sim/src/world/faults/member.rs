@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// It hangs until somebody does something about it.
-const FOR_GOOD: Ns = Ns::MAX;
+const FOREVER: Ns = Ns::MAX;
 
 /// The lasting effects of faults and operator requests on one member.
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ pub(crate) struct Condition {
     /// Its disk was emptied in this life.
     pub(crate) emptied: bool,
     /// Its machine was made from a snapshot without data.
-    pub(crate) hollow_machine: bool,
+    pub(crate) machine_lacks_data: bool,
     /// It may not campaign of its own accord.
     pub(crate) passive: bool,
     /// An operator said that it may not lead.
@@ -25,17 +25,17 @@ pub(crate) struct Condition {
     disk_hangs_until: Ns,
     machine_hangs_until: Ns,
     /// The longest that it ever hangs, in all.
-    pub(crate) longest_hang: Ns,
+    pub(crate) total_hang: Ns,
     /// Its machine fails at the next command.
-    breaks: bool,
+    fails_next_command: bool,
     /// Its machine failed alone.
     pub(crate) broken: bool,
     /// An operator takes that for the command's fault.
-    pub(crate) mistaken: bool,
+    pub(crate) blames_command: bool,
     /// An operator put it back into service in this boot, which its disk may not say yet.
-    pub(crate) back_in_service: bool,
+    pub(crate) reenabled: bool,
     /// All is mended but this one, and the others must do without it.
-    pub(crate) useless: bool,
+    pub(crate) unrepaired: bool,
     /// The member runs on a new disk while its old incarnation is still in the configuration.
     pub(crate) unannounced: bool,
     /// The index of the last snapshot whose install was made to fail.
@@ -44,15 +44,15 @@ pub(crate) struct Condition {
 
 impl Condition {
     /// Whether its disk or its machine hangs until somebody replaces it.
-    pub(crate) const fn hangs_for_good(&self) -> bool {
-        self.disk_hangs_until == FOR_GOOD || self.machine_hangs_until == FOR_GOOD
+    pub(crate) const fn hangs_forever(&self) -> bool {
+        self.disk_hangs_until == FOREVER || self.machine_hangs_until == FOREVER
     }
 
     /// A machine that is made anew works, whatever was to last. Before all is mended nobody is
     /// done without: what hangs then may be mended yet.
     pub(crate) const fn machine_replaced(&mut self) {
         if core::mem::replace(&mut self.broken, false) {
-            self.useless = self.useless && self.hangs_for_good();
+            self.unrepaired = self.unrepaired && self.hangs_forever();
         }
     }
 
@@ -83,20 +83,25 @@ impl Host {
 impl World<'_> {
     /// The disk or the machine of node `n` hangs for so long; 0 for good.
     pub(crate) fn hang(&mut self, n: usize, what: Hanging, for_ns: Ns) -> bool {
-        let until = if for_ns == 0 { FOR_GOOD } else { self.watch.now.saturating_add(for_ns) };
+        let until = if for_ns == 0 { FOREVER } else { self.watch.now.saturating_add(for_ns) };
         let condition = &mut self.hosts[n].condition;
         let hangs = match what {
             Hanging::Disk => &mut condition.disk_hangs_until,
             Hanging::Machine => &mut condition.machine_hangs_until,
         };
         *hangs = until.max(*hangs);
-        condition.longest_hang =
-            condition.longest_hang.saturating_add(if for_ns == 0 { FOR_GOOD } else { for_ns });
+        condition.total_hang =
+            condition.total_hang.saturating_add(if for_ns == 0 { FOREVER } else { for_ns });
         self.hosts[n].process.is_some()
     }
 
     /// Puts off `event` of node `n` if what it waits for hangs.
-    pub(crate) fn put_off(&mut self, n: usize, what: Hanging, event: Event) -> Option<Event> {
+    pub(crate) fn defer_if_hanging(
+        &mut self,
+        n: usize,
+        what: Hanging,
+        event: Event,
+    ) -> Option<Event> {
         let condition = &self.hosts[n].condition;
         let until = match what {
             Hanging::Disk => condition.disk_hangs_until,
@@ -107,7 +112,7 @@ impl World<'_> {
         }
         // What hangs for good hangs until all is mended. Writes and applies are asked for again then,
         // and nobody remembers a piece of a snapshot.
-        if until < FOR_GOOD {
+        if until < FOREVER {
             self.push(until, Class::Storage, n as u64, 0, event);
         } else if self.in_chaos() && matches!(event, Event::Piece { .. }) {
             self.push(self.heals_at().saturating_add(1), Class::Storage, n as u64, 0, event);
@@ -118,44 +123,44 @@ impl World<'_> {
     /// Until when reads of node `n` wait for a disk that hangs for a while.
     pub(crate) fn reads_hang_until(&self, n: usize) -> Option<Ns> {
         let until = self.hosts[n].condition.disk_hangs_until;
-        let hangs = until > self.watch.now && until < FOR_GOOD && self.in_chaos();
+        let hangs = until > self.watch.now && until < FOREVER && self.in_chaos();
         (hangs && self.strict.demands(Demand::Endurance)).then(|| until.min(self.heals_at()))
     }
 
     /// The machine of node `n` fails at its next command, and no other does.
     pub(crate) fn break_machine(&mut self, n: usize, mistaken: bool) -> bool {
         let up = self.hosts[n].process.is_some() && self.kind.promises.operable;
-        self.hosts[n].condition.breaks |= up;
-        self.hosts[n].condition.mistaken = mistaken;
+        self.hosts[n].condition.fails_next_command |= up;
+        self.hosts[n].condition.blames_command = mistaken;
         up
     }
 
     /// Whether the machine of node `n` fails here, alone.
-    pub(crate) fn breaks_alone(&mut self, n: usize, command: bool) -> bool {
+    pub(crate) fn machine_fails_alone(&mut self, n: usize, command: bool) -> bool {
         let condition = &mut self.hosts[n].condition;
-        let breaks = command && core::mem::take(&mut condition.breaks);
+        let breaks = command && core::mem::take(&mut condition.fails_next_command);
         condition.broken |= breaks;
         breaks
     }
 
     /// All is mended, except what was to last: one member's disk or machine, if the others are a
     /// quorum without it. Nobody does anything about that one.
-    pub(crate) fn leave_one_useless(&mut self) {
+    pub(crate) fn heal_member_faults(&mut self) {
         for n in 0..self.hosts.len() {
             let condition = &self.hosts[n].condition;
-            let lasting = condition.hangs_for_good() || condition.broken;
+            let lasting = condition.hangs_forever() || condition.broken;
             // A newcomer that cannot work would be removed again, and never ends its addition.
             let counts = self.newest_voters().contains(&self.hosts[n].id);
-            let stays = counts && !self.hosts[n].outside && !self.replacing.is_of(n);
+            let stays = counts && !self.hosts[n].excluded && !self.replacing.is_of(n);
             // Nor may it lead where a command is to be skipped: only who failed there can ask for that.
-            let alone = condition.broken && !condition.mistaken && !self.poison.is_open();
+            let alone = condition.broken && !condition.blames_command && !self.poison.is_open();
             let alone = alone && self.strict.demands(Demand::Endurance);
             let spared =
-                lasting && stays && self.do_without(n) && (alone || !self.poison_is_open());
+                lasting && stays && self.is_dispensable(n) && (alone || !self.poison_is_open());
             let condition = &mut self.hosts[n].condition;
-            condition.breaks = false;
+            condition.fails_next_command = false;
             if spared {
-                condition.useless = true;
+                condition.unrepaired = true;
                 continue;
             }
             condition.end_hangs();
@@ -175,15 +180,15 @@ impl World<'_> {
 
     /// Whether the others are a quorum without node `n`, whoever's configuration counts, and hold
     /// whatever was committed.
-    fn do_without(&self, n: usize) -> bool {
+    fn is_dispensable(&self, n: usize) -> bool {
         let useful = |host: &Host| {
-            !host.outside && !host.refused && !host.is_lost() && !host.condition.useless
+            !host.excluded && !host.refused && !host.is_lost() && !host.condition.unrepaired
         };
         let id = self.hosts[n].id;
         // Who joins has no voice before a leader has brought it level; a founder has.
         let heard = |host: &Host| {
             let holds = host.disk.image.last() > LogIndex::ZERO;
-            (holds || self.voters.contains(&host.id)) && !host.is_mute()
+            (holds || self.voters.contains(&host.id)) && !host.cannot_vote()
         };
         let sound = |node| {
             let at = self.place(node).map(usize::from);
@@ -210,13 +215,13 @@ mod tests {
 
     #[test]
     fn who_got_a_new_machine_is_done_without_only_where_its_disk_hangs_when_all_is_mended() {
-        for (useless, disk_hangs_until, then) in
-            [(false, FOR_GOOD, false), (true, FOR_GOOD, true), (true, 0, false)]
+        for (unrepaired, disk_hangs_until, then) in
+            [(false, FOREVER, false), (true, FOREVER, true), (true, 0, false)]
         {
             let mut sut =
-                Condition { broken: true, useless, disk_hangs_until, ..Condition::default() };
+                Condition { broken: true, unrepaired, disk_hangs_until, ..Condition::default() };
             sut.machine_replaced();
-            assert_eq!((sut.broken, sut.useless), (false, then));
+            assert_eq!((sut.broken, sut.unrepaired), (false, then));
         }
     }
 }

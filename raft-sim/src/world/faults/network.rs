@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// What tells a message from others on the same way, whatever it is made of.
-pub(crate) struct Name {
+pub(crate) struct MessageKey {
     pub(crate) kind: MessageKind,
     pub(crate) term: Term,
     pub(crate) first: u64,
@@ -25,7 +25,7 @@ impl World<'_> {
         let Some(t) = self.place(to) else { return };
         let label = message.label();
         if let Some(wording) = message.wording()
-            && !self.is_said(n, usize::from(t), wording, &label)
+            && !self.note_encoded(n, usize::from(t), wording, &label)
         {
             return;
         }
@@ -44,7 +44,7 @@ impl World<'_> {
             self.report(n, Fact::Sent { to: usize::from(t), label: &label });
         }
         let (first, last) = (label.first.0, label.last.0);
-        let name = Name { kind: label.kind, term: label.term, first, last };
+        let name = MessageKey { kind: label.kind, term: label.term, first, last };
         self.post(n, t, name, message, Event::Deliver);
     }
 
@@ -55,7 +55,7 @@ impl World<'_> {
         self.begin("deliver", n);
         let label = flight.message.label();
         if label.kind != MessageKind::CALL {
-            self.moments.hear(&flight);
+            self.triggers.hear(&flight);
         }
         self.watch.digest.word(flight.link() << 8 | u64::from(flight.copy));
         flight.message.digest(&mut self.watch.digest);
@@ -94,11 +94,11 @@ impl World<'_> {
         &mut self,
         n: usize,
         t: u8,
-        name: Name,
+        name: MessageKey,
         message: M,
         event: impl Fn(Flight<M>) -> Event,
     ) {
-        let Name { kind, term, first, last } = name;
+        let MessageKey { kind, term, first, last } = name;
         let (from, boot) = (self.hosts[n].id.0, self.hosts[n].boot);
         let to = self.hosts[usize::from(t)].id.0;
         let identity = [to << 8 | u64::from(kind.0), term.0 << 32 ^ first, last];
@@ -142,7 +142,7 @@ impl World<'_> {
         let waits = match passage {
             Passage::Dropped => return None,
             Passage::Kept(until) => Some(until),
-            Passage::Open => self.deferred(n),
+            Passage::Open => self.paused_until(n),
         };
         if let Some(at) = waits {
             self.push(at, Class::Network, link, number, event(flight));

@@ -7,12 +7,12 @@
 
 use raft_core::{LogIndex, PeerStatus};
 
-use crate::world::{World, node::host::Lane};
+use crate::world::{World, node::host::ApplyWork};
 use crate::{
     oracle::{Fact, Observation, coverage::Mark},
     process::{Entry, Input},
     schedule::{Operation, strike::Demand},
-    world::clients::history::Told,
+    world::clients::history::ClientResult,
 };
 
 /// Which entries are poisonous.
@@ -31,7 +31,7 @@ pub(crate) struct Poison {
     /// The highest that any machine has run.
     ran: LogIndex,
     /// An operator has asked for a skip.
-    pub(crate) skip_asked: bool,
+    pub(crate) skip_requested: bool,
 }
 
 impl Poison {
@@ -90,7 +90,7 @@ impl World<'_> {
 
     /// Whether the machine of node `n` fails at `entry`.
     pub(crate) fn is_poisoned(&mut self, entry: &Entry) -> bool {
-        if self.watch.is_aside() {
+        if self.watch.in_old_epoch() {
             return self.poison.behind.binary_search(&entry.position.index).is_ok();
         }
         let first = self.poison.at.len();
@@ -122,24 +122,24 @@ impl World<'_> {
         };
         tickets(first_ticket, entries.len());
         let mut failed = Vec::new();
-        self.hosts[n].lane.retain(|work| match work {
-            Lane::Apply { entries, first_ticket, .. } => {
+        self.hosts[n].apply_queue.retain(|work| match work {
+            ApplyWork::Apply { entries, first_ticket, .. } => {
                 tickets(*first_ticket, entries.len());
                 false
             }
-            Lane::Take { id, .. } => {
+            ApplyWork::Take { id, .. } => {
                 failed.push(*id);
                 false
             }
-            Lane::Role(..) | Lane::Install(_) => true,
+            ApplyWork::Role(..) | ApplyWork::Install(_) => true,
         });
         for ticket in unknown {
             // Committed, and with an effect or without: nobody here can say.
             if let Some(asked) = self.end_ticket(n, ticket, false) {
-                self.respond(n, asked, Told::Unknown);
+                self.respond(n, asked, ClientResult::Unknown);
             }
         }
-        self.run_lane(n);
+        self.run_apply_queue(n);
         self.step(n, Input::ApplyFailed(index), None);
         self.report(n, Fact::MachineFailed);
         for id in failed {
@@ -151,7 +151,10 @@ impl World<'_> {
     pub(crate) fn poison_is_open(&self) -> bool {
         let stands = |n: usize| {
             let host = &self.hosts[n];
-            host.machine_failed && !host.outside && !host.condition.useless && !self.is_given_up(n)
+            host.machine_failed
+                && !host.excluded
+                && !host.condition.unrepaired
+                && !self.is_abandoned(n)
         };
         self.poison.is_open() || (0..self.hosts.len()).any(stands)
     }
@@ -179,11 +182,11 @@ impl World<'_> {
         let careful = !self.schedule.plan.versions.hostile || !self.in_chaos();
         let host = &self.hosts[leader];
         // A machine that failed alone has to be started anew, and whoever looks knows that.
-        let guilty = !host.condition.broken || host.condition.mistaken;
-        let looks = self.strict.on || host.condition.mistaken;
+        let guilty = !host.condition.broken || host.condition.blames_command;
+        let looks = self.strict.on || host.condition.blames_command;
         let waits = looks && self.others_may_run(leader);
         if host.machine_failed && guilty && !waits && (self.all_newest() || !careful) {
-            self.poison.skip_asked = true;
+            self.poison.skip_requested = true;
             self.operate(0, &Operation::SkipEntry);
         }
     }
@@ -199,14 +202,14 @@ impl World<'_> {
         let members = &self.hosts[leader].view.members;
         self.hosts.iter().enumerate().any(|(n, host)| {
             // Who is down is started again first, and who is replaced joins later.
-            let away = host.gone || host.refused || host.outside || self.replacing.is_of(n);
-            let up = !away && !host.condition.hangs_for_good();
+            let away = host.gone || host.refused || host.excluded || self.replacing.is_of(n);
+            let up = !away && !host.condition.hangs_forever();
             // Who is new, was a witness, or lacks the log's beginning, may wait for a snapshot that only
             // a working leader can take.
             let last = host.disk.image.last();
             let comes = last > LogIndex::ZERO
                 && !host.disk.image.is_hollow()
-                && !host.has_passed_over()
+                && !host.skipped_as_witness()
                 && log.is_some_and(|first| last.next() >= first.position.index);
             up && comes && !host.machine_failed && members.contains(&host.id)
         })

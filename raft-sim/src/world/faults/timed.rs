@@ -16,12 +16,13 @@ use crate::{
     },
     units::Ns,
     world::{
-        Event, World, faults::triggered::Armed, node::driver::Halts, phases::Stage, queue::Class,
+        Event, World, faults::triggered::TriggeredFault, node::driver::HaltReason, phases::Stage,
+        queue::Class,
     },
 };
 
 impl World<'_> {
-    pub(crate) fn made(&mut self, axis: impl Into<AxisId>, applied: bool) {
+    pub(crate) fn count_fault(&mut self, axis: impl Into<AxisId>, applied: bool) {
         let count = &mut self.axes[axis.into() as usize];
         if applied {
             count.injected += 1;
@@ -51,7 +52,7 @@ impl World<'_> {
         match &timed.fault {
             Fault::Cut { shape, links, for_ns, drop_inflight } => {
                 let pairs = self.pairs(shape, links);
-                self.made(Axis::Partition, !pairs.is_empty());
+                self.count_fault(Axis::Partition, !pairs.is_empty());
                 let drop_below = if *drop_inflight { self.net.sent } else { 0 };
                 let number = self.net.cuts.begin(&mut self.net.links, pairs, drop_below);
                 let event = Event::CutEnds { number };
@@ -62,7 +63,7 @@ impl World<'_> {
                 if let (Some(from), Some(to)) = pair {
                     self.net.links.clog(from, to, now.saturating_add(*for_ns), *capacity);
                 }
-                self.made(Axis::Clog, matches!(pair, (Some(_), Some(_))));
+                self.count_fault(Axis::Clog, matches!(pair, (Some(_), Some(_))));
             }
             Fault::Kill { node, down_ns, again_after_ns } => {
                 let applied = match self.node_at(*node) {
@@ -73,7 +74,7 @@ impl World<'_> {
                     }
                     _ => false,
                 };
-                self.made(Axis::Crash, applied);
+                self.count_fault(Axis::Crash, applied);
             }
             Fault::PowerLoss { nodes, down_ns } => {
                 let mut applied = 0;
@@ -89,7 +90,7 @@ impl World<'_> {
                 }
                 let whole = nodes.len() == self.hosts.len() && nodes.len() > 1;
                 let axis = if whole { Axis::ClusterPowerLoss } else { Axis::PowerLoss };
-                self.made(axis, applied > 0);
+                self.count_fault(axis, applied > 0);
             }
             Fault::Pause { node, for_ns } => {
                 let applied = match self.node_at(*node) {
@@ -100,45 +101,46 @@ impl World<'_> {
                     }
                     _ => false,
                 };
-                self.made(Axis::Pause, applied);
+                self.count_fault(Axis::Pause, applied);
             }
             Fault::Operate { node, what } => {
                 let applied = self.operate(*node, what);
-                self.made(what.axis(), applied);
+                self.count_fault(what.axis(), applied);
             }
             Fault::Relevel { node, level, down_ns, hostile } => {
                 let n = self.node_at(*node);
-                let applied = n.is_some_and(|n| self.relevel(n, *level, *down_ns, *hostile));
-                self.made(Axis::MixedVersions, applied);
+                let applied =
+                    n.is_some_and(|n| self.restart_at_level(n, *level, *down_ns, *hostile));
+                self.count_fault(Axis::MixedVersions, applied);
             }
             Fault::Poison {} => {
                 let applied = self.arm_poison();
-                self.made(Axis::Poison, applied);
+                self.count_fault(Axis::Poison, applied);
             }
             Fault::LoseDisk { node } => {
                 let applied = self.node_at(*node).is_some_and(|n| self.lose_disk(n));
-                self.made(Axis::Replace, applied);
+                self.count_fault(Axis::Replace, applied);
             }
             Fault::WipeRemoved { node } => {
                 let applied = self.node_at(*node).is_some_and(|n| self.wipe_removed(n));
-                self.made(Axis::Replace, applied);
+                self.count_fault(Axis::Replace, applied);
             }
             Fault::LoseMajority { nodes, alive, plan_after_ns, back_after_ns } => {
                 let applied = self.lose_majority(nodes, *alive, *plan_after_ns, *back_after_ns);
-                self.made(Axis::Recovery, applied);
+                self.count_fault(Axis::Recovery, applied);
             }
             Fault::AtMoment { moment, node, after_outputs, strike, for_ns } => {
                 let (moment, strike, for_ns) = (*moment, *strike, *for_ns);
                 let (node, after_outputs) = (*node, *after_outputs);
-                self.moments.arm(Armed { moment, node, after_outputs, strike, for_ns });
+                self.triggers.arm(TriggeredFault { moment, node, after_outputs, strike, for_ns });
             }
             Fault::Hang { node, what, for_ns } => {
                 let applied = self.node_at(*node).is_some_and(|n| self.hang(n, *what, *for_ns));
-                self.made(Axis::DiskLatency, applied);
+                self.count_fault(Axis::DiskLatency, applied);
             }
             Fault::BreakMachine { node, skipped } => {
                 let applied = self.node_at(*node).is_some_and(|n| self.break_machine(n, *skipped));
-                self.made(Axis::Poison, applied);
+                self.count_fault(Axis::Poison, applied);
             }
             // In force from the start, or asked for at the end.
             Fault::Unlike { .. }
@@ -155,7 +157,7 @@ impl World<'_> {
 
     /// Asks a node, or whoever leads, for what an operator wants. Whether it said yes.
     pub(crate) fn operate(&mut self, node: u64, what: &Operation) -> bool {
-        let Some(n) = self.asked(node) else { return false };
+        let Some(n) = self.operator_target(node) else { return false };
         // Nobody gives a part to a member whose disk is lost, nor names one whose new life is to be
         // stated in a change that cannot state it.
         let stateless = matches!(what.unconditional(), Operation::ReplaceVoters { .. });
@@ -170,7 +172,7 @@ impl World<'_> {
         if self.strict.on && self.replacing.is_open() && !self.leaves_a_quorum(what) {
             return false;
         }
-        let Some(what) = &self.spelt_out(n, what) else { return false };
+        let Some(what) = &self.resolve_operation(n, what) else { return false };
         match what {
             Operation::FailWrite => {
                 self.hosts[n].write_fails = true;
@@ -183,7 +185,9 @@ impl World<'_> {
                     self.report(n, Fact::PeerUnreachable { peer });
                 }
             }
-            Operation::Shutdown => return self.halt(n, Halts::Asked, Input::Operate(what.clone())),
+            Operation::Shutdown => {
+                return self.halt(n, HaltReason::Shutdown, Input::Operate(what.clone()));
+            }
             _ => {}
         }
         let before = self.hosts[n].operations.last().copied();
@@ -206,7 +210,7 @@ impl World<'_> {
         // What strikes in this very step takes all of it back.
         if accepted && self.hosts[n].process.is_some() {
             let begun = self.hosts[n].operations.last().copied() > before;
-            self.has_been_told(n, what, begun);
+            self.on_operation_accepted(n, what, begun);
         }
         accepted
     }
@@ -246,7 +250,7 @@ impl World<'_> {
     pub(crate) fn on_boot(&mut self, node: u8, again_after: Ns, down: Ns) -> bool {
         let n = usize::from(node);
         let host = &self.hosts[n];
-        if host.process.is_some() || host.refused || host.outside || host.gone {
+        if host.process.is_some() || host.refused || host.excluded || host.gone {
             return false;
         }
         self.begin("boot", n);
@@ -270,7 +274,7 @@ impl World<'_> {
         self.begin("kill-again", n);
         self.crash(n, false);
         self.boot_later(n, down, 0);
-        self.made(Axis::Crash, true);
+        self.count_fault(Axis::Crash, true);
         true
     }
 
@@ -278,7 +282,7 @@ impl World<'_> {
     pub(crate) fn resume_now(&mut self, n: usize) {
         // What was put off is in the queue at the end of the pause; everything new comes before.
         self.hosts[n].paused_until = 0;
-        self.hosts[n].timer_forgotten();
+        self.hosts[n].cancel_timer();
         self.arm_timer(n);
     }
 

@@ -13,7 +13,7 @@ use crate::{
         strike::{Moment, Strike},
     },
     units::Ns,
-    world::{Event, World, event::Flight, node::host::Asked, queue::Class},
+    world::{Event, World, event::Flight, node::host::ClientRequest, queue::Class},
 };
 
 /// Old messages kept for each receiver.
@@ -21,13 +21,13 @@ const KEPT: usize = 64;
 /// One in so many messages is kept, so that some are old when they come again.
 const KEPT_ONE_IN: u64 = 4;
 /// So many of them come again at once.
-const AGAIN: usize = 12;
+const REPLAYED_MAX: usize = 12;
 /// Domain of keyed choices: how much later does a node come back than the first?
-const CHOOSE_BACK: u64 = 0x31;
+const CHOOSE_RESTART_DELAY: u64 = 0x31;
 
 /// A fault that waits.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Armed {
+pub(crate) struct TriggeredFault {
     pub(crate) moment: Moment,
     /// Whose; 0 for anybody's.
     pub(crate) node: u64,
@@ -36,7 +36,7 @@ pub(crate) struct Armed {
     pub(crate) for_ns: Ns,
 }
 
-impl Armed {
+impl TriggeredFault {
     /// How many outputs of the step are still carried out: all, if the node lives on.
     pub(crate) fn outputs_left(&self) -> usize {
         match self.strike {
@@ -50,22 +50,22 @@ impl Armed {
 
 /// All that waits, and what old messages need.
 #[derive(Debug)]
-pub(crate) struct Moments<M> {
-    waiting: Vec<Armed>,
+pub(crate) struct Triggers<M> {
+    waiting: Vec<TriggeredFault>,
     /// By receiver: some of what it was sent. Empty where no old message ever comes again.
     heard: Vec<Vec<Flight<M>>>,
     /// Until then clients do not think.
     pub(crate) rush_until: Ns,
 }
 
-impl<M: Clone> Moments<M> {
+impl<M: Clone> Triggers<M> {
     /// `keeps` if old messages will come again.
     pub(crate) fn new(nodes: usize, keeps: bool) -> Self {
         let heard = if keeps { vec![Vec::new(); nodes] } else { Vec::new() };
         Self { waiting: Vec::new(), heard, rush_until: 0 }
     }
 
-    pub(crate) fn arm(&mut self, armed: Armed) {
+    pub(crate) fn arm(&mut self, armed: TriggeredFault) {
         self.waiting.push(armed);
     }
 
@@ -101,9 +101,9 @@ impl World<'_> {
         &mut self,
         n: usize,
         effects: &[Effect<Erased>],
-        asked: Option<&Asked>,
+        asked: Option<&ClientRequest>,
         answer: Option<Answer>,
-    ) -> Option<Armed> {
+    ) -> Option<TriggeredFault> {
         let host = &self.hosts[n];
         let (before, after) = (&host.before, &host.view);
         let accepted = matches!(answer, Some(Answer::Accepted(_)));
@@ -136,28 +136,28 @@ impl World<'_> {
                 writes(&|effect| matches!(effect, Effect::InstallSnapshot { .. }))
             }
         };
-        let here = |armed: &Armed| armed.node == 0 || armed.node == host.id.0;
+        let here = |armed: &TriggeredFault| armed.node == 0 || armed.node == host.id.0;
         let at =
-            self.moments.waiting.iter().position(|armed| here(armed) && comes(armed.moment))?;
-        Some(self.moments.waiting.remove(at))
+            self.triggers.waiting.iter().position(|armed| here(armed) && comes(armed.moment))?;
+        Some(self.triggers.waiting.remove(at))
     }
 
     /// Strikes node `n`.
-    pub(crate) fn strike(&mut self, n: usize, armed: Armed) {
-        let Armed { moment, strike, for_ns, .. } = armed;
+    pub(crate) fn strike(&mut self, n: usize, armed: TriggeredFault) {
+        let TriggeredFault { moment, strike, for_ns, .. } = armed;
         let node = self.hosts[n].id;
         self.watch.note(|| format!("{strike:?} strikes {node} at the moment {moment:?}"));
         match strike {
             Strike::Kill => {
                 self.crash(n, false);
                 self.boot_later(n, for_ns, 0);
-                self.made(Axis::Crash, true);
+                self.count_fault(Axis::Crash, true);
             }
             Strike::PowerLoss => {
                 self.lose_sent(n);
                 self.crash(n, true);
                 self.boot_later(n, for_ns, 0);
-                self.made(Axis::PowerLoss, true);
+                self.count_fault(Axis::PowerLoss, true);
             }
             Strike::PowerLossOfAll => {
                 let election = self.schedule.plan.knobs.election_ns;
@@ -168,10 +168,10 @@ impl World<'_> {
                     self.lose_sent(other);
                     self.crash(other, true);
                     let key = self.watch.events << 8 | other as u64;
-                    let later = self.fates.choose(CHOOSE_BACK, key, election);
+                    let later = self.fates.choose(CHOOSE_RESTART_DELAY, key, election);
                     self.boot_later(other, for_ns.saturating_add(later), 0);
                 }
-                self.made(Axis::ClusterPowerLoss, true);
+                self.count_fault(Axis::ClusterPowerLoss, true);
             }
             Strike::CutOff => {
                 let pairs = all_links_of(n, self.hosts.len());
@@ -179,16 +179,16 @@ impl World<'_> {
                 let number = self.net.cuts.begin(&mut self.net.links, pairs, sent);
                 let at = self.watch.now.saturating_add(for_ns.max(1));
                 self.push(at, Class::World, 6 << 32, sent, Event::CutEnds { number });
-                self.made(Axis::Partition, true);
+                self.count_fault(Axis::Partition, true);
             }
             Strike::Rush => {
-                self.moments.rush_until = self.watch.now.saturating_add(for_ns);
+                self.triggers.rush_until = self.watch.now.saturating_add(for_ns);
                 self.rush(n);
             }
             Strike::OldMessages => {
-                let heard = self.moments.heard.get(n).map_or(&[][..], |heard| heard);
-                let again: Vec<_> = heard.iter().take(AGAIN).cloned().collect();
-                self.made(Axis::Duplicate, !again.is_empty());
+                let heard = self.triggers.heard.get(n).map_or(&[][..], |heard| heard);
+                let again: Vec<_> = heard.iter().take(REPLAYED_MAX).cloned().collect();
+                self.count_fault(Axis::Duplicate, !again.is_empty());
                 for (nth, mut flight) in again.into_iter().enumerate() {
                     flight.copy = true;
                     let at = self.watch.now.saturating_add(1 + nth as Ns);

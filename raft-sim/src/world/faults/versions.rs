@@ -38,7 +38,7 @@ impl World<'_> {
 
     /// All nodes that may still take part are of the newest level.
     pub(crate) fn all_newest(&self) -> bool {
-        let mut taking_part = self.hosts.iter().filter(|host| !host.outside);
+        let mut taking_part = self.hosts.iter().filter(|host| !host.excluded);
         taking_part.all(|host| host.level == Options::LEVEL_MAX)
     }
 
@@ -52,7 +52,13 @@ impl World<'_> {
     }
 
     /// Stops a node and starts it with another level. Whether it did.
-    pub(crate) fn relevel(&mut self, n: usize, level: u8, down_ns: Ns, hostile: bool) -> bool {
+    pub(crate) fn restart_at_level(
+        &mut self,
+        n: usize,
+        level: u8,
+        down_ns: Ns,
+        hostile: bool,
+    ) -> bool {
         let host = &self.hosts[n];
         let before = host.level;
         if !self.versions.mixed || before == level {
@@ -78,14 +84,14 @@ impl World<'_> {
     pub(crate) fn finish_upgrades(&mut self) {
         // Who cannot work hands the lead to somebody who can, and who is level is promoted: only the
         // newest version says how far a machine is.
-        let useless = self.hosts.iter().any(|host| host.condition.useless);
+        let unrepaired = self.hosts.iter().any(|host| host.condition.unrepaired);
         // A leader of the older one does not ask.
         let endures = self.strict.demands(Demand::Endurance);
         let all_old = self.hosts.iter().all(|host| host.level < Options::LEVEL_MAX);
-        let joins = (self.upkeep.brings_in_members() || endures && self.is_somebody_awaited())
+        let joins = (self.upkeep.brings_in_members() || endures && self.membership_work_pending())
             && !(all_old && endures);
         let wanted = self.schedule.plan.versions.finish
-            || useless
+            || unrepaired
             || joins
             || self.poison_is_open()
             || self.needs_more_than(Options::LEVEL_MAX - 1);
@@ -93,20 +99,20 @@ impl World<'_> {
             return;
         }
         for n in 0..self.hosts.len() {
-            if !self.hosts[n].outside {
-                self.relevel(n, Options::LEVEL_MAX, 0, false);
+            if !self.hosts[n].excluded {
+                self.restart_at_level(n, Options::LEVEL_MAX, 0, false);
             }
         }
     }
 
     /// Whether a disk is being replaced, or an operator's request is open.
-    fn is_somebody_awaited(&self) -> bool {
+    fn membership_work_pending(&self) -> bool {
         self.replacing.is_open() || self.hosts.iter().any(|host| !host.operations.is_empty())
     }
 
     /// A node has started: if it had gone out of service for an entry that it knows by now, an
     /// operator puts it back.
-    pub(crate) fn put_back(&mut self, n: usize) {
+    pub(crate) fn reenable_after_upgrade(&mut self, n: usize) {
         let host = &self.hosts[n];
         let Some(DisableReason::UnsupportedEntry { kind, .. }) = host.disk.image.hard.disabled
         else {
@@ -118,7 +124,7 @@ impl World<'_> {
     }
 
     /// A message of node `n` to node `t` has been put into words. Whether there were any.
-    pub(crate) fn is_said(
+    pub(crate) fn note_encoded(
         &mut self,
         n: usize,
         t: usize,
@@ -155,7 +161,7 @@ impl World<'_> {
     }
 
     /// Who is asked when an operator wants something of the leader.
-    pub(crate) fn asked(&self, node: u64) -> Option<usize> {
+    pub(crate) fn operator_target(&self, node: u64) -> Option<usize> {
         let n = match node {
             0 => self.watch.oracles.leader_now().and_then(|node: NodeId| self.place(node))?.into(),
             node => self.node_at(node)?,

@@ -18,7 +18,7 @@ impl World<'_> {
         host.boot += 1;
         host.machine_failed = false;
         host.condition.machine_replaced();
-        host.condition.back_in_service = false;
+        host.condition.reenabled = false;
         (host.condition.passive, host.condition.barred) = (false, false);
 
         host.disk.begin_boot();
@@ -26,7 +26,7 @@ impl World<'_> {
         if !host.overrides.durable_machine {
             host.machine = host.disk.image.machine();
             let snapshot = host.disk.image.snapshot.as_ref();
-            host.condition.hollow_machine = snapshot.is_some_and(|held| held.meta.lacks_data());
+            host.condition.machine_lacks_data = snapshot.is_some_and(|held| held.meta.lacks_data());
         }
         self.net.nth[n].clear();
         let booted = self.process_from_disk(n);
@@ -46,7 +46,7 @@ impl World<'_> {
         }
         process.view(&mut host.view);
         host.process = Some(process);
-        host.timer_forgotten();
+        host.cancel_timer();
         let (id, boot, hard) = (host.id, host.boot, host.disk.image.hard);
         let (log, view) = (host.disk.ids.as_slice(), &host.view);
         self.watch.digest_view(id, Changed::ALL, view);
@@ -54,10 +54,10 @@ impl World<'_> {
         self.begin_transfers(n);
         self.drain(n, Stepped::default(), None);
         self.report(n, Fact::Started);
-        self.hand_plan(n);
-        self.put_back(n);
-        self.remind(n);
-        self.await_founder(n);
+        self.deliver_recovery_plan(n);
+        self.reenable_after_upgrade(n);
+        self.restore_driver_state(n);
+        self.schedule_bootstrap(n);
     }
 
     /// What the process of node `n` is started with.
@@ -114,11 +114,11 @@ impl World<'_> {
             self.watch.see(Observation::ShadowAgreed { node, steps });
         }
         self.watch.note(|| format!("{node} is down; {} writes lost", lost.writes));
-        host.mute = host.is_mute();
+        host.could_not_vote = host.cannot_vote();
         host.process = None;
         host.shadow = None;
         self.layer.iter_mut().for_each(|judge| judge.crashed(node));
-        host.lane.clear();
+        host.apply_queue.clear();
         host.applying = false;
         host.tickets.clear();
         host.reads.clear();
@@ -128,7 +128,7 @@ impl World<'_> {
         host.paused_until = 0;
         host.disabled = false;
         host.write_fails = false;
-        host.timer_forgotten();
+        host.cancel_timer();
         self.end_transfers(n, power_loss);
     }
 }

@@ -26,17 +26,17 @@ use crate::{
         strike::{Demand, Hanging},
     },
     units::Ns,
-    world::{Event, World, event::Flight, faults::network::Name, queue::Class},
+    world::{Event, World, event::Flight, faults::network::MessageKey, queue::Class},
 };
 
 /// Domain of keyed choices: how much of an unfinished snapshot does power loss leave?
-const CHOOSE_LEFT: u64 = 0x32;
+const CHOOSE_SURVIVING_BYTES: u64 = 0x32;
 /// Stages of one boot: more than anybody opens.
 const STAGES: u64 = 1 << 32;
 
 /// One snapshot on its way out.
 #[derive(Debug)]
-struct Sending {
+struct OutgoingTransfer {
     id: u64,
     sender: ChunkSender,
 
@@ -47,7 +47,7 @@ struct Sending {
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
     receiver: Option<ChunkReceiver>,
-    sending: Vec<Sending>,
+    sending: Vec<OutgoingTransfer>,
     /// What both were told last.
     known: Option<(Origin, Term, LogIndex)>,
     /// When they are woken next.
@@ -127,7 +127,7 @@ impl World<'_> {
         let receiver = ChunkReceiver::new(options, boot, host.boot * STAGES, part);
         host.transfers =
             Transfers { receiver: Some(receiver), left_behind, ..Transfers::default() };
-        self.tell_transfers(n);
+        self.update_transfers(n);
     }
 
     /// Node `n` goes down. Power loss takes part of what it had not finished.
@@ -136,13 +136,13 @@ impl World<'_> {
         host.transfers = Transfers::default();
         if let Some(part) = host.disk.part.as_mut().filter(|_| power_loss) {
             let key = host.id.0 << 32 ^ host.boot;
-            let left = self.fates.choose(CHOOSE_LEFT, key, part.bytes.len() as u64 + 1);
+            let left = self.fates.choose(CHOOSE_SURVIVING_BYTES, key, part.bytes.len() as u64 + 1);
             part.bytes.truncate(left as usize);
         }
     }
 
     /// Both sides hear how far node `n` is.
-    pub(crate) fn tell_transfers(&mut self, n: usize) {
+    pub(crate) fn update_transfers(&mut self, n: usize) {
         let host = &mut self.hosts[n];
         let Some(receiver) = &mut host.transfers.receiver else { return };
         let Some(process) = &host.process else { return };
@@ -177,14 +177,14 @@ impl World<'_> {
         let send = SendSnapshot { id, to, to_incarnation, term, origin, meta };
         let options = self.chunk_options();
         let same = |held: &Snapshot| held.meta == snapshot.meta;
-        if !self.shelf.iter().any(same) {
-            self.shelf.push(snapshot.clone());
+        if !self.known_snapshots.iter().any(same) {
+            self.known_snapshots.push(snapshot.clone());
         }
         let host = &mut self.hosts[n];
         let now = Instant(host.clock.local(self.watch.now));
         let sender = ChunkSender::new(options, host.id, send, now);
         let bytes = snapshot.machine.encode();
-        host.transfers.sending.push(Sending { id: id.number(), sender, bytes });
+        host.transfers.sending.push(OutgoingTransfer { id: id.number(), sender, bytes });
         self.report(n, Fact::ChunkingStarted { id: id.number() });
         self.drive_transfers(n);
         true
@@ -200,8 +200,8 @@ impl World<'_> {
                 sending.find_map(|(at, sending)| Some(Work::Send(at, sending.sender.poll()?)))
             });
             match work {
-                Some(Work::Receive(output)) => self.receive_on(n, output),
-                Some(Work::Send(at, output)) => self.send_on(n, at, output),
+                Some(Work::Receive(output)) => self.execute_receiver_output(n, output),
+                Some(Work::Send(at, output)) => self.execute_sender_output(n, at, output),
                 None => break,
             }
         }
@@ -209,7 +209,7 @@ impl World<'_> {
         self.wake_transfers(n);
     }
 
-    fn send_on(&mut self, n: usize, at: usize, output: SenderOutput) {
+    fn execute_sender_output(&mut self, n: usize, at: usize, output: SenderOutput) {
         let host = &mut self.hosts[n];
         let sending = &mut host.transfers.sending[at];
         match output {
@@ -235,7 +235,7 @@ impl World<'_> {
         }
     }
 
-    fn receive_on(&mut self, n: usize, output: ReceiverOutput) {
+    fn execute_receiver_output(&mut self, n: usize, output: ReceiverOutput) {
         match output {
             ReceiverOutput::Send { to, message } => self.post_chunk(n, to, message),
             ReceiverOutput::Open { stage, meta } => {
@@ -251,7 +251,7 @@ impl World<'_> {
                 let part = part.as_ref().map(|part| (&part.meta, part.bytes.len()));
                 self.report(n, Fact::ReceiveDiscarded(part));
             }
-            ReceiverOutput::Received(received) => self.take_whole(n, *received),
+            ReceiverOutput::Received(received) => self.on_transfer_complete(n, *received),
             _ => {}
         }
     }
@@ -273,7 +273,7 @@ impl World<'_> {
         if !self.is_boot(n, boot) {
             return false;
         }
-        if let Some(at) = self.deferred(n) {
+        if let Some(at) = self.paused_until(n) {
             self.push(at, Class::Storage, n as u64, 9, Event::Piece { node: n as u8, boot, piece });
             return false;
         }
@@ -282,7 +282,8 @@ impl World<'_> {
         }
         // Schedules that do not ask for more have the driver's clock hang with its disk.
         let event = Event::Piece { node: n as u8, boot, piece };
-        let Some(Event::Piece { piece, .. }) = self.put_off(n, Hanging::Disk, event) else {
+        let Some(Event::Piece { piece, .. }) = self.defer_if_hanging(n, Hanging::Disk, event)
+        else {
             return false;
         };
         self.begin("piece", n);
@@ -361,7 +362,7 @@ impl World<'_> {
             _ => 0,
         };
         let (kind, term, last) = (MessageKind::CHUNK, stream.term, stream.position.index.0);
-        self.post(n, t, Name { kind, term, first, last }, message, Event::chunk);
+        self.post(n, t, MessageKey { kind, term, first, last }, message, Event::chunk);
     }
 
     /// The receiver of node `n` asks for a snapshot from `offset` on.
@@ -403,7 +404,7 @@ impl World<'_> {
     }
 
     /// A snapshot is here, whole and durable: the process of node `n` hears of it.
-    fn take_whole(&mut self, n: usize, received: ReceivedSnapshot) {
+    fn on_transfer_complete(&mut self, n: usize, received: ReceivedSnapshot) {
         let ReceivedSnapshot { stage, meta, from, term, origin } = received;
         let host = &mut self.hosts[n];
         let node = host.id;
@@ -412,7 +413,7 @@ impl World<'_> {
             let same = |part: &Part| held.machine.encode() == part.bytes;
             held.meta == meta && part.as_ref().is_some_and(same)
         };
-        let Some(snapshot) = self.shelf.iter().find(sent).cloned() else {
+        let Some(snapshot) = self.known_snapshots.iter().find(sent).cloned() else {
             return self.report(n, Fact::ReceiveMismatched { meta: &meta, from });
         };
         self.watch.see(Observation::Met { mark: Mark::SnapshotInChunks });
@@ -424,13 +425,13 @@ impl World<'_> {
         self.hosts[n].disk.staged.push((stage.0, snapshot));
         let (stage, meta) = (stage.0, Box::new(meta));
         if self.step(n, Input::SnapshotReceived { stage, meta, from, term, origin }, None) {
-            self.throw_away(n, stage);
-            self.tell_transfers(n);
+            self.discard_stage(n, stage);
+            self.update_transfers(n);
         }
     }
 
     /// Node `n` does not want what was received: its receiver hears once more how far it is.
-    pub(crate) fn throw_away(&mut self, n: usize, stage: u64) {
+    pub(crate) fn discard_stage(&mut self, n: usize, stage: u64) {
         let host = &mut self.hosts[n];
         host.disk.unstage(stage);
         host.transfers.known = None;

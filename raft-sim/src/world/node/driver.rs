@@ -14,9 +14,9 @@ use crate::{
 
 /// Why a node is to halt although its disk is intact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Halts {
+pub(crate) enum HaltReason {
     /// An operator ends it.
-    Asked,
+    Shutdown,
     /// A write failed.
     WriteFailed,
 }
@@ -24,7 +24,7 @@ pub(crate) enum Halts {
 impl World<'_> {
     /// What is to be told to node `n`; `None` if there is nothing true to say, or it would do harm
     /// that no operator may do.
-    pub(crate) fn spelt_out(&self, n: usize, what: &Operation) -> Option<Operation> {
+    pub(crate) fn resolve_operation(&self, n: usize, what: &Operation) -> Option<Operation> {
         match what {
             Operation::Capacity { .. } | Operation::FailWrite | Operation::Shutdown
                 if !self.kind.promises.operable =>
@@ -41,7 +41,9 @@ impl World<'_> {
                 Some(Operation::Conditional { expect: *expect, force: false, what: what.clone() })
             }
             // To vote without its data it must have some, or the group may have none left.
-            Operation::PromoteNow { member } if self.is_behind(n, what) && !self.joins(*member) => {
+            Operation::PromoteNow { member }
+                if self.is_behind(n, what) && !self.is_catching_up(*member) =>
+            {
                 Some(Operation::Promote { member: *member })
             }
             // The survivors of a lost majority are needed.
@@ -69,7 +71,7 @@ impl World<'_> {
             [] => view.members.contains(&host.id),
             named => named.contains(&host.id.0),
         };
-        self.core().filter(counts).any(|host| {
+        self.healed_nodes().filter(counts).any(|host| {
             let image = &host.disk.image;
             let is_voter = view.voters.contains(&host.id);
             let is_witness = view.is_witness(host.id);
@@ -78,17 +80,17 @@ impl World<'_> {
             // The first voters began with all there was: nothing.
             let began = is_voter && self.voters.contains(&host.id) && host.life == 1;
             let empty = image.last() == LogIndex::ZERO && !began;
-            let hollow = image.is_hollow() || takes_stubs || host.has_passed_over();
-            (hollow && !is_witness) || empty || host.is_mute()
+            let hollow = image.is_hollow() || takes_stubs || host.skipped_as_witness();
+            (hollow && !is_witness) || empty || host.cannot_vote()
         })
     }
 
     /// Whether `member` takes in data, and only has no voice yet. A leader that is held to its reasons may be
     /// asked to count on it.
-    fn joins(&self, member: u64) -> bool {
+    fn is_catching_up(&self, member: u64) -> bool {
         let takes_data = |host: &Host| {
             let (image, own) = (&host.disk.image, &host.view);
-            let stubs = image.is_hollow() || host.has_passed_over();
+            let stubs = image.is_hollow() || host.skipped_as_witness();
             image.last() > LogIndex::ZERO && !stubs && !own.voters.contains(&host.id)
         };
         let host = self.node_at(member).map(|at| &self.hosts[at]);
@@ -102,17 +104,17 @@ impl World<'_> {
     }
 
     /// Gives node `n` a reason to halt for this boot. It must, whatever it is busy with.
-    pub(crate) fn halt(&mut self, n: usize, halts: Halts, input: Input<Erased>) -> bool {
+    pub(crate) fn halt(&mut self, n: usize, halts: HaltReason, input: Input<Erased>) -> bool {
         self.hosts[n].halts = Some(halts);
         self.step(n, input, None);
         let host = &mut self.hosts[n];
         // What strikes in this very step ends it as well.
         if host.halts.take().is_some() && host.process.is_some() {
-            self.report(n, Fact::SurvivedHalt { write_failed: halts == Halts::WriteFailed });
+            self.report(n, Fact::SurvivedHalt { write_failed: halts == HaltReason::WriteFailed });
         }
         let mark = match halts {
-            Halts::Asked => Mark::ShutDown,
-            Halts::WriteFailed => Mark::WriteFailed,
+            HaltReason::Shutdown => Mark::ShutDown,
+            HaltReason::WriteFailed => Mark::WriteFailed,
         };
         self.watch.see(Observation::Met { mark });
         true
@@ -122,12 +124,12 @@ impl World<'_> {
     pub(crate) fn fail_write(&mut self, n: usize, sequence: u64) {
         let write = self.hosts[n].disk.open.iter().find(|write| write.sequence == sequence);
         if let Some(ack) = write.map(|write| write.ack) {
-            self.halt(n, Halts::WriteFailed, Input::PersistFailed(ack));
+            self.halt(n, HaltReason::WriteFailed, Input::PersistFailed(ack));
         }
     }
 
     /// Node `n` took what it was told, and `begun` something that will end.
-    pub(crate) fn has_been_told(&mut self, n: usize, what: &Operation, begun: bool) {
+    pub(crate) fn on_operation_accepted(&mut self, n: usize, what: &Operation, begun: bool) {
         if begun {
             self.report(n, Fact::OperationStarted(what));
         }
@@ -154,7 +156,7 @@ impl World<'_> {
             }
             Operation::Disable { off } => {
                 self.hosts[n].disabled = off;
-                self.hosts[n].condition.back_in_service = !off;
+                self.hosts[n].condition.reenabled = !off;
                 if off { Mark::TakenOutOfService } else { Mark::PutBackIntoService }
             }
             _ => return,
@@ -163,11 +165,11 @@ impl World<'_> {
     }
 
     /// Node `n` has started: its driver says what it cannot know.
-    pub(crate) fn remind(&mut self, n: usize) {
+    pub(crate) fn restore_driver_state(&mut self, n: usize) {
         if matches!(self.hosts[n].disk.image.hard.disabled, Some(DisableReason::Operator(_))) {
             self.watch.see(Observation::Met { mark: Mark::OutOfServiceAfterRestart });
             if !self.in_chaos() {
-                self.hosts[n].condition.back_in_service = true;
+                self.hosts[n].condition.reenabled = true;
                 self.step(n, Input::Operate(Operation::Disable { off: false }), None);
             }
         }
@@ -178,7 +180,7 @@ impl World<'_> {
     }
 
     /// Healing: stores have room and operators want every node.
-    pub(crate) fn relieve(&mut self, n: usize) {
+    pub(crate) fn heal_driver_faults(&mut self, n: usize) {
         let host = &mut self.hosts[n];
         host.write_fails = false;
         let was_full = core::mem::replace(&mut host.capacity, ROOMY) < ROOMY;
@@ -191,13 +193,13 @@ impl World<'_> {
             self.step(n, Input::Operate(Operation::Capacity { level: ROOMY }), None);
         }
         if was_off {
-            self.hosts[n].condition.back_in_service = true;
+            self.hosts[n].condition.reenabled = true;
             self.step(n, Input::Operate(Operation::Disable { off: false }), None);
         }
     }
 
     /// Node `n` refuses a request for certain.
-    pub(crate) fn note_refusal(&mut self, n: usize, op: u64, why: &'static str) {
+    pub(crate) fn note_rejection(&mut self, n: usize, op: u64, why: &'static str) {
         let host = &self.hosts[n];
         let (node, full) = (host.id, host.capacity < ROOMY);
 

@@ -10,7 +10,7 @@ use raft_core::{LogIndex, NodeId, PeerStatus, Role, SnapshotMeta, Term};
 
 use crate::world::{
     Event, World, clock::Clock, faults::member::Condition, node::chunks::Transfers,
-    node::driver::Halts, node::overrides::NodeOverrides, observe::differ, queue::Class,
+    node::driver::HaltReason, node::overrides::NodeOverrides, observe::differ, queue::Class,
 };
 use crate::{
     collections::FixedMap,
@@ -26,12 +26,12 @@ use crate::{
         kv::Machine,
         reads::{Level, ReadHow},
     },
-    world::clients::history::Told,
+    world::clients::history::ClientResult,
 };
 
 /// Whom a ticket belongs to.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct ClientRequest {
     pub(crate) client: u32,
     pub(crate) attempt: u64,
     pub(crate) op: u64,
@@ -47,7 +47,7 @@ pub(crate) struct Asked {
 
 /// Work on the apply lane.
 #[derive(Debug)]
-pub(crate) enum Lane {
+pub(crate) enum ApplyWork {
     Apply { entries: Vec<Entry>, first_ticket: Option<u64>, skipped: bool },
     Role(Role, Term),
     Take { id: u64, meta: Box<SnapshotMeta> },
@@ -67,7 +67,7 @@ pub(crate) struct Host {
     /// It refused to start from its disk.
     pub(crate) refused: bool,
     /// It is not part of the healed core and starts no more.
-    pub(crate) outside: bool,
+    pub(crate) excluded: bool,
     pub(crate) paused_until: Ns,
     pub(crate) clock: Clock,
     pub(crate) disk: Disk<u64>,
@@ -81,7 +81,7 @@ pub(crate) struct Host {
     /// Its disk was lost, and its old life is still a member: it stays down.
     pub(crate) gone: bool,
     /// It could not vote when it went down.
-    pub(crate) mute: bool,
+    pub(crate) could_not_vote: bool,
     /// The protocol level it is started with.
     pub(crate) level: u8,
     /// What its store can take: 2 everything, 1 configurations only, 0 nothing.
@@ -91,8 +91,8 @@ pub(crate) struct Host {
     /// Its next write fails.
     pub(crate) write_fails: bool,
     /// It has been given a reason to halt.
-    pub(crate) halts: Option<Halts>,
-    pub(crate) lane: VecDeque<Lane>,
+    pub(crate) halts: Option<HaltReason>,
+    pub(crate) apply_queue: VecDeque<ApplyWork>,
     pub(crate) applying: bool,
     /// Batches begun in this boot.
     pub(crate) batch: u64,
@@ -102,14 +102,14 @@ pub(crate) struct Host {
     pub(crate) timer_at: Ns,
     pub(crate) timer_local: Ns,
     pub(crate) timer_generation: u32,
-    pub(crate) tickets: FixedMap<u64, Asked>,
-    pub(crate) reads: FixedMap<u64, Asked>,
+    pub(crate) tickets: FixedMap<u64, ClientRequest>,
+    pub(crate) reads: FixedMap<u64, ClientRequest>,
     /// Operators' requests accepted and not ended.
     pub(crate) operations: Vec<u64>,
     /// The last of them that was a transfer.
     pub(crate) transfer: Option<u64>,
     /// Confirmed reads that wait for the machine.
-    pub(crate) ready: Vec<(LogIndex, Asked)>,
+    pub(crate) ready: Vec<(LogIndex, ClientRequest)>,
     /// In what it is unlike the others.
     pub(crate) overrides: NodeOverrides,
     /// The lasting effects of faults and operator requests on this node.
@@ -128,7 +128,7 @@ impl Host {
             shadow_steps: 0,
             boot: 0,
             refused: false,
-            outside: false,
+            excluded: false,
             paused_until: 0,
             clock,
             disk: Disk::new(),
@@ -137,13 +137,13 @@ impl Host {
             machine_failed: false,
             life: 1,
             gone: false,
-            mute: false,
+            could_not_vote: false,
             level,
             capacity: ROOMY,
             disabled: false,
             write_fails: false,
             halts: None,
-            lane: VecDeque::new(),
+            apply_queue: VecDeque::new(),
             applying: false,
             batch: 0,
             view: Box::default(),
@@ -163,7 +163,7 @@ impl Host {
     }
 
     /// Whether it followed something as a witness, whatever that was: its machine has not seen it.
-    pub(crate) fn has_passed_over(&self) -> bool {
+    pub(crate) fn skipped_as_witness(&self) -> bool {
         self.process.is_some() && self.view.applied > self.machine.applied()
     }
 
@@ -173,8 +173,8 @@ impl Host {
     }
 
     /// Whether it could not give a vote, or could not when it went down.
-    pub(crate) fn is_mute(&self) -> bool {
-        self.process.as_ref().map_or(self.mute, |process| !process.can_vote())
+    pub(crate) fn cannot_vote(&self) -> bool {
+        self.process.as_ref().map_or(self.could_not_vote, |process| !process.can_vote())
     }
 
     /// What it knows of its peers, if it leads.
@@ -183,7 +183,7 @@ impl Host {
     }
 
     /// Timer events in the queue no longer count.
-    pub(crate) fn timer_forgotten(&mut self) {
+    pub(crate) fn cancel_timer(&mut self) {
         self.timer_at = Ns::MAX;
         self.timer_local = Ns::MAX;
         self.timer_generation = self.timer_generation.wrapping_add(1);
@@ -196,22 +196,22 @@ impl Host {
 
     /// The index of a snapshot that waits in the apply queue to be installed.
     fn pending_install(&self) -> Option<LogIndex> {
-        self.lane.iter().find_map(|work| match work {
-            Lane::Install(meta) => Some(meta.index()),
+        self.apply_queue.iter().find_map(|work| match work {
+            ApplyWork::Install(meta) => Some(meta.index()),
             _ => None,
         })
     }
 
     /// The index of the last entry in the apply queue, if the queue ends with entries.
     fn last_to_apply(&self) -> Option<LogIndex> {
-        let Lane::Apply { entries, .. } = self.lane.back()? else { return None };
+        let ApplyWork::Apply { entries, .. } = self.apply_queue.back()? else { return None };
         Some(entries.last()?.position.index)
     }
 
     /// The number of pending proposals whose entries are in the apply queue.
     fn proposals_in_apply_queue(&self) -> usize {
-        let tickets = self.lane.iter().filter_map(|work| match work {
-            Lane::Apply { entries, first_ticket: Some(first), .. } => {
+        let tickets = self.apply_queue.iter().filter_map(|work| match work {
+            ApplyWork::Apply { entries, first_ticket: Some(first), .. } => {
                 Some(*first..first.saturating_add(entries.len() as u64))
             }
             _ => None,
@@ -220,8 +220,8 @@ impl Host {
     }
 
     /// Nothing waits to be applied.
-    pub(crate) fn lane_empty(&self) -> bool {
-        self.lane.is_empty()
+    pub(crate) fn apply_queue_is_empty(&self) -> bool {
+        self.apply_queue.is_empty()
     }
 }
 
@@ -234,7 +234,12 @@ impl World<'_> {
     /// Gives `input` to node `n` and carries out what follows.
     ///
     /// Returns whether it was refused.
-    pub(crate) fn step(&mut self, n: usize, input: Input<Erased>, asked: Option<Asked>) -> bool {
+    pub(crate) fn step(
+        &mut self,
+        n: usize,
+        input: Input<Erased>,
+        asked: Option<ClientRequest>,
+    ) -> bool {
         let host = &mut self.hosts[n];
         let Some(process) = &mut host.process else { return false };
         let now = host.clock.local(self.watch.now);
@@ -255,7 +260,7 @@ impl World<'_> {
     }
 
     /// Collects what node `n` asks for, reports what changed, then carries the work out.
-    pub(crate) fn drain(&mut self, n: usize, mut stepped: Stepped, asked: Option<Asked>) {
+    pub(crate) fn drain(&mut self, n: usize, mut stepped: Stepped, asked: Option<ClientRequest>) {
         let host = &mut self.hosts[n];
         let Some(process) = &mut host.process else { return };
         let mut effects = core::mem::take(&mut self.effects);
@@ -276,14 +281,14 @@ impl World<'_> {
             shadow.settled();
         }
         if self.kind.liberties.waits_for_disk {
-            self.tell_heard(n);
+            self.report_dequeued(n);
         }
-        self.tell_configurations(n, &effects);
+        self.report_configurations(n, &effects);
         let unchanged = stepped.changed == Changed::default() && effects.is_empty();
         if !unchanged || stepped.log_from.is_some() {
             self.report_view(n, &stepped);
         }
-        let struck = if self.moments.is_idle() {
+        let struck = if self.triggers.is_idle() {
             None
         } else {
             self.strikes(n, &effects, asked.as_ref(), stepped.answer)
@@ -315,12 +320,12 @@ impl World<'_> {
             self.strike(n, armed);
         }
         self.measure_store(n);
-        self.tell_transfers(n);
+        self.update_transfers(n);
         self.arm_timer(n);
     }
 
     /// Tells which messages node `n` took out of its queue.
-    fn tell_heard(&mut self, n: usize) {
+    fn report_dequeued(&mut self, n: usize) {
         let host = &mut self.hosts[n];
         let node = host.id;
         while let Some((from, label)) = host.process.as_mut().and_then(|it| it.heard()) {
@@ -377,7 +382,7 @@ impl World<'_> {
     }
 
     /// Remembers or passes on the immediate answer to a request.
-    fn take_answer(&mut self, n: usize, asked: Asked, answer: Answer) {
+    fn take_answer(&mut self, n: usize, asked: ClientRequest, answer: Answer) {
         match answer {
             Answer::Accepted(ticket) => {
                 let read = self.history.is_read(asked.op);
@@ -402,9 +407,9 @@ impl World<'_> {
             }
             Answer::Refused { why, hint } => {
                 self.watch.note(|| format!("operation {} refused: {why}", asked.op));
-                self.note_refusal(n, asked.op, why);
+                self.note_rejection(n, asked.op, why);
                 let hint = hint.and_then(|node| self.place(node));
-                self.respond(n, asked, Told::Refused(hint));
+                self.respond(n, asked, ClientResult::Refused(hint));
             }
         }
     }
@@ -417,24 +422,24 @@ impl World<'_> {
                     self.report(n, Fact::SnapshotPublished { meta, received });
                 }
                 let snapshot = snapshot.and_then(|publish| self.published(n, *publish));
-                self.hand_to_disk(n, ack, hard, truncate_from, entries, snapshot);
+                self.submit_write(n, ack, hard, truncate_from, entries, snapshot);
             }
             Effect::TakeSnapshot { id, meta } => {
-                self.note_wanted(n, meta.index());
+                self.note_snapshot_requested(n, meta.index());
                 self.report(n, Fact::SnapshotRequested);
-                self.hosts[n].lane.push_back(Lane::Take { id, meta });
-                self.run_lane(n);
+                self.hosts[n].apply_queue.push_back(ApplyWork::Take { id, meta });
+                self.run_apply_queue(n);
             }
             Effect::InstallSnapshot { meta } => {
                 let (node, index) = (self.hosts[n].id, meta.index());
                 self.watch.see(Observation::InstallHanded { node, index });
-                self.hosts[n].lane.push_back(Lane::Install(meta));
-                self.run_lane(n);
+                self.hosts[n].apply_queue.push_back(ApplyWork::Install(meta));
+                self.run_apply_queue(n);
             }
             Effect::SendSnapshot { id, to, term, origin, meta } => {
                 self.ship(n, id, to, (term, origin), &meta);
             }
-            Effect::DiscardSnapshot { stage } => self.throw_away(n, stage),
+            Effect::DiscardSnapshot { stage } => self.discard_stage(n, stage),
             Effect::CompactTo(index) => self.compact(n, index),
             Effect::Admitted { deferred, ticket } => {
                 let Some(asked) = self.end_ticket(n, deferred, false) else { return };
@@ -455,12 +460,16 @@ impl World<'_> {
                 {
                     self.report(n, Fact::ApplyDuringInstall { first, install });
                 }
-                self.hosts[n].lane.push_back(Lane::Apply { entries, first_ticket, skipped });
-                self.run_lane(n);
+                self.hosts[n].apply_queue.push_back(ApplyWork::Apply {
+                    entries,
+                    first_ticket,
+                    skipped,
+                });
+                self.run_apply_queue(n);
             }
             Effect::RoleChanged { role, term } => {
-                self.hosts[n].lane.push_back(Lane::Role(role, term));
-                self.run_lane(n);
+                self.hosts[n].apply_queue.push_back(ApplyWork::Role(role, term));
+                self.run_apply_queue(n);
             }
             Effect::ReadReady { ticket, index, staleness } => {
                 self.on_read_ready(n, ticket, index, staleness);
@@ -469,17 +478,17 @@ impl World<'_> {
                 let Some(asked) = self.end_ticket(n, ticket, true) else { return };
                 let node = self.hosts[n].id;
                 self.watch.see(Observation::ReadFailed { op: asked.op, node });
-                self.respond(n, asked, Told::Refused(None));
+                self.respond(n, asked, ClientResult::Refused(None));
             }
             Effect::Ended { first_ticket, count, how } => {
                 for ticket in first_ticket..first_ticket.saturating_add(count) {
                     let Some(asked) = self.end_ticket(n, ticket, false) else { return };
                     let told = match how {
-                        Ending::Superseded => Told::Superseded,
-                        Ending::Unknown(_) => Told::Unknown,
+                        Ending::Superseded => ClientResult::Superseded,
+                        Ending::Unknown(_) => ClientResult::Unknown,
                         Ending::Refused(why) => {
-                            self.note_refusal(n, asked.op, why);
-                            Told::Refused(None)
+                            self.note_rejection(n, asked.op, why);
+                            ClientResult::Refused(None)
                         }
                     };
                     self.respond(n, asked, told);
@@ -512,7 +521,7 @@ impl World<'_> {
                     self.watch.see(Observation::Stopped { node, why: &why });
                 }
                 // After a failed write nobody knows how much of the rest is on disk.
-                self.crash(n, reason == Some(Halts::WriteFailed));
+                self.crash(n, reason == Some(HaltReason::WriteFailed));
                 let down = self.schedule.plan.knobs.election_ns;
                 let at = self.watch.now.saturating_add(down);
                 let event = Event::Boot { node: n as u8, again_after: 0, down: 0 };
@@ -522,7 +531,12 @@ impl World<'_> {
     }
 
     /// Takes the ticket out of the open ones; reports one that is not open.
-    pub(crate) fn end_ticket(&mut self, n: usize, ticket: u64, read: bool) -> Option<Asked> {
+    pub(crate) fn end_ticket(
+        &mut self,
+        n: usize,
+        ticket: u64,
+        read: bool,
+    ) -> Option<ClientRequest> {
         let host = &mut self.hosts[n];
         let open = if read { &mut host.reads } else { &mut host.tickets };
         let asked = open.remove(&ticket);
@@ -555,7 +569,7 @@ impl World<'_> {
         if host.timer_generation != generation {
             return false;
         }
-        host.timer_forgotten();
+        host.cancel_timer();
         let local = host.clock.local(self.watch.now);
         let Some(deadline) = host.process.as_ref().and_then(|it| it.deadline()) else {
             return false;

@@ -10,12 +10,12 @@ use crate::{
 };
 
 impl World<'_> {
-    fn bytes_decided(&mut self, mark: Mark) {
+    fn hit(&mut self, mark: Mark) {
         self.watch.see(Observation::Met { mark });
     }
 
     /// Node `n` wants a snapshot of `index`.
-    pub(crate) fn note_wanted(&mut self, n: usize, index: LogIndex) {
+    pub(crate) fn note_snapshot_requested(&mut self, n: usize, index: LogIndex) {
         let host = &self.hosts[n];
         let plan = host.overrides.plan(&self.schedule.plan);
         let Some(limits) = host.overrides.log_bytes else { return };
@@ -23,14 +23,14 @@ impl World<'_> {
         let newest = host.disk.image.snapshot.as_ref().map_or(0, |held| held.index().0);
         let early = index.0 < newest.saturating_add(every)
             && !self.monitors.borrow().snapshot_policy.is_requested(n);
-        self.bytes_decided(Mark::LogLimitedByBytes);
+        self.hit(Mark::LogLimitedByBytes);
         if grows && early {
-            self.bytes_decided(Mark::SnapshotForBytes);
+            self.hit(Mark::SnapshotForBytes);
         }
     }
 
     /// Node `n` lets go of its log up to `index`.
-    pub(crate) fn note_let_go(&mut self, n: usize, index: LogIndex) {
+    pub(crate) fn note_compaction(&mut self, n: usize, index: LogIndex) {
         let host = &self.hosts[n];
         let plan = host.overrides.plan(&self.schedule.plan);
         // In a full store nothing is kept, whatever the limits.
@@ -45,10 +45,10 @@ impl World<'_> {
         let few = view.last.index.since(index) < own.unwrap_or_else(|| plan.retained_entries());
         let left_behind = view.role == Role::Leader && lacks && few;
         if index.0.saturating_add(keep) > newest.0 {
-            self.bytes_decided(Mark::LogCutForBytes);
+            self.hit(Mark::LogCutForBytes);
         }
         if left_behind {
-            self.bytes_decided(Mark::LeftBehindForBytes);
+            self.hit(Mark::LeftBehindForBytes);
         }
     }
 }

@@ -33,7 +33,7 @@ pub(crate) struct NodeOverrides {
     /// Options of its own.
     pub(crate) tuning: Tuning,
     /// If its disk is lost, it is started with another before anybody is told.
-    pub(crate) hasty: bool,
+    pub(crate) restarts_unannounced: bool,
     /// Its own limits of the log in bytes.
     pub(crate) log_bytes: Option<LogBytes>,
 }
@@ -70,7 +70,7 @@ impl NodeOverrides {
                 Oddity::ForgetsMarks => overrides.no_marks = true,
                 Oddity::Tuned(tuning) => overrides.tuning = *tuning,
                 Oddity::FailsInstalls => overrides.fails_installs = true,
-                Oddity::ComesUnannounced => overrides.hasty = true,
+                Oddity::ComesUnannounced => overrides.restarts_unannounced = true,
             }
         }
         overrides

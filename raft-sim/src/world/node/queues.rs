@@ -5,7 +5,7 @@
 
 use raft_core::{Configuration, EntryKind, LogIndex};
 
-use crate::world::{Event, World, node::host::Lane, queue::Class};
+use crate::world::{Event, World, node::host::ApplyWork, queue::Class};
 use crate::{
     disk::{Write, latency},
     oracle::{Fact, Observation, Published},
@@ -13,11 +13,11 @@ use crate::{
     schedule::DiskOpId,
     units::Ns,
     workload::kv::Reply,
-    world::clients::history::Told,
+    world::clients::history::ClientResult,
 };
 
 impl World<'_> {
-    pub(crate) fn hand_to_disk(
+    pub(crate) fn submit_write(
         &mut self,
         n: usize,
         ack: u64,
@@ -68,7 +68,7 @@ impl World<'_> {
     }
 
     /// Tells which configurations are about to be written.
-    pub(crate) fn tell_configurations(&mut self, n: usize, effects: &[Effect<Erased>]) {
+    pub(crate) fn report_configurations(&mut self, n: usize, effects: &[Effect<Erased>]) {
         for effect in effects {
             let Effect::Persist { entries, .. } = effect else { continue };
             for entry in entries {
@@ -136,7 +136,7 @@ impl World<'_> {
     }
 
     /// Disks are quick from here on: what is under way on node `n` completes soon as well.
-    pub(crate) fn hurry(&mut self, n: usize) {
+    pub(crate) fn speed_up_disk(&mut self, n: usize) {
         let host = &mut self.hosts[n];
         let boot = host.boot;
         let (batch, applying) = (host.batch, host.applying);
@@ -156,22 +156,24 @@ impl World<'_> {
     }
 
     /// Starts the next work of the apply lane.
-    pub(crate) fn run_lane(&mut self, n: usize) {
+    pub(crate) fn run_apply_queue(&mut self, n: usize) {
         let host = &mut self.hosts[n];
         while !host.applying {
-            match host.lane.front() {
+            match host.apply_queue.front() {
                 None => return,
-                Some(Lane::Role(role, term)) => {
+                Some(ApplyWork::Role(role, term)) => {
                     let (node, role, term) = (host.id, *role, *term);
-                    host.lane.pop_front();
+                    host.apply_queue.pop_front();
                     self.watch.see(Observation::RoleChanged { node, role, term });
                 }
-                Some(Lane::Take { .. }) => {
-                    let Some(Lane::Take { id, meta }) = host.lane.pop_front() else { return };
+                Some(ApplyWork::Take { .. }) => {
+                    let Some(ApplyWork::Take { id, meta }) = host.apply_queue.pop_front() else {
+                        return;
+                    };
                     self.capture(n, id, &meta);
-                    return self.run_lane(n);
+                    return self.run_apply_queue(n);
                 }
-                Some(Lane::Install(meta)) => {
+                Some(ApplyWork::Install(meta)) => {
                     host.applying = true;
                     host.batch += 1;
                     let (batch, index) = (host.batch, meta.index().0);
@@ -182,7 +184,7 @@ impl World<'_> {
                     self.push(at, Class::Storage, n as u64, index, event);
                     return;
                 }
-                Some(Lane::Apply { entries, .. }) => {
+                Some(ApplyWork::Apply { entries, .. }) => {
                     host.applying = true;
                     host.batch += 1;
                     let batch = host.batch;
@@ -203,33 +205,33 @@ impl World<'_> {
     pub(crate) fn on_apply_done(&mut self, n: usize) {
         let host = &mut self.hosts[n];
         host.applying = false;
-        let (entries, first_ticket, skipped) = match host.lane.pop_front() {
-            Some(Lane::Apply { entries, first_ticket, skipped }) => {
+        let (entries, first_ticket, skipped) = match host.apply_queue.pop_front() {
+            Some(ApplyWork::Apply { entries, first_ticket, skipped }) => {
                 (entries, first_ticket, skipped)
             }
-            Some(Lane::Install(meta)) if host.install_fails(meta.index()) => {
+            Some(ApplyWork::Install(meta)) if host.install_fails(meta.index()) => {
                 self.watch.note(|| format!("the install of {} fails", meta.index()));
-                self.run_lane(n);
+                self.run_apply_queue(n);
                 self.step(n, Input::ApplyFailed(meta.index()), None);
                 return;
             }
-            Some(Lane::Install(meta)) => {
+            Some(ApplyWork::Install(meta)) => {
                 let index = meta.index();
                 let installed = self.install(n, &meta);
                 self.answer_ready(n);
-                self.run_lane(n);
+                self.run_apply_queue(n);
                 if installed {
                     self.step(n, Input::Applied(index), None);
                 }
                 return;
             }
-            Some(Lane::Role(..) | Lane::Take { .. }) | None => return,
+            Some(ApplyWork::Role(..) | ApplyWork::Take { .. }) | None => return,
         };
         let mut upto = LogIndex::ZERO;
         for (at, entry) in entries.iter().enumerate() {
             let ticket = first_ticket.map(|first| first.saturating_add(at as u64));
             let command = entry.kind == Entry::COMMAND && !skipped && self.may_fail_at(entry);
-            if !skipped && (self.is_poisoned(entry) || self.breaks_alone(n, command)) {
+            if !skipped && (self.is_poisoned(entry) || self.machine_fails_alone(n, command)) {
                 self.answer_ready(n);
                 self.fail_machine(n, &entries[at..], ticket);
                 return;
@@ -237,12 +239,12 @@ impl World<'_> {
             self.apply_entry(n, entry, ticket, skipped);
             upto = entry.position.index;
             // Those who were given up run what is theirs alone.
-            if !skipped && !self.watch.is_aside() {
+            if !skipped && !self.watch.in_old_epoch() {
                 self.poison.note_ran(upto);
             }
         }
         self.answer_ready(n);
-        self.run_lane(n);
+        self.run_apply_queue(n);
         self.step(n, Input::Applied(upto), None);
     }
 
@@ -284,7 +286,7 @@ impl World<'_> {
         let machine = host.machine.digest();
         self.watch.see(Observation::Applied { node: host.id, entry: entry.id(), machine });
         if let Some((op, _)) = &result {
-            if !self.watch.is_aside() {
+            if !self.watch.in_old_epoch() {
                 self.history.hint(*op, index);
             }
             self.watch.see(Observation::OpApplied { op: *op, index });
@@ -293,7 +295,8 @@ impl World<'_> {
             && let Some(asked) = self.end_ticket(n, ticket, false)
         {
             let reply = result.map_or(Reply::Done, |(_, reply)| reply);
-            let told = if skipped { Told::Superseded } else { Told::Done(reply, index) };
+            let told =
+                if skipped { ClientResult::Superseded } else { ClientResult::Done(reply, index) };
             self.respond(n, asked, told);
         }
     }

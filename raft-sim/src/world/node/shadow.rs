@@ -11,7 +11,7 @@ use crate::{
 
 /// Room for what is compared.
 #[derive(Debug, Default)]
-pub(crate) struct Compared {
+pub(crate) struct ShadowBuffers {
     twins: Vec<Effect<Erased>>,
     own: NodeView,
     view: NodeView,
@@ -52,7 +52,7 @@ impl World<'_> {
     pub(crate) fn compare_shadow(&mut self, n: usize, effects: &[Effect<Erased>]) {
         let host = &mut self.hosts[n];
         let (Some(process), Some(shadow)) = (&host.process, &mut host.shadow) else { return };
-        let Compared { twins, own, view } = &mut self.compared;
+        let ShadowBuffers { twins, own, view } = &mut self.compared;
         shadow.poll_into(twins, effects.len() + 1);
         let differs = |at: &usize| !twins.get(*at).is_some_and(|twin| is_same(&effects[*at], twin));
         let mut what = (0..effects.len())

@@ -72,7 +72,7 @@ impl World<'_> {
     /// The snapshot that node `n` wrote in the background is durable, or failed.
     pub(crate) fn on_snapshot_done(&mut self, n: usize, id: u64, snapshot: Snapshot) {
         let key = self.hosts[n].id.0 << 32 ^ self.hosts[n].boot << 16 ^ id;
-        if self.goes_wrong(CHOOSE_TAKE, key, self.schedule.plan.snapshots.fail_one_in) {
+        if self.injects_failure(CHOOSE_TAKE, key, self.schedule.plan.snapshots.fail_one_in) {
             self.axes[Axis::Snapshots as usize].injected += 1;
             self.step(n, Input::SnapshotFailed { id }, None);
             return;
@@ -83,7 +83,7 @@ impl World<'_> {
         if self.kind.liberties.carries_snapshots {
             let mut named = snapshot.clone();
             (named.meta.digest, named.meta.size_bytes) = (digest, size_bytes);
-            self.shelf.push(named);
+            self.known_snapshots.push(named);
         }
         let host = &mut self.hosts[n];
         if snapshot.index() > newest {
@@ -97,12 +97,12 @@ impl World<'_> {
     /// Whether node `n` has too much to do for the transfer that is offered under `key`.
     pub(crate) fn is_busy(&self, n: usize, key: u64) -> bool {
         let refuse = self.schedule.plan.snapshots.refuse_one_in;
-        self.goes_wrong(CHOOSE_REFUSE, self.hosts[n].id.0 << 48 ^ key, refuse)
+        self.injects_failure(CHOOSE_REFUSE, self.hosts[n].id.0 << 48 ^ key, refuse)
     }
 
     /// Whether one of the `one_in` snapshots that fail is this one. None is after healing: a sender
     /// waits longer after each failure, and that would outlast the time to recover.
-    fn goes_wrong(&self, choice: u64, key: u64, one_in: u32) -> bool {
+    fn injects_failure(&self, choice: u64, key: u64, one_in: u32) -> bool {
         let chance = u64::from(one_in);
         self.stage == Stage::Chaos && chance > 0 && self.fates.choose(choice, key, chance) == 0
     }
@@ -211,7 +211,7 @@ impl World<'_> {
     /// A snapshot arrives at a peer, which stages it.
     pub(crate) fn on_snapshot_arrives(&mut self, shipment: Box<Shipment>) -> bool {
         let n = usize::from(shipment.to);
-        if let Some(at) = self.deferred(n) {
+        if let Some(at) = self.paused_until(n) {
             let link = u64::from(shipment.from) << 8 | u64::from(shipment.to);
             let id = shipment.id;
             self.push(at, Class::Network, link, id, Event::SnapshotArrives(shipment));
@@ -224,7 +224,7 @@ impl World<'_> {
         }
         let key = self.hosts[n].id.0 << 32 ^ snapshot.index().0 << 8 ^ id;
         let refuse = self.schedule.plan.snapshots.refuse_one_in;
-        if !copy && self.goes_wrong(CHOOSE_REFUSE, key, refuse) {
+        if !copy && self.injects_failure(CHOOSE_REFUSE, key, refuse) {
             self.axes[Axis::Snapshots as usize].injected += 1;
             return self.on_ship_failed(from, boot, id, true);
         }
@@ -239,7 +239,7 @@ impl World<'_> {
         let stage = self.hosts[n].disk.stage(snapshot);
         let received = Input::SnapshotReceived { stage, meta, from: sender, term, origin };
         if self.step(n, received, None) {
-            self.throw_away(n, stage);
+            self.discard_stage(n, stage);
         }
         if !copy && self.is_boot(f, boot) {
             self.report_sent(f, id);
@@ -260,7 +260,9 @@ impl World<'_> {
                 };
                 staged
             }
-            None if self.kind.liberties.carries_snapshots => self.carried(n, &meta)?,
+            None if self.kind.liberties.carries_snapshots => {
+                self.snapshot_from_message(n, &meta)?
+            }
             None => {
                 let judge = self.watch.oracles_of(self.hosts[n].id);
                 let ids = judge.committed_ids(meta.index());
@@ -273,11 +275,11 @@ impl World<'_> {
     }
 
     /// The snapshot that came to node `n` in a message and is `meta`, as it says.
-    fn carried(&mut self, n: usize, meta: &SnapshotMeta) -> Option<Snapshot> {
+    fn snapshot_from_message(&mut self, n: usize, meta: &SnapshotMeta) -> Option<Snapshot> {
         let same = |held: &&Snapshot| {
             held.meta.position == meta.position && held.meta.digest == meta.digest
         };
-        let held = self.shelf.iter().find(same).cloned();
+        let held = self.known_snapshots.iter().find(same).cloned();
         if held.is_none() {
             self.report(n, Fact::SnapshotUnknown(meta));
         }
@@ -287,7 +289,7 @@ impl World<'_> {
     /// Node `n` needs its log no longer up to `index`.
     pub(crate) fn compact(&mut self, n: usize, index: LogIndex) {
         self.watch.note(|| format!("compact to {index}"));
-        self.note_let_go(n, index);
+        self.note_compaction(n, index);
         self.report(n, Fact::Compacting(index));
         let host = &mut self.hosts[n];
         if host.overrides.keeps_all {
@@ -317,13 +319,13 @@ impl World<'_> {
 
         host.machine_failed = false;
         host.condition.machine_replaced();
-        host.condition.hollow_machine = meta.lacks_data();
+        host.condition.machine_lacks_data = meta.lacks_data();
         // Without data there is no state to compare.
         let machine = (!meta.lacks_data()).then(|| host.machine.digest());
         self.snapshots_installed += 1;
         self.watch.see(Observation::Installed { node, index, machine });
         self.report(n, Fact::SnapshotInstalled(meta));
-        self.install_above(n, from, meta);
+        self.install_in_layer(n, from, meta);
         true
     }
 

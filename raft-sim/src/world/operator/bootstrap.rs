@@ -33,13 +33,13 @@ impl FoundingPlan {
 
 impl World<'_> {
     /// Behind what the group of this run begins, if it is founded in it.
-    pub(crate) fn founding(&self) -> Option<LogPosition> {
+    pub(crate) fn bootstrap_position(&self) -> Option<LogPosition> {
         self.schedule.plan.founding.begins_after().filter(|_| self.kind.promises.operable)
     }
 
     /// Tells what is committed before anybody commits: the log begins behind it.
-    pub(crate) fn tell_founding(&mut self) {
-        let Some(after) = self.founding() else { return };
+    pub(crate) fn report_bootstrap(&mut self) {
+        let Some(after) = self.bootstrap_position() else { return };
         let id = |index| EntryId {
             position: LogPosition::new(after.term, LogIndex(index)),
             hash: NO_ENTRY ^ index,
@@ -50,8 +50,8 @@ impl World<'_> {
     }
 
     /// Node `n` has started: an operator comes if it belongs to no group.
-    pub(crate) fn await_founder(&mut self, n: usize) {
-        if self.founding().is_none() || !self.is_unfounded(n) {
+    pub(crate) fn schedule_bootstrap(&mut self, n: usize) {
+        if self.bootstrap_position().is_none() || !self.needs_bootstrap(n) {
             return;
         }
         let host = &self.hosts[n];
@@ -65,7 +65,7 @@ impl World<'_> {
 
     /// Whether node `n` is a first voter whose disk belongs to no group, and was not emptied: a
     /// group is founded once.
-    fn is_unfounded(&self, n: usize) -> bool {
+    fn needs_bootstrap(&self, n: usize) -> bool {
         let host = &self.hosts[n];
         !host.condition.emptied
             && n < self.voters.len()
@@ -74,12 +74,12 @@ impl World<'_> {
     }
 
     /// The operator founds the group at node `n`.
-    pub(crate) fn on_found(&mut self, n: usize, boot: u64) -> bool {
+    pub(crate) fn on_bootstrap(&mut self, n: usize, boot: u64) -> bool {
         if !self.is_boot(n, boot) {
             return false;
         }
-        let Some(after) = self.founding() else { return false };
-        if let Some(at) = self.deferred(n) {
+        let Some(after) = self.bootstrap_position() else { return false };
+        if let Some(at) = self.paused_until(n) {
             let event = Event::Found { node: n as u8, boot };
             self.push(at, Class::World, 5 << 32 | n as u64, boot, event);
             return false;

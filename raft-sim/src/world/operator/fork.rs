@@ -22,7 +22,7 @@ use crate::{
 const STEPS_MAX: u64 = 1 << 20;
 
 /// A copy that runs alone.
-struct Alone {
+struct ForkedNode {
     process: Running,
     disk: Disk<u64>,
     machine: Machine,
@@ -34,7 +34,7 @@ impl World<'_> {
     pub(crate) fn fork(&mut self, n: usize) {
         let host = &self.hosts[n];
         let (upto, state) = (host.machine.applied(), host.machine.digest());
-        let alone = Alone::of(self.family, &self.start_of(n));
+        let alone = ForkedNode::of(self.family, &self.start_of(n));
         match alone.and_then(|alone| alone.reaches(upto, state)) {
             Ok(()) => self.watch.see(Observation::Met { mark: Mark::DiskForked }),
             Err(why) => self.report(n, Fact::ForkFailed(&why)),
@@ -42,7 +42,7 @@ impl World<'_> {
     }
 }
 
-impl Alone {
+impl ForkedNode {
     /// A fork of the disk that `start` names.
     fn of(family: Family, start: &Start<'_>) -> Result<Self, String> {
         let (hard, decree) = (family.fork)(start, 1)?;
@@ -180,7 +180,7 @@ mod tests {
             image: &image,
         };
         let reaches = |start: &Start<'_>, state| {
-            Alone::of(Family::of::<Core>(), start).unwrap().reaches(LogIndex(4), state)
+            ForkedNode::of(Family::of::<Core>(), start).unwrap().reaches(LogIndex(4), state)
         };
         assert_eq!(reaches(&start, machine.digest()), Ok(()));
         let other = reaches(&start, machine.digest() ^ 1).unwrap_err();

@@ -19,7 +19,7 @@ use crate::{
 
 /// How far the operator is with the one lost majority of a run.
 #[derive(Debug, Default)]
-pub(crate) struct Recovering {
+pub(crate) struct RecoveryState {
     /// Who is lost, by position.
     lost: Vec<usize>,
     /// The cut between them and the survivors, if they are alive.
@@ -31,7 +31,7 @@ pub(crate) struct Recovering {
     sent_before: u64,
 }
 
-impl Recovering {
+impl RecoveryState {
     /// Whether a majority was lost in this run.
     pub(crate) const fn has_begun(&self) -> bool {
         !self.lost.is_empty()
@@ -90,7 +90,7 @@ impl World<'_> {
     }
 
     /// The operator gives up those who were lost.
-    pub(crate) fn on_given_up(&mut self) -> bool {
+    pub(crate) fn on_recovery(&mut self) -> bool {
         if self.stage == Stage::Over || self.recovering.lost.is_empty() {
             return false;
         }
@@ -106,7 +106,7 @@ impl World<'_> {
             }
         }
         if self.recovering.lost.len() == self.hosts.len() {
-            self.take_back();
+            self.cancel_recovery();
             return true;
         }
         match self.plan_recovery(1) {
@@ -122,7 +122,7 @@ impl World<'_> {
     }
 
     /// Nobody is left to go on, so those who were lost are repaired after all.
-    fn take_back(&mut self) {
+    fn cancel_recovery(&mut self) {
         self.watch.note(|| String::from("nobody is left to go on; the lost are repaired"));
         self.recovering.lost.clear();
         if let Some(cut) = self.recovering.cut.take() {
@@ -130,7 +130,7 @@ impl World<'_> {
         }
         self.hosts.iter_mut().for_each(|host| host.gone = false);
         if self.stage > Stage::Chaos {
-            self.draw_core();
+            self.select_healed_nodes();
         }
         (0..self.hosts.len()).for_each(|n| self.boot_soon(n));
     }
@@ -164,7 +164,7 @@ impl World<'_> {
         let left: Vec<_> = lost.iter().map(|n| self.hosts[*n].id).collect();
         self.watch.note(|| format!("{} goes on with what it has up to {}", plan.keep, plan.last));
         self.watch.digest.word(plan.keep.0 << 48 ^ last.0);
-        self.watch.leave_behind(left);
+        self.watch.split_off_old_epoch(left);
         self.watch.see(Observation::Recovered { plan: &plan });
         self.history.begin_epoch(self.watch.oracles.committed());
         self.poison.begin_epoch(last);
@@ -174,7 +174,7 @@ impl World<'_> {
         self.targets =
             (0..self.hosts.len()).filter(|n| !self.is_lost(*n)).map(|n| n as u8).collect();
         for client in 0..self.clients.len() {
-            self.turn_client(client, last);
+            self.redirect_client(client, last);
         }
         if self.recovering.back_after > 0 {
             self.call_recovery(self.recovering.back_after, true);
@@ -182,7 +182,7 @@ impl World<'_> {
     }
 
     /// A client learns that the log ends at `last` and its connections are broken.
-    fn turn_client(&mut self, client: usize, last: LogIndex) {
+    fn redirect_client(&mut self, client: usize, last: LogIndex) {
         let state = &mut self.clients[client];
         state.seen = state.seen.min(last);
         state.hint = None;
@@ -199,7 +199,7 @@ impl World<'_> {
     }
 
     /// Node `n` has started: it is given the plan until its disk is of that epoch.
-    pub(crate) fn hand_plan(&mut self, n: usize) {
+    pub(crate) fn deliver_recovery_plan(&mut self, n: usize) {
         let Some(plan) = &self.recovering.plan else { return };
         let host = &self.hosts[n];
         if self.is_lost(n) || host.disk.image.hard.epoch == plan.epoch {
@@ -215,7 +215,7 @@ impl World<'_> {
     }
 
     /// Those who were given up are back.
-    pub(crate) fn on_heard_again(&mut self) -> bool {
+    pub(crate) fn on_lost_nodes_return(&mut self) -> bool {
         if self.stage != Stage::Chaos {
             return false;
         }
@@ -232,7 +232,7 @@ impl World<'_> {
 
     /// Healing begins: who is lost for good. Those who were only cut off, and not given up yet,
     /// are back with the others.
-    pub(crate) fn lost_for_good(&mut self) -> Vec<usize> {
+    pub(crate) fn permanently_lost(&mut self) -> Vec<usize> {
         if self.recovering.plan.is_none() && self.recovering.cut.is_some() {
             for n in core::mem::take(&mut self.recovering.lost) {
                 self.hosts[n].gone = false;
@@ -247,7 +247,7 @@ impl World<'_> {
     }
 
     /// Whether the others went on without node `n`.
-    pub(crate) fn is_given_up(&self, n: usize) -> bool {
+    pub(crate) fn is_abandoned(&self, n: usize) -> bool {
         self.recovering.plan.is_some() && self.is_lost(n)
     }
 

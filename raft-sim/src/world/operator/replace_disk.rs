@@ -33,9 +33,9 @@ enum Step {
 
 /// The node that is being replaced; one at a time, or two dead voters could be too many.
 #[derive(Debug, Default)]
-pub(crate) struct Replacing(Option<(usize, Step)>);
+pub(crate) struct DiskReplacement(Option<(usize, Step)>);
 
-impl Replacing {
+impl DiskReplacement {
     pub(crate) const fn is_open(&self) -> bool {
         self.0.is_some()
     }
@@ -69,7 +69,7 @@ impl World<'_> {
 
     /// The same for a member of whatever configuration there is: one that a quorum does without.
     fn lose_any_disk(&mut self, n: usize) -> bool {
-        let Some(leader) = self.asked(0) else { return false };
+        let Some(leader) = self.operator_target(0) else { return false };
         let view = &self.hosts[leader].view;
         let id = self.hosts[n].id;
         let steady = view.outgoing.is_empty()
@@ -79,7 +79,7 @@ impl World<'_> {
         let others = view.voters.iter().filter(|voter| **voter != id);
         let sound = others.filter_map(|voter| self.place(*voter)).all(|at| {
             let host = &self.hosts[usize::from(at)];
-            host.process.is_some() && host.disk.image.last() > LogIndex::ZERO && !host.is_mute()
+            host.process.is_some() && host.disk.image.last() > LogIndex::ZERO && !host.cannot_vote()
         });
         let busy = self.replacing.is_open() || self.recovering.has_begun();
         let free = self.kind.promises.operable && !busy && self.hosts[n].process.is_some();
@@ -95,20 +95,20 @@ impl World<'_> {
         let host = &mut self.hosts[n];
         host.disk = Disk::new();
         host.machine = Machine::new();
-        host.condition.hollow_machine = false;
+        host.condition.machine_lacks_data = false;
         host.skipped.clear();
         host.condition.emptied = false;
         host.life += 1;
-        host.gone = !host.overrides.hasty;
+        host.gone = !host.overrides.restarts_unannounced;
         host.condition.end_hangs();
 
-        host.condition.unannounced = host.overrides.hasty;
+        host.condition.unannounced = host.overrides.restarts_unannounced;
         let (node, life) = (host.id, host.life);
         self.watch.note(|| format!("{node} has lost its disk; its next life is {life}"));
         self.watch.see(Observation::DiskLost { node });
         self.report(n, Fact::DiskLost);
         let mut noticed_at = self.watch.now;
-        if self.hosts[n].overrides.hasty {
+        if self.hosts[n].overrides.restarts_unannounced {
             self.boot_soon(n);
             noticed_at = noticed_at.saturating_add(self.election().saturating_mul(UNNOTICED));
         }
@@ -119,7 +119,7 @@ impl World<'_> {
     /// Somebody empties the disk of node `n`, which the group has removed for good, and starts it
     /// again under its old life. Whether it was so.
     pub(crate) fn wipe_removed(&mut self, n: usize) -> bool {
-        let Some(leader) = self.asked(0) else { return false };
+        let Some(leader) = self.operator_target(0) else { return false };
         let (view, host) = (&self.hosts[leader].view, &self.hosts[n]);
         let named = [&view.voters, &view.outgoing, &view.members];
         // A witness without a vote is in none of the lists.
@@ -136,7 +136,7 @@ impl World<'_> {
         let host = &mut self.hosts[n];
         host.disk = Disk::new();
         host.machine = Machine::new();
-        host.condition.hollow_machine = false;
+        host.condition.machine_lacks_data = false;
         host.skipped.clear();
         host.condition.emptied = true;
         let node = host.id;
@@ -153,7 +153,7 @@ impl World<'_> {
             return false;
         }
         self.call_operator();
-        let Some(leader) = self.asked(0) else { return false };
+        let Some(leader) = self.operator_target(0) else { return false };
         self.begin("operator", leader);
         self.try_skip(leader);
         self.skip_poison(leader);

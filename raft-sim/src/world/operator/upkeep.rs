@@ -98,7 +98,8 @@ impl World<'_> {
         }
         // Nor does anybody give work to a member that cannot do any.
         let hosts = &self.hosts;
-        let faulty = |id: &u64| hosts.iter().any(|host| host.condition.useless && host.id.0 == *id);
+        let faulty =
+            |id: &u64| hosts.iter().any(|host| host.condition.unrepaired && host.id.0 == *id);
         self.upkeep.requests.retain(|(_, what)| !what.newcomers().iter().any(faulty));
         // Nor takes one away whose vote is needed since another one's is lost.
         while let Some((_, what)) = self.upkeep.requests.front()
@@ -108,7 +109,7 @@ impl World<'_> {
         }
         let Some((node, what)) = self.upkeep.requests.front().cloned() else { return false };
         self.upkeep.tries += 1;
-        let leader = self.asked(0).map(|n| (n, self.hosts[n].view.term));
+        let leader = self.operator_target(0).map(|n| (n, self.hosts[n].view.term));
         let accepted = self.operate(node, &what);
         self.watch.note(|| format!("an operator asks for {what:?}: {accepted}"));
         if accepted || self.upkeep.tries >= TRIES {
@@ -121,7 +122,7 @@ impl World<'_> {
 
     /// Whether the voters that would be left after `what` are a quorum without those that cannot work.
     pub(crate) fn leaves_a_quorum(&self, what: &Operation) -> bool {
-        let Some(leader) = self.asked(0) else { return true };
+        let Some(leader) = self.operator_target(0) else { return true };
         let what = what.unconditional();
         let gone = match what {
             Operation::Remove { member }
@@ -134,9 +135,9 @@ impl World<'_> {
             _ => self.hosts[leader].view.voters.iter().map(|node| node.0).collect(),
         };
         let left = voters.iter().filter(|voter| Some(**voter) != gone);
-        let cannot_work = |n: usize| self.hosts[n].condition.useless || self.hosts[n].is_lost();
-        let useless = |id: &&u64| self.node_at(**id).is_some_and(cannot_work);
-        let lost = left.clone().filter(useless).count();
+        let cannot_work = |n: usize| self.hosts[n].condition.unrepaired || self.hosts[n].is_lost();
+        let unrepaired = |id: &&u64| self.node_at(**id).is_some_and(cannot_work);
+        let lost = left.clone().filter(unrepaired).count();
         let all = left.count();
         lost == 0 || 2 * (all - lost) > all
     }
@@ -144,13 +145,13 @@ impl World<'_> {
     /// Starts a copy of each member from a copy of its disk, and compares what follows from that
     /// alone.
     fn compare_restarts(&mut self) {
-        let Some(leader) = self.asked(0) else { return };
+        let Some(leader) = self.operator_target(0) else { return };
         // Members first: what those who left know matters less.
         let mut order: Vec<usize> = (0..self.hosts.len()).collect();
         order.sort_by_key(|n| !self.hosts[leader].view.members.contains(&self.hosts[*n].id));
         for n in order {
             let host = &self.hosts[n];
-            let idle = !host.outside && !host.condition.useless && host.disk.open.is_empty();
+            let idle = !host.excluded && !host.condition.unrepaired && host.disk.open.is_empty();
             let Some(process) = host.process.as_ref().filter(|_| idle) else { continue };
             let Some(standing) = process.standing() else { continue };
             let restarted = self.process_from_disk(n).map(|mut copy| {
