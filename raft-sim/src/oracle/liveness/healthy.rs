@@ -298,9 +298,12 @@ fn keeps_the_leader(c: &impl Cluster, what: &Operation) -> bool {
     let stable = knobs.pre_vote && knobs.check_quorum;
     stable
         && match what {
-            Operation::Settings { .. } | Operation::TakeSnapshot | Operation::AddVoter { .. } => {
-                true
-            }
+            Operation::Settings { .. } | Operation::TakeSnapshot => true,
+            // A removed node can reach a higher term, and its first reply then deposes the leader (thesis §3.3).
+            Operation::AddVoter { member, .. } => c
+                .leader()
+                .zip(c.find(NodeId(*member)))
+                .is_none_or(|(leader, joiner)| joiner.view.term <= c.node(leader).view.term),
             Operation::Remove { member }
             | Operation::Demote { member }
             | Operation::ToWitness { member } => {
