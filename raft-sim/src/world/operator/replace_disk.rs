@@ -170,6 +170,8 @@ impl World<'_> {
         let settled = view.outgoing.is_empty() && decided;
         let (term, index) = (view.term, view.configuration);
         let (member, voter) = (view.members.contains(&id), view.voters.contains(&id));
+        // A witness without a vote is in neither list, but the configuration still names its incarnation.
+        let listed = member || voter || view.lives.iter().any(|(node, _)| *node == id);
         if !settled {
             if decided && self.stage != Stage::Chaos {
                 // Whoever was to end the joint configuration has gone home.
@@ -185,7 +187,7 @@ impl World<'_> {
                 self.progress = true;
             }
             Step::Remove(noticed_at) if self.watch.now < noticed_at && self.in_chaos() => {}
-            Step::Remove(_) if member || voter => {
+            Step::Remove(_) if listed => {
                 self.operate(0, &Operation::Remove { member: id.0 });
             }
             Step::Remove(_) => {
