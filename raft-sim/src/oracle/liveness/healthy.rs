@@ -4,7 +4,7 @@
 //! after each, somebody leads, every member has the part that the newest configuration gives it,
 //! all that was accepted has ended, leases are back, settings agree, and nobody says otherwise.
 
-use raft_core::{Membership, NodeId, Term};
+use raft_core::{LogIndex, Membership, NodeId, Term};
 
 use super::snapshot_policy::SnapshotPolicy;
 use crate::{
@@ -23,6 +23,10 @@ const ATTEMPTS_MAX: u32 = 4;
 pub(crate) struct Healthy {
     /// When all must be well again.
     deadline: Ns,
+    /// The leader's commit index when the operator last made a request.
+    backlog_end: LogIndex,
+    /// The most entries up to that index that all nodes together have held since then.
+    backlog_stored: u64,
     /// Who led when the last work began that needs no other leader.
     stable_leader: Option<(usize, Term)>,
     /// The last request, if it must have taken effect once the group is healthy, and its leader.
@@ -34,6 +38,26 @@ pub(crate) struct Healthy {
 impl Healthy {
     /// Gives the group a new deadline to become healthy.
     pub(crate) fn restart_deadline(&mut self, c: &impl Cluster) {
+        self.backlog_end = c.leader().map_or(LogIndex::ZERO, |n| c.node(n).view.commit);
+        self.backlog_stored = self.stored(c);
+        self.extend_deadline(c);
+    }
+
+    /// Extends the deadline if a node has caught up further, because a long backlog on a slow disk can
+    /// take any time. The backlog is finite, so a group that is stuck still misses its deadline.
+    pub(crate) fn note_catch_up(&mut self, c: &impl Cluster) {
+        let stored = self.stored(c);
+        if stored > self.backlog_stored {
+            self.backlog_stored = stored;
+            self.extend_deadline(c);
+        }
+    }
+
+    fn stored(&self, c: &impl Cluster) -> u64 {
+        c.nodes().map(|node| node.view.last.index.min(self.backlog_end).0).sum()
+    }
+
+    fn extend_deadline(&mut self, c: &impl Cluster) {
         let allowed = c.strictness().round().saturating_mul(DEADLINE_ROUNDS);
         self.deadline = c.now().saturating_add(allowed);
     }

@@ -292,3 +292,17 @@ fn a_healed_group_has_no_outdated_promise_and_no_snapshot_due() {
     rig.cluster.nodes[2].status.membership = Membership::Learner;
     assert_broken(rig.health(), Rule::Healthy, "configured as a Voter acts as a Learner: n3");
 }
+
+#[test]
+fn only_entries_of_the_backlog_extend_the_deadline() {
+    let mut rig = Rig::new(&[]);
+    rig.node().view.commit = LogIndex(2);
+    rig.monitors.healthy.restart_deadline(&rig.cluster);
+    let problem = rig.health().unwrap_err();
+    for (index, overdue) in [(1, false), (2, false), (3, true)] {
+        rig.wait(61);
+        rig.cluster.nodes[1].view.last.index = LogIndex(index);
+        rig.monitors.healthy.note_catch_up(&rig.cluster);
+        assert_eq!(rig.monitors.healthy.is_final(&rig.cluster, &problem), overdue, "{index}");
+    }
+}

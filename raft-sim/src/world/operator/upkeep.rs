@@ -57,6 +57,7 @@ impl World<'_> {
             return false;
         }
         self.watch.begin(self.event_code, "look", 0);
+        self.monitors.borrow_mut().healthy.note_catch_up(self);
         let health = self.monitors.borrow().health(self);
         if let Err(problem) = health {
             if problem.is(Defect::LeaveJointIgnored) {
