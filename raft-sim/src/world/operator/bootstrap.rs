@@ -88,6 +88,19 @@ impl World<'_> {
         self.axes[Axis::Founding as usize].injected += 1;
         self.operated = false;
         self.step(n, Input::Found { voters: self.voters.clone(), after }, None);
+        let host = &self.hosts[n];
+        if !self.operated && (host.disabled || host.disk.image.hard.disabled.is_some()) {
+            // A disabled node rejects the bootstrap, so the operator tries again later.
+            let at = self.watch.now.saturating_add(self.election());
+            self.push(
+                at,
+                Class::World,
+                5 << 32 | n as u64,
+                boot,
+                Event::Found { node: n as u8, boot },
+            );
+            return true;
+        }
         // Whoever heard a leader before is taken in by the others.
         let mark = if self.operated { Mark::GroupFounded } else { Mark::FoundingCameLate };
         self.watch.see(Observation::Met { mark });
