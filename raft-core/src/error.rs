@@ -7,7 +7,7 @@
 use core::fmt;
 
 use crate::{
-    log::STORE_STALLED,
+    base::text,
     message::TransferRefusal,
     status::Stall,
     storage::DisableReason,
@@ -283,36 +283,44 @@ pub enum ProposeError {
 impl fmt::Display for ProposeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotLeader { hint: Some(node) } => write!(f, "not the leader, try {node}"),
-            Self::NotLeader { hint: None } => f.write_str("not the leader, and none is known"),
-            Self::ElectionInProgress { term } => {
-                write!(f, "an election is under way in term {term}")
+            Self::NotLeader { hint } => text::not_leader(f, *hint),
+            Self::ElectionInProgress { term } => text::election(f, *term),
+            Self::Transferring { to } => text::transferring(f, *to),
+            Self::NotInGroup => f.write_str(text::NOT_IN_GROUP),
+            Self::Disabled { reason: Some(reason) } => {
+                write!(f, "this node is disabled ({reason}); send the request to another node")
             }
-            Self::NotInGroup => f.write_str("this node belongs to no group; ask another"),
-            Self::Disabled { reason: Some(reason) } => write!(f, "disabled: {reason}"),
-            Self::Disabled { reason: None } => f.write_str("disabled; ask another node"),
-            Self::Quarantined => f.write_str("this node's disk lost data; ask another"),
-            Self::Transferring { to: Some(to) } => write!(f, "leadership goes to {to}"),
-            Self::Transferring { to: None } => f.write_str("leadership is being handed over"),
-            Self::ApplyHalted { at: Some(at) } => {
-                write!(f, "the machine failed at entry {}; an operator must skip it", at.index)
-            }
-            Self::ApplyHalted { at: None } => f.write_str("the machine failed at an entry"),
-            Self::ApplyQueueFull { entries, bytes } => {
-                write!(f, "the machine is behind by {entries} entries, {bytes} bytes")
-            }
-            Self::TooLarge { max } => write!(f, "payload over the limit of {max} bytes"),
+            Self::Disabled { reason: None } => f.write_str(text::DISABLED),
+            Self::Quarantined => f.write_str(text::QUARANTINED),
+            Self::ApplyHalted { at: Some(at) } => write!(
+                f,
+                "the state machine failed at entry {}; an operator must repair it or skip the \
+                 entry",
+                at.index
+            ),
+            Self::ApplyHalted { at: None } => f.write_str(
+                "the state machine failed at an entry; send the request to another node",
+            ),
+            Self::ApplyQueueFull { entries, bytes } => write!(
+                f,
+                "the state machine is {entries} entries ({bytes} bytes) behind the commit \
+                 index; retry later"
+            ),
+            Self::CommitStalled => f.write_str(text::COMMIT_STALLED),
+            Self::DeadlinePassed => f.write_str(text::DEADLINE_PASSED),
+            Self::TooLarge { max } => write!(
+                f,
+                "the command exceeds entry_bytes_max ({max} bytes); split it or raise the limit"
+            ),
             Self::QueueFull { priority: Priority::High } => {
-                f.write_str("too many proposals wait to be applied")
+                f.write_str("too many proposals are waiting to be applied; retry later")
             }
             Self::QueueFull { priority: Priority::Low } => {
-                f.write_str("too many proposals of low priority wait")
+                f.write_str("too many low-priority proposals are waiting; retry later")
             }
-            Self::CommitStalled => f.write_str(STORE_STALLED),
-            Self::DiskHangs => Stall::Disk.fmt(f),
-            Self::MachineHangs => Stall::Machine.fmt(f),
-            Self::DeadlinePassed => f.write_str("the deadline is not in the future"),
-            Self::Halted => f.write_str("the node has halted; restart it from disk"),
+            Self::DiskHangs => write!(f, "{}; retry, or use another node", Stall::Disk),
+            Self::MachineHangs => write!(f, "{}; retry, or use another node", Stall::Machine),
+            Self::Halted => f.write_str(text::HALTED),
         }
     }
 }
@@ -384,33 +392,42 @@ pub enum ReadError {
 impl fmt::Display for ReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotLeader { hint: Some(node) } => write!(f, "not the leader, try {node}"),
-            Self::NotLeader { hint: None } => f.write_str("not the leader, and none is known"),
-            Self::ElectionInProgress { term } => {
-                write!(f, "an election is under way in term {term}")
+            Self::NotLeader { hint } => text::not_leader(f, *hint),
+            Self::ElectionInProgress { term } => text::election(f, *term),
+            Self::Transferring { to } => text::transferring(f, *to),
+            Self::NotInGroup => f.write_str(text::NOT_IN_GROUP),
+            Self::Disabled { reason: Some(reason) } => {
+                write!(f, "this node is disabled ({reason}); send the request to another node")
             }
-            Self::Transferring { to: Some(to) } => write!(f, "leadership goes to {to}"),
-            Self::Transferring { to: None } => f.write_str("leadership is being handed over"),
-            Self::QueueFull => f.write_str("too many reads are open"),
-            Self::ApplyQueueFull { entries, bytes } => {
-                write!(f, "the machine is behind by {entries} entries, {bytes} bytes")
+            Self::Disabled { reason: None } => f.write_str(text::DISABLED),
+            Self::Quarantined => f.write_str(text::QUARANTINED),
+            Self::ApplyHalted { at: Some(at) } => write!(
+                f,
+                "the state machine failed at entry {}; an operator must repair it or skip the \
+                 entry",
+                at.index
+            ),
+            Self::ApplyHalted { at: None } => f.write_str(
+                "the state machine failed at an entry; send the request to another node",
+            ),
+            Self::ApplyQueueFull { entries, bytes } => write!(
+                f,
+                "the state machine is {entries} entries ({bytes} bytes) behind the commit \
+                 index; retry later"
+            ),
+            Self::CommitStalled => f.write_str(text::COMMIT_STALLED),
+            Self::DeadlinePassed => f.write_str(text::DEADLINE_PASSED),
+            Self::QueueFull => f.write_str("too many reads are pending; retry later"),
+            Self::LeaseUnavailable(why) => {
+                write!(f, "no lease is available because {why}; use a linearizable read")
             }
-            Self::CommitStalled => f.write_str(STORE_STALLED),
-            Self::LeaseUnavailable(why) => write!(f, "no lease: {why}"),
-            Self::IndexTooFarAhead { last } => {
-                write!(f, "the index is too far above {last}, the last one here")
-            }
-            Self::DeadlinePassed => f.write_str("the deadline is not in the future"),
-            Self::NoData => f.write_str("this node holds no data"),
-            Self::NotInGroup => f.write_str("this node belongs to no group"),
-            Self::Disabled { reason: Some(reason) } => write!(f, "disabled: {reason}"),
-            Self::Disabled { reason: None } => f.write_str("disabled; ask another node"),
-            Self::Quarantined => f.write_str("this node's disk lost data"),
-            Self::ApplyHalted { at: Some(at) } => {
-                write!(f, "the machine failed at entry {}; an operator must skip it", at.index)
-            }
-            Self::ApplyHalted { at: None } => f.write_str("the machine failed at an entry"),
-            Self::Halted => f.write_str("the node has halted; restart it from disk"),
+            Self::IndexTooFarAhead { last } => write!(
+                f,
+                "the read's min_index is too far above this node's last index, {last}; use a \
+                 node that has caught up"
+            ),
+            Self::NoData => f.write_str("this node holds no data; send the read to another node"),
+            Self::Halted => f.write_str(text::HALTED),
         }
     }
 }
@@ -475,35 +492,55 @@ pub enum HaltReason {
 impl fmt::Display for HaltReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::PersistFailed => f.write_str("a write failed after it was handed out"),
-            Self::AckNeverIssued => {
-                f.write_str("a write was acknowledged that was never handed out")
+            Self::PersistFailed => {
+                f.write_str("a disk write failed; repair the disk and restart the node")
             }
-            Self::ReadBroken => f.write_str("the store cannot give back what it acknowledged"),
-            Self::ReadMismatch { index } => {
-                write!(
-                    f,
-                    "the store gave back other entries than were asked for, or written, at {index}"
-                )
-            }
-            Self::CommittedConflict { index } => {
-                write!(f, "the leader's log conflicts with the committed entry at {index}")
-            }
-            Self::SkipDecided { index } => {
-                write!(f, "entry {index} is skipped: make the machine anew from its snapshot")
-            }
-            Self::UnreadableEntry { index } => {
-                write!(f, "entry {index} is a mark of the core's that cannot be read")
-            }
-            Self::StubWithoutData { index } => {
-                write!(f, "entry {index} is a stub without data, and `Boot::stubs` is below it")
-            }
-            Self::MarkNotTold { index } => {
-                write!(f, "entry {index} is a configuration that `Boot::marks` did not name")
-            }
-            Self::TooManyTerms => f.write_str("the log holds too many terms"),
-            Self::NumberRange => f.write_str("term or index reached the end of its range"),
-            Self::Shutdown => f.write_str("shut down"),
+            Self::AckNeverIssued => f.write_str(
+                "the driver acknowledged a write that the node never issued; fix the driver",
+            ),
+            Self::ReadBroken => f.write_str(
+                "the store cannot read entries that it acknowledged as durable; replace the \
+                 disk",
+            ),
+            Self::ReadMismatch { index } => write!(
+                f,
+                "the store returned wrong entries at index {index}; check the driver, or \
+                 replace the disk"
+            ),
+            Self::CommittedConflict { index } => write!(
+                f,
+                "the leader's log conflicts with committed entry {index}; check whether a disk \
+                 of the group has lost data"
+            ),
+            Self::SkipDecided { index } => write!(
+                f,
+                "the group skips entry {index}; rebuild the state machine from the newest \
+                 snapshot and restart the node"
+            ),
+            Self::UnreadableEntry { index } => write!(
+                f,
+                "entry {index} is a configuration, settings or skip entry that cannot be \
+                 decoded; upgrade the node or replace its disk"
+            ),
+            Self::StubWithoutData { index } => write!(
+                f,
+                "entry {index} is a witness's stub without data, but `Boot::stubs` is lower; \
+                 restart with the index of the last stub"
+            ),
+            Self::MarkNotTold { index } => write!(
+                f,
+                "entry {index} is a configuration, settings or skip entry that is missing from \
+                 `Boot::marks`; restart with all such entries"
+            ),
+            Self::TooManyTerms => f.write_str(
+                "the log holds more terms than term_runs_max allows; raise the limit and \
+                 restart",
+            ),
+            Self::NumberRange => f.write_str(
+                "the term or log index has reached its maximum; bootstrap a new group from a \
+                 snapshot",
+            ),
+            Self::Shutdown => f.write_str("the driver shut the node down"),
         }
     }
 }
@@ -613,16 +650,18 @@ pub enum NoLease {
 impl fmt::Display for NoLease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotLeader => f.write_str("not the leader"),
-            Self::SwitchedOff => f.write_str("leases are not enabled"),
-            Self::NothingCommitted => f.write_str("nothing of this term is committed yet"),
-            Self::Transferring { to } => write!(f, "leadership goes to {to}"),
-            Self::TransferAlive { to } => {
-                write!(f, "{to} may still campaign for a transfer that is over")
+            Self::NotLeader => f.write_str("this node is not the leader"),
+            Self::SwitchedOff => f.write_str("leases are disabled"),
+            Self::NothingCommitted => {
+                f.write_str("the leader has not yet committed an entry in its term")
             }
-            Self::ClockWentBack => f.write_str("the clock went back"),
-            Self::NotEarned => f.write_str("no quorum has promised anything yet"),
-            Self::Expired { at } => write!(f, "expired at {} ns", at.0),
+            Self::Transferring { to } => write!(f, "leadership is being transferred to {to}"),
+            Self::TransferAlive { to } => {
+                write!(f, "{to} may still start an election for an aborted leadership transfer")
+            }
+            Self::ClockWentBack => f.write_str("the clock went backwards"),
+            Self::NotEarned => f.write_str("no quorum has given its vote promise yet"),
+            Self::Expired { at } => write!(f, "the lease expired at {} ns", at.0),
         }
     }
 }

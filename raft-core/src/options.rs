@@ -278,10 +278,12 @@ pub enum OptionsError {
 impl fmt::Display for OptionsError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Heartbeat => f.write_str("heartbeat_ns must be in 1..election_min_ns"),
-            Self::ElectionTimeout => {
-                f.write_str("election_min_ns must be at most election_max_ns, below 2^62")
+            Self::Heartbeat => {
+                f.write_str("heartbeat_ns must be above 0 and below election_min_ns")
             }
+            Self::ElectionTimeout => f.write_str(
+                "election_min_ns must be at most election_max_ns, which must be below 2^62",
+            ),
             Self::CheckQuorum => f.write_str("check_quorum_ns must be at least election_min_ns"),
             Self::Zero(name) => write!(f, "{name} must be above 0"),
             Self::EntryAboveTail => f.write_str("entry_bytes_max must be at most tail_bytes_max"),
@@ -290,7 +292,9 @@ impl fmt::Display for OptionsError {
             }
             Self::Priority => f.write_str("priority must be at most 10"),
             Self::ClockError => f.write_str("clock_error_ppm must be below 500,000"),
-            Self::LeaseWithoutCheckQuorum => f.write_str("a lease needs check_quorum"),
+            Self::LeaseWithoutCheckQuorum => {
+                f.write_str("lease requires check_quorum; enable check_quorum or disable lease")
+            }
             Self::Level => write!(f, "level must be at most {}", Options::LEVEL_MAX),
         }
     }

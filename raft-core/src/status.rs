@@ -148,12 +148,12 @@ pub enum Stall {
 
 impl fmt::Display for Stall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Disk => "the disk has finished no write for long",
-            Self::Machine => "the machine has applied nothing for long",
-            Self::Store => "the driver called the store full",
-            Self::Newcomer => "a member is being brought up and needs the room",
-        })
+        match self {
+            Self::Disk => f.write_str("the disk has stalled and completes no writes"),
+            Self::Machine => f.write_str("the state machine has stalled and applies no entries"),
+            Self::Store => f.write_str("the driver reported that the store is full"),
+            Self::Newcomer => f.write_str("writes are throttled so that a new member can catch up"),
+        }
     }
 }
 
@@ -380,18 +380,18 @@ impl fmt::Display for Status {
             write!(f, " configuration {} not committed", self.configuration_index)?;
         }
         if let Some(to) = self.transferring {
-            write!(f, " handing over to {to}")?;
+            write!(f, " transferring leadership to {to}")?;
         }
         for (what, age_ns) in ["write", "apply", "install"].iter().zip(self.work_ages_ns()) {
             if let Some(seconds) = age_ns.map(|ns| ns / 1_000_000_000).filter(|s| *s > 0) {
-                write!(f, " oldest {what} open for {seconds} s")?;
+                write!(f, " oldest {what} pending for {seconds} s")?;
             }
         }
         if let Some(stall) = self.stall {
             write!(f, " stalled: {stall}")?;
         }
         if let Some(failure) = self.apply_halted {
-            write!(f, " machine failed at {}", failure.index)?;
+            write!(f, " state machine failed at {}", failure.index)?;
         }
         for peer in &self.peers {
             write!(f, "; {} {:?} match {}", peer.peer, peer.state, peer.matched)?;
@@ -399,7 +399,7 @@ impl fmt::Display for Status {
                 f.write_str(" silent")?;
             }
             if let Some(incarnation) = peer.replaced_by {
-                write!(f, ", its disk replaced by {incarnation} unannounced")?;
+                write!(f, ", replaced by unannounced incarnation {incarnation}")?;
             }
         }
         match (self.halted, self.disabled, self.lifecycle) {

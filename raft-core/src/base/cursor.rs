@@ -31,12 +31,14 @@ pub enum CursorError {
 impl fmt::Display for CursorError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Short => f.write_str("the bytes end early"),
-            Self::Number => f.write_str("a number is spelled too long or does not fit"),
-            Self::Count => f.write_str("a count is over its limit or over what the bytes hold"),
-            Self::Tag(tag) => write!(f, "tag {tag} is not known"),
-            Self::Value => f.write_str("the parts contradict each other"),
-            Self::Trailing => f.write_str("something stands behind the last part"),
+            Self::Short => f.write_str("the input ends in the middle of a value"),
+            Self::Number => {
+                f.write_str("a number has an overlong encoding or does not fit its type")
+            }
+            Self::Count => f.write_str("a count exceeds its limit or the length of the input"),
+            Self::Tag(tag) => write!(f, "tag {tag} is unknown to this version"),
+            Self::Value => f.write_str("the decoded fields contradict each other"),
+            Self::Trailing => f.write_str("unexpected bytes follow the last field"),
         }
     }
 }

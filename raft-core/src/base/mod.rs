@@ -9,3 +9,4 @@ pub(crate) mod lazy;
 pub(crate) mod remembered;
 pub(crate) mod rng;
 pub(crate) mod short;
+pub(crate) mod text;

@@ -10,6 +10,7 @@ use core::fmt;
 
 use crate::{
     base::identity::mint,
+    base::text,
     log::{Entry, EntryKind, TermRun},
     membership::configuration::{Configuration, ConfigurationError, ConfigurationParts},
     options::Options,
@@ -68,12 +69,20 @@ pub enum ForkError {
 impl fmt::Display for ForkError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Boot(error) => write!(f, "the copy does not boot: {error}"),
-            Self::Blank => f.write_str("the copy belongs to no group; bootstrap instead"),
-            Self::Witness => f.write_str("the copy is a witness's and holds no data"),
-            Self::Incarnation => f.write_str("give the new disk a life of its own, above 0"),
-            Self::Configuration(error) => write!(f, "no configuration of one: {error}"),
-            Self::NumberRange => f.write_str("term or index are at the end of their range"),
+            Self::Boot(error) => write!(f, "the disk copy cannot be booted: {error}"),
+            Self::Blank => {
+                f.write_str("the disk copy belongs to no group; bootstrap a new group instead")
+            }
+            Self::Witness => f.write_str(
+                "the disk copy is from a witness and holds no data; fork another member's copy",
+            ),
+            Self::Incarnation => f.write_str(
+                "the new disk needs an incarnation above 0 that this node has not used before",
+            ),
+            Self::Configuration(error) => {
+                write!(f, "the forked group's configuration is invalid: {error}")
+            }
+            Self::NumberRange => f.write_str(text::NUMBER_RANGE),
         }
     }
 }

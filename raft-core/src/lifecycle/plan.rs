@@ -35,16 +35,30 @@ pub enum PlanError {
 impl fmt::Display for PlanError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoSurvivors => f.write_str("no survivor was inspected"),
-            Self::Twice(node) => write!(f, "{node} was inspected twice"),
-            Self::MixedIdentity(node) => {
-                write!(f, "{node} is of another cluster, group or epoch than the others")
+            Self::NoSurvivors => {
+                f.write_str("the list of survivors is empty; inspect at least one disk")
             }
-            Self::NoKeeper => f.write_str("no survivor holds data"),
-            Self::NotMember(node) => write!(f, "{node} is no member by the chosen survivor's log"),
-            Self::NotInService(node) => {
-                write!(f, "{node} is out of service; leave it out and add it anew afterwards")
+            Self::Twice(node) => write!(
+                f,
+                "{node} is listed twice among the survivors; pass one inspection per node"
+            ),
+            Self::MixedIdentity(node) => write!(
+                f,
+                "{node} belongs to another cluster, group or epoch than the other survivors; \
+                 leave it out"
+            ),
+            Self::NoKeeper => {
+                f.write_str("no survivor holds data; restore the group from a backup")
             }
+            Self::NotMember(node) => write!(
+                f,
+                "{node} is not a member according to the chosen survivor's log; leave it out"
+            ),
+            Self::NotInService(node) => write!(
+                f,
+                "{node} is disabled or has lost data; leave it out, and add it again after the \
+                 recovery"
+            ),
         }
     }
 }

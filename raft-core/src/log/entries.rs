@@ -66,7 +66,11 @@ pub struct NotContiguous {
 
 impl fmt::Display for NotContiguous {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "entry {} does not continue a log that ends at {}", self.found, self.after)
+        write!(
+            f,
+            "entry {} cannot follow entry {}; indexes must be consecutive and terms must not fall",
+            self.found, self.after
+        )
     }
 }
 

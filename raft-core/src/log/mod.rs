@@ -22,10 +22,6 @@ pub use terms::TermRun;
 use tail::Tail;
 use terms::TermIndex;
 
-/// One reason with several causes, and the caller cannot tell them apart: so the text names all.
-pub(crate) const STORE_STALLED: &str = "the log takes no more now: too much is not yet durable or \
-     committed, its driver called the store full, or a member is being brought up and needs the room";
-
 /// The log of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use crate::{
-    log::STORE_STALLED,
+    base::text,
     membership::{
         configuration::{Configuration, ConfigurationError},
         guard::Readiness,
@@ -192,43 +192,60 @@ pub enum ChangeError {
 impl fmt::Display for ChangeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotLeader { hint: Some(node) } => write!(f, "not the leader, try {node}"),
-            Self::NotLeader { hint: None } => f.write_str("not the leader, and none is known"),
-            Self::ElectionInProgress { term } => {
-                write!(f, "an election is under way in term {term}")
+            Self::NotLeader { hint } => text::not_leader(f, *hint),
+            Self::ElectionInProgress { term } => text::election(f, *term),
+            Self::NotInGroup => f.write_str(text::NOT_IN_GROUP),
+            Self::Transferring { to } => text::transferring(f, Some(*to)),
+            Self::CommitStalled => f.write_str(text::COMMIT_STALLED),
+            Self::OutOfService => f.write_str(
+                "this node is disabled or quarantined; send the request to another node",
+            ),
+            Self::NoQuorumInTerm => {
+                f.write_str("the leader has not yet committed an entry in its term; retry later")
             }
-            Self::NotInGroup => f.write_str("this node belongs to no group"),
-            Self::OutOfService => f.write_str("this node is disabled or quarantined"),
-            Self::Transferring { to } => write!(f, "leadership is on its way to {to}"),
-            Self::NoQuorumInTerm => f.write_str("nothing of this term is committed yet"),
-            Self::ChangeInProgress { index } => {
-                write!(f, "the change at index {index} is not finished")
+            Self::ChangeInProgress { index } => write!(
+                f,
+                "the change at index {index} is still in progress; retry when it has ended"
+            ),
+            Self::ConfigMismatch { index, .. } => write!(
+                f,
+                "the current configuration (index {index}) is not the expected one; read it and \
+                 decide again"
+            ),
+            Self::AlreadyVoter => {
+                f.write_str("the node is already a voter; demote or remove it first")
             }
-            Self::ConfigMismatch { index, .. } => {
-                write!(f, "the configuration is another one, of index {index}")
+            Self::AlreadyLearner => f.write_str(
+                "the node is already a learner with another incarnation; remove it first",
+            ),
+            Self::AlreadyWitness => f.write_str(
+                "the node is a voting witness; to give it data, demote it and add it again",
+            ),
+            Self::NotWitness => {
+                f.write_str("the node is a voter with data; use `ToWitness` to make it a witness")
             }
-            Self::AlreadyVoter => f.write_str("already a voter"),
-            Self::AlreadyLearner => f.write_str("already a learner; remove it first"),
-            Self::AlreadyWitness => {
-                f.write_str("a witness holds no data; demote it and add it again")
+            Self::NotMember => f.write_str("the node is not a member; add it first"),
+            Self::NotVoter => f.write_str("the node is a learner; promote it first"),
+            Self::LifeUnknown(node) => write!(
+                f,
+                "the incarnation of {node} is unknown; add the node as a learner first and wait \
+                 until it replies"
+            ),
+            Self::NotReady(readiness) => write!(f, "the node is not ready to vote: {readiness}"),
+            Self::CannotRemoveLeader => f.write_str(
+                "the leader cannot remove, demote or make a witness of itself; transfer \
+                 leadership first",
+            ),
+            Self::WouldBreakQuorum { responsive, needed } => write!(
+                f,
+                "the new configuration needs {needed} available voters but would have \
+                 {responsive}; wait for the others, or set `force`"
+            ),
+            Self::InvalidConfiguration(error) => {
+                write!(f, "the new configuration is invalid: {error}")
             }
-            Self::NotWitness => f.write_str("the node holds data and is no witness"),
-            Self::NotMember => f.write_str("no member"),
-            Self::NotVoter => f.write_str("a learner, no voter"),
-            Self::LifeUnknown(node) => {
-                write!(f, "the life of {node}'s disk is not known; add it as a learner first")
-            }
-            Self::NotReady(readiness) => write!(f, "not ready: {readiness}"),
-            Self::CannotRemoveLeader => {
-                f.write_str("the leader must hand its leadership over first")
-            }
-            Self::WouldBreakQuorum { responsive, needed } => {
-                write!(f, "only {responsive} of the {needed} voters needed afterwards answer")
-            }
-            Self::InvalidConfiguration(error) => write!(f, "no configuration: {error}"),
-            Self::InvalidSettings(error) => write!(f, "settings: {error}"),
-            Self::CommitStalled => f.write_str(STORE_STALLED),
-            Self::Halted => f.write_str("the node has halted; restart it from disk"),
+            Self::InvalidSettings(error) => write!(f, "the new settings are invalid: {error}"),
+            Self::Halted => f.write_str(text::HALTED),
         }
     }
 }

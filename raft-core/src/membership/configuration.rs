@@ -84,21 +84,38 @@ impl fmt::Display for ConfigurationError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoVoters => f.write_str("a configuration needs at least one voter"),
-            Self::TooManyVoters { given } => {
-                write!(f, "{given} voters given, at most {} are allowed", Configuration::VOTERS_MAX)
+            Self::TooManyVoters { given } => write!(
+                f,
+                "the configuration has {given} voters, but at most {} are allowed",
+                Configuration::VOTERS_MAX
+            ),
+            Self::TooManyLearners { given } => write!(
+                f,
+                "the configuration has {given} learners, but at most {} are allowed",
+                Configuration::LEARNERS_MAX
+            ),
+            Self::Duplicate(node) => write!(
+                f,
+                "{node} is listed twice or out of order; list each node once, in ascending \
+                 order"
+            ),
+            Self::VoterAndLearner(node) => {
+                write!(f, "{node} is listed as both a voter and a learner; choose one")
             }
-            Self::TooManyLearners { given } => {
-                let max = Configuration::LEARNERS_MAX;
-                write!(f, "{given} learners given, at most {max} are allowed")
-            }
-            Self::Duplicate(node) => write!(f, "{node} is named twice, or out of order"),
-            Self::VoterAndLearner(node) => write!(f, "{node} is both voter and learner"),
             Self::NotLeaving(node) => {
-                write!(f, "{node} is to become a learner but is not leaving the voters")
+                write!(f, "{node} is listed in learners_next but is not an outgoing voter")
             }
-            Self::NotMember(node) => write!(f, "{node} is no member"),
-            Self::NoDataVoter => f.write_str("every voter is a witness, so nobody could lead"),
-            Self::TooManyRecoveries => f.write_str("too many unsafe recoveries"),
+            Self::NotMember(node) => write!(
+                f,
+                "{node} is listed as a witness or with an incarnation but is not a member"
+            ),
+            Self::NoDataVoter => f.write_str(
+                "every voter is a witness; at least one voter must hold data to be able to lead",
+            ),
+            Self::TooManyRecoveries => f.write_str(
+                "the configuration records too many unsafe recoveries; bootstrap a new group \
+                 from a snapshot",
+            ),
         }
     }
 }

@@ -35,14 +35,16 @@ pub enum Readiness {
 impl fmt::Display for Readiness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Ready => f.write_str("ready"),
-            Self::Unheard => f.write_str("no answer lately"),
+            Self::Ready => f.write_str("it has caught up"),
+            Self::Unheard => f.write_str("it has not replied recently; check that it is running"),
             Self::Emptied => {
-                f.write_str("its disk was emptied; remove it, and add it under a new incarnation")
+                f.write_str("its disk was wiped; remove it, and add it with a new incarnation")
             }
-            Self::Lagging { matched, applied, needed } => {
-                write!(f, "matched {matched} and applied {applied}, needs {needed}")
-            }
+            Self::Lagging { matched, applied, needed } => write!(
+                f,
+                "it has stored index {matched} and applied index {applied}, but must reach \
+                 {needed}; wait until it has caught up"
+            ),
         }
     }
 }

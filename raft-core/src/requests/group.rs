@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use crate::{
+    base::text,
     membership::configuration::{Configuration, ConfigurationError},
     options::OptionsError,
     settings::Settings,
@@ -75,14 +76,30 @@ pub enum Unfit {
 impl fmt::Display for Unfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Blank => f.write_str("it names nobody"),
-            Self::Joint => f.write_str("it is joint"),
-            Self::Recoveries => f.write_str("it lists unsafe recoveries"),
-            Self::Incarnation(other) => write!(f, "it states life {other} of this disk"),
-            Self::Life(node) => write!(f, "it does not state the life of {node}'s disk"),
-            Self::Position(at) => write!(f, "a group cannot begin at {at}"),
+            Self::Blank => f.write_str("the configuration has no members"),
+            Self::Joint => f.write_str("the configuration is joint; pass a single set of voters"),
+            Self::Recoveries => f.write_str(
+                "the configuration lists unsafe recoveries, which a new group cannot have",
+            ),
+            Self::Incarnation(other) => write!(
+                f,
+                "the configuration lists this node with incarnation {other}, but its disk has \
+                 another"
+            ),
+            Self::Life(node) => write!(
+                f,
+                "the configuration has no incarnation for {node}; use \
+                 `Configuration::with_lives`"
+            ),
+            Self::Position(at) => write!(
+                f,
+                "a log cannot start at position {at}; term and index must be above 0 and within \
+                 range"
+            ),
             Self::Settings(error) => write!(f, "{error}"),
-            Self::SizeUnknown => f.write_str("the size of its data is not filled in"),
+            Self::SizeUnknown => {
+                f.write_str("size_bytes is not set; pass the size of the initial data")
+            }
         }
     }
 }
@@ -129,12 +146,22 @@ pub enum BootstrapError {
 impl fmt::Display for BootstrapError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::AlreadyBootstrapped => f.write_str("the node already belongs to a group"),
-            Self::NotEmpty(what) => write!(f, "the disk is not empty, it holds {what}"),
-            Self::SelfNotVoter => f.write_str("this node is not among the voters that hold data"),
-            Self::InvalidConfig(why) => write!(f, "this cannot found a group: {why}"),
-            Self::WrongRole(lifecycle) => write!(f, "the node is {lifecycle}"),
-            Self::Busy => f.write_str("too many operations are open; wait for one to end"),
+            Self::AlreadyBootstrapped => {
+                f.write_str("this node already belongs to a group and needs no bootstrap")
+            }
+            Self::NotEmpty(what) => write!(
+                f,
+                "the disk is not empty: it holds {what}; wipe it, or add the node to its group"
+            ),
+            Self::SelfNotVoter => f.write_str(
+                "this node is not a voter with data in the configuration; bootstrap a node that \
+                 is",
+            ),
+            Self::InvalidConfig(why) => write!(f, "the bootstrap arguments are invalid: {why}"),
+            Self::WrongRole(lifecycle) => {
+                write!(f, "this node is {lifecycle}; only a running node can be bootstrapped")
+            }
+            Self::Busy => f.write_str(text::BUSY),
         }
     }
 }
@@ -213,25 +240,55 @@ pub enum RecoveryError {
 impl fmt::Display for RecoveryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotAcknowledged => f.write_str("the plan does not accept that data may be lost"),
-            Self::NotKeeper { keep } => {
-                write!(f, "the plan is carried out at {keep}; accept it here")
+            Self::NotAcknowledged => f.write_str(
+                "unsafe recovery can lose data; set data_may_be_lost in the plan to confirm",
+            ),
+            Self::NotKeeper { keep } => write!(
+                f,
+                "the plan keeps the log of {keep}; call `accept_recovery` on this node instead"
+            ),
+            Self::IsKeeper => f.write_str(
+                "the plan keeps this node's log; call `unsafe_recover` on this node instead",
+            ),
+            Self::NotSurvivor(node) => {
+                write!(f, "{node} is not among the plan's survivors; make a plan that includes it")
             }
-            Self::IsKeeper => f.write_str("this node carries the plan out and does not accept it"),
-            Self::NotSurvivor(node) => write!(f, "{node} is not among the survivors"),
-            Self::NotMember(node) => write!(f, "{node} is no member here"),
-            Self::KeeperIsWitness => f.write_str("a witness holds no data to go on with"),
-            Self::LogMoved { last } => write!(f, "the log ends at {last}; inspect again"),
-            Self::NotDurable => f.write_str("the end of the log is not durable yet; try again"),
-            Self::TermMoved { term } => write!(f, "the term is {term} by now; inspect again"),
-            Self::OldEpoch { have } => {
-                write!(f, "epoch {} of plan {} is in force", have.number, have.plan_id)
+            Self::NotMember(node) => write!(
+                f,
+                "survivor {node} is not a member according to this node's log; leave it out"
+            ),
+            Self::KeeperIsWitness => f.write_str(
+                "the plan keeps the log of a node without data; choose a survivor with data",
+            ),
+            Self::LogMoved { last } => write!(
+                f,
+                "this node's log ends at {last}, which does not fit the plan; inspect the \
+                 survivors again"
+            ),
+            Self::NotDurable => {
+                f.write_str("the end of this node's log is not durable yet; retry later")
             }
-            Self::Configuration(error) => write!(f, "survivors: {error}"),
-            Self::WrongLifecycle(lifecycle) => write!(f, "the node is {lifecycle}"),
-            Self::NotInGroup => f.write_str("this disk belongs to no group"),
-            Self::NumberRange => f.write_str("term or index are at the end of their range"),
-            Self::Busy => f.write_str("too many operations are open; wait for one to end"),
+            Self::TermMoved { term } => write!(
+                f,
+                "this node is in term {term}, above the plan's term; inspect the survivors \
+                 again"
+            ),
+            Self::OldEpoch { have } => write!(
+                f,
+                "this node is already in epoch {} (plan {}); a new plan needs a higher epoch",
+                have.number, have.plan_id
+            ),
+            Self::Configuration(error) => {
+                write!(f, "the survivors do not form a valid configuration: {error}")
+            }
+            Self::WrongLifecycle(lifecycle) => {
+                write!(f, "this node is {lifecycle} and cannot take part in the recovery")
+            }
+            Self::NotInGroup => {
+                f.write_str("this node's disk belongs to no group; leave it out of the plan")
+            }
+            Self::NumberRange => f.write_str(text::NUMBER_RANGE),
+            Self::Busy => f.write_str(text::BUSY),
         }
     }
 }

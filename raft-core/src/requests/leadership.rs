@@ -4,6 +4,7 @@
 
 use core::fmt;
 
+use crate::base::text;
 use crate::types::{Instant, NodeId, Role, Term};
 
 /// To whom leadership is to go.
@@ -59,21 +60,39 @@ pub enum TransferError {
 impl fmt::Display for TransferError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotLeader { hint: Some(node) } => write!(f, "not the leader, try {node}"),
-            Self::NotLeader { hint: None } => f.write_str("not the leader, and none is known"),
-            Self::NotMember => f.write_str("the target is no member"),
-            Self::TargetIsWitness => f.write_str("the target is a witness and cannot lead"),
-            Self::TargetIsLearner => f.write_str("the target is a learner; promote it first"),
-            Self::TargetUnresponsive => f.write_str("the target has not answered lately"),
-            Self::TargetLagging { behind } => {
-                write!(f, "the target is {behind} entries behind")
+            Self::NotLeader { hint } => text::not_leader(f, *hint),
+            Self::NotMember => f.write_str(
+                "the transfer target is not a member, or is leaving the group; choose another \
+                 target",
+            ),
+            Self::TargetIsWitness => f.write_str(
+                "the transfer target is a witness and cannot lead; choose a voter with data",
+            ),
+            Self::TargetIsLearner => {
+                f.write_str("the transfer target is a learner; promote it first")
             }
-            Self::TransferInProgress { to } => write!(f, "a transfer to {to} is under way"),
-            Self::ChangeInProgress => f.write_str("a change of configuration is under way"),
-            Self::NoCandidate => f.write_str("no other data voter is ready to lead"),
-            Self::TooLate => f.write_str("the target has already been told to campaign"),
-            Self::NoTransfer => f.write_str("no transfer is under way"),
-            Self::Halted => f.write_str("the node has halted; restart it from disk"),
+            Self::TargetUnresponsive => f.write_str(
+                "the transfer target has not replied recently; wait, or choose another target",
+            ),
+            Self::TargetLagging { behind } => write!(
+                f,
+                "the transfer target is {behind} entries behind; wait, or choose another target"
+            ),
+            Self::TransferInProgress { to } => {
+                write!(f, "a transfer to {to} is in progress; cancel it, or set `replace`")
+            }
+            Self::ChangeInProgress => {
+                f.write_str("a membership change is in progress; retry when it has ended")
+            }
+            Self::NoCandidate => f.write_str(
+                "no other voter with data is ready to lead; retry when one has caught up",
+            ),
+            Self::TooLate => f.write_str(
+                "the transfer target was already asked to start an election; wait for the \
+                 result",
+            ),
+            Self::NoTransfer => f.write_str("there is no transfer to cancel"),
+            Self::Halted => f.write_str(text::HALTED),
         }
     }
 }
@@ -124,14 +143,27 @@ pub enum CampaignError {
 impl fmt::Display for CampaignError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotVoter => f.write_str("only a voter that holds data may campaign"),
-            Self::Ineligible => f.write_str("this node may not lead"),
-            Self::StaleTerm { term } => write!(f, "the term is already {term}"),
-            Self::WrongRole { role } => write!(f, "this node is a {role}, not a follower"),
-            Self::LeaseHeld { until } => {
-                write!(f, "a promise to a leader holds until {} ns", until.0)
+            Self::NotVoter => f.write_str(
+                "this node is not a voter with data and cannot campaign; choose another node",
+            ),
+            Self::Ineligible => f.write_str(
+                "this node is not eligible to lead; check can_lead, its priority and its \
+                 lifecycle",
+            ),
+            Self::StaleTerm { term } => write!(
+                f,
+                "min_term is not above the current term, {term}, or is too large; pass 0 for \
+                 the next term"
+            ),
+            Self::WrongRole { role } => {
+                write!(f, "this node is a {role}; send the request to a follower")
             }
-            Self::Halted => f.write_str("the node has halted; restart it from disk"),
+            Self::LeaseHeld { until } => write!(
+                f,
+                "this node has promised a leader not to vote until {} ns; retry after that",
+                until.0
+            ),
+            Self::Halted => f.write_str(text::HALTED),
         }
     }
 }

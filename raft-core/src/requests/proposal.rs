@@ -52,13 +52,28 @@ pub enum DeferredRefusal {
 
 impl fmt::Display for DeferredRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::ElectionLost => "the election it waited for was not won",
-            Self::NotLeader => "leadership was lost before it was appended",
-            Self::DeadlinePassed => "its deadline passed before it was appended",
-            Self::LabelOutdated => "another label was appended before its own",
-            Self::Halted => "the node stopped before it was appended",
-            Self::ApplyHalted => "the machine failed before it was appended",
-        })
+        match self {
+            Self::ElectionLost => f.write_str(
+                "this node lost the election that the proposal waited for; retry at the leader",
+            ),
+            Self::NotLeader => f.write_str(
+                "this node lost leadership before it appended the proposal; retry at the new \
+                 leader",
+            ),
+            Self::DeadlinePassed => {
+                f.write_str("the proposal's deadline passed before it was appended")
+            }
+            Self::LabelOutdated => f.write_str(
+                "an entry with another label was appended first; compute the label again and \
+                 retry",
+            ),
+            Self::Halted => f.write_str(
+                "this node halted before it appended the proposal; retry at another node",
+            ),
+            Self::ApplyHalted => f.write_str(
+                "the state machine failed before the proposal was appended; retry at another \
+                 node",
+            ),
+        }
     }
 }

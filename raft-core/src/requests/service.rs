@@ -3,6 +3,7 @@
 use core::fmt;
 
 use crate::{
+    base::text,
     storage::DisableReason,
     types::{LogIndex, NodeId},
 };
@@ -40,15 +41,25 @@ pub enum LifecycleError {
 impl fmt::Display for LifecycleError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::AlreadyDisabled { reason } => write!(f, "already disabled: {reason}"),
-            Self::AlreadyEnabled => f.write_str("already in service"),
-            Self::NotAnOperator => f.write_str("only an operator's reason can be given"),
-            Self::StillUnsupported { index, kind } => {
-                write!(f, "entry {index} of kind {kind} needs a newer version")
+            Self::AlreadyDisabled { reason } => {
+                write!(f, "this node is already disabled ({reason})")
             }
-            Self::MustRejoin => f.write_str("the disk lost data; wipe it and add the node anew"),
-            Self::Busy => f.write_str("too many operations are open; wait for one to end"),
-            Self::Halted => f.write_str("the node has halted; restart it from disk"),
+            Self::AlreadyEnabled => f.write_str("this node is already enabled"),
+            Self::NotAnOperator => f.write_str(
+                "only `DisableReason::Operator` can be requested; the node sets the other \
+                 reasons",
+            ),
+            Self::StillUnsupported { index, kind } => write!(
+                f,
+                "entry {index} has kind {kind}, which this version does not support; upgrade \
+                 the node"
+            ),
+            Self::MustRejoin => f.write_str(
+                "this node's disk has lost data; remove the node, wipe it, and add it with a \
+                 new incarnation",
+            ),
+            Self::Busy => f.write_str(text::BUSY),
+            Self::Halted => f.write_str(text::HALTED),
         }
     }
 }
@@ -97,16 +108,34 @@ pub enum SkipError {
 impl fmt::Display for SkipError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotLeader { hint: Some(node) } => write!(f, "not the leader, try {node}"),
-            Self::NotLeader { hint: None } => f.write_str("not the leader, and none is known"),
-            Self::NotHaltedThere { at: Some(at) } => write!(f, "the machine stands before {at}"),
-            Self::NotHaltedThere { at: None } => f.write_str("the machine has not failed"),
-            Self::DigestMismatch { actual } => write!(f, "the entry's digest is {actual:#x}"),
-            Self::AlreadyAppended { at } => write!(f, "entry {at} skips it already"),
-            Self::AppliedElsewhere { node } => write!(f, "{node} has applied it"),
-            Self::Level => f.write_str("the protocol level is below that of skips"),
-            Self::Busy => f.write_str("store, operations or leadership are busy; try again later"),
-            Self::Halted => f.write_str("the node has halted; restart it from disk"),
+            Self::NotLeader { hint } => text::not_leader(f, *hint),
+            Self::NotHaltedThere { at: Some(at) } => {
+                write!(f, "the state machine failed at entry {at}; only that entry can be skipped")
+            }
+            Self::NotHaltedThere { at: None } => {
+                f.write_str("the state machine has not failed, so no entry can be skipped")
+            }
+            Self::DigestMismatch { actual } => write!(
+                f,
+                "the entry's digest is {actual:#x}, not the given one; inspect the entry again"
+            ),
+            Self::AlreadyAppended { at } => write!(
+                f,
+                "the skip is already in the log at index {at}; wait until it is committed"
+            ),
+            Self::AppliedElsewhere { node } => write!(
+                f,
+                "{node} has applied the entry; repair this node's state machine instead of \
+                 skipping"
+            ),
+            Self::Level => {
+                f.write_str("skipping an entry requires protocol level 1; raise `Options::level`")
+            }
+            Self::Busy => f.write_str(
+                "the leader is busy with other operations, a transfer or reading the entry; \
+                 retry later",
+            ),
+            Self::Halted => f.write_str(text::HALTED),
         }
     }
 }

@@ -79,15 +79,28 @@ pub enum CatalogueError {
 impl fmt::Display for CatalogueError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::KeepsNone => f.write_str("at least one snapshot must be kept"),
-            Self::Unknown => f.write_str("there is no such snapshot"),
-            Self::Conflict { index } => write!(f, "snapshot at {index} has another description"),
-            Self::NameTaken { index } => write!(f, "the snapshot at {index} has this name already"),
-            Self::HasName { index } => {
-                write!(f, "the snapshot at {index} has another name; hold it by `open`")
+            Self::KeepsNone => f.write_str("the catalogue must keep at least one snapshot"),
+            Self::Unknown => f.write_str("the catalogue has no snapshot with this index or name"),
+            Self::Conflict { index } => write!(
+                f,
+                "the catalogue already has a snapshot at index {index} with different metadata"
+            ),
+            Self::NameTaken { index } => write!(
+                f,
+                "the snapshot at index {index} already has this name; release it or choose \
+                 another"
+            ),
+            Self::HasName { index } => write!(
+                f,
+                "the snapshot at index {index} already has another name; use `open` to retain \
+                 it"
+            ),
+            Self::NotHeld => {
+                f.write_str("the snapshot is not open; call `close` once for each `open`")
             }
-            Self::NotHeld => f.write_str("nobody holds the snapshot"),
-            Self::NotArchiving => f.write_str("no copy of the snapshot is under way"),
+            Self::NotArchiving => {
+                f.write_str("the snapshot is not being archived; call `begin_archive` first")
+            }
         }
     }
 }

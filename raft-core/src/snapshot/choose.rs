@@ -69,15 +69,19 @@ impl fmt::Display for ChooseError {
         match self {
             Self::Gap { first, below } => write!(
                 f,
-                "log begins at {first}, the newest sound snapshot ends at {below}; add the node \
-                 again as a new incarnation"
+                "the log starts at index {first}, but the newest valid snapshot ends at \
+                 {below}; wipe the disk and add the node with a new incarnation"
             ),
-            Self::Conflict { snapshot } => {
-                write!(f, "log holds another entry at the snapshot's position {snapshot}")
-            }
-            Self::Damaged { newest } => {
-                write!(f, "snapshot at {newest} is damaged and no log covers what it held")
-            }
+            Self::Conflict { snapshot } => write!(
+                f,
+                "the log conflicts with the snapshot at {snapshot}; wipe the disk and add the \
+                 node with a new incarnation"
+            ),
+            Self::Damaged { newest } => write!(
+                f,
+                "the snapshot at {newest} is corrupt and the log does not cover it; wipe the \
+                 disk and add the node with a new incarnation"
+            ),
         }
     }
 }

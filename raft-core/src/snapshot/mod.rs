@@ -15,6 +15,7 @@ pub(crate) mod stored;
 use core::fmt;
 
 use crate::{
+    base::text,
     snapshot::meta::SnapshotMeta,
     types::{LogIndex, NodeId, Origin, StageId, Term},
 };
@@ -68,12 +69,16 @@ pub enum TakeSnapshotError {
 impl fmt::Display for TakeSnapshotError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::InProgress => f.write_str("a snapshot is being taken; wait for it"),
-            Self::NothingNew { newest } => {
-                write!(f, "nothing was applied since the snapshot at {newest}")
+            Self::InProgress => {
+                f.write_str("a snapshot is already being taken or received; retry when it is done")
             }
-            Self::NoData => f.write_str("this node still waits for its data; take it elsewhere"),
-            Self::Halted => f.write_str("the node has halted; restart it from disk"),
+            Self::NothingNew { newest } => {
+                write!(f, "no entry has been committed since the snapshot at index {newest}")
+            }
+            Self::NoData => f.write_str(
+                "this node is still waiting for its data; take the snapshot on another node",
+            ),
+            Self::Halted => f.write_str(text::HALTED),
         }
     }
 }

@@ -114,14 +114,16 @@ impl DisableReason {
 impl fmt::Display for DisableReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Operator(number) => write!(f, "by an operator ({number})"),
+            Self::Operator(number) => write!(f, "requested by an operator with code {number}"),
             Self::UnsupportedEntry { index, kind } => {
-                write!(f, "entry {index} of kind {kind} is not supported by this version")
+                write!(f, "entry {index} has kind {kind}, which this version does not support")
             }
             Self::SkipAfterApply { index } => {
-                write!(f, "the group skips entry {index}, which this machine had applied")
+                write!(f, "the group skips entry {index}, which this node has already applied")
             }
-            Self::MustRejoin => f.write_str("it must be added again as a new incarnation"),
+            Self::MustRejoin => {
+                f.write_str("the node must be removed and added with a new incarnation")
+            }
         }
     }
 }

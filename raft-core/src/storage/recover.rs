@@ -103,45 +103,74 @@ pub enum BootError {
 impl fmt::Display for BootError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Options(error) => write!(f, "options: {error}"),
-            Self::NoIncarnation => f.write_str("hard state has incarnation 0; the first life is 1"),
-            Self::VoteWithoutTerm => f.write_str("hard state holds a vote in term 0"),
-            Self::MissingPrefix { first } => {
-                write!(f, "log begins at index {first} and no snapshot covers what is before")
+            Self::Options(error) => write!(f, "the options are invalid: {error}"),
+            Self::NoIncarnation => {
+                f.write_str("the hard state has incarnation 0; incarnations start at 1")
             }
-            Self::SnapshotMismatch { snapshot } => {
-                write!(f, "log does not connect with the snapshot at {snapshot}")
+            Self::VoteWithoutTerm => {
+                f.write_str("the hard state is corrupt: it holds a vote in term 0")
             }
-            Self::WrongMachine { found } => {
-                write!(f, "snapshot is of machine {found}, not of this one")
-            }
-            Self::SnapshotMeta { snapshot } => {
-                write!(
-                    f,
-                    "description of the snapshot at {snapshot} is incomplete or contradicts itself"
-                )
-            }
-            Self::Mark { index } => write!(f, "mark at {index} does not fit the log"),
-            Self::MarkLeftOut { index } => {
-                write!(f, "log marker at {index} was not given; see Boot::with_marks")
-            }
-            Self::AppliedBelowSnapshot { applied } => {
-                write!(f, "machine has applied {applied}, less than the snapshot holds")
-            }
-            Self::TermRuns { run } => {
-                write!(f, "term run {run} does not fit the log's first and last index")
-            }
-            Self::TooManyTerms { runs } => write!(f, "log holds {runs} terms, over the limit"),
-            Self::TermRegression { hard_state, log } => {
-                write!(f, "hard state is at term {hard_state} but the log at term {log}")
-            }
-            Self::AppliedBeyondLog { applied, last } => {
-                write!(f, "machine has applied {applied} but the log ends at {last}")
-            }
-            Self::NoConfiguration => {
-                f.write_str("there is a log or its effects, and no configuration to go with them")
-            }
-            Self::NumberRange => f.write_str("term, index or promise is at the end of its range"),
+            Self::MissingPrefix { first } => write!(
+                f,
+                "the log starts at index {first}, but no snapshot covers the earlier entries; \
+                 pass the newest snapshot"
+            ),
+            Self::SnapshotMismatch { snapshot } => write!(
+                f,
+                "the log does not continue the snapshot at {snapshot}; select the snapshot with \
+                 `choose_snapshot`"
+            ),
+            Self::WrongMachine { found } => write!(
+                f,
+                "the snapshot has machine_id {found}, which differs from `Options::machine_id`"
+            ),
+            Self::SnapshotMeta { snapshot } => write!(
+                f,
+                "the metadata of the snapshot at {snapshot} is incomplete or inconsistent; \
+                 store it with its digest and size"
+            ),
+            Self::Mark { index } => write!(
+                f,
+                "the entry at index {index} in `Boot::marks` is out of order, outside the log \
+                 or not a valid log marker"
+            ),
+            Self::MarkLeftOut { index } => write!(
+                f,
+                "the log marker at index {index} is missing; pass all markers to \
+                 `Boot::with_marks`"
+            ),
+            Self::AppliedBelowSnapshot { applied } => write!(
+                f,
+                "the state machine has applied index {applied}, which is before the snapshot; \
+                 load the snapshot first"
+            ),
+            Self::TermRuns { run } => write!(
+                f,
+                "element {run} of `Boot::terms` does not fit the log; terms and indexes must \
+                 ascend from its first index to its last"
+            ),
+            Self::TooManyTerms { runs } => write!(
+                f,
+                "the log holds {runs} terms, more than term_runs_max allows; raise the limit"
+            ),
+            Self::TermRegression { hard_state, log } => write!(
+                f,
+                "the hard state is in term {hard_state}, but the log reaches term {log}; pass \
+                 the newest hard state"
+            ),
+            Self::AppliedBeyondLog { applied, last } => write!(
+                f,
+                "the state machine has applied index {applied}, but the log ends at {last}; \
+                 rebuild it from the newest snapshot"
+            ),
+            Self::NoConfiguration => f.write_str(
+                "the disk has a log or applied entries but no configuration; pass the snapshot \
+                 or `Boot::configuration`",
+            ),
+            Self::NumberRange => f.write_str(
+                "the stored term, index or vote promise is out of range; the disk may be \
+                 corrupt",
+            ),
         }
     }
 }

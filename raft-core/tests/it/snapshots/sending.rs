@@ -166,7 +166,7 @@ fn a_snapshot_is_taken_on_request_and_refused_with_a_reason() {
     rig.drain(1);
     let error = rig.at(1).node.take_snapshot(now).unwrap_err();
     assert_eq!(error, TakeSnapshotError::NothingNew { newest: LogIndex(1) });
-    assert_eq!(error.to_string(), "nothing was applied since the snapshot at 1");
+    assert_eq!(error.to_string(), "no entry has been committed since the snapshot at index 1");
     rig.step(1, Input::Shutdown).unwrap();
     assert_eq!(rig.at(1).node.take_snapshot(now), Err(TakeSnapshotError::Halted));
 }
