@@ -17,7 +17,7 @@ use crate::{
     snapshot::choose::inspect,
     storage::{
         Boot, HardState,
-        recover::{BootError, judge_boot},
+        recover::{BootError, check_boot},
     },
     types::{ClusterId, GroupId, Incarnation, LogPosition, NUMBER_MAX, NodeId, RecoveryEpoch},
 };
@@ -94,7 +94,7 @@ impl core::error::Error for ForkError {}
 /// # Errors
 /// [`ForkError`] names what is in the way.
 pub fn fork(options: &Options, mut boot: Boot, to: Fork) -> Result<Forked, ForkError> {
-    judge_boot(options, &boot).map_err(ForkError::Boot)?;
+    check_boot(options, &boot).map_err(ForkError::Boot)?;
     let old = boot.hard_state.clone();
     let before = inspect(&boot).map_err(ForkError::Boot)?.configuration;
     if before.is_blank() {

@@ -163,7 +163,7 @@ impl Configuration {
     /// # Errors
     /// [`ConfigurationError`] names what is wrong.
     pub fn from_parts(parts: ConfigurationParts) -> Result<Self, ConfigurationError> {
-        judge_parts(&parts)?;
+        check_parts(&parts)?;
         Ok(Self { parts: Arc::new(parts) })
     }
 
@@ -276,7 +276,7 @@ pub(crate) fn has(list: &[NodeId], node: NodeId) -> bool {
     list.binary_search(&node).is_ok()
 }
 
-fn judge_parts(parts: &ConfigurationParts) -> Result<(), ConfigurationError> {
+fn check_parts(parts: &ConfigurationParts) -> Result<(), ConfigurationError> {
     if parts.voters.is_empty() {
         return Err(ConfigurationError::NoVoters);
     }

@@ -61,7 +61,7 @@ pub(crate) fn data_copies_needed(voters: usize, data: usize) -> usize {
 
 /// Whether `after` lets go of data: a voter that holds it leaves or drops it, and witnesses are
 /// among the voters that stay, so that an acknowledged entry need not be on any data disk left.
-pub(crate) fn lets_go_of_data(before: &Configuration, after: &Configuration) -> bool {
+pub(crate) fn drops_data(before: &Configuration, after: &Configuration) -> bool {
     let holds = |of: &Configuration, node| of.is_voter(node) && !of.is_witness(node);
     let halves = [before.voters(), before.outgoing()];
     after.parts().witnesses.iter().any(|node| after.is_voter(*node))

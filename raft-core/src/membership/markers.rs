@@ -20,7 +20,7 @@ const MARKERS_MAX: usize = 1_024;
 
 /// Whether a driver that leaves this log marker out at boot makes a difference. Settings that every
 /// leader tells anyway are missed by nobody.
-pub(crate) fn is_missed(entry: &Entry) -> bool {
+pub(crate) fn must_be_passed_at_boot(entry: &Entry) -> bool {
     match entry.kind {
         EntryKind::SETTINGS => {
             Settings::of_entry(&entry.payload).is_some_and(|settings| settings.version > 0)

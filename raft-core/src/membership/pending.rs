@@ -59,7 +59,8 @@ pub(crate) struct Changes {
     /// is still being read may pin an earlier one, and can send what names this incarnation too.
     pub(crate) addressed: bool,
     /// This node was made a data member while its disk held stubs.
-    pub(crate) tainted: bool,
+    #[cfg_attr(feature = "serde", serde(rename = "tainted"))]
+    pub(crate) needs_data: bool,
     /// A witness by the committed configuration of this index: what is committed from there on
     /// counts as applied.
     pub(crate) witness_from: Option<LogIndex>,
@@ -83,7 +84,7 @@ impl Empty for Changes {
         told_removed: false,
         other_incarnation: false,
         addressed: false,
-        tainted: false,
+        needs_data: false,
         witness_from: None,
         stubs: LogIndex::ZERO,
         needs_install: false,
@@ -105,7 +106,7 @@ impl Changes {
         self.open.is_empty()
             && !self.told_removed
             && !self.other_incarnation
-            && !self.tainted
+            && !self.needs_data
             && self.witness_from.is_none()
             && self.data_gate.is_none()
     }
@@ -139,8 +140,13 @@ impl Changes {
             word(open.stage.entry().index.0);
             word(open.expires.map_or(u64::MAX, |at| at.since(now)));
         }
-        let flags =
-            [was_member, self.told_removed, self.other_incarnation, self.addressed, self.tainted];
+        let flags = [
+            was_member,
+            self.told_removed,
+            self.other_incarnation,
+            self.addressed,
+            self.needs_data,
+        ];
         flags.into_iter().for_each(|flag| word(u64::from(flag)));
         word(u64::from(self.unannounced) | u64::from(self.needs_install) << 1);
         word(self.stubs.0);

@@ -17,7 +17,7 @@ use crate::{
 
 /// What is to be appended for a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Next {
+pub(crate) enum NextStep {
     /// Nothing: it is so already.
     Unchanged,
     /// One configuration, the last of the change.
@@ -40,21 +40,21 @@ pub(crate) fn plan(
     action: &ConfigAction,
     leader: NodeId,
     incarnation: &dyn Fn(NodeId) -> Incarnation,
-) -> Result<Next, ChangeError> {
+) -> Result<NextStep, ChangeError> {
     match action {
         ConfigAction::AddLearner { node, incarnation: named, witness } => {
             if current.is_voter(*node) {
                 return Err(ChangeError::AlreadyVoter);
             }
             match learner(current, *node, (*named, incarnation(*node)), *witness)? {
-                Some(parts) => Ok(Next::Once(build(parts)?)),
-                None => Ok(Next::Unchanged),
+                Some(parts) => Ok(NextStep::Once(build(parts)?)),
+                None => Ok(NextStep::Unchanged),
             }
         }
         ConfigAction::AddVoter { node, incarnation: named, witness } => {
             let added = learner(current, *node, (*named, incarnation(*node)), *witness)?;
             if added.is_none() && current.is_voter(*node) {
-                return Ok(Next::Unchanged);
+                return Ok(NextStep::Unchanged);
             }
             // Whether it can ever be promoted is known now.
             let added = added.map(build).transpose()?;
@@ -62,14 +62,14 @@ pub(crate) fn plan(
             move_to_voters(&mut voter, *node);
             build(voter)?;
             Ok(match added {
-                Some(configuration) => Next::Learner(*node, configuration),
-                None => Next::Waiting(*node),
+                Some(configuration) => NextStep::Learner(*node, configuration),
+                None => NextStep::Waiting(*node),
             })
         }
         ConfigAction::Promote { node, .. } => {
             member(current, *node)?;
             if current.is_voter(*node) {
-                return Ok(Next::Unchanged);
+                return Ok(NextStep::Unchanged);
             }
             let mut parts = current.parts().clone();
             move_to_voters(&mut parts, *node);
@@ -78,7 +78,7 @@ pub(crate) fn plan(
         ConfigAction::Demote { node } => {
             member(current, *node)?;
             if !current.is_voter(*node) {
-                return Ok(Next::Unchanged);
+                return Ok(NextStep::Unchanged);
             }
             not_leader(*node, leader)?;
             let mut parts = current.parts().clone();
@@ -88,7 +88,7 @@ pub(crate) fn plan(
         }
         ConfigAction::Remove { node } => {
             if !current.is_member(*node) {
-                return Ok(Next::Unchanged);
+                return Ok(NextStep::Unchanged);
             }
             not_leader(*node, leader)?;
             let mut parts = current.parts().clone();
@@ -99,7 +99,7 @@ pub(crate) fn plan(
         ConfigAction::ToWitness { node } => {
             member(current, *node)?;
             if current.is_witness(*node) {
-                return Ok(Next::Unchanged);
+                return Ok(NextStep::Unchanged);
             }
             if !current.is_voter(*node) {
                 return Err(ChangeError::NotVoter);
@@ -111,10 +111,10 @@ pub(crate) fn plan(
         }
         ConfigAction::ReplaceVoters { voters, explicit_leave } => {
             if current.voters() == &voters[..] {
-                return Ok(Next::Unchanged);
+                return Ok(NextStep::Unchanged);
             }
             if current.is_joint() && current.outgoing() == &voters[..] {
-                return Ok(Next::Once(build(give_up(current))?));
+                return Ok(NextStep::Once(build(give_up(current))?));
             }
             let mut parts = current.parts().clone();
             parts.learners.retain(|node| !has(voters, *node));
@@ -122,11 +122,11 @@ pub(crate) fn plan(
             towards(current, parts, *explicit_leave, incarnation)
         }
         ConfigAction::LeaveJoint => Ok(match leave(current) {
-            Some(configuration) => Next::Once(configuration),
-            None => Next::Unchanged,
+            Some(configuration) => NextStep::Once(configuration),
+            None => NextStep::Unchanged,
         }),
-        ConfigAction::Refresh => Ok(Next::Once(current.clone())),
-        ConfigAction::SetSettings(_) => Ok(Next::Unchanged),
+        ConfigAction::Refresh => Ok(NextStep::Once(current.clone())),
+        ConfigAction::SetSettings(_) => Ok(NextStep::Unchanged),
     }
 }
 
@@ -221,14 +221,14 @@ fn towards(
     mut target: ConfigurationParts,
     explicit_leave: bool,
     incarnation: &dyn Fn(NodeId) -> Incarnation,
-) -> Result<Next, ChangeError> {
+) -> Result<NextStep, ChangeError> {
     state_incarnations(current, &mut target, incarnation)?;
     let (old, new) = (current.voters(), &target.voters);
     let gone = old.iter().filter(|node| !has(new, **node)).count();
     let come = new.iter().filter(|node| !has(old, **node)).count();
     if gone.saturating_add(come) <= 1 && !explicit_leave {
         forget_outsiders(&mut target);
-        return Ok(Next::Once(build(target)?));
+        return Ok(NextStep::Once(build(target)?));
     }
     target.outgoing = old.to_vec();
     target.explicit_leave = explicit_leave;
@@ -236,7 +236,7 @@ fn towards(
     let leaving = |node: &NodeId| has(&target.outgoing, *node) && !has(&target.voters, *node);
     (target.learners_next, target.learners) = stays.into_iter().partition(leaving);
     forget_outsiders(&mut target);
-    Ok(Next::Joint(build(target)?))
+    Ok(NextStep::Joint(build(target)?))
 }
 
 /// Who gains a vote has its disk's incarnation stated: what this leader heard is forgotten with it,
@@ -316,13 +316,13 @@ mod tests {
         .unwrap()
     }
 
-    fn at(action: ConfigAction) -> Result<Next, ChangeError> {
+    fn at(action: ConfigAction) -> Result<NextStep, ChangeError> {
         plan(&base(), &action, NodeId(1), &heard)
     }
 
     fn once(action: ConfigAction) -> ConfigurationParts {
         match at(action) {
-            Ok(Next::Once(configuration)) => configuration.parts().clone(),
+            Ok(NextStep::Once(configuration)) => configuration.parts().clone(),
             other => panic!("{other:?}"),
         }
     }
@@ -399,7 +399,7 @@ mod tests {
             ConfigAction::LeaveJoint,
             ConfigAction::ReplaceVoters { voters: nodes(&[1, 2, 3, 4]), explicit_leave: true },
         ] {
-            assert_eq!(at(action.clone()), Ok(Next::Unchanged), "{action:?}");
+            assert_eq!(at(action.clone()), Ok(NextStep::Unchanged), "{action:?}");
         }
     }
 
@@ -437,9 +437,9 @@ mod tests {
 
     #[test]
     fn a_voter_is_added_by_way_of_a_learner() {
-        let Ok(Next::Learner(NodeId(9), with)) = at(add_voter(9, 4, false)) else { panic!() };
+        let Ok(NextStep::Learner(NodeId(9), with)) = at(add_voter(9, 4, false)) else { panic!() };
         assert!(with.learners().contains(&NodeId(9)) && with.incarnation(NodeId(9)).0 == 4);
-        assert_eq!(at(add_voter(7, 6, false)), Ok(Next::Waiting(NodeId(7))));
+        assert_eq!(at(add_voter(7, 6, false)), Ok(NextStep::Waiting(NodeId(7))));
         let full = Configuration::new((1..=9).map(NodeId)).unwrap();
         assert_eq!(
             plan(&full, &add_voter(10, 0, false), NodeId(1), &heard),
@@ -454,11 +454,11 @@ mod tests {
         let replace = |voters: &[u64], explicit_leave| {
             at(ConfigAction::ReplaceVoters { voters: nodes(voters), explicit_leave }).unwrap()
         };
-        let Next::Once(one) = replace(&[1, 2, 3], false) else { panic!() };
+        let NextStep::Once(one) = replace(&[1, 2, 3], false) else { panic!() };
         assert_eq!((one.voters(), one.is_joint()), (&nodes(&[1, 2, 3])[..], false));
-        let Next::Joint(asked) = replace(&[1, 2, 3], true) else { panic!() };
+        let NextStep::Joint(asked) = replace(&[1, 2, 3], true) else { panic!() };
         assert!(asked.parts().explicit_leave);
-        let Next::Joint(joint) = replace(&[2, 3, 7, 9], false) else { panic!() };
+        let NextStep::Joint(joint) = replace(&[2, 3, 7, 9], false) else { panic!() };
         assert_eq!(joint.outgoing(), nodes(&[1, 2, 3, 4]));
         assert_eq!(
             (joint.voters(), joint.learners()),
@@ -511,9 +511,9 @@ mod tests {
                 let action = ConfigAction::ReplaceVoters { voters, explicit_leave: false };
                 let mut steps = [current.clone()].to_vec();
                 match plan(&current, &action, NodeId(99), &heard).unwrap() {
-                    Next::Once(next) => steps.push(next),
-                    Next::Joint(joint) => steps.extend([joint.clone(), leave(&joint).unwrap()]),
-                    Next::Unchanged => continue,
+                    NextStep::Once(next) => steps.push(next),
+                    NextStep::Joint(joint) => steps.extend([joint.clone(), leave(&joint).unwrap()]),
+                    NextStep::Unchanged => continue,
                     other => panic!("{other:?}"),
                 }
                 for pair in steps.windows(2) {

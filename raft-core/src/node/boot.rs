@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 use crate::{
-    base::{lazy::Lazy, remembered::Remembered, rng::Jitter, short::Short},
+    base::{cached::Cached, lazy::Lazy, rng::Jitter, small_queue::SmallQueue},
     input::{Accepted, Capacity},
     log::{Log, skips::Skips},
     membership::{markers::Markers, pending::Changes, seat::Seat},
@@ -13,12 +13,12 @@ use crate::{
         state::{Election, Machine, OwnPromise, Requests},
     },
     options::Options,
-    role::{answer::Answer, heard::Heard, state::RoleState},
+    role::{answer::ReplyState, heard::KnownCommit, state::RoleState},
     snapshot::state::Snapshots,
     storage::{
         Boot,
-        recover::{BootError, committed, forget_old_terms, has_lost, judge_boot},
-        write_queue::{Hard, WriteQueue},
+        recover::{BootError, check_boot, committed, forget_old_terms, has_lost_entries},
+        write_queue::{TrackedHardState, WriteQueue},
     },
     types::{Instant, LogIndex, LogPosition, Role},
 };
@@ -34,8 +34,8 @@ impl Node {
         now: Instant,
     ) -> Result<Self, BootError> {
         let options: Arc<Options> = options.into();
-        judge_boot(&options, &boot)?;
-        let quarantined = has_lost(&boot);
+        check_boot(&options, &boot)?;
+        let quarantined = has_lost_entries(&boot);
         let commit = committed(&boot);
         forget_old_terms(&options, &mut boot);
         let Boot {
@@ -77,7 +77,7 @@ impl Node {
             machine: Machine {
                 handed: applied,
                 applied,
-                applying: Short::default(),
+                applying: SmallQueue::default(),
                 applying_bytes: 0,
                 fetch: Lazy::default(),
                 fetched: None,
@@ -85,7 +85,7 @@ impl Node {
                 failed: Lazy::default(),
             },
             skips: Skips::default(),
-            pace: Lazy::default(),
+            watchdog: Lazy::default(),
             told_disabled: Lazy::of(hard.disabled),
             role_since: now,
             counters: Lazy::default(),
@@ -100,7 +100,7 @@ impl Node {
             announced: (Role::Follower, hard.term),
             options,
             configuration: base,
-            hard: Hard::new(hard),
+            hard: TrackedHardState::new(hard),
             boot_id,
             booted_at: now,
             now,
@@ -118,19 +118,19 @@ impl Node {
                 needed: false,
             },
             verified: LogIndex::ZERO,
-            answer: Answer::default(),
+            answer: ReplyState::default(),
             commit: applied.max(start.index),
-            heard: Heard::default(),
+            heard: KnownCommit::default(),
             fetches: 0,
             last_stamp,
             last_label,
             notes: Lazy::default(),
             outbox: Outbox::default(),
-            spare: Remembered::default(),
+            spare: Cached::default(),
             // What is known to be committed and not applied needs no leader.
             unsettled: commit > applied,
             fast: false,
-            due: Remembered::default(),
+            due: Cached::default(),
             halted: Lazy::default(),
             halt_told: false,
             accepted: Accepted::default(),

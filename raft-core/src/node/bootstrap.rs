@@ -29,12 +29,12 @@ impl Node {
         now: Instant,
         bootstrap: Bootstrap,
     ) -> Result<OperationTicket, BootstrapError> {
-        self.judge_bootstrap(&bootstrap)?;
+        self.check_bootstrap(&bootstrap)?;
         let result = self.step(now, Input::Bootstrap(alloc::boxed::Box::new(bootstrap)));
         operation(result).ok_or(BootstrapError::Busy)
     }
 
-    fn judge_bootstrap(&self, bootstrap: &Bootstrap) -> Result<(), BootstrapError> {
+    fn check_bootstrap(&self, bootstrap: &Bootstrap) -> Result<(), BootstrapError> {
         let lifecycle = self.lifecycle();
         if lifecycle != Lifecycle::Running {
             return Err(BootstrapError::WrongRole(lifecycle));
@@ -42,17 +42,17 @@ impl Node {
         if !self.configuration.is_blank() {
             return Err(BootstrapError::AlreadyBootstrapped);
         }
-        if let Some(leftover) = self.leftover() {
+        if let Some(leftover) = self.leftover_state() {
             return Err(BootstrapError::NotEmpty(leftover));
         }
-        self.judge_founding(bootstrap).map_err(BootstrapError::InvalidConfig)?;
+        self.check_bootstrap_arguments(bootstrap).map_err(BootstrapError::InvalidConfig)?;
         if !bootstrap.configuration.seat(self.hard.node).may_lead() {
             return Err(BootstrapError::SelfNotVoter);
         }
         if self.requests.operations.is_full() { Err(BootstrapError::Busy) } else { Ok(()) }
     }
 
-    fn leftover(&self) -> Option<Leftover> {
+    fn leftover_state(&self) -> Option<Leftover> {
         let hard = &self.hard;
         // A log or a snapshot comes with a configuration.
         if hard.term > Term::ZERO {
@@ -61,7 +61,7 @@ impl Node {
         (hard.epoch != RecoveryEpoch::default()).then_some(Leftover::Epoch(hard.epoch))
     }
 
-    fn judge_founding(&self, bootstrap: &Bootstrap) -> Result<(), Unfit> {
+    fn check_bootstrap_arguments(&self, bootstrap: &Bootstrap) -> Result<(), Unfit> {
         let configuration = &bootstrap.configuration;
         if configuration.is_blank() {
             return Err(Unfit::Blank);
@@ -97,7 +97,7 @@ impl Node {
     }
 
     pub(crate) fn on_bootstrap(&mut self, bootstrap: Bootstrap) -> Result<(), Rejected> {
-        self.judge_bootstrap(&bootstrap).map_err(|_| Rejected::BootstrapRefused)?;
+        self.check_bootstrap(&bootstrap).map_err(|_| Rejected::BootstrapRefused)?;
         let Bootstrap { configuration, position, settings, stage, digest, size_bytes } = bootstrap;
         let settings = settings.unwrap_or_else(|| self.options.settings());
         let configuration_bytes = configuration.encode();

@@ -178,7 +178,7 @@ impl Node {
         d.flag(self.election.needed);
         d.flag(self.election.waited);
         d.word(u64::from(self.election.slow_losses) | u64::from(self.election.unopposed) << 8);
-        self.fold_pace(now, |word| d.word(word));
+        self.fold_watchdog(now, |word| d.word(word));
         d.moment(now, self.deadline());
         match &self.role {
             RoleState::Leader(leader) => {
@@ -198,11 +198,11 @@ impl Node {
                     d.word(leader.elected_in_ns);
                 }
                 d.flag(leader.notice_due);
-                if self.transfer_patience() > self.options.transfer_timeout() {
+                if self.effective_transfer_timeout() > self.options.transfer_timeout() {
                     d.word(leader.elected_in_ns);
                 }
                 d.word(leader.round.saturating_sub(leader.lease_from));
-                leader.alive_transfers.fold(leader.round, |word| d.word(word));
+                leader.aborted_transfers.fold(leader.round, |word| d.word(word));
                 if let Some(transfer) = &leader.transfer {
                     d.word(transfer.to.0);
                     d.moment(now, Some(transfer.deadline));
@@ -224,18 +224,19 @@ impl Node {
             d.word(peer.id.0);
             d.word(peer.incarnation.0);
             d.flag(peer.request_due);
-            for slot in [peer.granted, peer.owed.vote, peer.owed.pre_vote.map(|r| r.granted)] {
+            for slot in [peer.granted, peer.replies.vote, peer.replies.pre_vote.map(|r| r.granted)]
+            {
                 d.word(slot.map_or(2, u64::from));
             }
-            if let Some(reply) = peer.owed.pre_vote {
+            if let Some(reply) = peer.replies.pre_vote {
                 d.word(reply.round.boot.0);
                 d.word(reply.round.number);
             }
-            d.flag(peer.owed.stale_append);
+            d.flag(peer.replies.stale_append);
             d.flag(peer.unstated);
-            d.flag(peer.unwilling);
-            d.flag(peer.owed.not_member);
-            d.word(peer.owed.incarnation.0);
+            d.flag(peer.declined_transfer);
+            d.flag(peer.replies.not_member);
+            d.word(peer.replies.incarnation.0);
             d.word(u64::from(peer.seat.bits()));
             d.word(peer.content as u64);
             d.word(peer.counts_from.0);
@@ -248,7 +249,7 @@ impl Node {
                 });
                 d.moment(now, Some(left.until));
             }
-            d.flag(peer.owed.need_snapshot.is_some());
+            d.flag(peer.replies.need_snapshot.is_some());
             if !leads {
                 continue;
             }

@@ -2,24 +2,24 @@
 
 use core::num::NonZeroU64;
 
-use crate::{base::remembered::Remembered, types::Instant};
+use crate::{base::cached::Cached, types::Instant};
 
 /// The earliest deadline. One word, which a host compares for each of its groups.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Due {
+pub(crate) struct NextDeadline {
     earliest: Option<NonZeroU64>,
     /// What it was before the notice of a commit index came up, which is called off as often.
     without_notice: Option<NonZeroU64>,
 }
 
-impl Remembered<Due> {
+impl Cached<NextDeadline> {
     #[inline(always)]
     pub(crate) const fn at(at: Option<Instant>) -> Self {
         let earliest = match at {
             Some(at) => NonZeroU64::new(at.0),
             None => None,
         };
-        Self(Due { earliest, without_notice: None })
+        Self(NextDeadline { earliest, without_notice: None })
     }
 
     /// The deadline, if it is known.
@@ -33,14 +33,14 @@ impl Remembered<Due> {
     pub(crate) fn on_notice(&mut self, at: Instant) {
         if let Some(due) = self.known() {
             let without_notice = self.0.earliest;
-            self.0 = Due { without_notice, ..Self::at(Some(due.min(at))).0 };
+            self.0 = NextDeadline { without_notice, ..Self::at(Some(due.min(at))).0 };
         }
     }
 
     /// The notice is not needed any more.
     #[inline(always)]
     pub(crate) const fn on_notice_called_off(&mut self) {
-        self.0 = Due { earliest: self.0.without_notice, without_notice: None };
+        self.0 = NextDeadline { earliest: self.0.without_notice, without_notice: None };
     }
 
     /// What was due at `at` is due later.

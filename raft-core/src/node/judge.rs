@@ -12,7 +12,7 @@ use crate::{
     types::{LogPosition, NUMBER_MAX, Term},
 };
 
-fn judge_reply(reply: &AppendReply, term: Term) -> Result<(), Rejected> {
+fn check_reply(reply: &AppendReply, term: Term) -> Result<(), Rejected> {
     let sound = match reply.result {
         AppendResult::Refused { previous, hint } => {
             is_position(hint) && hint.index <= previous && hint.term <= term
@@ -23,7 +23,7 @@ fn judge_reply(reply: &AppendReply, term: Term) -> Result<(), Rejected> {
 }
 
 /// Refuses what contradicts itself, whoever receives it.
-pub(crate) fn judge_message(message: &Message, term: Term) -> Result<(), Rejected> {
+pub(crate) fn check_message(message: &Message, term: Term) -> Result<(), Rejected> {
     let sound = match message {
         Message::PreVote(ask) => {
             Some(ask.campaign_term) == term.next() && is_position(ask.last) && ask.last.term <= term
@@ -34,8 +34,8 @@ pub(crate) fn judge_message(message: &Message, term: Term) -> Result<(), Rejecte
                 && request.last.term < term
                 && request.authorised_by.is_none_or(|by| by.next() == Some(term))
         }
-        Message::AppendEntries(append) => return judge_append(append, term),
-        Message::AppendReply(reply) => return judge_reply(reply, term),
+        Message::AppendEntries(append) => return check_append(append, term),
+        Message::AppendReply(reply) => return check_reply(reply, term),
         Message::TimeoutNow(ask) => {
             ask.transfer > 0 && is_position(ask.last) && ask.last.term <= term
         }
@@ -53,7 +53,7 @@ pub(crate) fn judge_message(message: &Message, term: Term) -> Result<(), Rejecte
 }
 
 /// Refuses what no leader of `term` can have sent.
-pub(crate) fn judge_append(append: &AppendEntries, term: Term) -> Result<(), Rejected> {
+pub(crate) fn check_append(append: &AppendEntries, term: Term) -> Result<(), Rejected> {
     let previous = append.previous;
     if !is_position(previous) || previous.term > term {
         return Err(Rejected::Malformed);
@@ -109,7 +109,7 @@ mod tests {
     fn judge(previous: LogPosition, entries: &[LogPosition]) -> Result<(), Rejected> {
         let entries = entries.iter().map(|position| (*position, Entry::default()));
         let entries = Entries::collect(entries).expect("one log");
-        judge_append(&AppendEntries { previous, entries, ..AppendEntries::default() }, Term(4))
+        check_append(&AppendEntries { previous, entries, ..AppendEntries::default() }, Term(4))
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::{
     message::{Envelope, Message},
     node::{Node, judge::is_from_leader},
     output::Output,
-    peer::Owed,
+    peer::PendingReplies,
     requests::service::LifecycleError,
     storage::DisableReason,
     types::{ClusterId, Instant, Lifecycle, LogIndex, OperationTicket, RecoveryEpoch, Role},
@@ -56,7 +56,7 @@ impl Node {
     }
 
     /// The refusal of a node that is out of service.
-    pub(crate) fn judge_in_service(&self) -> Result<(), Rejected> {
+    pub(crate) fn check_in_service(&self) -> Result<(), Rejected> {
         match self.disabled() {
             Some(DisableReason::MustRejoin) => Err(Rejected::Quarantined),
             Some(_) => Err(Rejected::Disabled),
@@ -77,7 +77,10 @@ impl Node {
         let waits = self.requests.deferred.waiting() != (0, 0);
         let holds = [
             (!silent || follows, "who is out of service follows"),
-            (!silent || self.peers.iter().all(|p| *p.owed == Owed::default()), "and owes nothing"),
+            (
+                !silent || self.peers.iter().all(|p| *p.replies == PendingReplies::default()),
+                "and owes nothing",
+            ),
             (!self.configuration.is_blank() || follows, "who knows no configuration follows"),
             (!follows || !waits, "a follower keeps no proposals"),
             (
@@ -93,8 +96,8 @@ impl Node {
 
     /// Whether this node listens to such a message at all. A disk that knows no configuration
     /// listens to leaders only: it has neither a vote nor anything to answer with.
-    pub(crate) fn judge_listening(&self, message: &Message) -> Result<(), Rejected> {
-        self.judge_in_service()?;
+    pub(crate) fn check_listening(&self, message: &Message) -> Result<(), Rejected> {
+        self.check_in_service()?;
         if self.configuration.is_blank() && !is_from_leader(message) {
             return Err(Rejected::NotInGroup);
         }
@@ -149,7 +152,7 @@ impl Node {
         operator: u64,
     ) -> Result<OperationTicket, LifecycleError> {
         let reason = DisableReason::Operator(operator);
-        self.judge_disable(reason)?;
+        self.check_disable(reason)?;
         let result = self.step(now, Input::Disable(reason));
         operation(result).ok_or(LifecycleError::Halted)
     }
@@ -164,12 +167,12 @@ impl Node {
     /// # Errors
     /// [`LifecycleError`]: definite, nothing changed.
     pub fn enable(&mut self, now: Instant) -> Result<OperationTicket, LifecycleError> {
-        self.judge_enable()?;
+        self.check_enable()?;
         let result = self.step(now, Input::Enable);
         operation(result).ok_or(LifecycleError::Halted)
     }
 
-    fn judge_disable(&self, reason: DisableReason) -> Result<(), LifecycleError> {
+    fn check_disable(&self, reason: DisableReason) -> Result<(), LifecycleError> {
         if self.halted.is_some() {
             return Err(LifecycleError::Halted);
         }
@@ -184,7 +187,7 @@ impl Node {
     }
 
     /// What the record is to say after it is enabled.
-    fn judge_enable(&self) -> Result<Option<DisableReason>, LifecycleError> {
+    fn check_enable(&self) -> Result<Option<DisableReason>, LifecycleError> {
         if self.halted.is_some() {
             return Err(LifecycleError::Halted);
         }
@@ -207,14 +210,14 @@ impl Node {
     }
 
     pub(crate) fn on_disable(&mut self, reason: DisableReason) -> Result<(), Rejected> {
-        self.judge_disable(reason).map_err(|_| Rejected::LifecycleRefused)?;
+        self.check_disable(reason).map_err(|_| Rejected::LifecycleRefused)?;
         self.disable_for(reason);
         self.begin_until_durable(LogIndex::ZERO);
         Ok(())
     }
 
     pub(crate) fn on_enable(&mut self) -> Result<(), Rejected> {
-        let after = self.judge_enable().map_err(|_| Rejected::LifecycleRefused)?;
+        let after = self.check_enable().map_err(|_| Rejected::LifecycleRefused)?;
         self.hard.change(&mut self.writes).disabled = after;
         self.restart_election_timer();
         self.changed(Changed::LIFECYCLE);
@@ -230,7 +233,7 @@ impl Node {
             reads.fail_all(ReadFailure::LeadershipLost);
         }
         for peer in &mut self.peers {
-            peer.owed = Default::default();
+            peer.replies = Default::default();
             peer.request_due = false;
         }
         self.hard.change(&mut self.writes).disabled.get_or_insert(reason);

@@ -37,29 +37,29 @@ pub(crate) mod write;
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 use crate::{
-    base::{lazy::Lazy, remembered::Remembered},
+    base::{cached::Cached, lazy::Lazy},
     error::{HaltReason, Rejected},
     input::{Accepted, Capacity, Changed, Input, Issued},
     log::{Log, skips::Skips},
     membership::{configuration::Configuration, markers::Markers, pending::Changes, seat::Seat},
     message::{Envelope, Message},
     node::{
-        due::Due,
+        due::NextDeadline,
         outbox::Outbox,
-        stall::Pace,
+        stall::Watchdog,
         state::{Election, Machine, OwnPromise, Requests},
     },
     note::Note,
     options::Options,
     output::Output,
     peer::Peer,
-    role::{answer::Answer, heard::Heard, state::RoleState, transfer::Handover},
+    role::{answer::ReplyState, heard::KnownCommit, state::RoleState, transfer::Handover},
     settings::Settings,
     snapshot::state::Snapshots,
     status::Counters,
     storage::{
         DisableReason,
-        write_queue::{Hard, WriteQueue},
+        write_queue::{TrackedHardState, WriteQueue},
     },
     types::{BootId, Incarnation, Instant, LogIndex, NodeId, Role, Term},
 };
@@ -67,7 +67,7 @@ use crate::{
 /// One server of one Raft group: a value, fed by [`Node::step`] and drained by [`Node::poll`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(from = "stored::Stored", into = "stored::Stored"))]
+#[cfg_attr(feature = "serde", serde(from = "stored::StoredNode", into = "stored::StoredNode"))]
 // In memory as it stands here: first what a tick with nothing due reads, then what replication
 // needs. Of ten thousand idle groups every line that need not be read is time.
 #[repr(C)]
@@ -88,7 +88,7 @@ pub struct Node {
     own_seat: Seat,
     now: Instant,
     /// When the next tick is due, if that was worked out since anything changed.
-    due: Remembered<Due>,
+    due: Cached<NextDeadline>,
     /// What changed since the last step that was accepted, told with the next.
     accepted: Accepted,
     /// Shared between the groups of a host until one of them differs.
@@ -98,22 +98,22 @@ pub struct Node {
     snapshots: Box<Snapshots>,
     counters: Lazy<Counters>,
     /// The box of the newest append, in which its answer will travel. Whoever is idle has none.
-    spare: Remembered<Option<Box<Envelope>>>,
+    spare: Cached<Option<Box<Envelope>>>,
     role: RoleState,
     leader: Option<NodeId>,
     /// The last valid message from a leader: from whom, when.
     contact: Option<(NodeId, Instant)>,
     election: Election,
-    answer: Answer,
+    answer: ReplyState,
     /// Highest index known to equal this term's leader's log.
     verified: LogIndex,
     commit: LogIndex,
     /// What is committed elsewhere.
-    heard: Heard,
+    heard: KnownCommit,
     machine: Machine,
     promise: OwnPromise,
     handover: Lazy<Handover>,
-    hard: Hard,
+    hard: TrackedHardState,
     log: Log,
     writes: WriteQueue,
     requests: Requests,
@@ -132,7 +132,7 @@ pub struct Node {
     changes: Lazy<Changes>,
     skips: Skips,
     /// Whether disk and machine get on.
-    pace: Lazy<Pace>,
+    watchdog: Lazy<Watchdog>,
     /// Why this node is out of service, as last told to the driver.
     told_disabled: Lazy<Option<DisableReason>>,
     role_since: Instant,
@@ -156,17 +156,13 @@ impl Node {
     #[inline(always)]
     pub fn step(&mut self, now: Instant, input: Input) -> Result<Accepted, Rejected> {
         // The fast path takes what plain replication consists of, and hands all else to
-        // `step_ordinary`.
+        // `step_slow`.
         self.step_fast(now, input)
     }
 
     /// Takes any input in any situation.
     #[inline(never)]
-    pub(crate) fn step_ordinary(
-        &mut self,
-        now: Instant,
-        input: Input,
-    ) -> Result<Accepted, Rejected> {
+    pub(crate) fn step_slow(&mut self, now: Instant, input: Input) -> Result<Accepted, Rejected> {
         self.clock_back = now < self.now;
         if self.clock_back {
             self.clock_regressions = self.clock_regressions.saturating_add(1);
@@ -260,7 +256,7 @@ impl Node {
         self.fast &= is_replication;
         self.snapshots.supply_due |= !is_replication;
         self.unsettled = true;
-        self.due = Remembered::default();
+        self.due = Cached::default();
         Ok(())
     }
 
@@ -283,7 +279,7 @@ impl Node {
             if self.fast {
                 self.settle_fast();
             } else {
-                self.due = Remembered::default();
+                self.due = Cached::default();
                 self.settle();
                 // What a settle leaves for the next one waits for no step.
                 if self.outbox.is_empty() && core::mem::take(&mut self.unsettled) {
@@ -292,7 +288,7 @@ impl Node {
             }
         }
         if self.outbox.is_empty() && self.due.known().is_none() {
-            self.due = Remembered::at(self.next_deadline());
+            self.due = Cached::at(self.next_deadline());
         }
     }
 

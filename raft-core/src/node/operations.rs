@@ -5,7 +5,7 @@ use crate::{
     input::Issued,
     node::Node,
     output::Output,
-    requests::operations::{Open, Operations, Until},
+    requests::operations::{EndCondition, Operations, PendingOperation},
     types::{Instant, LogIndex, LogPosition, OperationTicket},
 };
 
@@ -20,19 +20,24 @@ impl Node {
 
     /// Begins an operation that ends when the entry at `position` is decided.
     pub(crate) fn begin_until_committed(&mut self, position: LogPosition) -> OperationTicket {
-        self.begin(Until::Committed(position), position.index)
+        self.begin(EndCondition::Committed(position), position.index)
     }
 
     /// Begins an operation that ends, naming `index`, when all that is dirty now is durable.
     pub(crate) fn begin_until_durable(&mut self, index: LogIndex) -> OperationTicket {
         // The next write carries everything that no earlier one did.
-        self.begin(Until::Written(self.writes.issued().saturating_add(1)), index)
+        self.begin(EndCondition::Written(self.writes.issued().saturating_add(1)), index)
     }
 
-    fn begin(&mut self, until: Until, index: LogIndex) -> OperationTicket {
+    fn begin(&mut self, until: EndCondition, index: LogIndex) -> OperationTicket {
         assert!(!self.requests.operations.is_full(), "judged before it is begun (inv:bounded)");
         let ticket = self.mint_operation();
-        self.requests.operations.open.push(Open { ticket, until, index, expires: None });
+        self.requests.operations.open.push(PendingOperation {
+            ticket,
+            until,
+            index,
+            expires: None,
+        });
         ticket
     }
 
@@ -56,15 +61,17 @@ impl Node {
         let mut open = core::mem::take(&mut self.requests.operations.open);
         open.retain(|operation| {
             let result = match operation.until {
-                Until::Committed(at) if self.is_superseded(at) => Err(OperationFailure::Superseded),
-                Until::Committed(at) if at.index <= self.commit => {
+                EndCondition::Committed(at) if self.is_superseded(at) => {
+                    Err(OperationFailure::Superseded)
+                }
+                EndCondition::Committed(at) if at.index <= self.commit => {
                     match self.log.term_at(at.index) {
                         Some(_) => Ok(operation.index),
                         // A snapshot covers it.
                         None => Err(OperationFailure::Unknown(UnknownReason::LeadershipLost)),
                     }
                 }
-                Until::Written(upto) if all_written || self.writes.written() >= upto => {
+                EndCondition::Written(upto) if all_written || self.writes.written() >= upto => {
                     Ok(operation.index)
                 }
                 _ => return true,
@@ -79,7 +86,7 @@ impl Node {
     pub(crate) fn operations_leadership_ends(&mut self) {
         let expires = self.now.plus(self.options.pending_after_loss());
         for open in self.requests.operations.made().into_iter().flat_map(|made| &mut made.open) {
-            if matches!(open.until, Until::Committed(_)) {
+            if matches!(open.until, EndCondition::Committed(_)) {
                 open.expires = open.expires.or(Some(expires));
             }
         }

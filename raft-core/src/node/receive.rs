@@ -12,7 +12,7 @@ use crate::{
     message::{Envelope, Message, PreVoteReply, RoundId},
     node::{
         Node,
-        judge::{is_from_leader, judge_message},
+        judge::{check_message, is_from_leader},
     },
     peer::progress::Progress,
     types::{BootId, ClusterId, Incarnation, LogPosition, NUMBER_MAX, NodeId, Role, Term},
@@ -23,7 +23,7 @@ const NOT_ASKED: PreVoteReply =
     PreVoteReply { round: RoundId { boot: BootId(0), number: 0 }, granted: false };
 
 impl Node {
-    /// The place of the peer that sent this, if [`Node::judge_envelope`] has nothing against it but
+    /// The place of the peer that sent this, if [`Node::check_envelope`] has nothing against it but
     /// perhaps what it says: all names and incarnations are those that are known, and the term is
     /// ours.
     #[inline(always)]
@@ -46,9 +46,9 @@ impl Node {
     /// Takes one message, or says why not.
     #[inline(never)]
     pub(crate) fn on_receive(&mut self, envelope: Box<Envelope>) -> Result<(), Rejected> {
-        self.judge_listening(&envelope.message)?;
+        self.check_listening(&envelope.message)?;
         if self.is_unannounced(&envelope) {
-            self.say_who_answers(&envelope);
+            self.report_own_incarnation(&envelope);
             return Ok(());
         }
         if self.is_from_replacement(&envelope) {
@@ -58,8 +58,8 @@ impl Node {
             self.changed(Changed::PROGRESS);
             return Ok(());
         }
-        match self.judge_envelope(&envelope) {
-            Err(Rejected::WrongIncarnation) if self.tell_outdated_outsider(&envelope) => {
+        match self.check_envelope(&envelope) {
+            Err(Rejected::WrongIncarnation) if self.notify_outdated_non_member(&envelope) => {
                 return Ok(());
             }
             judged => judged?,
@@ -77,7 +77,7 @@ impl Node {
         // Strangers and new disks are rare: what they may push out comes back if they are refused.
         let peers = (newer || self.peer(from).is_none()).then(|| self.peers.clone());
         if newer {
-            self.begin_anew_with(from, from_incarnation);
+            self.reset_peer(from, from_incarnation);
         }
         self.admit_unknown(from);
         if let Err(refused) = self.on_message(from, term, message) {
@@ -104,7 +104,7 @@ impl Node {
             peer.incarnation = from_incarnation;
         }
         if asks && self.speaks() {
-            self.answer_to(from, from_incarnation, leads && term == self.hard.term);
+            self.set_reply_incarnation(from, from_incarnation, leads && term == self.hard.term);
         }
         Ok(())
     }
@@ -113,7 +113,7 @@ impl Node {
     /// incarnations, and returns whether it did. For example, a voter misses its removal, and all
     /// members that it knows then replace their disks. Nothing else in the request is believed.
     #[cold]
-    fn tell_outdated_outsider(&mut self, envelope: &Envelope) -> bool {
+    fn notify_outdated_non_member(&mut self, envelope: &Envelope) -> bool {
         let last = match &envelope.message {
             Message::PreVote(ask) => ask.last,
             Message::RequestVote(request) => request.last,
@@ -121,26 +121,26 @@ impl Node {
         };
         let from = envelope.from;
         let tells = self.can_vote()
-            && self.is_outsider(from)
+            && self.is_non_member(from)
             && self.leader != Some(from)
-            && self.peer(from).is_none_or(|peer| !peer.is_fed())
+            && self.peer(from).is_none_or(|peer| !peer.is_replicated_to())
             && envelope.from_incarnation != Incarnation(0)
-            && judge_message(&envelope.message, envelope.term).is_ok();
+            && check_message(&envelope.message, envelope.term).is_ok();
         if tells {
             self.admit_unknown(from);
             if let Some(peer) = self.peer_mut(from)
                 && peer.incarnation != envelope.from_incarnation
             {
-                peer.begin_anew(envelope.from_incarnation, Progress::default());
+                peer.reset_for_incarnation(envelope.from_incarnation, Progress::default());
             }
-            self.owe_not_member(from, last);
+            self.queue_not_member(from, last);
             self.leave_fast_path();
         }
         tells
     }
 
     /// `incarnation` of the disk of `from` asked, or `leads` our term, and is to be answered.
-    fn answer_to(&mut self, from: NodeId, incarnation: Incarnation, leads: bool) {
+    fn set_reply_incarnation(&mut self, from: NodeId, incarnation: Incarnation, leads: bool) {
         // A leadership is of one incarnation: whatever else was said under its name, the leader is
         // answered.
         if self.leader == Some(from) && !leads {
@@ -148,8 +148,8 @@ impl Node {
         }
         let Some(peer) = self.peer_mut(from) else { return };
         let other = if incarnation == peer.incarnation { Incarnation(0) } else { incarnation };
-        if peer.owed.incarnation != other {
-            peer.owed.incarnation = other;
+        if peer.replies.incarnation != other {
+            peer.replies.incarnation = other;
             self.leave_fast_path();
         }
     }
@@ -169,7 +169,7 @@ impl Node {
 
     /// Tells the leader that another disk answers here, in words that an empty one has: it refuses
     /// a pre-vote that nobody asked for.
-    fn say_who_answers(&mut self, envelope: &Envelope) {
+    fn report_own_incarnation(&mut self, envelope: &Envelope) {
         if !self.changes.unannounced {
             self.changes.unannounced = true;
             self.changed(Changed::LIFECYCLE);
@@ -179,8 +179,8 @@ impl Node {
         }
         self.admit_unknown(envelope.from);
         if let Some(peer) = self.peer_mut(envelope.from) {
-            peer.owed.pre_vote = Some(NOT_ASKED);
-            peer.owed.incarnation = envelope.from_incarnation;
+            peer.replies.pre_vote = Some(NOT_ASKED);
+            peer.replies.incarnation = envelope.from_incarnation;
         }
         self.leave_fast_path();
     }
@@ -201,12 +201,12 @@ impl Node {
     }
 
     /// What was heard under this name so far came from the disk that this one replaces.
-    fn begin_anew_with(&mut self, from: NodeId, incarnation: Incarnation) {
+    fn reset_peer(&mut self, from: NodeId, incarnation: Incarnation) {
         let last = self.log.last_index();
         self.leave_fast_path();
         if let Some(peer) = self.peer_mut(from) {
             let (content, counts_from) = (peer.content, peer.counts_from);
-            peer.begin_anew(incarnation, Progress::start(last));
+            peer.reset_for_incarnation(incarnation, Progress::start(last));
             (peer.content, peer.counts_from, peer.unstated) = (content, counts_from, true);
         }
     }
@@ -216,7 +216,7 @@ impl Node {
     /// heard like any other unknown sender; what it answers counts for nothing. A candidate holds that
     /// configuration, so its log is newer than ours: a wiped disk that merely took its old place
     /// has no such log.
-    fn may_be_reborn(&self, envelope: &Envelope) -> bool {
+    fn accepts_other_incarnation(&self, envelope: &Envelope) -> bool {
         let incarnation = envelope.from_incarnation;
         match &envelope.message {
             Message::PreVote(ask) => ask.last > self.log.last(),
@@ -225,7 +225,7 @@ impl Node {
             _ if self.leader == Some(envelope.from) && envelope.term == self.hard.term => {
                 // Of a leader that is known by its snapshot alone no incarnation was heard yet.
                 let heard = self.contact.is_some_and(|(leader, _)| leader == envelope.from);
-                let owed = self.peer(envelope.from).map(|peer| peer.owed.incarnation);
+                let owed = self.peer(envelope.from).map(|peer| peer.replies.incarnation);
                 owed == Some(incarnation) || !heard && owed == Some(Incarnation(0))
             }
             _ => true,
@@ -265,7 +265,7 @@ impl Node {
             return Err(Rejected::Quarantined);
         }
         if let Message::PreVote(ask) = message {
-            self.owe_not_member(from, ask.last);
+            self.queue_not_member(from, ask.last);
             self.on_pre_vote(from, ask);
             return Ok(());
         }
@@ -284,18 +284,18 @@ impl Node {
             }
         }
         if let Some(last) = asks {
-            self.owe_not_member(from, last);
+            self.queue_not_member(from, last);
         }
         let stale = term < self.hard.term;
         let result = match message {
             Message::RequestVote(_) if stale => {
                 if let Some(peer) = self.peer_mut(from) {
-                    peer.owed.vote = Some(peer.owed.vote == Some(true));
+                    peer.replies.vote = Some(peer.replies.vote == Some(true));
                 }
                 Ok(())
             }
             Message::AppendEntries(_) | Message::InstallMeta(_) if stale => {
-                self.owe_stale_reply(from);
+                self.queue_stale_reply(from);
                 Ok(())
             }
             Message::VoteReply(_) | Message::AppendReply(_) if stale => Err(Rejected::Stale),
@@ -326,7 +326,7 @@ impl Node {
     }
 
     /// Who may speak to us at all.
-    fn judge_envelope(&self, envelope: &Envelope) -> Result<(), Rejected> {
+    fn check_envelope(&self, envelope: &Envelope) -> Result<(), Rejected> {
         let hard = &self.hard;
         let (any_cluster, any_epoch) = self.may_adopt(envelope);
         if envelope.cluster != hard.cluster && !any_cluster {
@@ -361,7 +361,7 @@ impl Node {
         if envelope.from_incarnation == unknown
             || known != unknown
                 && known != envelope.from_incarnation
-                && !self.may_be_reborn(envelope)
+                && !self.accepts_other_incarnation(envelope)
             || envelope.to_incarnation != unknown && envelope.to_incarnation != hard.incarnation
         {
             return Err(Rejected::WrongIncarnation);
@@ -373,6 +373,6 @@ impl Node {
             return Err(Rejected::Malformed);
         }
         // Before anything of it is believed, its term included.
-        judge_message(&envelope.message, envelope.term)
+        check_message(&envelope.message, envelope.term)
     }
 }

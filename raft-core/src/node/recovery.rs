@@ -33,7 +33,7 @@ impl Node {
         now: Instant,
         plan: RecoveryPlan,
     ) -> Result<OperationTicket, RecoveryError> {
-        self.judge_recover(&plan)?;
+        self.check_recover(&plan)?;
         let result = self.step(now, Input::UnsafeRecover(alloc::boxed::Box::new(plan)));
         operation(result).ok_or(RecoveryError::Busy)
     }
@@ -48,7 +48,7 @@ impl Node {
         now: Instant,
         plan: RecoveryPlan,
     ) -> Result<OperationTicket, RecoveryError> {
-        self.judge_accept(&plan)?;
+        self.check_accept(&plan)?;
         let result = self.step(now, Input::AcceptRecovery(alloc::boxed::Box::new(plan)));
         operation(result).ok_or(RecoveryError::Busy)
     }
@@ -61,13 +61,13 @@ impl Node {
 
     /// Whether the log here holds the decree of the epoch in force, if there is one: without it
     /// nobody campaigns.
-    pub(crate) fn holds_decree(&self) -> bool {
+    pub(crate) fn holds_recovery_entry(&self) -> bool {
         let decreed = self.configuration.parts().recoveries.last().map(|(epoch, _)| *epoch);
         self.hard.epoch == decreed.unwrap_or_default()
     }
 
     /// What keeper and other survivors look at alike.
-    fn judge_plan(&self, plan: &RecoveryPlan) -> Result<(), RecoveryError> {
+    fn check_plan(&self, plan: &RecoveryPlan) -> Result<(), RecoveryError> {
         if self.halted.is_some() {
             return Err(RecoveryError::WrongLifecycle(Lifecycle::Halted));
         }
@@ -95,8 +95,8 @@ impl Node {
     }
 
     /// The configuration of the decree.
-    fn judge_recover(&self, plan: &RecoveryPlan) -> Result<Configuration, RecoveryError> {
-        self.judge_plan(plan)?;
+    fn check_recover(&self, plan: &RecoveryPlan) -> Result<Configuration, RecoveryError> {
+        self.check_plan(plan)?;
         let lifecycle = self.lifecycle();
         if lifecycle == Lifecycle::Disabled {
             return Err(RecoveryError::WrongLifecycle(lifecycle));
@@ -120,8 +120,8 @@ impl Node {
         survivors(&self.configuration, plan, self.hard.get())
     }
 
-    fn judge_accept(&self, plan: &RecoveryPlan) -> Result<(), RecoveryError> {
-        self.judge_plan(plan)?;
+    fn check_accept(&self, plan: &RecoveryPlan) -> Result<(), RecoveryError> {
+        self.check_plan(plan)?;
         let lifecycle = self.lifecycle();
         if lifecycle != Lifecycle::Running {
             return Err(RecoveryError::WrongLifecycle(lifecycle));
@@ -137,7 +137,7 @@ impl Node {
     }
 
     pub(crate) fn on_unsafe_recover(&mut self, plan: &RecoveryPlan) -> Result<(), Rejected> {
-        let configuration = self.judge_recover(plan).map_err(|_| Rejected::RecoveryRefused)?;
+        let configuration = self.check_recover(plan).map_err(|_| Rejected::RecoveryRefused)?;
         let me = self.hard.node;
         let Some(term) = self.enter_epoch(plan, me) else { return Err(Rejected::RecoveryRefused) };
         // What it holds is all there is, however it came to hold it.
@@ -161,7 +161,7 @@ impl Node {
     }
 
     pub(crate) fn on_accept_recovery(&mut self, plan: &RecoveryPlan) -> Result<(), Rejected> {
-        self.judge_accept(plan).map_err(|_| Rejected::RecoveryRefused)?;
+        self.check_accept(plan).map_err(|_| Rejected::RecoveryRefused)?;
         if self.enter_epoch(plan, plan.keep).is_none() {
             return Err(Rejected::RecoveryRefused);
         }

@@ -13,10 +13,10 @@ use crate::{
     output::Outcome,
     requests::proposal::DeferredRefusal,
     role::{
-        clock::LedClock,
-        heard::Heard,
+        clock::LeaderClock,
+        heard::KnownCommit,
         state::{Leader, RoleState},
-        transfer::AliveTransfers,
+        transfer::AbortedTransfers,
     },
     types::{LogIndex, NodeId, Role, Term},
 };
@@ -47,7 +47,7 @@ impl Node {
             handover.enter_term();
         }
         for peer in &mut self.peers {
-            peer.owed = Default::default();
+            peer.replies = Default::default();
             peer.request_due = false;
             peer.granted = None;
         }
@@ -57,7 +57,7 @@ impl Node {
 
     /// Follower of `leader`, or of nobody yet, in `term` (its own or a higher one).
     pub(crate) fn become_follower(&mut self, term: Term, leader: Option<NodeId>) {
-        let called = |old: &Leader| old.transfer.is_some() || !old.alive_transfers.are_none();
+        let called = |old: &Leader| old.transfer.is_some() || !old.aborted_transfers.are_none();
         let elected_in_ns = match &self.role {
             RoleState::Leader(old) if term > self.hard.term || called(old) => old.elected_in_ns,
             _ => 0,
@@ -74,7 +74,7 @@ impl Node {
             self.change_leadership_ends();
             self.snapshot_leadership_ends();
             // How old the state is from now on only another leader can tell.
-            self.heard = Heard::default();
+            self.heard = KnownCommit::default();
         }
         if was != Role::Follower {
             self.role = RoleState::Follower;
@@ -94,7 +94,7 @@ impl Node {
             // Only a deposed leader has no timer running; others keep theirs (§3.4).
             self.restart_election_timer();
             // On slow disks its successor needs as long as it did, or the two depose each other for ever.
-            self.part_from_others(elected_in_ns.min(self.usual_patience()) / 2);
+            self.extend_election_timeout(elected_in_ns.min(self.default_stall_timeout()) / 2);
             if self.own_seat.is_witness() {
                 self.update_contents();
             }
@@ -122,7 +122,7 @@ impl Node {
         });
         self.leave_leader();
         self.leader = None;
-        self.ask_everybody();
+        self.request_all_votes();
         self.restart_election_timer();
         self.changed(Changed::ROLE);
         self.tally_pre_votes();
@@ -142,7 +142,7 @@ impl Node {
         self.enter_role(RoleState::Candidate);
         self.counters.elections_started = self.counters.elections_started.saturating_add(1);
         self.leader = None;
-        self.ask_everybody();
+        self.request_all_votes();
         self.restart_election_timer();
         if retries {
             self.spread_candidates();
@@ -170,7 +170,7 @@ impl Node {
         self.role_since = self.now;
     }
 
-    fn ask_everybody(&mut self) {
+    fn request_all_votes(&mut self) {
         for peer in &mut self.peers {
             peer.granted = None;
             peer.request_due = peer.seat.is_voter();
@@ -206,9 +206,9 @@ impl Node {
             notice_due: false,
             transfer: None,
             transfers: 0,
-            alive_transfers: AliveTransfers::default(),
+            aborted_transfers: AbortedTransfers::default(),
             lease_from: 0,
-            clock: LedClock::start(self.last_stamp, self.now),
+            clock: LeaderClock::start(self.last_stamp, self.now),
             judged_from: self.now,
             in_force_since: self.now,
             offer_at: self.now,

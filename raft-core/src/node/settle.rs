@@ -10,7 +10,7 @@ use crate::{
     error::{HaltReason, ReadFailure, UnknownReason},
     node::Node,
     output::{Outcome, Output},
-    peer::{Owed, Peer},
+    peer::{Peer, PendingReplies},
     requests::proposal::DeferredRefusal,
     types::Role,
 };
@@ -37,9 +37,9 @@ impl Node {
         }
         if self.writes.durable_hard(&self.hard).term == self.hard.term && self.speaks() {
             // Between elections nobody is owed anything.
-            let owed = self.peers.iter().any(Peer::is_owed);
+            let owed = self.peers.iter().any(Peer::has_pending_messages);
             if owed {
-                self.send_owed();
+                self.send_pending_messages();
             }
             if self.role() == Role::Leader {
                 self.send_appends();
@@ -51,7 +51,7 @@ impl Node {
             self.send_rest(owed);
         }
         self.settle_snapshots();
-        self.hand_out_apply();
+        self.emit_applies();
         self.take_if_due();
         self.compact_if_due();
         self.count_backlog();
@@ -68,9 +68,9 @@ impl Node {
     /// What came to light is told, and whether anything rare is left decides how the next settle
     /// goes.
     pub(crate) fn choose_path(&mut self) {
-        self.hand_out_notes();
+        self.emit_notes();
         self.fast = self.may_go_fast();
-        self.foresee_snapshot();
+        self.schedule_snapshot_check();
     }
 
     /// Lets go of the oldest entries beyond the limits.
@@ -87,21 +87,23 @@ impl Node {
         self.send_read_index();
         if owed {
             self.send_not_member();
-            for peer in self.peers.iter_mut().filter(|peer| *peer.owed == Owed::default()) {
-                peer.owed.clear();
+            for peer in
+                self.peers.iter_mut().filter(|peer| *peer.replies == PendingReplies::default())
+            {
+                peer.replies.clear();
             }
         }
         self.settle_removal();
     }
 
-    fn send_owed(&mut self) {
+    fn send_pending_messages(&mut self) {
         self.send_requests();
         self.send_vote_replies();
         self.send_pre_vote_replies();
         self.send_stale_replies();
     }
 
-    fn hand_out_notes(&mut self) {
+    fn emit_notes(&mut self) {
         let Some(notes) = self.notes.made() else { return };
         for note in notes.drain(..) {
             self.outbox.push_back(Output::Note(Box::new(note)));

@@ -39,7 +39,7 @@ impl Node {
         index: LogIndex,
         digest: u64,
     ) -> Result<OperationTicket, SkipError> {
-        self.judge_skip(index, digest)?;
+        self.check_skip(index, digest)?;
         let result = self.step(now, Input::SkipEntry { index, digest });
         operation(result).ok_or(SkipError::Busy)
     }
@@ -50,7 +50,7 @@ impl Node {
         *self.machine.failed
     }
 
-    fn judge_skip(&self, index: LogIndex, digest: u64) -> Result<(), SkipError> {
+    fn check_skip(&self, index: LogIndex, digest: u64) -> Result<(), SkipError> {
         if self.halted.is_some() {
             return Err(SkipError::Halted);
         }
@@ -88,7 +88,7 @@ impl Node {
     }
 
     pub(crate) fn on_skip_entry(&mut self, index: LogIndex, digest: u64) -> Result<(), Rejected> {
-        self.judge_skip(index, digest).map_err(|error| match error {
+        self.check_skip(index, digest).map_err(|error| match error {
             SkipError::NotLeader { .. } => self.not_leader(),
             _ => Rejected::SkipRefused,
         })?;
@@ -119,13 +119,13 @@ impl Node {
         self.machine.failed.set(Some(ApplyFailure { index, digest }));
         self.machine.fetched = None;
         self.changed(Changed::LIFECYCLE);
-        self.end_what_waits_for_the_machine();
+        self.fail_requests_awaiting_apply();
         self.decide_skips();
         Ok(())
     }
 
     /// The machine applies nothing more in this boot, so whoever waits for it is told now.
-    fn end_what_waits_for_the_machine(&mut self) {
+    fn fail_requests_awaiting_apply(&mut self) {
         let ended = &mut self.requests.ended;
         let why = Outcome::Unknown(UnknownReason::ApplyHalted);
         let last = self.log.last_index();
@@ -163,7 +163,7 @@ impl Node {
 
     /// Once a skip of this log is committed this node takes itself out: it must not lead until
     /// then.
-    pub(crate) fn is_doomed(&self) -> bool {
+    pub(crate) fn applied_a_skipped_entry(&self) -> bool {
         let unseen = self.unfilled_stubs();
         let strays =
             |s: &Skip| !s.honoured && s.target <= self.machine.applied && s.target > unseen;

@@ -21,7 +21,7 @@ use crate::{
 /// Something is under way, and nothing of its kind was finished for a while.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Standstill {
+pub(crate) struct StallTimer {
     /// How much was finished then.
     done: u64,
     pub(crate) since: Instant,
@@ -32,7 +32,7 @@ pub(crate) struct Standstill {
     overtaken: Option<Instant>,
 }
 
-impl Standstill {
+impl StallTimer {
     /// The same, now that `done` is finished, and more by another member if `others_get_on`; `None`
     /// if nothing is under way.
     fn seen(
@@ -50,7 +50,7 @@ impl Standstill {
 
     /// Whether it is this node alone that stands still. On storage that all share one is always a
     /// little faster than another.
-    fn is_left_behind(&self, now: Instant, usual_ns: u64) -> bool {
+    fn is_overtaken(&self, now: Instant, usual_ns: u64) -> bool {
         let least = (now.since(self.since) / 4).min(usual_ns);
         self.overtaken.is_some_and(|at| now.since(at) >= least)
     }
@@ -89,7 +89,7 @@ impl Work {
 /// handed out until it is finished: the pieces before it count, those after it do not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-struct Slowness {
+struct LatencyEstimate {
     /// The number of the piece that is timed; 0 for none.
     timed: u64,
     /// From when on.
@@ -107,7 +107,7 @@ const LONG_PART: u64 = 4;
 /// times as long as usual.
 const ALONE_TIMES: u64 = 10;
 
-impl Slowness {
+impl LatencyEstimate {
     const NONE: Self = Self { timed: 0, from: Instant(0), last_ns: 0, both_ns: 0 };
 
     /// Returns what the piece took that was finished meanwhile, if that is long.
@@ -159,11 +159,11 @@ impl Slowness {
 /// What a node saw of its own work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Pace {
-    pub(crate) disk: Option<Standstill>,
-    pub(crate) machine: Option<Standstill>,
+pub(crate) struct Watchdog {
+    pub(crate) disk: Option<StallTimer>,
+    pub(crate) machine: Option<StallTimer>,
     /// The store takes nothing new.
-    store: Option<Standstill>,
+    store: Option<StallTimer>,
     /// What the slower of disk and machine is expected to take, if that is long. Each is waited for
     /// twice as long as it is expected to take.
     longest_ns: u64,
@@ -175,12 +175,12 @@ pub(crate) struct Pace {
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) writes_upto: Option<u64>,
     #[cfg_attr(feature = "serde", serde(default))]
-    disk_takes: Slowness,
+    disk_takes: LatencyEstimate,
     #[cfg_attr(feature = "serde", serde(default))]
-    machine_takes: Slowness,
+    machine_takes: LatencyEstimate,
 }
 
-impl Empty for Pace {
+impl Empty for Watchdog {
     const EMPTY: &'static Self = &Self {
         disk: None,
         machine: None,
@@ -188,8 +188,8 @@ impl Empty for Pace {
         longest_ns: 0,
         longest_until: Instant(0),
         writes_upto: None,
-        disk_takes: Slowness::NONE,
-        machine_takes: Slowness::NONE,
+        disk_takes: LatencyEstimate::NONE,
+        machine_takes: LatencyEstimate::NONE,
     };
 }
 
@@ -218,27 +218,27 @@ impl Node {
 
     /// A heartbeat is due or was heard, or none was for too long.
     #[inline(always)]
-    pub(crate) fn look_at_pace(&mut self) {
+    pub(crate) fn watch_for_stalls(&mut self) {
         let idle = self.writes.open() == 0 && self.machine.handed <= self.machine.applied;
-        if !idle || self.capacity != Capacity::All || self.pace.is_made() {
-            self.judge_pace();
+        if !idle || self.capacity != Capacity::All || self.watchdog.is_made() {
+            self.detect_stalls();
         }
     }
 
     #[cold]
     #[inline(never)]
-    fn judge_pace(&mut self) {
-        let (now, usual) = (self.now, self.usual_patience());
+    fn detect_stalls(&mut self) {
+        let (now, usual) = (self.now, self.default_stall_timeout());
         let ([writes, applies], [disk, machine, store]) = (self.work(), self.open_work());
         let (durable, applied) = (self.writes.durable(), self.machine.applied);
         let leads = matches!(self.role, RoleState::Leader(_));
         let writes_more = leads && self.peers.iter().any(|peer| peer.progress.matched > durable);
         let applies_more = leads && self.peers.iter().any(|peer| peer.applied > applied);
-        let pace = &mut *self.pace;
+        let watchdog = &mut *self.watchdog;
         let mut patience = [usual; 2];
-        let forget = now >= pace.longest_until;
-        pace.longest_ns = 0;
-        let kinds = [(&mut pace.disk_takes, writes), (&mut pace.machine_takes, applies)];
+        let forget = now >= watchdog.longest_until;
+        watchdog.longest_ns = 0;
+        let kinds = [(&mut watchdog.disk_takes, writes), (&mut watchdog.machine_takes, applies)];
         for ((takes, work), patience) in kinds.into_iter().zip(&mut patience) {
             if forget {
                 (takes.last_ns, takes.both_ns) = (0, 0);
@@ -246,104 +246,104 @@ impl Node {
             let took = takes.look(work, now, usual);
             if took > 0 {
                 let until = now.plus(took.saturating_mul(MEMORY_TIMES));
-                pace.longest_until = pace.longest_until.max(until);
+                watchdog.longest_until = watchdog.longest_until.max(until);
             }
             let expected = takes.expected_ns(usual);
             *patience = usual.max(expected.saturating_mul(2));
-            pace.longest_ns = pace.longest_ns.max(expected);
+            watchdog.longest_ns = watchdog.longest_ns.max(expected);
         }
-        if pace.longest_ns == 0 {
-            pace.longest_until = Instant(0);
+        if watchdog.longest_ns == 0 {
+            watchdog.longest_until = Instant(0);
         }
         let [disk_patience, machine_patience] = patience;
-        pace.disk = Standstill::seen(pace.disk, (disk, writes_more), now, disk_patience);
+        watchdog.disk = StallTimer::seen(watchdog.disk, (disk, writes_more), now, disk_patience);
         let seen = (machine, applies_more);
-        pace.machine = Standstill::seen(pace.machine, seen, now, machine_patience);
-        pace.store = Standstill::seen(pace.store, (store, false), now, usual);
-        self.pace.tidy();
-        if self.hanging().any() {
+        watchdog.machine = StallTimer::seen(watchdog.machine, seen, now, machine_patience);
+        watchdog.store = StallTimer::seen(watchdog.store, (store, false), now, usual);
+        self.watchdog.tidy();
+        if self.stalls().any() {
             self.leave_fast_path();
         }
     }
 
-    pub(crate) fn usual_patience(&self) -> u64 {
+    pub(crate) fn default_stall_timeout(&self) -> u64 {
         self.options.election_max_ns.saturating_mul(PATIENCE_TIMEOUTS)
     }
 
     fn patience(&self) -> u64 {
-        self.usual_patience().max(self.pace.longest_ns.saturating_mul(2))
+        self.default_stall_timeout().max(self.watchdog.longest_ns.saturating_mul(2))
     }
 
     /// Since when the oldest open write and the oldest open apply are awaited; `None` also for what
     /// no heartbeat has found open yet.
     pub(crate) fn open_since(&self) -> [Option<Instant>; 2] {
         let [writes, applies] = self.work();
-        let pace = &self.pace;
-        [pace.disk_takes.open_since(writes), pace.machine_takes.open_since(applies)]
+        let watchdog = &self.watchdog;
+        [watchdog.disk_takes.open_since(writes), watchdog.machine_takes.open_since(applies)]
     }
 
     /// Why this node is of no use as a leader now, or takes less than it could.
     #[must_use]
     pub fn stall(&self) -> Option<Stall> {
-        match self.hanging() {
+        match self.stalls() {
             Stalls { disk: true, .. } => Some(Stall::Disk),
             Stalls { machine: true, .. } => Some(Stall::Machine),
             _ if self.capacity != Capacity::All => Some(Stall::Store),
-            _ => self.gives_room().then_some(Stall::Newcomer),
+            _ => self.is_throttled().then_some(Stall::Newcomer),
         }
     }
 
     /// Whether no write is taken before the next heartbeat, for a member that is being brought up.
-    fn gives_room(&self) -> bool {
-        self.pace.writes_upto.is_some_and(|upto| self.snapshots.handed_out.bytes >= upto)
+    fn is_throttled(&self) -> bool {
+        self.watchdog.writes_upto.is_some_and(|upto| self.snapshots.handed_out.bytes >= upto)
     }
 
     /// Whether a campaign waits for the end of a write or an apply of this node's own. Who alone
     /// can win stands all the same: the others need its log.
     pub(crate) fn waits_for_own_work(&self) -> bool {
-        let Stalls { disk, machine, .. } = self.hanging();
-        (disk || machine) && !self.is_needed()
+        let Stalls { disk, machine, .. } = self.stalls();
+        (disk || machine) && !self.may_be_only_winner()
     }
 
     /// What decides future behaviour.
-    pub(crate) fn fold_pace(&self, now: Instant, mut word: impl FnMut(u64)) {
-        let pace = &*self.pace;
-        for seen in [pace.disk, pace.machine, pace.store] {
+    pub(crate) fn fold_watchdog(&self, now: Instant, mut word: impl FnMut(u64)) {
+        let watchdog = &*self.watchdog;
+        for seen in [watchdog.disk, watchdog.machine, watchdog.store] {
             word(seen.map_or(u64::MAX, |seen| now.since(seen.since)));
             word(seen.map_or(0, |seen| u64::from(seen.hangs)));
             if let Some(at) = seen.and_then(|seen| seen.overtaken) {
                 word(now.since(at));
             }
         }
-        word(pace.longest_ns);
-        if pace.longest_ns > 0 {
-            word(pace.longest_until.since(now));
+        word(watchdog.longest_ns);
+        if watchdog.longest_ns > 0 {
+            word(watchdog.longest_until.since(now));
         }
-        word(pace.writes_upto.unwrap_or(u64::MAX));
+        word(watchdog.writes_upto.unwrap_or(u64::MAX));
         let [writes, applies] = self.work();
-        pace.disk_takes.fold(writes, now, &mut word);
-        pace.machine_takes.fold(applies, now, &mut word);
+        watchdog.disk_takes.fold(writes, now, &mut word);
+        watchdog.machine_takes.fold(applies, now, &mut word);
     }
 
     /// Whether disk, machine and store had been of no use for too long at the last look, and still
     /// are.
-    pub(crate) fn hanging(&self) -> Stalls {
+    pub(crate) fn stalls(&self) -> Stalls {
         let [disk, machine, store] = self.open_work();
-        let hangs = |seen: Option<Standstill>, done: Option<u64>| {
+        let hangs = |seen: Option<StallTimer>, done: Option<u64>| {
             seen.is_some_and(|seen| seen.hangs && Some(seen.done) == done)
         };
-        let pace = &self.pace;
+        let watchdog = &self.watchdog;
         Stalls {
-            disk: hangs(pace.disk, disk),
-            machine: hangs(pace.machine, machine),
-            store: hangs(pace.store, store),
+            disk: hangs(watchdog.disk, disk),
+            machine: hangs(watchdog.machine, machine),
+            store: hangs(watchdog.store, store),
         }
     }
 
     /// Whether a proposal would wait for a disk or a machine that hangs, or take the room of a
     /// member that is being brought up.
-    pub(crate) fn judge_pace_for_proposals(&self) -> Result<(), Rejected> {
-        if !self.pace.is_made() {
+    pub(crate) fn check_not_stalled(&self) -> Result<(), Rejected> {
+        if !self.watchdog.is_made() {
             return Ok(());
         }
         match self.stall() {
@@ -356,9 +356,9 @@ impl Node {
     }
 
     /// Whether this node could serve if it led.
-    pub(crate) fn is_of_use(&self) -> bool {
+    pub(crate) fn can_serve(&self) -> bool {
         let sound = self.machine.failed.is_none() && self.capacity == Capacity::All;
-        sound && (!self.pace.is_made() || !self.hanging().any())
+        sound && (!self.watchdog.is_made() || !self.stalls().any())
     }
 
     /// Transfers leadership to a better leader if this one is stalled, has priority 0 or may no
@@ -366,14 +366,14 @@ impl Node {
     /// neither win an election nor catch up without a leader.
     pub(crate) fn offer_leadership(&mut self) {
         let RoleState::Leader(leader) = &self.role else { return };
-        let called = self.options.priority == 0 || !self.options.can_lead || !self.is_of_use();
+        let called = self.options.priority == 0 || !self.options.can_lead || !self.can_serve();
         if !called || self.now < leader.offer_at || leader.transfer.is_some() {
             return;
         }
         let request = TransferRequest { to: self.better_leader(), replace: false };
-        let Some(Ok(to)) = request.to.map(|_| self.judge_transfer(request)) else {
+        let Some(Ok(to)) = request.to.map(|_| self.check_transfer(request)) else {
             // Who did not want to lead may want to by now.
-            self.peers.iter_mut().for_each(|peer| peer.unwilling = false);
+            self.peers.iter_mut().for_each(|peer| peer.declined_transfer = false);
             return;
         };
         let again_at = self.now.plus(self.patience());
@@ -385,20 +385,20 @@ impl Node {
 
     /// Who could do what this leader cannot does not want to lead. The next is asked at once. If there is none the
     /// lead is given up, and left alone for long: those of priority 0 take it only where nobody else does.
-    pub(crate) fn offer_was_refused(&mut self) {
-        let Stalls { disk, machine, .. } = self.hanging();
+    pub(crate) fn on_offer_declined(&mut self) {
+        let Stalls { disk, machine, .. } = self.stalls();
         let broken = disk || machine || self.machine.failed.is_some();
         if !broken && self.options.can_lead {
             return;
         }
         // A target that timed out may have crashed. Only one that is still up can be elected later.
-        let declined = |peer: &Peer| peer.unwilling && self.judge_target(peer).is_ok();
+        let declined = |peer: &Peer| peer.declined_transfer && self.check_target(peer).is_ok();
         let all_declined = self.peers.iter().filter(|peer| peer.seat.may_lead()).all(declined);
         if self.better_leader().is_some() {
             self.end_offer_pause();
         } else if broken || all_declined {
             self.step_down();
-            self.election.at = self.now.plus(self.usual_patience().saturating_mul(2));
+            self.election.at = self.now.plus(self.default_stall_timeout().saturating_mul(2));
             self.election.waited = true;
         }
     }
@@ -412,11 +412,11 @@ impl Node {
 
     /// The most caught-up member that is ready and does what hangs here.
     fn better_leader(&self) -> Option<NodeId> {
-        let Stalls { disk, machine, store } = self.hanging();
-        let (now, usual) = (self.now, self.usual_patience());
+        let Stalls { disk, machine, store } = self.stalls();
+        let (now, usual) = (self.now, self.default_stall_timeout());
         let alone =
-            |seen: Option<Standstill>| seen.is_some_and(|seen| seen.is_left_behind(now, usual));
-        let (disk_alone, machine_alone) = (alone(self.pace.disk), alone(self.pace.machine));
+            |seen: Option<StallTimer>| seen.is_some_and(|seen| seen.is_overtaken(now, usual));
+        let (disk_alone, machine_alone) = (alone(self.watchdog.disk), alone(self.watchdog.machine));
         // At level 0 nobody says how far a machine is. Anybody is better than one that does nothing, but
         // each leads for a while, or what no machine can do would pass the lead around.
         let tried = self.now.since(self.role_since) >= self.patience();
@@ -428,8 +428,9 @@ impl Node {
             None if machine => machine_alone && peer.applied > self.machine.applied || untold(peer),
             None => store || self.options.priority == 0,
         };
-        let ready =
-            |peer: &&Peer| !peer.unwilling && gets_on(peer) && self.judge_target(peer).is_ok();
+        let ready = |peer: &&Peer| {
+            !peer.declined_transfer && gets_on(peer) && self.check_target(peer).is_ok()
+        };
         let ready = self.peers.iter().rev().filter(ready);
         ready.max_by_key(|peer| (peer.progress.matched, peer.applied)).map(|peer| peer.id)
     }
@@ -441,9 +442,9 @@ mod tests {
 
     #[test]
     fn work_stands_still_from_when_nothing_more_was_finished() {
-        let seen = |before, done, now| Standstill::seen(before, (done, false), Instant(now), 30);
+        let seen = |before, done, now| StallTimer::seen(before, (done, false), Instant(now), 30);
         let at = |done, since, hangs| {
-            Some(Standstill { done, since: Instant(since), hangs, overtaken: None })
+            Some(StallTimer { done, since: Instant(since), hangs, overtaken: None })
         };
         let first = seen(None, Some(3), 10);
         assert_eq!(first, at(3, 10, false));
@@ -455,7 +456,7 @@ mod tests {
 
     /// What is expected after pieces of work that took so long, one after the other.
     fn expected(took: &[u64]) -> u64 {
-        let (mut sut, mut now) = (Slowness::NONE, 0);
+        let (mut sut, mut now) = (LatencyEstimate::NONE, 0);
         for (done, took) in (0..).zip(took) {
             sut.look(Work { done, handed: done + 1 }, Instant(now), 100);
             now += took;

@@ -5,7 +5,7 @@
 use alloc::{boxed::Box, vec::Vec};
 
 use crate::{
-    base::{lazy::Lazy, rng::Jitter, short::Short},
+    base::{lazy::Lazy, rng::Jitter, small_queue::SmallQueue},
     error::ApplyFailure,
     log::Entries,
     output::Outcome,
@@ -50,7 +50,7 @@ pub(crate) struct Machine {
     pub(crate) handed: LogIndex,
     pub(crate) applied: LogIndex,
     /// What was handed out and is not yet applied: last index and bytes of each output.
-    pub(crate) applying: Short<(LogIndex, u64)>,
+    pub(crate) applying: SmallQueue<(LogIndex, u64)>,
     pub(crate) applying_bytes: u64,
     /// Entries that are next and have left memory: the request for them, and what came back.
     pub(crate) fetch: Lazy<Fetch>,

@@ -247,7 +247,7 @@ impl Node {
     /// Progress of every peer without allocating, while leading; else nothing. Ascending.
     pub fn peers(&self) -> impl Iterator<Item = PeerStatus> + '_ {
         let leading = self.role() == Role::Leader && self.halted.is_none();
-        self.peers.iter().filter(move |peer| leading && peer.is_fed()).map(|peer| {
+        self.peers.iter().filter(move |peer| leading && peer.is_replicated_to()).map(|peer| {
             let (inflight, inflight_bytes) = peer.progress.inflight();
             PeerStatus {
                 peer: peer.id,

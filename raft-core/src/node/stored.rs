@@ -6,7 +6,7 @@
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 use crate::{
-    base::{lazy::Lazy, remembered::Remembered, rng::Jitter, short::Short},
+    base::{cached::Cached, lazy::Lazy, rng::Jitter, small_queue::SmallQueue},
     error::{ApplyFailure, HaltReason},
     input::{Accepted, Capacity},
     log::{Log, entries::Entries, skips::Skips},
@@ -14,7 +14,7 @@ use crate::{
     node::{
         Node,
         outbox::Outbox,
-        stall::Pace,
+        stall::Watchdog,
         state::{Election, Machine, OwnPromise, Requests},
     },
     note::Note,
@@ -28,21 +28,21 @@ use crate::{
         read_queue::ReadQueue,
         tickets::{EndedRange, Tickets},
     },
-    role::{answer::Answer, heard::Heard, state::RoleState, transfer::Handover},
+    role::{answer::ReplyState, heard::KnownCommit, state::RoleState, transfer::Handover},
     settings::Settings,
     snapshot::state::Snapshots,
     status::Counters,
     storage::{
         DisableReason,
         fetch::Fetch,
-        write_queue::{Hard, WriteQueue},
+        write_queue::{TrackedHardState, WriteQueue},
     },
     types::{BootId, Instant, LogIndex, NodeId, Role, Term},
 };
 
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(rename = "Node")]
-pub(crate) struct Stored {
+pub(crate) struct StoredNode {
     outbox: Outbox,
     unsettled: bool,
     #[serde(rename = "calm")]
@@ -64,7 +64,7 @@ pub(crate) struct Stored {
     contact: Option<(NodeId, Instant)>,
     election_at: Instant,
     jitter: Jitter,
-    answer: Answer,
+    answer: ReplyState,
     verified: LogIndex,
     commit: LogIndex,
     handed: LogIndex,
@@ -72,11 +72,11 @@ pub(crate) struct Stored {
     promised_until: Instant,
     promised_ns: u64,
     handover: Lazy<Handover>,
-    hard: Hard,
+    hard: TrackedHardState,
     log: Log,
     #[serde(rename = "lane")]
     writes: WriteQueue,
-    applying: Short<(LogIndex, u64)>,
+    applying: SmallQueue<(LogIndex, u64)>,
     applying_bytes: u64,
     apply_fetch: Lazy<Fetch>,
     tickets: Tickets,
@@ -110,7 +110,7 @@ pub(crate) struct Stored {
     clock_regressions: u64,
     stated_until: Instant,
     #[serde(default)]
-    heard: Heard,
+    heard: KnownCommit,
     #[serde(default)]
     waited: bool,
     #[serde(default)]
@@ -119,26 +119,26 @@ pub(crate) struct Stored {
     unopposed: u8,
     #[serde(default)]
     needed: bool,
-    #[serde(default)]
-    pace: Lazy<Pace>,
+    #[serde(default, rename = "pace")]
+    watchdog: Lazy<Watchdog>,
 }
 
 /// Both ways between the two: fields that stand alone, and those of each group by their stored
 /// names.
 macro_rules! same {
     ($($field:ident)* $(; $group:ident: $Group:ident { $($inner:ident = $stored:ident),* })*) => {
-        impl From<Stored> for Node {
-            fn from(stored: Stored) -> Self {
+        impl From<StoredNode> for Node {
+            fn from(stored: StoredNode) -> Self {
                 Self {
                     $($field: stored.$field,)*
                     $($group: $Group { $($inner: stored.$stored,)* },)*
-                    due: Remembered::default(),
-                    spare: Remembered::default(),
+                    due: Cached::default(),
+                    spare: Cached::default(),
                 }
             }
         }
 
-        impl From<Node> for Stored {
+        impl From<Node> for StoredNode {
             fn from(node: Node) -> Self {
                 Self { $($field: node.$field,)* $($($stored: node.$group.$inner,)*)* }
             }
@@ -151,7 +151,7 @@ same! {
     accepted options peers snapshots counters role leader contact answer verified commit
     handover hard log writes last_stamp last_label configuration markers settings boot_id
     booted_at fetches changes skips told_disabled role_since notes announced halted rejections
-    clock_regressions heard pace;
+    clock_regressions heard watchdog;
     election: Election {
         at = election_at, jitter = jitter, retry_at = retry_at, pre_vote_rounds = pre_vote_rounds,
         waited = waited, needed = needed, slow_losses = slow_losses, unopposed = unopposed

@@ -149,7 +149,7 @@ impl Node {
             Role::Follower => {}
             Role::PreCandidate | Role::Candidate => {
                 if now >= self.election.retry_at {
-                    self.ask_again();
+                    self.repeat_vote_requests();
                 }
             }
         }

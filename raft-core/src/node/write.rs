@@ -32,11 +32,11 @@ impl Node {
                 }
                 if mute && !self.writes.is_newcomer(&self.hard) {
                     // Its leader may have waited for nothing else.
-                    self.tell_match();
+                    self.report_match();
                 }
                 self.settle_candidacy();
                 self.advance_commit();
-                self.witness_follows();
+                self.advance_witness();
                 self.decide_skips();
             }
         }

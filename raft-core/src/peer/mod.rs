@@ -11,8 +11,8 @@ use alloc::boxed::Box;
 
 use crate::{
     base::{
+        cached::Cached,
         lazy::{Empty, Lazy},
-        remembered::Remembered,
     },
     membership::seat::Seat,
     message::{Envelope, Message, PreVoteReply},
@@ -26,7 +26,7 @@ use crate::{
 /// Answers owed to a peer in the current term.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Owed {
+pub(crate) struct PendingReplies {
     /// The vote, granted or not.
     pub(crate) vote: Option<bool>,
     pub(crate) pre_vote: Option<PreVoteReply>,
@@ -42,7 +42,7 @@ pub(crate) struct Owed {
     pub(crate) incarnation: Incarnation,
 }
 
-impl Empty for Owed {
+impl Empty for PendingReplies {
     const EMPTY: &'static Self = &Self {
         vote: None,
         pre_vote: None,
@@ -132,12 +132,12 @@ pub(crate) struct Peer {
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) unstated: bool,
     /// It refused to lead in this leadership.
-    #[cfg_attr(feature = "serde", serde(default))]
-    pub(crate) unwilling: bool,
+    #[cfg_attr(feature = "serde", serde(default, rename = "unwilling"))]
+    pub(crate) declined_transfer: bool,
     /// While leading: at some heartbeat the peer had acknowledged everything that was committed, so it
     /// can vote. It is not serialized, because the stored form of a node cannot gain a field.
     #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) caught_up: Remembered<bool>,
+    pub(crate) caught_up: Cached<bool>,
     /// While leading.
     pub(crate) progress: Progress,
     /// While leading: whether it answers at all.
@@ -149,27 +149,28 @@ pub(crate) struct Peer {
     pub(crate) heard_at: Moment,
     /// The box of its newest answer, in which the next append will travel.
     #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) spare: Remembered<Option<Box<Envelope>>>,
+    pub(crate) spare: Cached<Option<Box<Envelope>>>,
     /// While leading: the configuration that made it a data member in this leadership. Below that
     /// it may not know yet what its copies are to stand for, so they do not count.
     pub(crate) counts_from: LogIndex,
-    pub(crate) owed: Lazy<Owed>,
+    #[cfg_attr(feature = "serde", serde(rename = "owed"))]
+    pub(crate) replies: Lazy<PendingReplies>,
     /// The promise it last stated, and when the newest round it answered began.
     pub(crate) promise: Lazy<Promise>,
     /// It left in this leadership and is still sent to.
-    pub(crate) departing: Lazy<Option<Departing>>,
+    pub(crate) departing: Lazy<Option<Departure>>,
 }
 
 impl Peer {
     /// Whether it is sent entries: it does not wait for a snapshot.
-    pub(crate) fn is_kept_up(&self) -> bool {
-        self.is_fed() && self.progress.state != ProgressState::Snapshot
+    pub(crate) fn receives_entries(&self) -> bool {
+        self.is_replicated_to() && self.progress.state != ProgressState::Snapshot
     }
 
     /// Whether nothing follows from an entry for it: it waits for a snapshot, or is silent and not due
     /// to be tried, where what it needs is above `floor`.
     #[cold]
-    pub(crate) fn is_left_alone(&self, floor: LogIndex) -> bool {
+    pub(crate) fn needs_no_append(&self, floor: LogIndex) -> bool {
         let silent = self.silence.is_silent() && !self.silence.due;
         self.progress.state == ProgressState::Snapshot || silent && self.progress.next > floor
     }
@@ -179,21 +180,21 @@ impl Peer {
             id,
             seat,
             incarnation: Incarnation(0),
-            owed: Lazy::default(),
+            replies: Lazy::default(),
             request_due: false,
             granted: None,
             progress: Progress::default(),
             promise: Lazy::default(),
             applied: LogIndex::ZERO,
-            caught_up: Remembered(false),
+            caught_up: Cached(false),
             heard_at: Moment::NEVER,
             content: Content::Full,
             counts_from: LogIndex::ZERO,
             unstated: false,
-            unwilling: false,
+            declined_transfer: false,
             departing: Lazy::default(),
             silence: Silence::default(),
-            spare: Remembered::default(),
+            spare: Cached::default(),
         }
     }
 
@@ -203,7 +204,7 @@ impl Peer {
         let was_silent = self.silence.is_silent();
         self.silence.answered(now);
         if was_silent && let Some(supply) = self.progress.supply.made() {
-            supply.is_back(now, retry_ns);
+            supply.on_return(now, retry_ns);
         }
         was_silent
     }
@@ -223,7 +224,7 @@ impl Peer {
     /// Lowers the applied index and remembers how high it was.
     #[cold]
     fn lower_applied(&mut self, applied: LogIndex) {
-        self.progress.supply.applied_earlier = Remembered(self.most_applied());
+        self.progress.supply.applied_earlier = Cached(self.most_applied());
         self.applied = applied;
     }
 
@@ -235,8 +236,8 @@ impl Peer {
         if self.applied > LogIndex::ZERO {
             self.lower_applied(LogIndex::ZERO);
         }
-        self.caught_up = Remembered(false);
-        self.unwilling = false;
+        self.caught_up = Cached(false);
+        self.declined_transfer = false;
         self.request_due = false;
         self.promise.forget();
         self.heard_at = Moment::NEVER;
@@ -247,7 +248,7 @@ impl Peer {
     pub(crate) fn forget_applied(&mut self) {
         self.applied = LogIndex::ZERO;
         if let Some(supply) = self.progress.supply.made() {
-            supply.applied_earlier = Remembered::default();
+            supply.applied_earlier = Cached::default();
         }
     }
 
@@ -264,7 +265,7 @@ impl Peer {
     }
 
     /// Whether a leader sends to it.
-    pub(crate) fn is_fed(&self) -> bool {
+    pub(crate) fn is_replicated_to(&self) -> bool {
         self.seat.is_member() || self.departing.is_some()
     }
 
@@ -276,15 +277,15 @@ impl Peer {
 
     /// Whether it acknowledged as a witness and had no word for how far it is, as in level 0. Asked
     /// for data it will say what an emptied disk says, so nothing can be told from that.
-    pub(crate) fn is_mute_witness(&self) -> bool {
+    pub(crate) fn is_level_0_witness(&self) -> bool {
         let acknowledged = self.progress.matched > LogIndex::ZERO;
         acknowledged && self.most_applied() == LogIndex::ZERO && self.content != Content::Full
     }
 
     /// Another incarnation, or another membership, under the same id: nothing learnt of the old one
     /// holds, but that a disk which acknowledged something is not empty.
-    pub(crate) fn begin_anew(&mut self, pinned: Incarnation, progress: Progress) {
-        let (held, left_in) = if self.is_mute_witness() {
+    pub(crate) fn reset_for_incarnation(&mut self, pinned: Incarnation, progress: Progress) {
+        let (held, left_in) = if self.is_level_0_witness() {
             (Incarnation(0), 0)
         } else if self.counted_match() > LogIndex::ZERO {
             (self.incarnation, self.progress.acked_round)
@@ -305,24 +306,30 @@ impl Peer {
     }
 
     /// The incarnation of its disk that is spoken to; 0 for whichever it is.
-    pub(crate) const fn spoken_to(&self) -> Incarnation {
+    pub(crate) const fn addressed_incarnation(&self) -> Incarnation {
         if self.unstated { Incarnation(0) } else { self.incarnation }
     }
 
     /// Where `message` goes: an answer to the incarnation that asked, anything else to the one that
     /// counts.
     pub(crate) fn address(&self, message: &Message) -> (NodeId, Incarnation) {
-        let asked = self.owed.incarnation;
+        let asked = self.replies.incarnation;
         let answers = asked != Incarnation(0) && message.is_answer();
-        (self.id, if answers { asked } else { self.spoken_to() })
+        (self.id, if answers { asked } else { self.addressed_incarnation() })
     }
 
     /// Whether a settle may have anything to send it that is neither entries nor a snapshot: a
-    /// request for its vote, or what [`Owed`] holds.
-    pub(crate) fn is_owed(&self) -> bool {
+    /// request for its vote, or what [`PendingReplies`] holds.
+    pub(crate) fn has_pending_messages(&self) -> bool {
         // Field by field, so that one more cannot be forgotten here.
-        let Owed { vote, pre_vote, stale_append, not_member, need_snapshot, incarnation: _ } =
-            &*self.owed;
+        let PendingReplies {
+            vote,
+            pre_vote,
+            stale_append,
+            not_member,
+            need_snapshot,
+            incarnation: _,
+        } = &*self.replies;
         self.request_due
             || vote.is_some()
             || pre_vote.is_some()
@@ -335,7 +342,7 @@ impl Peer {
 /// A peer that left and is still sent to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Departing {
+pub(crate) struct Departure {
     /// The configuration without it.
     pub(crate) index: LogIndex,
     /// The round that was newest when that became committed: an answer to any later one answers a

@@ -7,10 +7,10 @@
 use alloc::boxed::Box;
 
 use crate::{
-    base::{lazy::Lazy, short::Short},
+    base::{lazy::Lazy, small_queue::SmallQueue},
     log::Entries,
     options::Options,
-    peer::supply::{ASKED_MAX, Sending, Supply, pause_ns},
+    peer::supply::{ASKED_MAX, OutgoingSnapshot, SnapshotSupply, pause_ns},
     storage::fetch::Fetch,
     types::{Instant, LogIndex},
 };
@@ -71,10 +71,10 @@ pub(crate) struct Progress {
     /// Entries read back for this peer, sent at the next settle.
     pub(crate) fetched: Option<Box<Entries>>,
     /// The snapshot on its way to this peer.
-    pub(crate) sending: Option<Box<Sending>>,
+    pub(crate) sending: Option<Box<OutgoingSnapshot>>,
     /// What is known of the snapshots it needs.
-    pub(crate) supply: Lazy<Supply>,
-    inflight: Short<(LogIndex, u64)>,
+    pub(crate) supply: Lazy<SnapshotSupply>,
+    inflight: SmallQueue<(LogIndex, u64)>,
     inflight_bytes: u64,
 }
 

@@ -1,7 +1,7 @@
 //! The snapshots that a peer needs and is given.
 
 use crate::{
-    base::{lazy::Empty, remembered::Remembered},
+    base::{cached::Cached, lazy::Empty},
     snapshot::meta::SnapshotMeta,
     types::{Incarnation, Instant, LogIndex},
 };
@@ -9,7 +9,7 @@ use crate::{
 /// What a peer that needs a snapshot said and was given.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Supply {
+pub(crate) struct SnapshotSupply {
     /// One that is to help it must be above this; 0 for any.
     pub(crate) above: LogIndex,
     /// The newest that arrived there in this leadership and did not help; 0 for none.
@@ -41,13 +41,13 @@ pub(crate) struct Supply {
     /// The highest applied index that the peer reported before a restart lowered it. It is not
     /// serialized, because the stored form of a node cannot gain a field.
     #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) applied_earlier: Remembered<LogIndex>,
+    pub(crate) applied_earlier: Cached<LogIndex>,
 }
 
-impl Supply {
+impl SnapshotSupply {
     /// The peer was away and answers again at `now`. What failed meanwhile says nothing about the
     /// next try; a snapshot that did arrive is given the usual time to be of use.
-    pub(crate) fn is_back(&mut self, now: Instant, retry_ns: u64) {
+    pub(crate) fn on_return(&mut self, now: Instant, retry_ns: u64) {
         let pause = if self.from == LogIndex::ZERO { 0 } else { retry_ns };
         self.after = self.after.min(now.plus(pause));
         self.failures = 0;
@@ -60,7 +60,7 @@ impl Supply {
     }
 }
 
-impl Empty for Supply {
+impl Empty for SnapshotSupply {
     const EMPTY: &'static Self = &Self {
         above: LogIndex::ZERO,
         given: LogIndex::ZERO,
@@ -73,7 +73,7 @@ impl Empty for Supply {
         after: Instant(0),
         failures: 0,
         replaced_by: Incarnation(0),
-        applied_earlier: Remembered(LogIndex::ZERO),
+        applied_earlier: Cached(LogIndex::ZERO),
     };
 }
 
@@ -83,14 +83,14 @@ pub(crate) const ASKED_MAX: u32 = 8;
 /// The snapshot on its way to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Sending {
+pub(crate) struct OutgoingSnapshot {
     pub(crate) number: u64,
     pub(crate) meta: SnapshotMeta,
     /// When the driver is asked once more, under the same number: outputs may be lost.
     pub(crate) again_at: Instant,
 }
 
-impl Sending {
+impl OutgoingSnapshot {
     pub(crate) const fn index(&self) -> LogIndex {
         self.meta.index()
     }

@@ -58,7 +58,7 @@ const RANGE_BYTES_MAX: u64 = 16 << 10;
 /// Low-priority entries of the log that still count: consecutive, of one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Appended {
+pub(crate) struct AppendedRange {
     pub(crate) term: Term,
     first: LogIndex,
     pub(crate) last: LogIndex,
@@ -67,7 +67,7 @@ pub(crate) struct Appended {
 
 /// What low-priority entries hold of the limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Outstanding {
+pub(crate) struct DeferredUsage {
     /// Of the open proposals.
     pub(crate) open: u64,
     /// Of what is not applied, in entries and payload bytes.
@@ -87,7 +87,7 @@ pub(crate) struct Deferred {
     pub(crate) ripe: bool,
     /// The earliest deadline of those that wait, or one that has left.
     pub(crate) deadline: Option<Instant>,
-    pub(crate) appended: VecDeque<Appended>,
+    pub(crate) appended: VecDeque<AppendedRange>,
 }
 
 impl Empty for Deferred {
@@ -126,8 +126,8 @@ impl Deferred {
     }
 
     /// What the low-priority entries of the log hold of the limits of high ones.
-    pub(crate) fn outstanding(&self, handed: LogIndex, applied: LogIndex) -> Outstanding {
-        let mut sum = Outstanding::default();
+    pub(crate) fn outstanding(&self, handed: LogIndex, applied: LogIndex) -> DeferredUsage {
+        let mut sum = DeferredUsage::default();
         for range in self.appended.iter().filter(|range| range.last > applied) {
             let before = range.first.prev();
             sum.open = sum.open.saturating_add(range.last.since(before.max(handed)));
@@ -147,7 +147,7 @@ impl Deferred {
                 last.last = index;
                 last.bytes = last.bytes.saturating_add(bytes);
             }
-            _ => self.appended.push_back(Appended { term, first: index, last: index, bytes }),
+            _ => self.appended.push_back(AppendedRange { term, first: index, last: index, bytes }),
         }
     }
 

@@ -11,7 +11,7 @@ use crate::{
 /// A read of ours that waits for the leader's word.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Asking {
+pub(crate) struct ForwardedRead {
     pub(crate) ticket: ReadTicket,
     pub(crate) min_index: LogIndex,
     /// The question it is part of; 0 while it is part of none.
@@ -22,7 +22,7 @@ pub(crate) struct Asking {
 /// A follower's question at its leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Asked {
+pub(crate) struct RemoteRead {
     pub(crate) from: NodeId,
     pub(crate) context: RoundId,
     pub(crate) index: LogIndex,
@@ -34,7 +34,7 @@ pub(crate) struct Asked {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct FollowerReads {
-    pub(crate) asking: VecDeque<Asking>,
+    pub(crate) asking: VecDeque<ForwardedRead>,
     /// Questions asked in this boot, and whether the last is not answered.
     pub(crate) contexts: u64,
     pub(crate) unanswered: bool,
@@ -42,7 +42,7 @@ pub(crate) struct FollowerReads {
     pub(crate) due: bool,
     pub(crate) again_at: Instant,
     /// While leading: at most one for each peer.
-    pub(crate) asked: Vec<Asked>,
+    pub(crate) asked: Vec<RemoteRead>,
     /// Answers owed: at most one for each peer.
     pub(crate) replies: Vec<(NodeId, ReadIndexReply)>,
 }
@@ -106,11 +106,11 @@ impl FollowerReads {
     /// What peers asked cannot be confirmed.
     pub(crate) fn refuse_asked(&mut self) {
         for asked in core::mem::take(&mut self.asked) {
-            self.owe(asked.from, asked.context, None);
+            self.queue_reply(asked.from, asked.context, None);
         }
     }
 
-    pub(crate) fn owe(&mut self, to: NodeId, context: RoundId, index: Option<LogIndex>) {
+    pub(crate) fn queue_reply(&mut self, to: NodeId, context: RoundId, index: Option<LogIndex>) {
         self.replies.retain(|(peer, _)| *peer != to);
         self.replies.push((to, ReadIndexReply { context, index }));
     }

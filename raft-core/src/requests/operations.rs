@@ -17,7 +17,7 @@ const OPEN_MAX: usize = 16;
 /// What an open operation waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) enum Until {
+pub(crate) enum EndCondition {
     /// Commit passes this entry.
     Committed(LogPosition),
     /// So many writes of this boot are durable, in order.
@@ -26,9 +26,9 @@ pub(crate) enum Until {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Open {
+pub(crate) struct PendingOperation {
     pub(crate) ticket: OperationTicket,
-    pub(crate) until: Until,
+    pub(crate) until: EndCondition,
     /// What success names.
     pub(crate) index: LogIndex,
     /// When it ends as unknown: the patience after a lost leadership.
@@ -40,7 +40,7 @@ pub(crate) struct Open {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Operations {
     pub(crate) minted: u64,
-    pub(crate) open: Vec<Open>,
+    pub(crate) open: Vec<PendingOperation>,
     pub(crate) ended: Vec<(OperationTicket, Result<LogIndex, OperationFailure>)>,
 }
 
@@ -67,8 +67,8 @@ impl Operations {
     pub(crate) fn fold(&self, now: Instant, written: u64, mut word: impl FnMut(u64)) {
         for open in &self.open {
             let numbers = match open.until {
-                Until::Committed(at) => [1, at.term.0, at.index.0],
-                Until::Written(upto) => [2, upto.saturating_sub(written), 0],
+                EndCondition::Committed(at) => [1, at.term.0, at.index.0],
+                EndCondition::Written(upto) => [2, upto.saturating_sub(written), 0],
             };
             numbers.into_iter().for_each(&mut word);
             word(open.index.0);

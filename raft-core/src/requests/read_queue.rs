@@ -6,7 +6,7 @@ use crate::{
     base::lazy::Empty,
     error::ReadFailure,
     requests::{
-        follower_reads::{Asking, FollowerReads},
+        follower_reads::{FollowerReads, ForwardedRead},
         read::ReadLevel,
     },
     types::{Instant, LogIndex, ReadTicket},
@@ -193,7 +193,7 @@ impl ReadQueue {
     /// The read waits for the leader's word.
     pub(crate) fn ask(&mut self, ticket: ReadTicket, min_index: LogIndex, deadline: Instant) {
         let follower = self.follower.get_or_insert_default();
-        follower.asking.push_back(Asking { ticket, min_index, context: 0, deadline });
+        follower.asking.push_back(ForwardedRead { ticket, min_index, context: 0, deadline });
         self.watch(Some(deadline));
     }
 }

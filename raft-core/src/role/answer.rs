@@ -7,7 +7,7 @@ use crate::types::{LogIndex, LogPosition};
 /// What the follower has to say to its leader, derived anew at each settle.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Answer {
+pub(crate) struct ReplyState {
     /// Newest round seen from this leader.
     pub(crate) round: u64,
     /// The position refused and the hint, if the newest append was.
@@ -21,7 +21,7 @@ pub(crate) struct Answer {
     pub(crate) found: bool,
 }
 
-impl Answer {
+impl ReplyState {
     /// Whether there is nothing to say about a refusal.
     pub(crate) const fn is_plain(&self) -> bool {
         self.refused.is_none() && !self.told_refusal && !self.found
@@ -33,7 +33,7 @@ impl Answer {
     }
 
     /// The leader is told that `matched` is held. Returns the round that answers.
-    pub(crate) const fn tell_match(&mut self, matched: LogIndex) -> u64 {
+    pub(crate) const fn report_match(&mut self, matched: LogIndex) -> u64 {
         self.told_matched = matched;
         self.told_round = self.round;
         self.round

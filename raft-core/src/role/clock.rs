@@ -8,12 +8,12 @@ use crate::types::Instant;
 /// The clock of one leadership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct LedClock {
+pub(crate) struct LeaderClock {
     stamp: u64,
     counted_until: Instant,
 }
 
-impl LedClock {
+impl LeaderClock {
     /// Takes over at `now` from a log whose last stamp is `stamp`.
     pub(crate) const fn start(stamp: u64, now: Instant) -> Self {
         Self { stamp, counted_until: now }
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn an_outage_does_not_count() {
-        let mut clock = LedClock::start(1_000, Instant(50));
+        let mut clock = LeaderClock::start(1_000, Instant(50));
         assert_eq!(clock.advance(Instant(60), Instant(50), 30), 1_010);
         assert_eq!(clock.advance(Instant(200), Instant(50), 30), 1_030, "led until 80 only");
         clock.on_contact(Instant(190));

@@ -9,7 +9,7 @@ use crate::types::{Instant, LogIndex};
 /// What was heard of the group's commit index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Heard {
+pub(crate) struct KnownCommit {
     /// The highest that the present term's leader stated.
     pub(crate) commit: LogIndex,
     /// The machine holds all that was committed then; 0 for no such moment.
@@ -19,7 +19,7 @@ pub(crate) struct Heard {
     committed: LogIndex,
 }
 
-impl Heard {
+impl KnownCommit {
     /// Everything committed `at` that moment stands at or below `committed`; the machine has
     /// `applied` so much.
     #[inline(always)]
@@ -60,8 +60,8 @@ mod tests {
 
     #[test]
     fn state_is_as_old_as_the_newest_moment_whose_commands_it_has() {
-        let mut sut = Heard::default();
-        let age = |sut: &Heard, now, applied| sut.age_ns(Instant(now), LogIndex(applied));
+        let mut sut = KnownCommit::default();
+        let age = |sut: &KnownCommit, now, applied| sut.age_ns(Instant(now), LogIndex(applied));
         assert_eq!(age(&sut, 100, 50), None, "nobody has said what is committed");
         sut.knows(Instant(10), LogIndex(5), LogIndex(3));
         assert_eq!(age(&sut, 20, 4), None);

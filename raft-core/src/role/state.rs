@@ -8,8 +8,8 @@ use alloc::{boxed::Box, collections::VecDeque};
 
 use crate::{
     role::{
-        clock::LedClock,
-        transfer::{AliveTransfers, Transfer},
+        clock::LeaderClock,
+        transfer::{AbortedTransfers, Transfer},
     },
     types::{Instant, LogIndex, Term},
 };
@@ -52,10 +52,11 @@ pub(crate) struct Leader {
     /// Transfers begun in this leadership.
     pub(crate) transfers: u64,
     /// Transfers that are over and whose `TimeoutNow` may still be under way.
-    pub(crate) alive_transfers: AliveTransfers,
+    #[cfg_attr(feature = "serde", serde(rename = "alive_transfers"))]
+    pub(crate) aborted_transfers: AbortedTransfers,
     /// Rounds up to this one earn no lease: the clock went back after they began.
     pub(crate) lease_from: u64,
-    pub(crate) clock: LedClock,
+    pub(crate) clock: LeaderClock,
     /// Before this moment other timeouts were in force: silence counts from here at the earliest.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) judged_from: Instant,

@@ -42,7 +42,7 @@ pub(crate) struct Handover {
     /// The newest refusal given in the current term.
     pub(crate) refused: Option<Box<Refusal>>,
     /// A transfer of a leadership of ours that is over, until it shows what came of it.
-    pub(crate) watched: Option<Box<Watched>>,
+    pub(crate) watched: Option<Box<WatchedTransfer>>,
 }
 
 /// A refusal of ours.
@@ -57,7 +57,7 @@ pub(crate) struct Refusal {
 /// A transfer whose leader does not lead any more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Watched {
+pub(crate) struct WatchedTransfer {
     pub(crate) ticket: OperationTicket,
     pub(crate) to: NodeId,
     pub(crate) deadline: Instant,
@@ -101,7 +101,7 @@ const TARGETS_MAX: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Alive {
+pub(crate) struct AbortedTransfer {
     to: NodeId,
     /// Where the target's log would have to end.
     told: LogIndex,
@@ -112,16 +112,16 @@ pub(crate) struct Alive {
 /// The transfers of this leadership that may still come to life, one for each target: the newest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct AliveTransfers {
-    pub(crate) open: Vec<Alive>,
+pub(crate) struct AbortedTransfers {
+    pub(crate) open: Vec<AbortedTransfer>,
     /// One that there was no room for, and the highest end that any of these was told.
     beyond: Option<(NodeId, LogIndex)>,
 }
 
-impl AliveTransfers {
+impl AbortedTransfers {
     /// A transfer to `to` is over whose target was told that the log ends at `told`.
     pub(crate) fn add(&mut self, to: NodeId, told: LogIndex, from_round: u64) {
-        let alive = Alive { to, told, from_round };
+        let alive = AbortedTransfer { to, told, from_round };
         if let Some(known) = self.open.iter_mut().find(|known| known.to == to) {
             *known = alive;
         } else if self.open.len() < TARGETS_MAX {
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn only_the_target_itself_with_a_longer_log_settles_its_transfer() {
-        let mut sut = AliveTransfers::default();
+        let mut sut = AbortedTransfers::default();
         sut.add(NodeId(2), LogIndex(7), 30);
         sut.add(NodeId(3), LogIndex(7), 31);
         sut.settle(NodeId(2), LogIndex(7), 30);
@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn more_targets_than_are_remembered_leave_no_lease() {
-        let mut sut = AliveTransfers::default();
+        let mut sut = AbortedTransfers::default();
         for node in 1..=17 {
             sut.add(NodeId(node), LogIndex(1), 1);
         }

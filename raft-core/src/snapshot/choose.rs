@@ -13,7 +13,7 @@ use crate::{
     membership::configuration::Configuration,
     storage::{
         Boot, DisableReason,
-        recover::{BootError, has_lost},
+        recover::{BootError, has_lost_entries},
     },
     types::{
         ClusterId, GroupId, Incarnation, LogIndex, LogPosition, Membership, NodeId, RecoveryEpoch,
@@ -206,7 +206,7 @@ pub fn inspect(boot: &Boot) -> Result<Inspection, BootError> {
         applied: boot.applied,
         snapshot,
         membership: configuration.membership(hard.node),
-        lost_data: has_lost(boot) || hard.is_disowned_by(&configuration),
+        lost_data: has_lost_entries(boot) || hard.is_disowned_by(&configuration),
         lacks_data: bare || boot.stubs > below.index,
         configuration,
         configuration_index,

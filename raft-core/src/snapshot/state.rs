@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 
 use crate::{
-    base::{lazy::Lazy, remembered::Remembered},
+    base::{cached::Cached, lazy::Lazy},
     log::{Entries, Extent, Run},
     settings::Settings,
     snapshot::{PublishSnapshot, meta::SnapshotMeta, sizes::Sizes},
@@ -14,7 +14,7 @@ use crate::{
 /// snapshot's description that only an applied entry can tell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct HandedOut {
+pub(crate) struct EmittedState {
     /// The index the rest is true of; behind the node's own after a boot with a durable machine,
     /// until the next entry is handed out.
     pub(crate) known_at: LogIndex,
@@ -23,13 +23,13 @@ pub(crate) struct HandedOut {
     /// Payload bytes handed out in this boot, and since the newest snapshot before it.
     pub(crate) bytes: u64,
     /// The group's settings there, if they may be others than those in force.
-    pub(crate) behind: Option<Box<Behind>>,
+    pub(crate) behind: Option<Box<LaggingSettings>>,
 }
 
 /// Settings are in force from commit, and part of the machine's state once handed out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Behind {
+pub(crate) struct LaggingSettings {
     /// As of what was handed out.
     pub(crate) settings: Settings,
     /// Committed and not yet handed out: the node runs by them already, the machine's state does
@@ -37,11 +37,11 @@ pub(crate) struct Behind {
     later: Vec<(LogIndex, Settings)>,
 }
 
-impl HandedOut {
+impl EmittedState {
     /// From now on the settings in force may be others than `settings`, those of what was handed
     /// out.
-    fn fall_behind(&mut self, settings: Settings) -> &mut Behind {
-        self.behind.get_or_insert_with(|| Box::new(Behind { settings, later: Vec::new() }))
+    fn fall_behind(&mut self, settings: Settings) -> &mut LaggingSettings {
+        self.behind.get_or_insert_with(|| Box::new(LaggingSettings { settings, later: Vec::new() }))
     }
 
     /// `run` was handed out.
@@ -99,12 +99,12 @@ pub(crate) struct Snapshots {
     /// The newest durable one; `None` for a log that stands on nothing.
     pub(crate) newest: Option<Box<SnapshotMeta>>,
     minted: u64,
-    pub(crate) handed_out: HandedOut,
+    pub(crate) handed_out: EmittedState,
     /// How much had been handed out when the last ones were taken.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) sizes: Sizes,
     /// The one being written.
-    pub(crate) taking: Option<Box<Taking>>,
+    pub(crate) taking: Option<Box<PendingSnapshot>>,
     /// One is wanted whatever the policy says.
     pub(crate) wanted: bool,
     /// After a failure, none is taken before then.
@@ -123,7 +123,7 @@ pub(crate) struct Snapshots {
     pub(crate) founding: bool,
     /// Until what was handed out the policy asks for nothing.
     #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) not_due: Remembered<NotDue>,
+    pub(crate) not_due: Cached<SnapshotThreshold>,
     /// Staged snapshots that are not wanted and not yet told so.
     pub(crate) unwanted: Lazy<Vec<StageId>>,
     /// The next settle looks after the peers that need one: a round has begun, or something was said
@@ -137,7 +137,7 @@ impl Snapshots {
     pub(crate) fn recovered(newest: Option<Box<SnapshotMeta>>, bytes: u64) -> Self {
         let mut sizes = Sizes::default();
         let mut handed_out =
-            HandedOut { known_at: LogIndex::ZERO, stamp: 0, label: 0, bytes, behind: None };
+            EmittedState { known_at: LogIndex::ZERO, stamp: 0, label: 0, bytes, behind: None };
         if let Some(meta) = &newest {
             handed_out.known_at = meta.index();
             handed_out.stamp = meta.stamp;
@@ -157,7 +157,7 @@ impl Snapshots {
             installing: Lazy::default(),
             install_again: false,
             founding: false,
-            not_due: Remembered::default(),
+            not_due: Cached::default(),
             unwanted: Lazy::default(),
             supply_due: false,
         }
@@ -246,14 +246,14 @@ impl Snapshots {
 /// The snapshot being written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Taking {
+pub(crate) struct PendingSnapshot {
     pub(crate) number: u64,
     pub(crate) meta: SnapshotMeta,
     /// Payload bytes handed out up to it.
     pub(crate) bytes: u64,
 }
 
-impl Taking {
+impl PendingSnapshot {
     pub(crate) const fn index(&self) -> LogIndex {
         self.meta.index()
     }
@@ -261,7 +261,7 @@ impl Taking {
 
 /// Up to this index and to this many payload bytes handed out no snapshot is due.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct NotDue {
+pub(crate) struct SnapshotThreshold {
     pub(crate) upto: LogIndex,
     pub(crate) bytes: u64,
 }

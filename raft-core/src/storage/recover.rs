@@ -179,7 +179,7 @@ impl core::error::Error for BootError {}
 
 /// Whether the disk lost what it had acknowledged: the log ends below a position it was once known
 /// to hold durably, or holds another entry there. What a snapshot covers is not lost.
-pub(crate) fn has_lost(boot: &Boot) -> bool {
+pub(crate) fn has_lost_entries(boot: &Boot) -> bool {
     let mark = boot.hard_state.mark;
     mark.index > boot.last || term_at(boot, mark.index).is_some_and(|term| term != mark.term)
 }
@@ -233,7 +233,7 @@ pub(crate) fn forget_old_terms(options: &Options, boot: &mut Boot) {
 }
 
 /// Judges a boot and changes nothing.
-pub(crate) fn judge_boot(options: &Options, boot: &Boot) -> Result<(), BootError> {
+pub(crate) fn check_boot(options: &Options, boot: &Boot) -> Result<(), BootError> {
     options.validate().map_err(BootError::Options)?;
     let hard = &boot.hard_state;
     if hard.incarnation == Incarnation(0) {
@@ -250,9 +250,9 @@ pub(crate) fn judge_boot(options: &Options, boot: &Boot) -> Result<(), BootError
     if boot.first == LogIndex::ZERO || boot.first > snapshot.index.next() {
         return Err(BootError::MissingPrefix { first: boot.first });
     }
-    judge_terms(boot)?;
-    judge_snapshot(options, boot)?;
-    judge_marks(boot)?;
+    check_terms(boot)?;
+    check_snapshot(options, boot)?;
+    check_marks(boot)?;
     let runs = boot.terms.len().saturating_sub(runs_below_snapshot(boot));
     if runs > options.room_for_terms() {
         return Err(BootError::TooManyTerms { runs });
@@ -274,7 +274,7 @@ pub(crate) fn judge_boot(options: &Options, boot: &Boot) -> Result<(), BootError
 }
 
 /// Whether the log and the machine connect with the snapshot.
-fn judge_snapshot(options: &Options, boot: &Boot) -> Result<(), BootError> {
+fn check_snapshot(options: &Options, boot: &Boot) -> Result<(), BootError> {
     let Some(meta) = &boot.snapshot else { return Ok(()) };
     if meta.machine_id != options.machine_id {
         return Err(BootError::WrongMachine { found: meta.machine_id });
@@ -296,7 +296,7 @@ fn judge_snapshot(options: &Options, boot: &Boot) -> Result<(), BootError> {
 }
 
 /// Whether every mark is where a log above the snapshot can have one.
-fn judge_marks(boot: &Boot) -> Result<(), BootError> {
+fn check_marks(boot: &Boot) -> Result<(), BootError> {
     let mut before = boot.snapshot.as_ref().map_or(LogIndex::ZERO, |meta| meta.index());
     for (position, entry) in &boot.marks {
         let index = position.index;
@@ -328,7 +328,7 @@ fn judge_marks(boot: &Boot) -> Result<(), BootError> {
     }
 }
 
-fn judge_terms(boot: &Boot) -> Result<(), BootError> {
+fn check_terms(boot: &Boot) -> Result<(), BootError> {
     let mut before: Option<(LogIndex, Term)> = None;
     for (at, run) in boot.terms.iter().enumerate() {
         let fits = match before {
@@ -375,7 +375,7 @@ mod tests {
         let judge = |change: fn(&mut Boot)| {
             let mut boot = boot();
             change(&mut boot);
-            judge_boot(&Options::default(), &boot)
+            check_boot(&Options::default(), &boot)
         };
         assert_eq!(judge(|_| ()), Ok(()));
         assert_eq!(judge(|b| b.hard_state.incarnation.0 = 0), Err(BootError::NoIncarnation));
@@ -410,12 +410,12 @@ mod tests {
             let mut boot = boot();
             boot.hard_state.term = Term(runs);
             let terms = (1..=runs).map(|n| TermRun { first: LogIndex(n), term: Term(n) });
-            judge_boot(&options, &boot.with_log(terms.collect(), LogIndex(runs), 0))
+            check_boot(&options, &boot.with_log(terms.collect(), LogIndex(runs), 0))
         };
         assert_eq!(of_terms(1_024), Ok(()));
         assert_eq!(of_terms(1_025), Err(BootError::TooManyTerms { runs: 1_025 }));
         let options = Options { reads_max: 0, ..Options::default() };
-        assert!(matches!(judge_boot(&options, &boot()), Err(BootError::Options(_))));
+        assert!(matches!(check_boot(&options, &boot()), Err(BootError::Options(_))));
     }
 
     /// The log of [`boot`] with a snapshot of 3/4 under it and entries kept below.
@@ -437,7 +437,7 @@ mod tests {
         let judge = |change: fn(&mut Boot)| {
             let mut boot = with_snapshot();
             change(&mut boot);
-            judge_boot(&Options::default(), &boot)
+            check_boot(&Options::default(), &boot)
         };
         fn meta(boot: &mut Boot) -> &mut SnapshotMeta {
             boot.snapshot.as_mut().unwrap()
@@ -451,7 +451,7 @@ mod tests {
             let mut boot = with_snapshot();
             boot.first = LogIndex(first);
             boot.terms = alloc::vec![TermRun { first: LogIndex(first), term: Term(4) }];
-            judge_boot(&Options::default(), &boot)
+            check_boot(&Options::default(), &boot)
         };
         assert_eq!((from(3), from(4)), (Ok(()), Ok(())));
         assert_eq!(from(5), Err(BootError::MissingPrefix { first: LogIndex(5) }));
@@ -485,7 +485,7 @@ mod tests {
             let mut boot = with_snapshot();
             boot.hard_state.mark = LogPosition::new(Term(mark.0), LogIndex(mark.1));
             change(&mut boot);
-            has_lost(&boot)
+            has_lost_entries(&boot)
         };
         for (mark, want) in [
             ((0, 0), false),
@@ -517,7 +517,7 @@ mod tests {
         };
         let judge = |marks: &[(u64, u64)]| {
             let marks = marks.iter().map(|(term, index)| mark(*term, *index)).collect();
-            judge_boot(&Options::default(), &with_snapshot().with_marks(marks))
+            check_boot(&Options::default(), &with_snapshot().with_marks(marks))
         };
         assert_eq!(judge(&[(4, 4), (4, 5)]), Ok(()));
         for (marks, index) in [

@@ -16,7 +16,7 @@ use alloc::boxed::Box;
 use core::ops::Deref;
 
 use crate::{
-    base::{lazy::Lazy, rng::mix, short::Short},
+    base::{lazy::Lazy, rng::mix, small_queue::SmallQueue},
     storage::{DisableReason, HardState},
     types::{BootId, ClusterId, LogIndex, NodeId, RecoveryEpoch, Term},
 };
@@ -76,13 +76,13 @@ impl HardFields {
     }
 }
 
-/// A node's hard state. It changes by [`Hard::change`] alone, which has the write queue keep what
+/// A node's hard state. It changes by [`TrackedHardState::change`] alone, which has the write queue keep what
 /// the disk says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
-pub(crate) struct Hard(HardState);
+pub(crate) struct TrackedHardState(HardState);
 
-impl Hard {
+impl TrackedHardState {
     pub(crate) const fn new(state: HardState) -> Self {
         Self(state)
     }
@@ -104,7 +104,7 @@ impl Hard {
     }
 }
 
-impl Deref for Hard {
+impl Deref for TrackedHardState {
     type Target = HardState;
 
     #[inline(always)]
@@ -143,7 +143,7 @@ pub(crate) enum AckVerdict {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct WriteQueue {
     tag: u64,
-    open: Short<OpenWrite>,
+    open: SmallQueue<OpenWrite>,
     /// Sequence of the newest write handed out.
     issued: u64,
     /// The log as of the newest write handed out.
@@ -167,7 +167,7 @@ impl WriteQueue {
             .fold(0x7065_7273_6973_7400, |tag, part| mix(tag, *part));
         Self {
             tag,
-            open: Short::default(),
+            open: SmallQueue::default(),
             issued: 0,
             handed: last,
             truncate_from: Lazy::default(),
@@ -179,7 +179,7 @@ impl WriteQueue {
     }
 
     /// Everything that decides what completions will do, numbers of writes aside.
-    pub(crate) fn fold(&self, hard: &Hard, mut word: impl FnMut(u64)) {
+    pub(crate) fn fold(&self, hard: &TrackedHardState, mut word: impl FnMut(u64)) {
         let (durable, handed) = (self.durable_hard(hard), self.handed_hard(hard));
         let mut newest = &durable;
         let hards = self.open.iter().map(|open| {
@@ -216,17 +216,17 @@ impl WriteQueue {
         self.durable
     }
 
-    pub(crate) fn durable_hard(&self, hard: &Hard) -> HardFields {
+    pub(crate) fn durable_hard(&self, hard: &TrackedHardState) -> HardFields {
         self.durable_hard.as_deref().copied().unwrap_or_else(|| HardFields::of(hard))
     }
 
     /// Whether the disk says that it is not level with a leader yet.
-    pub(crate) fn is_newcomer(&self, hard: &Hard) -> bool {
+    pub(crate) fn is_newcomer(&self, hard: &TrackedHardState) -> bool {
         self.durable_hard.as_deref().map_or(hard.newcomer, |durable| durable.newcomer)
     }
 
     /// The shortest promise that the disk says, or may say before all that is under way is durable.
-    pub(crate) fn promise_ns(&self, hard: &Hard) -> u64 {
+    pub(crate) fn promise_ns(&self, hard: &TrackedHardState) -> u64 {
         let durable = self.durable_hard.as_deref().map_or(hard.promise_ns, |hard| hard.promise_ns);
         let open = self.open.iter().filter_map(|open| open.hard.as_deref());
         open.fold(durable, |least, hard| least.min(hard.promise_ns))
@@ -234,7 +234,7 @@ impl WriteQueue {
 
     /// Why the disk says that this node is out of service, or may say so before all that is under
     /// way is durable.
-    pub(crate) fn disabled(&self, hard: &Hard) -> Option<DisableReason> {
+    pub(crate) fn disabled(&self, hard: &TrackedHardState) -> Option<DisableReason> {
         let open = || self.open.iter().find_map(|open| open.hard.as_ref()?.disabled);
         self.durable_hard(hard).disabled.or_else(open)
     }
@@ -264,7 +264,7 @@ impl WriteQueue {
     }
 
     /// Whether anything is not yet handed out.
-    pub(crate) fn dirty(&self, hard: &Hard, last: LogIndex) -> bool {
+    pub(crate) fn dirty(&self, hard: &TrackedHardState, last: LogIndex) -> bool {
         self.handed < last
             || self.truncate_from.is_some()
             || self.publish.is_some()
@@ -272,7 +272,7 @@ impl WriteQueue {
     }
 
     /// The hard state as of the newest write handed out.
-    fn handed_hard(&self, hard: &Hard) -> HardFields {
+    fn handed_hard(&self, hard: &TrackedHardState) -> HardFields {
         let newest = self.open.iter().rev().find_map(|open| open.hard.as_deref().copied());
         newest.unwrap_or_else(|| self.durable_hard(hard))
     }
@@ -289,7 +289,7 @@ impl WriteQueue {
 
     /// Whether `hard` is durable, no open write carries another, and nothing but entries is to be
     /// written.
-    pub(crate) fn is_settled(&self, hard: &Hard) -> bool {
+    pub(crate) fn is_settled(&self, hard: &TrackedHardState) -> bool {
         self.durable_hard.as_deref().is_none_or(|durable| *durable == HardFields::of(hard))
             && self.open.iter().all(|open| open.hard.is_none() && open.published.is_none())
             && self.truncate_from.is_none()
@@ -301,7 +301,7 @@ impl WriteQueue {
     /// earlier writes carry (or the snapshot it publishes covers).
     pub(crate) fn issue(
         &mut self,
-        hard: &Hard,
+        hard: &TrackedHardState,
         last: LogIndex,
     ) -> (PersistAck, bool, Option<LogIndex>, LogIndex) {
         self.issued = self.issued.saturating_add(1);
@@ -379,7 +379,7 @@ impl WriteQueue {
     }
 
     /// Takes one acknowledgement and raises what is durable to the longest complete prefix.
-    pub(crate) fn on_persisted(&mut self, hard: &Hard, ack: PersistAck) -> AckVerdict {
+    pub(crate) fn on_persisted(&mut self, hard: &TrackedHardState, ack: PersistAck) -> AckVerdict {
         if ack.tag != self.tag {
             return AckVerdict::Foreign;
         }
@@ -412,9 +412,9 @@ mod tests {
     use super::*;
     use crate::types::{GroupId, Incarnation};
 
-    fn lane() -> (WriteQueue, Hard) {
+    fn lane() -> (WriteQueue, TrackedHardState) {
         let hard = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(1));
-        (WriteQueue::recovered(&hard, BootId(1), LogIndex(0)), Hard::new(hard))
+        (WriteQueue::recovered(&hard, BootId(1), LogIndex(0)), TrackedHardState::new(hard))
     }
 
     #[test]

@@ -26,16 +26,16 @@ impl Node {
     /// The election timer ran out.
     pub(crate) fn on_election_timeout(&mut self) {
         // Who leads goes on from it, and so does whoever is told to recover without a majority.
-        if self.looks_up_label() {
+        if self.awaits_last_label() {
             self.election.at = self.now.plus(self.options.heartbeat_ns);
             return;
         }
-        self.look_at_pace();
+        self.watch_for_stalls();
         if self.options.priority == 0 && self.role() == Role::Follower {
-            self.judge_unopposed();
+            self.count_unopposed_timeouts();
         }
         if !self.may_campaign() {
-            self.ask_whether_member();
+            self.query_own_membership();
             self.restart_election_timer();
             return;
         }
@@ -44,7 +44,9 @@ impl Node {
             return;
         }
         let others = self.peers.iter().any(|peer| peer.seat.may_lead());
-        if others && !self.is_first_choice() && !core::mem::replace(&mut self.election.waited, true)
+        if others
+            && !self.is_preferred_leader()
+            && !core::mem::replace(&mut self.election.waited, true)
         {
             let others_first = self.options.election_max_ns.saturating_mul(OTHERS_FIRST_TIMEOUTS);
             self.election.at = self.now.plus(others_first);
@@ -60,12 +62,12 @@ impl Node {
 
     /// Nobody leads, as far as is heard here. Who may not campaign is perhaps no member any more
     /// and was away when it was told: whoever is asked for a vote says so.
-    fn ask_whether_member(&mut self) {
-        let asks = self.speaks() && self.holds_decree() && !self.configuration.is_blank();
+    fn query_own_membership(&mut self) {
+        let asks = self.speaks() && self.holds_recovery_entry() && !self.configuration.is_blank();
         if !asks || self.changes.told_removed {
             return;
         }
-        let widely = self.asks_learners();
+        let widely = self.queries_learners();
         for peer in &mut self.peers {
             peer.request_due = peer.seat.is_voter() || widely;
         }
@@ -74,7 +76,7 @@ impl Node {
 
     /// Who has heard no leader for long was perhaps removed, and the voters that it knows as well.
     /// Its learners may be the voters of today, who can tell.
-    pub(crate) fn asks_learners(&self) -> bool {
+    pub(crate) fn queries_learners(&self) -> bool {
         let heard = self.contact.map_or(self.booted_at, |(_, at)| at);
         let patience = self.options.election_max_ns.saturating_mul(ALONE_TIMEOUTS);
         self.now.since(heard) > patience
@@ -84,7 +86,7 @@ impl Node {
     /// this candidate, or a slow disk would let nobody be elected. Chance decides how long: timeouts
     /// that differ by less than a write takes let two candidates stand at the same time for ever.
     pub(crate) fn own_vote_written(&mut self) {
-        self.part_from_others(self.now.since(self.role_since));
+        self.extend_election_timeout(self.now.since(self.role_since));
     }
 
     /// So does a voter: if this candidate loses, several would else stand again within one write. What
@@ -92,10 +94,10 @@ impl Node {
     pub(crate) fn vote_given(&mut self) {
         let since = core::mem::replace(&mut self.election.retry_at, self.now);
         let took = self.now.since(since);
-        self.part_from_others(took.min(self.options.election_max_ns));
+        self.extend_election_timeout(took.min(self.options.election_max_ns));
     }
 
-    pub(crate) fn part_from_others(&mut self, took: u64) {
+    pub(crate) fn extend_election_timeout(&mut self, took: u64) {
         let least = took.saturating_mul(2);
         if self.now.plus(least) > self.election.at {
             let wait = self.election.jitter.between(least, took.saturating_mul(6));
@@ -123,7 +125,7 @@ impl Node {
 
     /// A worse candidate asks in a term in which this node has no part yet. A long wait that its own
     /// candidacy of an earlier term chose is in vain, but for the time that the other's election takes.
-    pub(super) fn cut_vain_wait(&mut self) {
+    pub(super) fn shorten_election_backoff(&mut self) {
         let most = self.options.election_max_ns.saturating_mul(OTHERS_FIRST_TIMEOUTS);
         let at = self.now.plus(stretch(most, self.options.priority));
         let idle =
@@ -151,8 +153,8 @@ impl Node {
     }
 
     /// Repeats the request to everybody who has not answered (thesis §3.3).
-    pub(crate) fn ask_again(&mut self) {
-        let widely = self.asks_learners();
+    pub(crate) fn repeat_vote_requests(&mut self) {
+        let widely = self.queries_learners();
         for peer in &mut self.peers {
             peer.request_due |= peer.granted.is_none() && (peer.seat.is_voter() || widely);
         }
@@ -255,7 +257,7 @@ impl Node {
         let won = self.is_quorum(own_counts, |peer| peer.granted == Some(true));
         // The rest of a quorum never elects without our own durable vote: what we would claim as
         // leader must survive our crash. Nor does a leader begin before it knows the label to go on from.
-        if won && own_counts && self.role() == Role::Candidate && !self.looks_up_label() {
+        if won && own_counts && self.role() == Role::Candidate && !self.awaits_last_label() {
             self.become_leader();
         }
     }

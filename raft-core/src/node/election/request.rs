@@ -30,7 +30,7 @@ impl Node {
         match self.step(now, Input::Campaign { min_term }) {
             Ok(_) => Ok(()),
             // A refused step changed nothing, so the judgement still stands.
-            Err(_) => Err(self.judge_campaign(min_term).err().unwrap_or(CampaignError::Halted)),
+            Err(_) => Err(self.check_campaign(min_term).err().unwrap_or(CampaignError::Halted)),
         }
     }
 
@@ -42,7 +42,7 @@ impl Node {
     pub fn forget_leader(&mut self, now: Instant) -> Result<(), CampaignError> {
         match self.step(now, Input::ForgetLeader) {
             Ok(_) => Ok(()),
-            Err(_) => Err(self.judge_forget_leader().err().unwrap_or(CampaignError::Halted)),
+            Err(_) => Err(self.check_forget_leader().err().unwrap_or(CampaignError::Halted)),
         }
     }
 
@@ -57,14 +57,14 @@ impl Node {
         (self.now < self.promise.stated_until).then_some(self.promise.stated_until)
     }
 
-    fn judge_campaign(&self, min_term: Term) -> Result<(), CampaignError> {
+    fn check_campaign(&self, min_term: Term) -> Result<(), CampaignError> {
         if self.halted.is_some() {
             return Err(CampaignError::Halted);
         }
         if self.role() != Role::Follower {
             return Err(CampaignError::WrongRole { role: self.role() });
         }
-        if !self.may_stand() {
+        if !self.is_electable() {
             return Err(CampaignError::NotVoter);
         }
         if !self.may_campaign() {
@@ -82,7 +82,7 @@ impl Node {
         }
     }
 
-    fn judge_forget_leader(&self) -> Result<(), CampaignError> {
+    fn check_forget_leader(&self) -> Result<(), CampaignError> {
         if self.halted.is_some() {
             return Err(CampaignError::Halted);
         }
@@ -96,7 +96,7 @@ impl Node {
     }
 
     pub(crate) fn on_campaign(&mut self, min_term: Term) -> Result<(), Rejected> {
-        match self.judge_campaign(min_term) {
+        match self.check_campaign(min_term) {
             Ok(()) => self.begin_election(min_term),
             Err(CampaignError::LeaseHeld { .. }) => return Err(Rejected::LeaseHeld),
             Err(_) => return Err(Rejected::CampaignRefused),
@@ -105,7 +105,7 @@ impl Node {
     }
 
     pub(crate) fn on_forget_leader(&mut self) -> Result<(), Rejected> {
-        match self.judge_forget_leader() {
+        match self.check_forget_leader() {
             Ok(()) => {}
             Err(CampaignError::LeaseHeld { .. }) => return Err(Rejected::LeaseHeld),
             Err(_) => return Err(Rejected::CampaignRefused),
@@ -122,31 +122,31 @@ impl Node {
     }
 
     /// Whether nothing speaks against this node as a leader. Who is not lets others go first.
-    pub(crate) fn is_first_choice(&self) -> bool {
-        self.may_campaign() && self.options.priority > 0 && self.is_of_use()
+    pub(crate) fn is_preferred_leader(&self) -> bool {
+        self.may_campaign() && self.options.priority > 0 && self.can_serve()
     }
 
     /// Whether an election timeout leads to a campaign here, sooner or later.
     pub(crate) fn may_campaign(&self) -> bool {
-        self.may_stand()
+        self.is_electable()
             && self.options.can_lead
-            && (self.options.priority > 0 || self.is_needed())
+            && (self.options.priority > 0 || self.may_be_only_winner())
             && self.lifecycle() == Lifecycle::Running
             && self.has_room_for_a_term()
             // A leader begins with an entry of its own.
             && self.log.last_index().0 < NUMBER_MAX
-            && self.holds_decree()
-            && !self.is_doomed()
+            && self.holds_recovery_entry()
+            && !self.applied_a_skipped_entry()
     }
 
     /// Whether nobody else can win, as far as this node has heard.
-    pub(crate) fn is_needed(&self) -> bool {
+    pub(crate) fn may_be_only_winner(&self) -> bool {
         self.election.needed || !self.peers.iter().any(|peer| peer.seat.may_lead())
     }
 
     /// A timeout has passed at a node of priority 0, which asked the voters at the last one. If for long
     /// they would have elected it and nobody leads, then nobody else stands who could win.
-    pub(crate) fn judge_unopposed(&mut self) {
+    pub(crate) fn count_unopposed_timeouts(&mut self) {
         let lately = self.options.election_max_ns.saturating_mul(2);
         let led = self.contact.is_some_and(|(_, at)| self.now.since(at) <= lately);
         let count = self.election.unopposed;

@@ -25,7 +25,7 @@ enum Verdict {
 }
 
 /// Judges one request of our own term and changes nothing.
-fn judge_vote(own: &HardState, ours: LogPosition, from: NodeId, last: LogPosition) -> Verdict {
+fn decide_vote(own: &HardState, ours: LogPosition, from: NodeId, last: LogPosition) -> Verdict {
     match own.vote {
         Some(holder) if holder != from => Verdict::AlreadyVoted { holder },
         // Positions compare by term, then by index: the thesis's "at least as up-to-date".
@@ -81,7 +81,7 @@ impl Node {
         request: RequestVote,
         authorised: bool,
     ) -> Result<(), Rejected> {
-        let verdict = judge_vote(&self.hard, self.log.last(), from, request.last);
+        let verdict = decide_vote(&self.hard, self.log.last(), from, request.last);
         let granted = verdict == Verdict::Granted;
         if granted && self.hard.vote.is_none() && !authorised && self.is_bound_against(from) {
             return self.refuse_bound(from, request.last);
@@ -111,12 +111,12 @@ impl Node {
             }
             Verdict::LogBehind { ours } => {
                 self.election.needed |= !self.leader_alive(from);
-                self.cut_vain_wait();
+                self.shorten_election_backoff();
                 self.note(Note::LogBehind { candidate: from, ours });
             }
         }
         if let Some(peer) = self.peer_mut(from) {
-            peer.owed.vote = Some(granted || peer.owed.vote == Some(true));
+            peer.replies.vote = Some(granted || peer.replies.vote == Some(true));
         }
         assert!(!granted || self.hard.vote == Some(from), "inv:one-vote-per-term");
         Ok(())
@@ -127,8 +127,8 @@ impl Node {
     /// willemt/raft #58), so its message was taken.
     pub(crate) fn refuse_bound(&mut self, from: NodeId, last: LogPosition) -> Result<(), Rejected> {
         self.note(Note::LeaderAlive { candidate: from });
-        self.owe_not_member(from, last);
-        if self.is_outsider(from) { Ok(()) } else { Err(Rejected::LeaderAlive) }
+        self.queue_not_member(from, last);
+        if self.is_non_member(from) { Ok(()) } else { Err(Rejected::LeaderAlive) }
     }
 
     /// Sends the votes and refusals whose gate is open. The election timer restarts with a grant
@@ -138,11 +138,11 @@ impl Node {
         let mut gave = false;
         let term = self.hard.term;
         self.with_peers(|node, peer| {
-            let Some(granted) = peer.owed.vote else { return };
+            let Some(granted) = peer.replies.vote else { return };
             if granted && !(durable.term == term && durable.vote == Some(peer.id)) {
                 return;
             }
-            peer.owed.vote = None;
+            peer.replies.vote = None;
             gave |= granted;
             node.send(peer, Message::VoteReply(VoteReply { granted }));
         });
@@ -165,8 +165,8 @@ impl Node {
         }
         if let Some(peer) = self.peer_mut(from) {
             // Only the newest question is answered; an older round's answer would be ignored.
-            if peer.owed.pre_vote.is_none_or(|owed| owed.round <= ask.round) {
-                peer.owed.pre_vote = Some(PreVoteReply { round: ask.round, granted });
+            if peer.replies.pre_vote.is_none_or(|owed| owed.round <= ask.round) {
+                peer.replies.pre_vote = Some(PreVoteReply { round: ask.round, granted });
             }
         }
     }
@@ -175,7 +175,7 @@ impl Node {
     pub(crate) fn send_pre_vote_replies(&mut self) {
         let leading = self.role() == Role::Leader;
         self.with_peers(|node, peer| {
-            if let Some(mut reply) = peer.owed.made().and_then(|owed| owed.pre_vote.take()) {
+            if let Some(mut reply) = peer.replies.made().and_then(|owed| owed.pre_vote.take()) {
                 reply.granted &= !leading;
                 node.send(peer, Message::PreVoteReply(reply));
             }
@@ -197,7 +197,7 @@ mod tests {
             own.vote = vote;
             for ours in [at(0, 0), at(2, 4), at(3, 1)] {
                 for theirs in [at(0, 0), at(2, 3), at(2, 4), at(2, 9), at(3, 1), at(4, 1)] {
-                    let got = judge_vote(&own, ours, NodeId(2), theirs);
+                    let got = decide_vote(&own, ours, NodeId(2), theirs);
                     // The slow twin, spelled out as in §3.6.1.
                     let up_to_date = theirs.term > ours.term
                         || theirs.term == ours.term && theirs.index >= ours.index;

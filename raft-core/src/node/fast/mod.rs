@@ -59,8 +59,8 @@ impl Node {
             && self.is_membership_settled()
             && self.is_disk_settled()
             && self.notes.is_empty()
-            && self.is_of_use()
-            && self.pace.writes_upto.is_none()
+            && self.can_serve()
+            && self.watchdog.writes_upto.is_none()
             && self.skips.are_passed()
             && self.requests.reads.is_idle()
             && self.requests.operations.is_idle()
@@ -73,7 +73,7 @@ impl Node {
         let role = match &self.role {
             RoleState::Leader(leader) => {
                 leader.transfer.is_none()
-                    && leader.alive_transfers.are_none()
+                    && leader.aborted_transfers.are_none()
                     && !self.must_leave()
                     && !self.leads_as_witness()
             }
@@ -87,7 +87,9 @@ impl Node {
     /// a snapshot is looked after with each round, which leaves the fast path.
     fn is_membership_settled(&self) -> bool {
         let idle = |peer: &Peer| {
-            !peer.is_owed() && peer.owed.incarnation == Incarnation(0) && peer.departing.is_none()
+            !peer.has_pending_messages()
+                && peer.replies.incarnation == Incarnation(0)
+                && peer.departing.is_none()
         };
         self.markers.is_settled(self.commit)
             && !self.configuration.is_joint()

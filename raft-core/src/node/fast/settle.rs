@@ -5,7 +5,7 @@
 //! log; whatever else it is, the ordinary functions are asked.
 
 use crate::{
-    base::remembered::Remembered,
+    base::cached::Cached,
     log::{Entries, Extent},
     message::{AppendEntries, AppendReply, AppendResult, Envelope, Message},
     node::Node,
@@ -31,13 +31,13 @@ impl Node {
         if matches!(self.role, RoleState::Leader(_)) {
             self.send_appends_fast(last, is_fresh);
         } else {
-            self.answer_fast();
+            self.reply_fast();
         }
         let handed = self.machine.handed;
         self.apply_fast();
         // On the fast path a snapshot becomes due by what is handed out alone.
         if self.machine.handed != handed && self.snapshot_may_be_due() {
-            self.due = Remembered::default();
+            self.due = Cached::default();
             self.take_if_due();
         }
         self.tidy_up();
@@ -93,7 +93,7 @@ impl Node {
             let streams = peer.progress.state == ProgressState::Replicate
                 && !peer.silence.is_silent()
                 && peer.content == Content::Full;
-            if plain && !streams && peer.is_left_alone(base.max(self.skips.decided(commit))) {
+            if plain && !streams && peer.needs_no_append(base.max(self.skips.decided(commit))) {
                 continue;
             }
             plain &= streams;
@@ -122,7 +122,7 @@ impl Node {
             };
             progress.sent_round = round;
             progress.told_commit = commit;
-            let address = (peer.id, peer.spoken_to());
+            let address = (peer.id, peer.addressed_incarnation());
             let envelope = Envelope::reused(peer.spare.0.take(), hard, address, || {
                 let entries = run.map_or(Entries::EMPTY, |run| Entries::from(run.clone()));
                 let append = AppendEntries { previous, entries, commit, round, void_transfer };
@@ -132,7 +132,7 @@ impl Node {
             self.outbox.emit(|| Output::Send(envelope));
         }
         if !plain {
-            self.due = Remembered::default();
+            self.due = Cached::default();
             self.send_appends();
             if !self.fast {
                 self.send_snapshots();
@@ -150,7 +150,7 @@ impl Node {
 
     /// Tells the leader how much is durable here, if that is more than it was told.
     #[inline(always)]
-    fn answer_fast(&mut self) {
+    fn reply_fast(&mut self) {
         let matched = self.acknowledged();
         if !self.answer.is_plain() {
             self.send_append_reply();
@@ -162,7 +162,7 @@ impl Node {
         let Some(peer) = self.leader.and_then(|leader| self.peer(leader)) else { return };
         // On the fast path the incarnation that counts is the one that asks.
         let address = (peer.id, peer.incarnation);
-        let round = self.answer.tell_match(matched);
+        let round = self.answer.report_match(matched);
         let result = AppendResult::Matched { matched };
         let (promise_ns, applied) = (self.promise.ns, self.machine.applied);
         let reply = AppendReply { round, result, promise_ns, applied };
@@ -206,7 +206,7 @@ impl Node {
             }
         }
         // It may ask for entries, and to be woken if they do not come.
-        self.due = Remembered::default();
-        self.hand_out_apply();
+        self.due = Cached::default();
+        self.emit_applies();
     }
 }

@@ -9,14 +9,14 @@ use alloc::boxed::Box;
 use bytes::Bytes;
 
 use crate::{
-    base::remembered::Remembered,
+    base::cached::Cached,
     error::Rejected,
     input::{Accepted, Changed, Input, Issued},
     log::{Extent, Run},
     message::{AppendReply, AppendResult, Envelope, Message},
     node::Node,
     peer::{Moment, progress::ProgressState},
-    requests::deferred::Outstanding,
+    requests::deferred::DeferredUsage,
     role::state::RoleState,
     storage::write_queue::PersistAck,
     types::{Instant, LogIndex, NUMBER_MAX, Role, Term},
@@ -49,7 +49,7 @@ impl Node {
                 core::mem::forget(input);
                 Ok(self.pass_time(now))
             }
-            other => self.step_ordinary(now, other),
+            other => self.step_slow(now, other),
         }
     }
 
@@ -60,7 +60,7 @@ impl Node {
     ) -> Result<Accepted, Rejected> {
         match self.receive_fast(now, envelope) {
             Ok(accepted) => Ok(accepted),
-            Err(envelope) => self.step_ordinary(now, Input::Receive(envelope)),
+            Err(envelope) => self.step_slow(now, Input::Receive(envelope)),
         }
     }
 
@@ -74,21 +74,21 @@ impl Node {
         if self.is_fast_at(now) && self.admits_fast(payload.len() as u64) {
             Ok(self.propose_fast(now, payload))
         } else {
-            self.step_ordinary(now, Input::Propose(payload))
+            self.step_slow(now, Input::Propose(payload))
         }
     }
 
     fn step_persisted(&mut self, now: Instant, ack: PersistAck) -> Result<Accepted, Rejected> {
         match self.persisted_fast(now, ack) {
             Some(accepted) => Ok(accepted),
-            None => self.step_ordinary(now, Input::Persisted(ack)),
+            None => self.step_slow(now, Input::Persisted(ack)),
         }
     }
 
     fn step_applied(&mut self, now: Instant, upto: LogIndex) -> Result<Accepted, Rejected> {
         match self.applied_fast(now, upto) {
             Some(accepted) => Ok(accepted),
-            None => self.step_ordinary(now, Input::Applied(upto)),
+            None => self.step_slow(now, Input::Applied(upto)),
         }
     }
 
@@ -99,7 +99,7 @@ impl Node {
     }
 
     #[inline(always)]
-    const fn time_is(&mut self, now: Instant) {
+    const fn set_time(&mut self, now: Instant) {
         self.now = now;
         self.clock_back = false;
     }
@@ -113,7 +113,7 @@ impl Node {
     /// [`Input::Tick`] with nothing due.
     #[inline(always)]
     const fn pass_time(&mut self, now: Instant) -> Accepted {
-        self.time_is(now);
+        self.set_time(now);
         accepted(Changed::NOTHING)
     }
 
@@ -123,7 +123,7 @@ impl Node {
         if !self.is_fast_at(now) || !self.writes.finish_oldest(ack) {
             return None;
         }
-        self.time_is(now);
+        self.set_time(now);
         let mut changed = Changed::DURABLE;
         if !matches!(self.role, RoleState::Leader(_)) {
             self.unsettled = true;
@@ -142,8 +142,8 @@ impl Node {
         if !self.is_fast_at(now) || upto <= self.machine.applied || upto > self.machine.handed {
             return None;
         }
-        self.time_is(now);
-        self.machine_is_at(upto);
+        self.set_time(now);
+        self.advance_applied(upto);
         if !self.needs_no_settle_after_apply() {
             self.unsettled = true;
         }
@@ -163,13 +163,13 @@ impl Node {
     fn admits_fast(&mut self, size: u64) -> bool {
         matches!(self.role, RoleState::Leader(_))
             && size <= self.options.entry_bytes_max
-            && self.judge_append_beyond(size, Outstanding::default()).is_ok()
+            && self.check_append_beyond(size, DeferredUsage::default()).is_ok()
     }
 
     /// Appends a command that was admitted.
     #[inline(always)]
     fn propose_fast(&mut self, now: Instant, payload: Bytes) -> Accepted {
-        self.time_is(now);
+        self.set_time(now);
         self.unsettled = true;
         let (log_from, ticket) = self.append_proposal(payload, 0);
         self.accepted = Accepted::default();
@@ -194,7 +194,7 @@ impl Node {
                 if accepted.changed != Changed::NOTHING
                     && let Some(peer) = self.peers.get_mut(at)
                 {
-                    peer.spare = Remembered(Some(envelope));
+                    peer.spare = Cached(Some(envelope));
                 }
                 Ok(accepted)
             }
@@ -236,11 +236,11 @@ impl Node {
         }
         let (round, commit) = (append.round, append.commit);
         let entries = core::mem::take(&mut append.entries);
-        self.spare = Remembered(Some(envelope));
-        self.time_is(now);
-        self.heard_from_leader(from, round, commit);
+        self.spare = Cached(Some(envelope));
+        self.set_time(now);
+        self.on_leader_contact(from, round, commit);
         self.unsettled = true;
-        self.due = Remembered::at(self.is_only_timer().then_some(self.election.at));
+        self.due = Cached::at(self.is_only_timer().then_some(self.election.at));
         self.counters.received(Message::APPEND_ENTRIES);
         let mut accepted = accepted(Changed::NOTHING);
         if let Some(extent) = extent
@@ -280,7 +280,7 @@ impl Node {
         peer.silence.answered(now);
         let from = peer.id;
         let contact_until = leader.silent_at(self.options.quorum_period());
-        self.time_is(now);
+        self.set_time(now);
         // Who holds no more than before needs nothing.
         self.unsettled |= news;
         self.counters.received(Message::APPEND_REPLY);

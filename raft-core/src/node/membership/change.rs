@@ -15,7 +15,7 @@ use crate::{
         configuration::Configuration,
         guard::Readiness,
         pending::Stage,
-        plan::{Next, plan},
+        plan::{NextStep, plan},
     },
     node::Node,
     peer::Peer,
@@ -42,7 +42,7 @@ impl Node {
             Err(refused) => refused,
         };
         // A refused step changed nothing: the same judgement says why.
-        match (refused, self.judge_change(&asked)) {
+        match (refused, self.check_change(&asked)) {
             (Rejected::Halted, _) => Err(ChangeError::Halted),
             (_, Err(error)) => Err(error),
             (_, Ok(_)) => Err(ChangeError::CommitStalled),
@@ -51,7 +51,7 @@ impl Node {
 
     /// Takes a wanted change at a leader.
     pub(crate) fn on_change_config(&mut self, change: Box<ConfigChange>) -> Result<(), Rejected> {
-        let next = self.judge_change(&change).map_err(|error| match error {
+        let next = self.check_change(&change).map_err(|error| match error {
             ChangeError::NotLeader { .. } => Rejected::NotLeader,
             ChangeError::ElectionInProgress { .. } => Rejected::ElectionInProgress,
             ChangeError::Transferring { .. } => Rejected::Transferring,
@@ -63,22 +63,26 @@ impl Node {
         })?;
         let before = self.configuration.clone();
         let stage = match next {
-            Next::Unchanged => {
+            NextStep::Unchanged => {
                 self.overrule_promotions(&before, &change.action);
                 self.accepted.issued = Issued::Unchanged(self.markers.history.newest().0);
                 return Ok(());
             }
-            Next::Once(configuration) => Stage::Last(self.append_configuration(&configuration)?),
-            Next::Joint(configuration) => Stage::Joint(self.append_configuration(&configuration)?),
-            Next::Learner(node, configuration) => {
+            NextStep::Once(configuration) => {
+                Stage::Last(self.append_configuration(&configuration)?)
+            }
+            NextStep::Joint(configuration) => {
+                Stage::Joint(self.append_configuration(&configuration)?)
+            }
+            NextStep::Learner(node, configuration) => {
                 Stage::Learner(node, self.append_configuration(&configuration)?)
             }
-            Next::Waiting(node) => {
+            NextStep::Waiting(node) => {
                 let index = self.markers.history.newest().0;
                 let term = self.log.term_at(index).unwrap_or(Term::ZERO);
                 Stage::Learner(node, LogPosition::new(term, index))
             }
-            Next::Settings(settings) => {
+            NextStep::Settings(settings) => {
                 let entry = Entry {
                     kind: EntryKind::SETTINGS,
                     payload: settings.encode(),
@@ -94,8 +98,8 @@ impl Node {
     }
 
     /// Judges a change and changes nothing: what is to be appended next.
-    pub(crate) fn judge_change(&self, change: &ConfigChange) -> Result<Next, ChangeError> {
-        self.judge_role()?;
+    pub(crate) fn check_change(&self, change: &ConfigChange) -> Result<NextStep, ChangeError> {
+        self.check_role()?;
         let (index, current) = self.markers.history.newest();
         let leaves = match &change.action {
             ConfigAction::LeaveJoint => true,
@@ -110,8 +114,8 @@ impl Node {
         if let Some((index, _)) = self.markers.settings.first() {
             return Err(ChangeError::ChangeInProgress { index: *index });
         }
-        let next = self.judge_action(current, &change.action);
-        if matches!(next, Ok(Next::Unchanged)) {
+        let next = self.plan_action(current, &change.action);
+        if matches!(next, Ok(NextStep::Unchanged)) {
             return next;
         }
         let holds = match &change.expect {
@@ -133,10 +137,10 @@ impl Node {
             return Err(ChangeError::NotReady(readiness));
         }
         let next = next?;
-        if matches!(next, Next::Waiting(node) if self.changes.has_too_many_repeats(node)) {
+        if matches!(next, NextStep::Waiting(node) if self.changes.has_too_many_repeats(node)) {
             return Err(ChangeError::ChangeInProgress { index });
         }
-        if let Next::Once(after) | Next::Joint(after) = &next {
+        if let NextStep::Once(after) | NextStep::Joint(after) = &next {
             let emptied = |peer: &Peer| self.readiness(peer) == Readiness::Emptied;
             let mut votes = after.voters().iter().filter(|node| !current.is_voter(**node));
             if votes.any(|node| self.peer(*node).is_some_and(emptied)) {
@@ -144,9 +148,9 @@ impl Node {
             }
         }
         if !change.force
-            && let Next::Once(after) | Next::Joint(after) = &next
+            && let NextStep::Once(after) | NextStep::Joint(after) = &next
         {
-            self.judge_quorum_after(current, after)?;
+            self.check_quorum_after(current, after)?;
         }
         if self.capacity == Capacity::None
             || self.log.last_index().0 >= NUMBER_MAX
@@ -158,7 +162,7 @@ impl Node {
     }
 
     /// Whether this node may begin a change at all.
-    fn judge_role(&self) -> Result<(), ChangeError> {
+    fn check_role(&self) -> Result<(), ChangeError> {
         match self.lifecycle() {
             Lifecycle::Halted => return Err(ChangeError::Halted),
             Lifecycle::Disabled | Lifecycle::Quarantined => return Err(ChangeError::OutOfService),
@@ -188,21 +192,21 @@ impl Node {
     }
 
     /// What `action` makes of `current`.
-    fn judge_action(
+    fn plan_action(
         &self,
         current: &Configuration,
         action: &ConfigAction,
-    ) -> Result<Next, ChangeError> {
+    ) -> Result<NextStep, ChangeError> {
         let ConfigAction::SetSettings(wanted) = action else {
-            return plan(current, action, self.hard.node, &|node| self.heard_incarnation(node));
+            return plan(current, action, self.hard.node, &|node| self.known_incarnation(node));
         };
         let version = self.settings.version;
         let settings = Settings { version, ..*wanted };
         if settings == self.settings {
-            return Ok(Next::Unchanged);
+            return Ok(NextStep::Unchanged);
         }
         settings.validate(&self.options).map_err(ChangeError::InvalidSettings)?;
-        Ok(Next::Settings(Settings { version: version.saturating_add(1), ..settings }))
+        Ok(NextStep::Settings(Settings { version: version.saturating_add(1), ..settings }))
     }
 
     /// Appends a configuration as leader; in force at once.

@@ -7,7 +7,7 @@
 use crate::{
     membership::{
         configuration::Configuration,
-        guard::{lets_go_of_data, takes_back},
+        guard::{drops_data, takes_back},
     },
     node::Node,
     peer::Peer,
@@ -27,7 +27,7 @@ impl Node {
             return None;
         }
         let (at, before) = self.markers.history.at(index.prev());
-        if lets_go_of_data(before, newest) {
+        if drops_data(before, newest) {
             return Some(index);
         }
         (at > self.commit && takes_back(before, newest)).then_some(at)
@@ -45,13 +45,13 @@ impl Node {
         let knows = |peer: &Peer| peer.most_applied() >= gate && peer.progress.matched >= gate;
         self.data_quorums_hold(gate)
             || self.peers.iter().any(knows)
-            || self.goes_on_without_copies(gate)
+            || self.may_commit_without_copies(gate)
     }
 
     /// What a follower takes of a leader's commit index. While it lacks some of what is committed, that
     /// may say that the change was taken back: until then whose data it is, and who asked for the
     /// change, must not take it for decided.
-    pub(crate) fn short_of_data_gate(&self, commit: LogIndex) -> LogIndex {
+    pub(crate) fn commit_before_data_gate(&self, commit: LogIndex) -> LogIndex {
         let concerned = self.own_seat.is_witness() || !self.changes.open.is_empty();
         match self.changes.data_gate {
             // Without room for markers nothing more would ever come.
@@ -69,12 +69,14 @@ impl Node {
         self.advance_commit();
         let RoleState::Leader(leader) = &self.role else { return };
         let waits = self.changes.data_gate.is_some() && leader.transfer.is_none();
-        if !waits || self.now.since(leader.in_force_since) < self.gate_patience() {
+        if !waits || self.now.since(leader.in_force_since) < self.gate_timeout() {
             return;
         }
-        if let Some(before) = self.before_letting_go()
-            && self.is_quorum(true, |peer| self.heard_lately(peer))
-            && self.to_let_go(&before).all(|peer| self.is_unaware(peer, gate))
+        if let Some(before) = self.config_before_data_drop()
+            && self.is_quorum(true, |peer| self.replied_recently(peer))
+            && self
+                .peers_becoming_witnesses(&before)
+                .all(|peer| self.has_not_seen_commit(peer, gate))
         {
             // Without room now there will be some at a later settle.
             let _no_room = self.append_configuration(&before);
@@ -83,29 +85,29 @@ impl Node {
 
     /// The configuration before the newest, if a leader may go back to it. Both have the same voters,
     /// so whoever decides by the one meets whoever decides by the other.
-    fn before_letting_go(&self) -> Option<Configuration> {
+    fn config_before_data_drop(&self) -> Option<Configuration> {
         let (index, newest) = self.markers.history.newest();
         let (_, before) = self.markers.history.at(index.prev());
         takes_back(newest, before).then(|| before.clone())
     }
 
     /// The others that held data in `before` and are to be witnesses.
-    fn to_let_go(&self, before: &Configuration) -> impl Iterator<Item = &Peer> {
+    fn peers_becoming_witnesses(&self, before: &Configuration) -> impl Iterator<Item = &Peer> {
         self.peers.iter().filter(|peer| peer.seat.is_witness() && !before.is_witness(peer.id))
     }
 
     /// Whether a peer that is to let go says that it has not heard that this is decided. Nobody else
     /// will tell it: it still holds its data. Level 0 has no word for how far a machine is.
-    fn is_unaware(&self, peer: &Peer, gate: LogIndex) -> bool {
-        self.heard_lately(peer)
+    fn has_not_seen_commit(&self, peer: &Peer, gate: LogIndex) -> bool {
+        self.replied_recently(peer)
             && peer.most_applied() > LogIndex::ZERO
             && peer.most_applied() < gate
     }
 
     /// Whether those that hold no copy of the data up to `gate` have been silent for so long that
     /// the group goes on without theirs, as it does with every entry while they are away.
-    fn goes_on_without_copies(&self, gate: LogIndex) -> bool {
-        let patience = self.gate_patience();
+    fn may_commit_without_copies(&self, gate: LogIndex) -> bool {
+        let patience = self.gate_timeout();
         let holds = |peer: &Peer| peer.counted_match() >= gate;
         let gone = |peer: &Peer| {
             peer.silence.is_silent() && self.now.since(peer.silence.since) >= patience
@@ -116,15 +118,15 @@ impl Node {
         copied
             && (!own || self.writes.durable() >= gate)
             && data.all(|peer| holds(peer) || gone(peer))
-            && self.before_letting_go().is_none_or(|before| {
+            && self.config_before_data_drop().is_none_or(|before| {
                 // Perhaps it has let go already: then it could not vote before it has data again.
-                self.to_let_go(&before)
+                self.peers_becoming_witnesses(&before)
                     .any(|peer| gone(peer) || peer.most_applied() == LogIndex::ZERO)
             })
     }
 
     /// On slow disks a decision takes long, and this leader's own election did too.
-    fn gate_patience(&self) -> u64 {
+    fn gate_timeout(&self) -> u64 {
         let elected_in_ns = match &self.role {
             RoleState::Leader(leader) => leader.elected_in_ns,
             _ => 0,

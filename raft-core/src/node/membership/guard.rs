@@ -8,7 +8,7 @@ use crate::{
     membership::{
         change::ChangeError,
         configuration::{Configuration, has},
-        guard::{Readiness, data_copies_needed, lets_go_of_data},
+        guard::{Readiness, data_copies_needed, drops_data},
         plan::leave,
     },
     node::Node,
@@ -19,14 +19,14 @@ use crate::{
 
 impl Node {
     /// Whether the peer answered this leader within `check_quorum_ns`.
-    pub(crate) fn heard_lately(&self, peer: &Peer) -> bool {
+    pub(crate) fn replied_recently(&self, peer: &Peer) -> bool {
         peer.heard_at.get().is_some_and(|at| self.now.since(at) < self.options.quorum_period())
     }
 
     /// Whether a peer may vote as soon as it is asked. One that was brought a snapshot says that it
     /// has run nothing until it is level, and knows so from an entry of this term. So does each that
     /// speaks level 0: it is believed when it holds such an entry above any snapshot.
-    fn has_voice(&self, peer: &Peer) -> bool {
+    fn can_peer_vote(&self, peer: &Peer) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
         let (matched, supply) = (peer.progress.matched, &peer.progress.supply);
         self.configuration.is_voter(peer.id)
@@ -37,7 +37,7 @@ impl Node {
     /// Whether a voter may have been promoted before it caught up, and so cannot vote yet. Such a
     /// voter reports no applied index. A voter at protocol level 0 never reports one either, so a
     /// voter is also trusted once it has acknowledged everything that is committed.
-    fn may_be_mute(&self, peer: &Peer) -> bool {
+    fn may_lack_vote(&self, peer: &Peer) -> bool {
         let (seated, _) = self.markers.history.newest();
         let needed = if peer.caught_up.0 { seated } else { self.commit.max(seated) };
         let behind = peer.progress.matched < needed;
@@ -60,9 +60,9 @@ impl Node {
         let RoleState::Leader(leader) = &self.role else { return false };
         let last = self.log.last_index();
         // Others say it as soon as their machines have done anything.
-        let long = self.now.since(leader.in_force_since) > self.usual_patience();
+        let long = self.now.since(leader.in_force_since) > self.default_stall_timeout();
         let idle = self.commit == last && peer.progress.matched == last && last.0 < NUMBER_MAX;
-        long && idle && !self.has_voice(peer) && self.heard_lately(peer)
+        long && idle && !self.can_peer_vote(peer) && self.replied_recently(peer)
     }
 
     /// How close to this leader a peer is.
@@ -71,7 +71,7 @@ impl Node {
         if supply.emptied && supply.held == peer.incarnation {
             return Readiness::Emptied;
         }
-        if !self.heard_lately(peer) || peer.silence.is_silent() {
+        if !self.replied_recently(peer) || peer.silence.is_silent() {
             return Readiness::Unheard;
         }
         // Measured by what those that vote already have done: over a long way a busy group has more
@@ -87,7 +87,7 @@ impl Node {
         // Only by the configuration that made it a member does it know whether what it holds is
         // data, or stubs of a time as a witness.
         let (seated, _) = self.markers.history.newest();
-        if matched >= needed.max(seated) && applied >= needs_applied && self.has_voice(peer) {
+        if matched >= needed.max(seated) && applied >= needs_applied && self.can_peer_vote(peer) {
             Readiness::Ready
         } else {
             Readiness::Lagging { matched, applied, needed: needed.max(seated) }
@@ -104,7 +104,7 @@ impl Node {
 
     /// Whether enough voters of `after` answer. Taking away the vote of one that does not is always
     /// right: it makes a quorum easier to find.
-    pub(crate) fn judge_quorum_after(
+    pub(crate) fn check_quorum_after(
         &self,
         before: &Configuration,
         after: &Configuration,
@@ -129,10 +129,10 @@ impl Node {
                 // data.
                 let counts = after.is_witness(*node) || peer.progress.matched >= peer.counts_from;
                 counts
-                    && self.has_voice(peer)
+                    && self.can_peer_vote(peer)
                     && (!gains || knows && peer.progress.matched >= seated)
             };
-            let heard = |peer: &Peer| self.heard_lately(peer) && fit(peer);
+            let heard = |peer: &Peer| self.replied_recently(peer) && fit(peer);
             *node == self.hard.node || self.peer(*node).is_some_and(heard)
         };
         // Witnesses that wait for another copy of the data get nothing, and so are no help, while
@@ -142,12 +142,12 @@ impl Node {
         let mut others = halves.into_iter().flatten().filter(copies).peekable();
         let starved =
             self.options.witness_after_data_copy && others.peek().is_some() && !others.any(answers);
-        let mute = |node: &NodeId| self.peer(*node).is_some_and(|peer| self.may_be_mute(peer));
+        let mute = |node: &NodeId| self.peer(*node).is_some_and(|peer| self.may_lack_vote(peer));
         let helps =
             |node: &NodeId| answers(node) && !mute(node) && !(starved && after.is_witness(*node));
         // A joint configuration keeps all data; what it is left for may not.
         let last = leave(after);
-        let drops = lets_go_of_data(before, last.as_ref().unwrap_or(after));
+        let drops = drops_data(before, last.as_ref().unwrap_or(after));
         if !after.is_joint() && !drops {
             let mut gone = before.voters().iter().filter(|node| !has(after.voters(), **node));
             let come = after.voters().iter().any(|node| !has(before.voters(), *node));

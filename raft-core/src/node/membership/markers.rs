@@ -5,7 +5,7 @@ use crate::{
     error::HaltReason,
     input::Changed,
     log::{Entries, Entry, EntryKind, EntryRef, Run},
-    membership::{configuration::Configuration, markers::is_missed},
+    membership::{configuration::Configuration, markers::must_be_passed_at_boot},
     node::Node,
     options::Options,
     role::state::RoleState,
@@ -17,7 +17,7 @@ impl Node {
     /// What boot found: settles what the machine already holds. It needs no telling.
     pub(crate) fn markers_recovered(&mut self) {
         let base = self.configuration.clone();
-        self.judge_standing(&base, None);
+        self.update_own_membership(&base, None);
         self.settle_settings();
         self.markers.history.settle_upto(self.machine.applied);
         self.update_contents();
@@ -57,7 +57,7 @@ impl Node {
     pub(crate) fn marker_appended(&mut self, position: LogPosition, entry: &Entry) {
         self.leave_fast_path();
         let index = position.index;
-        if is_missed(entry) {
+        if must_be_passed_at_boot(entry) {
             self.markers.newest = position;
             self.markers.places.push(index);
         }
@@ -65,7 +65,7 @@ impl Node {
             EntryKind::CONFIGURATION => match Configuration::decode(entry.payload.clone()) {
                 Ok(configuration) if !configuration.is_blank() => {
                     self.markers.history.push(index, configuration);
-                    self.configuration_in_force(Some(index));
+                    self.activate_configuration(Some(index));
                 }
                 Ok(_) | Err(_) => self.halt(HaltReason::UnreadableEntry { index }),
             },
@@ -82,13 +82,13 @@ impl Node {
     /// Entries were read back. Halts if boot should have told of one of them and did not: of a log
     /// marker, without which this node counts by an older configuration, promises by older settings
     /// or runs what is skipped, or of a stub where data is wanted.
-    pub(crate) fn judge_fetched(&mut self, entries: &Entries) {
+    pub(crate) fn check_fetched(&mut self, entries: &Entries) {
         let wants_data = !self.own_seat.is_witness() && !self.lacks_data();
         let rare = entries.runs().iter().filter(|run| !run.is_plain()).flat_map(Run::iter);
         let covered = self.snapshots.newest_index();
         let told = |index| index <= covered || self.markers.places.allow(index);
         let untold = rare.filter_map(|EntryRef { position: LogPosition { index, .. }, entry }| {
-            if !told(index) && is_missed(entry) {
+            if !told(index) && must_be_passed_at_boot(entry) {
                 Some(HaltReason::MarkNotTold { index })
             } else if entry.kind.is_stub() && wants_data && index > self.changes.stubs {
                 Some(HaltReason::StubWithoutData { index })
@@ -127,7 +127,7 @@ impl Node {
                 term.map_or(LogPosition::ZERO, |term| LogPosition::new(term, index));
         }
         if other {
-            self.configuration_in_force(None);
+            self.activate_configuration(None);
         }
     }
 
@@ -145,7 +145,7 @@ impl Node {
             self.markers.decided = self.markers.decided.max(at);
         }
         self.changes_committed();
-        self.witness_follows();
+        self.advance_witness();
         self.markers_applied();
     }
 

@@ -25,7 +25,7 @@ impl Node {
     /// The newest configuration of the log is another one, because an entry was appended or because
     /// newer ones were cut off or replaced by a snapshot's: seats and peers follow it, and what
     /// counts them counts anew.
-    pub(crate) fn configuration_in_force(&mut self, appended: Option<LogIndex>) {
+    pub(crate) fn activate_configuration(&mut self, appended: Option<LogIndex>) {
         let newest = self.markers.history.newest().1.clone();
         let before = core::mem::replace(&mut self.configuration, newest);
         if let RoleState::Leader(leader) = &mut self.role {
@@ -33,7 +33,7 @@ impl Node {
         }
         self.sync_peers();
         self.changed(Changed::CONFIGURATION);
-        self.on_configuration_in_force(&before, appended);
+        self.on_configuration_activated(&before, appended);
     }
 
     /// Brings seats and peers in line with the configuration in force.
@@ -57,12 +57,12 @@ impl Node {
             let other_incarnation =
                 pinned != Incarnation(0) && heard != Incarnation(0) && pinned != heard;
             if now.is_member() && (!was.is_member() || other_incarnation) {
-                let owed = peer.owed.incarnation;
+                let owed = peer.replies.incarnation;
                 let speaks_as = if owed == Incarnation(0) { heard } else { owed };
-                peer.begin_anew(pinned, start());
+                peer.reset_for_incarnation(pinned, start());
                 if self.leader == Some(peer.id) && ![Incarnation(0), speaks_as].contains(&pinned) {
                     // It leads by a newer configuration, and goes on being heard.
-                    peer.owed.incarnation = speaks_as;
+                    peer.replies.incarnation = speaks_as;
                 }
             } else if now.is_member() && pinned != Incarnation(0) {
                 peer.incarnation = pinned;
@@ -72,7 +72,7 @@ impl Node {
                 peer.departing.set(departure);
             }
             if leads && now.holds_data() && (other_incarnation || !was.holds_data()) {
-                if peer.is_mute_witness() {
+                if peer.is_level_0_witness() {
                     peer.progress.supply.held = Incarnation(0);
                 }
                 peer.counts_from = index;
@@ -103,7 +103,7 @@ impl Node {
     /// The incarnation of a peer's disk, as it shows it or the configuration states it; 0 if
     /// neither. Of one that is no member and has not answered this leader, all that is known may be of
     /// a disk long gone.
-    pub(crate) fn heard_incarnation(&self, node: NodeId) -> Incarnation {
+    pub(crate) fn known_incarnation(&self, node: NodeId) -> Incarnation {
         let known = |peer: &&Peer| peer.seat.is_member() || peer.heard_at.get().is_some();
         self.peer(node).filter(known).map_or(Incarnation(0), |peer| peer.incarnation)
     }
@@ -112,7 +112,7 @@ impl Node {
     /// leading while it leaves. Returns whether one was forgotten.
     fn forget_unknown(&mut self, max: usize) -> bool {
         let leader = self.leader;
-        let unknown = |peer: &&Peer| !peer.is_fed() && Some(peer.id) != leader;
+        let unknown = |peer: &&Peer| !peer.is_replicated_to() && Some(peer.id) != leader;
         if self.peers.iter().filter(unknown).count() <= max {
             return false;
         }

@@ -12,7 +12,7 @@ use crate::{
         configuration::Configuration,
         guard::{Readiness, takes_back},
         pending::Stage,
-        plan::{Next, leave, plan},
+        plan::{NextStep, leave, plan},
     },
     node::Node,
     role::state::RoleState,
@@ -49,7 +49,7 @@ impl Node {
             return;
         }
         if let Some(left) = leave(&self.configuration)
-            && self.judge_quorum_after(&self.configuration, &left).is_ok()
+            && self.check_quorum_after(&self.configuration, &left).is_ok()
         {
             // Without room now there will be some at a later settle.
             let _no_room = self.append_configuration(&left);
@@ -67,9 +67,9 @@ impl Node {
             };
             let action = ConfigAction::Promote { node, if_ready: true };
             let after = match plan(&self.configuration, &action, self.hard.node, &|node| {
-                self.heard_incarnation(node)
+                self.known_incarnation(node)
             }) {
-                Ok(Next::Once(after)) => after,
+                Ok(NextStep::Once(after)) => after,
                 // Somebody else has promoted it already.
                 Ok(_) => {
                     self.end_change(at, Ok(self.markers.history.newest().0));
@@ -90,7 +90,7 @@ impl Node {
                 continue;
             }
             let ready = self.peer(node).is_some_and(|p| self.readiness(p) == Readiness::Ready)
-                && self.judge_quorum_after(&self.configuration, &after).is_ok();
+                && self.check_quorum_after(&self.configuration, &after).is_ok();
             if ready && let Ok(position) = self.append_configuration(&after) {
                 if let Some(open) = self.changes.open.get_mut(at) {
                     open.stage = Stage::Last(position);
@@ -127,14 +127,14 @@ impl Node {
                     Some(Err(OperationFailure::Unknown(UnknownReason::LeadershipLost)))
                 }
                 _ if !kept => Some(Err(OperationFailure::Superseded)),
-                Stage::Last(_) if self.was_taken_back(entry.index) => {
+                Stage::Last(_) if self.was_reverted(entry.index) => {
                     Some(Err(OperationFailure::Overruled))
                 }
                 Stage::Last(_) => Some(Ok(entry.index)),
                 Stage::Joint(_) => {
                     let next = self.markers.history.first_above(entry.index);
                     next.filter(|index| *index <= self.commit).map(|index| {
-                        let taken = self.went_through(entry.index, index);
+                        let taken = self.joint_change_completed(entry.index, index);
                         if taken { Ok(index) } else { Err(OperationFailure::Overruled) }
                     })
                 }
@@ -149,7 +149,7 @@ impl Node {
 
     /// Whether the configuration at `next` has the voters that the joint one at `joint` was to
     /// bring, and not those that it was taken back to.
-    fn went_through(&self, joint: LogIndex, next: LogIndex) -> bool {
+    fn joint_change_completed(&self, joint: LogIndex, next: LogIndex) -> bool {
         let history = &self.markers.history;
         let (found, wanted) = history.at(joint);
         // One that is no longer known was settled with what followed it.
@@ -157,7 +157,7 @@ impl Node {
     }
 
     /// Whether the configuration at `index` was taken back by the next, decided together with it.
-    fn was_taken_back(&self, index: LogIndex) -> bool {
+    fn was_reverted(&self, index: LogIndex) -> bool {
         let history = &self.markers.history;
         let (found, changed) = history.at(index);
         let next = history.first_above(index).filter(|next| *next <= self.commit);
@@ -253,17 +253,17 @@ impl Node {
     /// Another configuration is in force, because the entry at `appended` was appended, or because
     /// newer ones were cut off; the peers follow already. Everything that counts members counts
     /// anew.
-    pub(crate) fn on_configuration_in_force(
+    pub(crate) fn on_configuration_activated(
         &mut self,
         before: &Configuration,
         appended: Option<LogIndex>,
     ) {
-        self.judge_standing(before, appended);
+        self.update_own_membership(before, appended);
         self.update_contents();
         match self.role {
             RoleState::Leader(_) => {
                 self.advance_commit();
-                self.on_round_answered();
+                self.update_quorum_round();
             }
             RoleState::PreCandidate { .. } | RoleState::Candidate if !self.may_campaign() => {
                 self.become_follower(self.hard.term, None);

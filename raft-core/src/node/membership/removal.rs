@@ -11,7 +11,7 @@ use crate::{
     membership::configuration::Configuration,
     message::{Message, NotMember},
     node::Node,
-    peer::{Content, Departing, Peer, progress::Progress, silence::Silence},
+    peer::{Content, Departure, Peer, progress::Progress, silence::Silence},
     role::state::RoleState,
     types::{Incarnation, LogIndex, LogPosition, Membership, NodeId, Role},
 };
@@ -22,9 +22,9 @@ const DEPARTURE_TIMEOUTS: u64 = 10;
 
 impl Node {
     /// A peer leaves by the configuration at `index`.
-    pub(crate) fn departure(&self, index: LogIndex) -> Departing {
+    pub(crate) fn departure(&self, index: LogIndex) -> Departure {
         let patience = self.options.election_max_ns.saturating_mul(DEPARTURE_TIMEOUTS);
-        Departing { index, decided_round: u64::MAX, until: self.now.plus(patience) }
+        Departure { index, decided_round: u64::MAX, until: self.now.plus(patience) }
     }
 
     /// What this node is to its group, by the configuration in force here. While one that leaves it
@@ -66,7 +66,7 @@ impl Node {
     /// Whether this node may stand for election as far as membership goes: a data voter of the
     /// configuration in force, or of the committed one while the newer is not (thesis §4.2.2), that
     /// holds all its data and knows that this is its place.
-    pub(crate) fn may_stand(&self) -> bool {
+    pub(crate) fn is_electable(&self) -> bool {
         let in_force = self.own_seat.may_lead();
         let standing = in_force || {
             // Only the newest configuration of a log can be undecided, so the one before it is
@@ -106,7 +106,11 @@ impl Node {
     }
 
     /// Derives anew what this node may do from the configuration in force.
-    pub(crate) fn judge_standing(&mut self, before: &Configuration, appended: Option<LogIndex>) {
+    pub(crate) fn update_own_membership(
+        &mut self,
+        before: &Configuration,
+        appended: Option<LogIndex>,
+    ) {
         let own = self.hard.node;
         self.was_member |= before.is_member(own) || self.own_seat.is_member();
         if self.own_seat.is_member() && self.markers.history.newest().0 > self.hard.removed {
@@ -122,7 +126,7 @@ impl Node {
             && self.lacks_data();
         let was = self.lifecycle();
         self.changes.other_incarnation = self.hard.is_disowned_by(&self.configuration);
-        self.changes.tainted = is_data && (self.changes.tainted || became);
+        self.changes.needs_data = is_data && (self.changes.needs_data || became);
         if self.lifecycle() != was {
             self.changed(Changed::LIFECYCLE);
         }
@@ -132,7 +136,7 @@ impl Node {
 
     /// Whether the configuration states another incarnation than this disk's, to which the leader
     /// speaks.
-    pub(crate) fn is_another(&self) -> bool {
+    pub(crate) fn config_names_other_incarnation(&self) -> bool {
         self.changes.other_incarnation
             && self.configuration.incarnation(self.hard.node) != Incarnation(0)
     }
@@ -163,39 +167,40 @@ impl Node {
     /// Whether `node` is no member of the configuration that is committed here. What is committed
     /// is so for everybody, so one that was removed itself can tell it: it may be the only one
     /// asked.
-    pub(crate) fn is_outsider(&self, node: NodeId) -> bool {
+    pub(crate) fn is_non_member(&self, node: NodeId) -> bool {
         let (_, committed) = self.markers.history.at(self.commit);
         !committed.is_blank() && !committed.is_member(node)
     }
 
     /// `from`, whose log ends at `last`, asked for a vote: one that is no member is told so, whatever
     /// else it is answered.
-    pub(crate) fn owe_not_member(&mut self, from: NodeId, last: LogPosition) {
-        if !self.is_outsider(from) {
+    pub(crate) fn queue_not_member(&mut self, from: NodeId, last: LogPosition) {
+        if !self.is_non_member(from) {
             return;
         }
         if let Some(peer) = self.peer_mut(from) {
-            peer.owed.not_member = true;
+            peer.replies.not_member = true;
         }
         if last.index > self.commit {
-            self.send_to_outsider(from);
+            self.replicate_to_non_member(from);
         }
     }
 
     /// What made `from` a member may stand in its log alone, above all that is committed: there it
     /// believes nobody that it is none. A leader sends to it as to one that leaves, until it holds
     /// what was decided instead.
-    fn send_to_outsider(&mut self, from: NodeId) {
+    fn replicate_to_non_member(&mut self, from: NodeId) {
         let RoleState::Leader(leader) = &self.role else { return };
         // One at a time: anybody may ask.
-        let other = |peer: &Peer| peer.id != from && peer.is_fed() && !peer.seat.is_member();
+        let other =
+            |peer: &Peer| peer.id != from && peer.is_replicated_to() && !peer.seat.is_member();
         if self.commit < leader.opening || self.peers.iter().any(other) {
             return;
         }
         // Who holds that has cut off all that an earlier leader left undecided.
-        let departing = Departing { decided_round: leader.round, ..self.departure(self.commit) };
+        let departing = Departure { decided_round: leader.round, ..self.departure(self.commit) };
         let (now, last) = (self.now, self.log.last_index());
-        if let Some(peer) = self.peer_mut(from).filter(|peer| !peer.is_fed()) {
+        if let Some(peer) = self.peer_mut(from).filter(|peer| !peer.is_replicated_to()) {
             // It may have been to wait for a decision that never came.
             peer.content = Content::Full;
             let matched = peer.progress.matched;
@@ -208,16 +213,16 @@ impl Node {
     }
 
     pub(crate) fn send_not_member(&mut self) {
-        if self.peers.iter().all(|peer| !peer.owed.not_member) {
+        if self.peers.iter().all(|peer| !peer.replies.not_member) {
             return;
         }
         let (configuration_index, _) = self.markers.history.at(self.commit);
         let told = NotMember { commit: self.commit, configuration_index };
         self.with_peers(|node, peer| {
-            let owed = peer.owed.made();
+            let owed = peer.replies.made();
             let asked = owed.is_some_and(|owed| core::mem::take(&mut owed.not_member));
             // What is told is what is committed now, and that may have taken it in again.
-            if asked && node.is_outsider(peer.id) {
+            if asked && node.is_non_member(peer.id) {
                 node.send(peer, Message::NotMember(told));
             }
         });

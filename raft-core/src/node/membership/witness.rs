@@ -62,7 +62,7 @@ impl Node {
     /// Whether this node is to hold data and stands on stubs: it asks for a full snapshot, and does
     /// not acknowledge before it has one.
     pub(crate) fn wants_data(&self) -> bool {
-        self.changes.tainted && self.lacks_data()
+        self.changes.needs_data && self.lacks_data()
     }
 
     /// What a snapshot must be above to be of use to this node: all that is committed, or less on a disk
@@ -122,21 +122,21 @@ impl Node {
             // From here on the machine is handed nothing.
             reads.fail_waiting(ReadFailure::ApplyHalted);
         }
-        self.witness_follows();
+        self.advance_witness();
     }
 
     /// Only a leader that wants this node to hold data sends some to a witness. Its machine goes on from
     /// there, and it will come to the configuration that says so.
-    pub(crate) fn was_brought_data(&self) -> bool {
+    pub(crate) fn received_data_snapshot(&self) -> bool {
         let newest = self.snapshots.newest.as_ref().filter(|meta| !meta.lacks_data());
         newest.is_some_and(|meta| meta.configuration.is_witness(self.hard.node))
             && !self.lacks_data()
     }
 
     /// A witness has nothing to apply: what is committed and durable is done.
-    pub(crate) fn witness_follows(&mut self) {
+    pub(crate) fn advance_witness(&mut self) {
         let Some(from) = self.changes.witness_from else { return };
-        if self.was_brought_data() {
+        if self.received_data_snapshot() {
             return;
         }
         let ready = self.commit.min(self.writes.durable());
@@ -146,7 +146,7 @@ impl Node {
         let first = self.machine.handed.next().max(self.log.tail().first());
         let seen = self.log.tail().slice(first, ready, u64::MAX, u64::MAX).unwrap_or_default();
         for run in seen.runs() {
-            self.note_handed_out(run);
+            self.note_emitted(run);
         }
         self.machine.applying.clear();
         self.machine.applying_bytes = 0;

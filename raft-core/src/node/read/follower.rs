@@ -9,14 +9,14 @@ use crate::{
     error::{ReadFailure, Rejected},
     message::{Message, ReadIndex, ReadIndexReply, RoundId},
     node::Node,
-    requests::{follower_reads::Asked, read::ReadLevel, read_queue::Waiting},
+    requests::{follower_reads::RemoteRead, read::ReadLevel, read_queue::Waiting},
     role::state::RoleState,
     types::{NodeId, Role},
 };
 
 impl Node {
     /// Whether a linearizable read can be confirmed by us or by our leader.
-    pub(super) fn judge_asker(&self) -> Result<(), Rejected> {
+    pub(super) fn check_can_confirm_read(&self) -> Result<(), Rejected> {
         match self.role() {
             Role::Leader => Ok(()),
             Role::Follower if self.leader.is_some() => Ok(()),
@@ -34,15 +34,15 @@ impl Node {
         let transferring = leader.transfer.is_some();
         let reads = self.requests.reads.follower.get_or_insert_default();
         if transferring {
-            reads.owe(from, context, None);
+            reads.queue_reply(from, context, None);
             return Ok(());
         }
         match reads.asked.iter_mut().find(|asked| asked.from == from) {
             // A repetition must not start the wait anew: a round may take longer than its sender's
             // patience.
             Some(asked) if asked.context == context => {}
-            Some(asked) => *asked = Asked { from, context, index, round: 0 },
-            None => reads.asked.push(Asked { from, context, index, round: 0 }),
+            Some(asked) => *asked = RemoteRead { from, context, index, round: 0 },
+            None => reads.asked.push(RemoteRead { from, context, index, round: 0 }),
         }
         Ok(())
     }
@@ -87,7 +87,7 @@ impl Node {
         if self.requests.reads.follower.is_none() {
             return;
         }
-        self.answer_asked();
+        self.reply_to_follower_reads();
         let boot = self.boot_id;
         let Some(leader) = self.leader.filter(|_| self.role() == Role::Follower) else { return };
         let again_at = self.now.plus(self.options.heartbeat_ns);
@@ -111,17 +111,17 @@ impl Node {
     }
 
     /// Answers the questions whose round was answered, and those that cannot be confirmed.
-    fn answer_asked(&mut self) {
+    fn reply_to_follower_reads(&mut self) {
         let Some(reads) = &mut self.requests.reads.follower else { return };
         if reads.asked.is_empty() && reads.replies.is_empty() {
             return;
         }
         if let RoleState::Leader(leader) = &self.role {
             let answered = leader.quorum_round;
-            let done = |asked: &Asked| asked.round > 0 && asked.round <= answered;
+            let done = |asked: &RemoteRead| asked.round > 0 && asked.round <= answered;
             for asked in core::mem::take(&mut reads.asked) {
                 if done(&asked) {
-                    reads.owe(asked.from, asked.context, Some(asked.index));
+                    reads.queue_reply(asked.from, asked.context, Some(asked.index));
                 } else {
                     reads.asked.push(asked);
                 }

@@ -43,7 +43,7 @@ impl Node {
         if let Some(transfer) = &leader.transfer {
             return Err(NoLease::Transferring { to: transfer.to });
         }
-        if let Some(to) = leader.alive_transfers.first_target() {
+        if let Some(to) = leader.aborted_transfers.first_target() {
             return Err(NoLease::TransferAlive { to });
         }
         if self.clock_back {

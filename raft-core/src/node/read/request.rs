@@ -82,12 +82,12 @@ impl Node {
     }
 
     pub(crate) fn on_read_with(&mut self, request: ReadRequest) -> Result<(), Rejected> {
-        self.judge_reader()?;
+        self.check_reader()?;
         let ReadRequest { level, min_index, deadline } = request;
         match level {
             ReadLevel::Local => {}
             _ if self.transferring().is_some() => return Err(Rejected::Transferring),
-            ReadLevel::Linearizable => self.judge_asker()?,
+            ReadLevel::Linearizable => self.check_can_confirm_read()?,
             ReadLevel::Lease | ReadLevel::ThroughLog if self.role() != Role::Leader => {
                 return Err(self.not_leader());
             }
@@ -105,10 +105,10 @@ impl Node {
         }
         // A machine that is far behind would only gather reads.
         if level != ReadLevel::Local || min_index > self.machine.applied {
-            self.judge_machine()?;
+            self.check_state_machine()?;
         }
         if level == ReadLevel::ThroughLog {
-            self.judge_query_entry()?;
+            self.check_query_entry()?;
         }
         let ticket = self.take_read(level, min_index, deadline);
         self.accepted.issued = Issued::Read(ticket);
@@ -177,7 +177,7 @@ impl Node {
     }
 
     /// Whether this node has anything to read.
-    fn judge_reader(&self) -> Result<(), Rejected> {
+    fn check_reader(&self) -> Result<(), Rejected> {
         match self.lifecycle() {
             Lifecycle::Disabled => return Err(Rejected::Disabled),
             Lifecycle::Quarantined => return Err(Rejected::Quarantined),
@@ -194,7 +194,7 @@ impl Node {
     }
 
     /// Whether an entry that stands for a read may be appended.
-    fn judge_query_entry(&mut self) -> Result<(), Rejected> {
+    fn check_query_entry(&mut self) -> Result<(), Rejected> {
         if self.requests.tickets.open_count() >= self.options.proposals_max {
             return Err(Rejected::QueueFull);
         }

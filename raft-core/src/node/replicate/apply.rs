@@ -26,7 +26,7 @@ impl Node {
             return Ok(());
         }
         if upto > self.machine.applied {
-            self.machine_is_at(upto);
+            self.advance_applied(upto);
             self.changed(Changed::APPLIED);
             self.markers_applied();
             self.decide_skips();
@@ -36,7 +36,7 @@ impl Node {
 
     /// What was handed out up to `upto` is under way no longer.
     #[inline(always)]
-    pub(crate) fn machine_is_at(&mut self, upto: LogIndex) {
+    pub(crate) fn advance_applied(&mut self, upto: LogIndex) {
         debug_assert!(upto > self.machine.applied, "the applied index only rises");
         debug_assert!(upto <= self.machine.handed, "only emitted entries are applied");
         self.machine.applied = upto;
@@ -70,15 +70,15 @@ impl Node {
 
     /// Hands out what is committed, durable here, next, and within the window.
     #[inline]
-    pub(crate) fn hand_out_apply(&mut self) {
+    pub(crate) fn emit_applies(&mut self) {
         let more = self.machine.handed < self.applicable();
         if more || self.machine.failed.is_some() {
-            self.hand_out_more();
+            self.emit_more_applies();
         }
     }
 
     #[inline(never)]
-    fn hand_out_more(&mut self) {
+    fn emit_more_applies(&mut self) {
         if self.apply_is_held() {
             // Nor is anything asked for that the snapshot has taken the place of.
             return;
@@ -118,14 +118,14 @@ impl Node {
                 return;
             };
             match skip {
-                None => self.hand_out(entries, ready),
-                Some(digest) => self.hand_out_skipped(entries, digest),
+                None => self.emit_entries(entries, ready),
+                Some(digest) => self.emit_skipped(entries, digest),
             }
         }
     }
 
     /// Hands out the next entry as one to be passed over, if it is the one that was meant.
-    fn hand_out_skipped(&mut self, entries: Entries, digest: u64) {
+    fn emit_skipped(&mut self, entries: Entries, digest: u64) {
         let index = self.machine.handed.next();
         let Some(entry) = entries.iter().next().filter(|e| e.position.index == index) else {
             return;
@@ -138,7 +138,7 @@ impl Node {
         }
         self.skips.honour(index);
         let from = self.outbox.len();
-        self.hand_out(entries, index);
+        self.emit_entries(entries, index);
         for output in self.outbox.iter_mut().skip(from) {
             if let Output::Apply(apply) = output {
                 apply.skipped = true;
@@ -147,23 +147,23 @@ impl Node {
     }
 
     /// Hands out the next entries, up to `upto`.
-    fn hand_out(&mut self, entries: Entries, upto: LogIndex) {
+    fn emit_entries(&mut self, entries: Entries, upto: LogIndex) {
         match entries.into_only() {
-            Ok(run) if run.last() <= upto => self.hand_out_run(run),
+            Ok(run) if run.last() <= upto => self.emit_run(run),
             Ok(run) => {
                 if let Some(run) = run.prefix(upto) {
-                    self.hand_out_run(run);
+                    self.emit_run(run);
                 }
             }
             Err(runs) => {
                 let fits = |run: Run| if run.last() <= upto { Some(run) } else { run.prefix(upto) };
-                runs.into_iter().filter_map(fits).for_each(|run| self.hand_out_run(run));
+                runs.into_iter().filter_map(fits).for_each(|run| self.emit_run(run));
             }
         }
     }
 
     /// One output per term: within one, tickets are a range.
-    fn hand_out_run(&mut self, run: Run) {
+    fn emit_run(&mut self, run: Run) {
         let (term, first, last) = (run.term(), run.first(), run.last());
         let ready = self.applicable();
         assert_eq!(first, self.machine.handed.next(), "apply has no holes");
@@ -171,17 +171,17 @@ impl Node {
         self.machine.handed = last;
         if self.requests.tickets.are_none() {
             // Nothing was ever proposed here: a follower.
-            self.note_handed_out(&run);
+            self.note_emitted(&run);
             self.emit_apply(run, None);
             return;
         }
-        self.note_handed_out(&run);
+        self.note_emitted(&run);
         match self.requests.tickets.next_of_core(term, first).filter(|index| *index <= last) {
             None => {
                 let ticket = self.requests.tickets.applied(term, first, last);
                 self.emit_apply(run, ticket);
             }
-            Some(core) => self.hand_out_around(run, core),
+            Some(core) => self.emit_around_internal_entries(run, core),
         }
         self.requests.tickets.forget();
     }
@@ -189,7 +189,7 @@ impl Node {
     /// Hands out a run. What a leadership of ours appended for itself (its opening no-op, a read's
     /// place; the first of them at `core`) was proposed by nobody: it goes alone, without a ticket.
     #[cold]
-    fn hand_out_around(&mut self, run: Run, core: LogIndex) {
+    fn emit_around_internal_entries(&mut self, run: Run, core: LogIndex) {
         let (mut rest, mut core) = (Some(run), Some(core));
         while let Some(run) = rest {
             let (part, of_core) = match core.filter(|index| *index <= run.last()) {
@@ -242,7 +242,7 @@ impl Node {
 
     /// Asks for the last entry, if nobody told its label: a leader goes on from there. Returns
     /// whether it is awaited.
-    pub(crate) fn looks_up_label(&mut self) -> bool {
+    pub(crate) fn awaits_last_label(&mut self) -> bool {
         if self.last_label.is_none() {
             // The entry itself may be gone, but its snapshot tells.
             self.set_log_end(self.log_end_in_snapshot());

@@ -3,7 +3,7 @@
 //! Once an entry is appended its write must succeed, so a store that is nearly full says so
 //! beforehand and new requests are refused. So are they when too much is committed and not applied.
 
-use crate::{input::Capacity, node::Node, requests::deferred::Outstanding};
+use crate::{input::Capacity, node::Node, requests::deferred::DeferredUsage};
 
 impl Node {
     /// A store that is nearly full gets room by a snapshot, behind which nothing is kept.
@@ -19,7 +19,7 @@ impl Node {
     }
 
     /// Whether too much is committed and not applied, beyond what `spared` holds of it.
-    pub(crate) fn apply_queue_full(&self, spared: &Outstanding) -> bool {
+    pub(crate) fn apply_queue_full(&self, spared: &DeferredUsage) -> bool {
         let (entries, bytes) = self.apply_backlog();
         entries.saturating_sub(spared.entries) >= self.options.apply_queue_entries_max
             || bytes.saturating_sub(spared.bytes) >= self.options.apply_queue_bytes_max
@@ -37,12 +37,12 @@ impl Node {
     #[inline]
     pub(crate) fn count_backlog(&mut self) {
         if self.machine.handed < self.commit || !self.machine.backlog.counted.is_empty() {
-            self.count_backlog_anew();
+            self.recount_backlog();
         }
     }
 
     #[inline(never)]
-    fn count_backlog_anew(&mut self) {
+    fn recount_backlog(&mut self) {
         self.machine.backlog.give_back(self.machine.handed);
         let from = self.machine.backlog.upto(self.machine.handed);
         if from < self.commit {

@@ -42,7 +42,7 @@ impl Node {
         let before = self.commit;
         self.raise_commit(commit);
         if let RoleState::Leader(leader) = &mut self.role {
-            leader.alive_transfers.overtaken(commit);
+            leader.aborted_transfers.overtaken(commit);
         }
         self.changed(Changed::COMMIT);
         self.markers_committed(before);

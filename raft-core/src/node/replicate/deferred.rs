@@ -12,7 +12,7 @@ use crate::{
     node::Node,
     output::{Outcome, Output},
     requests::{
-        deferred::{Outstanding, Waiting},
+        deferred::{DeferredUsage, Waiting},
         proposal::{DeferredRefusal, Proposal},
         tickets::EndedRange,
     },
@@ -39,7 +39,7 @@ impl Node {
             return Err(Rejected::QueueFull);
         }
         let spared =
-            if proposal.priority == Priority::High { held } else { Outstanding::default() };
+            if proposal.priority == Priority::High { held } else { DeferredUsage::default() };
         if self.apply_queue_full(&spared) {
             return Err(Rejected::ApplyQueueFull);
         }
@@ -80,7 +80,7 @@ impl Node {
         }
         self.drop_overdue();
         while let Some(size) = self.requests.deferred.high.front_bytes() {
-            if self.judge_append(size).is_err() {
+            if self.check_append(size).is_err() {
                 break;
             }
             let Some(waiting) = self.requests.deferred.high.pop() else { break };
@@ -92,8 +92,8 @@ impl Node {
         while let Some(size) =
             self.requests.deferred.low.front_bytes().filter(|_| self.requests.deferred.ripe)
         {
-            let full = self.apply_queue_full(&Outstanding::default());
-            if full || self.judge_store(1, size, &Outstanding::default()).is_err() {
+            let full = self.apply_queue_full(&DeferredUsage::default());
+            if full || self.check_store(1, size, &DeferredUsage::default()).is_err() {
                 break;
             }
             let Some(waiting) = self.requests.deferred.low.pop() else { break };

@@ -36,7 +36,7 @@ impl Node {
             self.become_follower(self.hard.term, Some(from));
             self.heard.commit = self.heard.commit.max(append.commit);
             if let Some(peer) = self.peer_mut(from) {
-                peer.owed.need_snapshot = Some(append.round);
+                peer.replies.need_snapshot = Some(append.round);
             }
             return Ok(());
         }
@@ -50,7 +50,7 @@ impl Node {
         if self.takes_back(&append) {
             return Err(Rejected::Malformed);
         }
-        self.heard_from_leader(from, append.round, append.commit);
+        self.on_leader_contact(from, append.round, append.commit);
         self.on_void_transfer(append.void_transfer);
 
         if !self.log.matches(append.previous) {
@@ -69,9 +69,9 @@ impl Node {
         self.verified = self.verified.max(verified);
         if self.hard.newcomer || self.changes.other_incarnation {
             // Not the commit index of this message, which may have been delayed.
-            self.judge_newcomer(self.heard.commit);
+            self.update_newcomer(self.heard.commit);
         }
-        if let Some(commit) = self.learnt_commit(self.short_of_data_gate(append.commit))
+        if let Some(commit) = self.learnt_commit(self.commit_before_data_gate(append.commit))
             && self.halted.is_none()
             && self.speaks()
         {
@@ -84,11 +84,14 @@ impl Node {
     /// of all before that: whatever it was in the past, from now on it knows its place. That is on
     /// disk before the leader hears that the entries are. A log that names another disk in its place
     /// is of the past all the same: it came by messages that were meant for that one.
-    fn judge_newcomer(&mut self, committed: LogIndex) {
+    fn update_newcomer(&mut self, committed: LogIndex) {
         let own_term = self.log.term_at(self.verified) == Some(self.hard.term);
         let level = own_term && self.verified >= committed;
-        let newcomer =
-            if self.is_another() { self.hard.joined } else { self.hard.newcomer && !level };
+        let newcomer = if self.config_names_other_incarnation() {
+            self.hard.joined
+        } else {
+            self.hard.newcomer && !level
+        };
         if newcomer != self.hard.newcomer {
             self.hard.change(&mut self.writes).newcomer = newcomer;
             self.changed(Changed::LIFECYCLE);
@@ -111,7 +114,7 @@ impl Node {
 
     /// A message of our own term's leader came: it is followed, and the timer starts anew.
     #[inline(always)]
-    pub(crate) fn heard_from_leader(&mut self, from: NodeId, round: u64, commit: LogIndex) {
+    pub(crate) fn on_leader_contact(&mut self, from: NodeId, round: u64, commit: LogIndex) {
         if self.role() != Role::Follower || self.leader != Some(from) {
             self.become_follower(self.hard.term, Some(from));
         }
@@ -126,14 +129,14 @@ impl Node {
         }
         self.give_promise();
         if round > self.answer.round {
-            self.look_at_pace();
+            self.watch_for_stalls();
             self.answer.round = round;
         }
         self.answer.refused = None;
     }
 
     /// What the leader is to hear next is the match, even if it is no higher than before.
-    pub(crate) fn tell_match(&mut self) {
+    pub(crate) fn report_match(&mut self) {
         self.answer.found = true;
         self.answer.told_refusal = false;
         self.answer.refused = None;
@@ -230,7 +233,7 @@ impl Node {
             self.disable_for(DisableReason::UnsupportedEntry { index, kind });
             return (first.prev(), false);
         }
-        if first <= self.log.last_index() && !self.cut_conflict(first) {
+        if first <= self.log.last_index() && !self.truncate_conflict(first) {
             return (first.prev(), false);
         }
         if self.log.last().term != fresh.term() {
@@ -247,7 +250,9 @@ impl Node {
             if fits == fresh.len() { Some(fresh) } else { fresh.prefix(first.plus(fits).prev()) };
         let Some(fresh) = fresh else { return (first.prev(), false) };
         let offered = fresh.last();
-        let Some(accepted) = self.what_fits(fresh) else { return (self.log.last_index(), false) };
+        let Some(accepted) = self.prefix_that_fits(fresh) else {
+            return (self.log.last_index(), false);
+        };
         let extent = accepted.extent();
         if extent.last < offered {
             // There was room for a part: the leader goes on from there, and need not find out by time.
@@ -299,7 +304,7 @@ impl Node {
 
     /// Removes the conflicting suffix from `from` on. `false` if that would touch what is
     /// committed: then the node halts and the log stays as it is.
-    fn cut_conflict(&mut self, from: LogIndex) -> bool {
+    fn truncate_conflict(&mut self, from: LogIndex) -> bool {
         if from <= self.commit {
             self.halt(HaltReason::CommittedConflict { index: from });
             return false;
@@ -323,7 +328,7 @@ impl Node {
 
     /// The prefix of `run` that the bounded tail can take; at least one entry if it is empty of
     /// anything undurable.
-    fn what_fits(&mut self, run: Run) -> Option<Run> {
+    fn prefix_that_fits(&mut self, run: Run) -> Option<Run> {
         if self.tail_has_room(run.len(), run.len_bytes()) {
             return Some(run);
         }
@@ -340,9 +345,9 @@ impl Node {
     }
 
     /// Whether nothing may be answered yet, whatever there is to say.
-    fn answer_is_held(&self) -> bool {
+    fn reply_is_held(&self) -> bool {
         self.quarantined
-            || self.is_another() && !self.changes.addressed
+            || self.config_names_other_incarnation() && !self.changes.addressed
             || self.snapshots.is_founding()
             // A new leader is answered once, with the promise. One that leads on while timeouts change
             // is not kept waiting for a slow disk.
@@ -352,14 +357,14 @@ impl Node {
 
     /// Sends the answer if it says anything new and what it says is durable. Followers only.
     pub(crate) fn send_append_reply(&mut self) {
-        if self.answer_is_held() {
+        if self.reply_is_held() {
             return;
         }
         let Some(leader) = self.leader else { return };
         let matched = self.acknowledged();
         // A log that is still being read may state an earlier incarnation of this disk. The leader
         // knows the present one, and what it sends next gets there.
-        let disowned = self.changes.other_incarnation && !self.is_another();
+        let disowned = self.changes.other_incarnation && !self.config_names_other_incarnation();
         let asks = self.wants_data() || disowned;
         let news = self.answer.refused.is_some()
             || self.answer.found
@@ -402,16 +407,16 @@ impl Node {
     }
 
     /// A message of an older term came from `from`: it is told ours.
-    pub(crate) fn owe_stale_reply(&mut self, from: NodeId) {
+    pub(crate) fn queue_stale_reply(&mut self, from: NodeId) {
         if let Some(peer) = self.peer_mut(from) {
-            peer.owed.stale_append = true;
+            peer.replies.stale_append = true;
         }
     }
 
     /// Tells senders of old terms what the term is now, and leaders that this disk is empty.
     pub(crate) fn send_stale_replies(&mut self) {
         self.with_peers(|node, peer| {
-            let Some(owed) = peer.owed.made() else { return };
+            let Some(owed) = peer.replies.made() else { return };
             let (stale, lacking) = (take(&mut owed.stale_append), owed.need_snapshot.take());
             if stale {
                 let result = AppendResult::StaleTerm;

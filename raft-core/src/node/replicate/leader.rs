@@ -46,7 +46,7 @@ impl Node {
             }
             // A silent peer is told with its next probe.
             behind |= peer.progress.told_commit < node.commit
-                && peer.is_kept_up()
+                && peer.receives_entries()
                 && !peer.silence.is_silent();
         });
         let RoleState::Leader(leader) = &mut self.role else { return };
@@ -60,7 +60,7 @@ impl Node {
     /// Whether there is anything to do about this peer, which is sent the log up to `last`.
     fn append_due(&self, peer: &Peer, last: LogIndex, round: u64, tells: bool) -> bool {
         let progress = &peer.progress;
-        peer.is_kept_up()
+        peer.receives_entries()
             && (progress.next <= last && progress.allowance(&self.options).is_some()
                 || self.empty_append_due(progress, round, tells)
                 || progress.next <= self.log_floor()

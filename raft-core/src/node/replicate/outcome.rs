@@ -4,7 +4,7 @@
 //! as unknown only if the committed log decides nothing about its entry. Thesis §6.3.
 
 use crate::{
-    base::remembered::Remembered,
+    base::cached::Cached,
     error::UnknownReason,
     node::Node,
     output::Outcome,
@@ -51,7 +51,7 @@ impl Node {
             |range| ended.push((range, Outcome::Superseded)),
         );
         (self.requests.tickets, self.requests.ended) = (tickets, ended);
-        self.due = Remembered::default();
+        self.due = Cached::default();
     }
 
     /// Ends the proposals of lost leaderships that stayed undecided for too long.

@@ -11,7 +11,7 @@ use crate::{
     input::{Accepted, Capacity, Changed, Input, Issued},
     log::{Entry, EntryKind},
     node::Node,
-    requests::{deferred::Outstanding, proposal::Proposal},
+    requests::{deferred::DeferredUsage, proposal::Proposal},
     role::state::RoleState,
     types::{
         Instant, Lifecycle, LogIndex, LogPosition, Membership, NUMBER_MAX, Priority, Role, Ticket,
@@ -20,11 +20,11 @@ use crate::{
 
 /// What becomes of a proposal at a node that does not refuse it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Door {
+enum Admission {
     /// Appended.
-    Log,
+    Append,
     /// Kept until the election is decided, and what was kept before it is appended.
-    Wait,
+    Defer,
 }
 
 impl Node {
@@ -40,25 +40,25 @@ impl Node {
 
     /// Takes a command of high priority.
     pub(crate) fn on_propose(&mut self, payload: Bytes) -> Result<(), Rejected> {
-        let door = self.door()?;
+        let admission = self.admit_proposal()?;
         if payload.len() as u64 > self.options.entry_bytes_max {
             return Err(Rejected::TooLarge);
         }
-        match door {
-            Door::Log => self.append_command(payload, 0),
-            Door::Wait => self.defer(Proposal { payload, ..Proposal::default() }),
+        match admission {
+            Admission::Append => self.append_command(payload, 0),
+            Admission::Defer => self.defer(Proposal { payload, ..Proposal::default() }),
         }
     }
 
     pub(crate) fn on_propose_with(&mut self, proposal: Proposal) -> Result<(), Rejected> {
-        let door = self.door()?;
+        let admission = self.admit_proposal()?;
         if proposal.deadline.is_some_and(|at| at <= self.now) {
             return Err(Rejected::DeadlinePassed);
         }
         if proposal.payload.len() as u64 > self.options.entry_bytes_max {
             return Err(Rejected::TooLarge);
         }
-        if door == Door::Log && proposal.priority == Priority::High {
+        if admission == Admission::Append && proposal.priority == Priority::High {
             self.append_command(proposal.payload, proposal.label)
         } else {
             self.defer(proposal)
@@ -102,7 +102,7 @@ impl Node {
     /// Why this node takes no proposal at all now.
     #[cfg(feature = "rsm")]
     pub(crate) fn refusal(&self) -> Option<ProposeError> {
-        let refused = self.door().err()?;
+        let refused = self.admit_proposal().err()?;
         Some(self.explain_refusal(refused, Priority::High))
     }
 
@@ -133,34 +133,38 @@ impl Node {
     }
 
     /// Whether the machine is fit to answer reads that this leader takes.
-    pub(crate) fn judge_machine(&self) -> Result<(), Rejected> {
+    pub(crate) fn check_state_machine(&self) -> Result<(), Rejected> {
         if self.machine.failed.is_some() {
             return Err(Rejected::ApplyHalted);
         }
-        let full = self.apply_queue_full(&Outstanding::default());
+        let full = self.apply_queue_full(&DeferredUsage::default());
         if full { Err(Rejected::ApplyQueueFull) } else { Ok(()) }
     }
 
     /// Whether this node takes proposals at all.
-    fn door(&self) -> Result<Door, Rejected> {
-        let door = match &self.role {
+    fn admit_proposal(&self) -> Result<Admission, Rejected> {
+        let admission = match &self.role {
             RoleState::Leader(leader) if leader.transfer.is_some() => {
                 return Err(Rejected::Transferring);
             }
             RoleState::Leader(_) if self.leads_as_witness() => return Err(Rejected::Transferring),
             RoleState::Leader(_) => {
-                self.judge_pace_for_proposals()?;
+                self.check_not_stalled()?;
                 // What came before it may not be appended yet.
-                if self.requests.deferred.waiting().0 > 0 { Door::Wait } else { Door::Log }
+                if self.requests.deferred.waiting().0 > 0 {
+                    Admission::Defer
+                } else {
+                    Admission::Append
+                }
             }
             RoleState::PreCandidate { .. } | RoleState::Candidate
                 if self.options.buffer_while_candidate =>
             {
-                Door::Wait
+                Admission::Defer
             }
             _ => return Err(self.not_leader()),
         };
-        if self.machine.failed.is_some() { Err(Rejected::ApplyHalted) } else { Ok(door) }
+        if self.machine.failed.is_some() { Err(Rejected::ApplyHalted) } else { Ok(admission) }
     }
 
     /// The refusal of a node that does not lead.
@@ -180,7 +184,7 @@ impl Node {
 
     /// Appends a command of high priority, or says which limit it meets.
     pub(crate) fn append_command(&mut self, payload: Bytes, label: u64) -> Result<(), Rejected> {
-        self.judge_append(payload.len() as u64)?;
+        self.check_append(payload.len() as u64)?;
         let (_, ticket) = self.append_proposal(payload, label);
         self.accepted.issued = Issued::Proposal(ticket);
         Ok(())
@@ -188,17 +192,17 @@ impl Node {
 
     /// Whether a command of high priority and `size` bytes may be appended now. What low ones hold
     /// of the limits does not count against it.
-    pub(crate) fn judge_append(&mut self, size: u64) -> Result<(), Rejected> {
+    pub(crate) fn check_append(&mut self, size: u64) -> Result<(), Rejected> {
         let spared = self.requests.deferred.outstanding(self.machine.handed, self.machine.applied);
-        self.judge_append_beyond(size, spared)
+        self.check_append_beyond(size, spared)
     }
 
     /// The same, where what low ones hold is `spared`.
     #[inline(always)]
-    pub(crate) fn judge_append_beyond(
+    pub(crate) fn check_append_beyond(
         &mut self,
         size: u64,
-        spared: Outstanding,
+        spared: DeferredUsage,
     ) -> Result<(), Rejected> {
         let open = self.requests.tickets.open_count().saturating_sub(spared.open);
         if open >= self.options.proposals_max {
@@ -207,7 +211,7 @@ impl Node {
         if self.apply_queue_full(&spared) {
             return Err(Rejected::ApplyQueueFull);
         }
-        self.judge_store(1, size, &spared)
+        self.check_store(1, size, &spared)
     }
 
     /// Appends a command that was admitted.
@@ -221,7 +225,7 @@ impl Node {
     /// Whether the tail can hold this much more once what is durable has left it.
     #[inline(always)]
     pub(crate) fn tail_has_room(&mut self, entries: u64, bytes: u64) -> bool {
-        self.tail_has_room_beyond(entries, bytes, &Outstanding::default(), self.writes.durable())
+        self.tail_has_room_beyond(entries, bytes, &DeferredUsage::default(), self.writes.durable())
     }
 
     /// Whether it can once what is at or below `settled` has left it; what `spared` holds is not
@@ -231,7 +235,7 @@ impl Node {
         &mut self,
         entries: u64,
         bytes: u64,
-        spared: &Outstanding,
+        spared: &DeferredUsage,
         settled: LogIndex,
     ) -> bool {
         let entries_max = self.options.tail_entries_max.saturating_add(spared.entries);
@@ -299,11 +303,11 @@ impl Node {
     /// committed stays in the tail, so its limits bound how much a group can owe: disks without a
     /// majority would else fill up, and a new leader would have all of it to send first.
     #[inline(always)]
-    pub(crate) fn judge_store(
+    pub(crate) fn check_store(
         &mut self,
         entries: u64,
         bytes: u64,
-        spared: &Outstanding,
+        spared: &DeferredUsage,
     ) -> Result<(), Rejected> {
         let stalled = self.capacity != Capacity::All
             || self.log.last_index().0 >= NUMBER_MAX

@@ -169,7 +169,7 @@ impl Node {
             self.disable_for(DisableReason::UnsupportedEntry { index, kind });
             return Ok(());
         }
-        self.judge_fetched(&entries);
+        self.check_fetched(&entries);
         if self.last_label.is_none()
             && let Some(run) = entries.runs().last()
             && run.last() == self.log.last_index()

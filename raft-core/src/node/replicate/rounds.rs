@@ -33,9 +33,9 @@ impl Node {
         }
         if self.now >= leader.heartbeat_at {
             leader.heartbeat_at = self.now.plus(self.options.heartbeat_ns);
-            self.judge_silence();
-            self.look_at_pace();
-            self.judge_room();
+            self.detect_silent_peers();
+            self.watch_for_stalls();
+            self.throttle_for_catch_up();
             self.offer_leadership();
             self.settle_promise();
             // What was lost is sent again with the heartbeat: a probe may repeat.
@@ -69,7 +69,7 @@ impl Node {
             self.snapshots.supply_due = true;
             self.leave_fast_path();
         }
-        self.on_round_answered();
+        self.update_quorum_round();
         Some(round)
     }
 
@@ -83,12 +83,12 @@ impl Node {
                 // It holds the removal and knows that it is decided.
                 peer.departing.clear();
             }
-            self.on_round_answered();
+            self.update_quorum_round();
         }
     }
 
     /// Takes over what a quorum of the configuration in force has answered by now.
-    pub(crate) fn on_round_answered(&mut self) {
+    pub(crate) fn update_quorum_round(&mut self) {
         let RoleState::Leader(leader) = &self.role else { return };
         let newest = leader.round;
         let answered = |peer: &Peer| peer.progress.acked_round;
@@ -138,7 +138,7 @@ impl Node {
     }
 
     /// A heartbeat is due: who has not answered for too long is only probed from now on.
-    pub(crate) fn judge_silence(&mut self) {
+    pub(crate) fn detect_silent_peers(&mut self) {
         let (now, patience) = (self.now, self.options.request_timeout());
         // Who hears us and cannot be heard must not time out: one heartbeat less than the shortest
         // election timeout is the longest distance.

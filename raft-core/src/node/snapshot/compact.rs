@@ -15,7 +15,7 @@ use crate::{
 
 /// What bounds compaction at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Needs {
+struct CompactionInputs {
     /// The newest durable snapshot.
     snapshot: LogIndex,
     /// What the machine has applied.
@@ -35,7 +35,7 @@ struct Needs {
 }
 
 /// The highest index that nobody needs, and the highest that could go if no peer were slow.
-fn judge_compaction(options: &Options, needs: Needs) -> (LogIndex, LogIndex) {
+fn compaction_limits(options: &Options, needs: CompactionInputs) -> (LogIndex, LogIndex) {
     let covered = needs.snapshot.min(needs.applied);
     if needs.press {
         return (covered, covered);
@@ -80,7 +80,7 @@ impl Node {
         };
         let leads = self.role() == Role::Leader;
         let (sut, options) = (&self.snapshots, &self.options);
-        let needs = Needs {
+        let needs = CompactionInputs {
             snapshot: sut.newest_index(),
             applied: self.machine.applied,
             last: self.log.last_index(),
@@ -88,9 +88,9 @@ impl Node {
             transfers: leads.then(|| self.needed_behind_transfers()).flatten(),
             window: sut.sizes.above(sut.sizes.newest(), options.snapshot_keep_bytes),
             bound: sut.sizes.above(sut.handed_out.bytes, options.retained_bytes_max),
-            press: self.terms_press() || self.capacity != Capacity::All,
+            press: self.term_index_needs_snapshot() || self.capacity != Capacity::All,
         };
-        let (target, most) = judge_compaction(&self.options, needs);
+        let (target, most) = compaction_limits(&self.options, needs);
         // What is skipped is kept for nobody: a restart behind the snapshot knows of no skip below it.
         let skipped = self.skips.decided(needs.snapshot.min(needs.applied));
         let target = target.max(skipped);
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     /// The slow twin: try every index from the top, and ask everybody in turn.
-    fn slow(options: &Options, needs: Needs) -> LogIndex {
+    fn slow(options: &Options, needs: CompactionInputs) -> LogIndex {
         let fits = |at: u64| {
             let covered = at <= needs.snapshot.0 && at <= needs.applied.0;
             let in_window = at + options.snapshot_keep_entries > needs.snapshot.0 && at > 0;
@@ -144,7 +144,7 @@ mod tests {
                 for trim in [None, Some(0), Some(3), Some(7), Some(20)] {
                     for transfers in [None, Some(0), Some(2), Some(5)] {
                         for (window, bound) in [(0, 0), (4, 0), (0, 6), (4, 6)] {
-                            cases.push(Needs {
+                            cases.push(CompactionInputs {
                                 snapshot: LogIndex(snapshot),
                                 applied: LogIndex(applied),
                                 last: LogIndex(9),
@@ -168,8 +168,8 @@ mod tests {
             };
             for case in &cases {
                 for (last, press) in [(9, false), (12, false), (12, true)] {
-                    let needs = Needs { last: LogIndex(last), press, ..*case };
-                    let (target, most) = judge_compaction(&options, needs);
+                    let needs = CompactionInputs { last: LogIndex(last), press, ..*case };
+                    let (target, most) = compaction_limits(&options, needs);
                     assert_eq!(target, slow(&options, needs), "{keep} {retained} {needs:?}");
                     assert!(target <= most && most <= needs.snapshot.min(needs.applied));
                 }

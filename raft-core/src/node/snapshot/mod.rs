@@ -25,13 +25,13 @@ impl Node {
     }
 
     /// The group's settings as of what was handed out for apply.
-    pub(crate) fn settings_handed_out(&self) -> Settings {
+    pub(crate) fn settings_of_emitted(&self) -> Settings {
         self.snapshots.handed_out.behind.as_ref().map_or(self.settings, |behind| behind.settings)
     }
 
     /// `run` was handed out for apply.
     #[inline]
-    pub(crate) fn note_handed_out(&mut self, run: &Run) {
+    pub(crate) fn note_emitted(&mut self, run: &Run) {
         let last = run.last();
         self.snapshots.handed_out.add(run);
         if self.markers.history.len() > 0 {
@@ -55,7 +55,7 @@ impl Node {
         for peer in &mut self.peers {
             peer.progress.sending = None;
         }
-        self.take_writes_freely();
+        self.stop_throttling();
     }
 
     /// What is always true of snapshots inside one node.

@@ -101,7 +101,7 @@ impl Node {
         }
         self.markers.history.rebase(meta.configuration_index, meta.configuration.clone(), upto);
         self.markers.announce_again();
-        self.configuration_in_force(None);
+        self.activate_configuration(None);
     }
 
     /// So are the settings, unless newer ones are committed already.

@@ -30,22 +30,22 @@ impl Node {
         received: ReceivedSnapshot,
     ) -> Result<(), Rejected> {
         let ReceivedSnapshot { stage, meta, from, term, origin } = received;
-        self.judge_in_service()?;
-        self.judge_origin(origin)?;
+        self.check_in_service()?;
+        self.check_origin(origin)?;
         if from == self.hard.node || term == Term::ZERO || term.0 > NUMBER_MAX {
             return Err(Rejected::Malformed);
         }
         if term == self.hard.term {
-            self.judge_leader(from)?;
+            self.check_leader(from)?;
         }
-        self.judge_meta(&meta, term)?;
+        self.check_meta(&meta, term)?;
         if meta.index() == LogIndex::ZERO {
             // Nothing was ever in it.
             return Err(Rejected::Malformed);
         }
         if term < self.hard.term {
             self.admit_unknown(from);
-            self.owe_stale_reply(from);
+            self.queue_stale_reply(from);
             self.snapshots.unwanted.push(stage);
             return Ok(());
         }
@@ -62,7 +62,7 @@ impl Node {
 
     /// Whether the sender is one of ours, as for an envelope. A disk that belongs to no group and
     /// was told none takes over the sender's.
-    fn judge_origin(&self, origin: Origin) -> Result<(), Rejected> {
+    fn check_origin(&self, origin: Origin) -> Result<(), Rejected> {
         let (own, blank) = (self.hard.origin(), self.configuration.is_blank());
         if origin.cluster != own.cluster && !(blank && own.cluster == ClusterId(0)) {
             return Err(Rejected::WrongCluster);
@@ -82,25 +82,25 @@ impl Node {
         from: NodeId,
         install: InstallMeta,
     ) -> Result<(), Rejected> {
-        self.judge_leader(from)?;
-        self.judge_meta(&install.meta, self.hard.term)?;
+        self.check_leader(from)?;
+        self.check_meta(&install.meta, self.hard.term)?;
         if install.meta.size_bytes != 0 {
             return Err(Rejected::Malformed);
         }
-        self.heard_from_leader(from, install.round, install.meta.index());
+        self.on_leader_contact(from, install.round, install.meta.index());
         self.take_snapshot_of_leader(None, *install.meta);
         Ok(())
     }
 
     /// Whether `from` can be the leader of our own term.
-    fn judge_leader(&self, from: NodeId) -> Result<(), Rejected> {
+    fn check_leader(&self, from: NodeId) -> Result<(), Rejected> {
         let other = self.role() == Role::Leader || self.leader.is_some_and(|known| known != from);
         // Two leaders in one term cannot be; the sender is mistaken.
         if other { Err(Rejected::Malformed) } else { Ok(()) }
     }
 
     /// Refuses a description that no leader of `term` can have sent to this machine.
-    fn judge_meta(&self, meta: &SnapshotMeta, term: Term) -> Result<(), Rejected> {
+    fn check_meta(&self, meta: &SnapshotMeta, term: Term) -> Result<(), Rejected> {
         if meta.machine_id != self.options.machine_id {
             return Err(Rejected::WrongMachine);
         }
@@ -141,7 +141,7 @@ impl Node {
         self.verified = self.verified.max(self.commit);
         if verdict != Verdict::Publish || blank {
             // Else the match rises with the write, and that is told by itself.
-            self.tell_match();
+            self.report_match();
         }
         verdict
     }

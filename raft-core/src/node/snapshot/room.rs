@@ -36,7 +36,7 @@ impl Node {
 
     /// A leader's heartbeat is due: in the last quarter of the room behind a transfer, each lets in
     /// a small part of what is left.
-    pub(crate) fn judge_room(&mut self) {
+    pub(crate) fn throttle_for_catch_up(&mut self) {
         self.forget_transfers();
         let max = self.options.retained_bytes_max;
         let total = self.snapshots.handed_out.bytes;
@@ -46,18 +46,18 @@ impl Node {
         let left = max.saturating_sub(kept);
         if (1..max / 4).contains(&left) {
             let share = (left / 256).max(max / 4_096).max(1);
-            self.pace.writes_upto = Some(total.saturating_add(share));
+            self.watchdog.writes_upto = Some(total.saturating_add(share));
             self.leave_fast_path();
         } else {
-            self.take_writes_freely();
+            self.stop_throttling();
         }
     }
 
     /// Nobody is brought up here any more, or there is room again.
-    pub(super) fn take_writes_freely(&mut self) {
-        if let Some(pace) = self.pace.made() {
-            pace.writes_upto = None;
-            self.pace.tidy();
+    pub(super) fn stop_throttling(&mut self) {
+        if let Some(watchdog) = self.watchdog.made() {
+            watchdog.writes_upto = None;
+            self.watchdog.tidy();
         }
     }
 }
@@ -78,8 +78,8 @@ mod tests {
         let voters = Configuration::new((1..=3).map(NodeId)).unwrap();
         let boot = Boot::new(BootId(1), 1, hard, voters);
         let mut sut = Node::boot(Options::default(), boot, Instant(0)).unwrap();
-        sut.pace.writes_upto = Some(7);
+        sut.watchdog.writes_upto = Some(7);
         sut.snapshot_leadership_ends();
-        assert!(!sut.pace.is_made(), "a follower would never take the short way again");
+        assert!(!sut.watchdog.is_made(), "a follower would never take the short way again");
     }
 }

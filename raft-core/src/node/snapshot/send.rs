@@ -14,14 +14,14 @@ use crate::{
     message::{AppendEntries, InstallMeta, Message},
     node::Node,
     output::{Output, SendSnapshot},
-    peer::{Content, Moment, Peer, progress::ProgressState, supply::Sending},
+    peer::{Content, Moment, Peer, progress::ProgressState, supply::OutgoingSnapshot},
     role::state::RoleState,
     snapshot::{SendFailure, SnapshotId, meta::SnapshotMeta},
     types::{Incarnation, LogIndex, LogPosition, NUMBER_MAX, NodeId},
 };
 
 /// How a peer can be given the newest snapshot.
-enum Means {
+enum SnapshotDelivery {
     /// As a message: there is no data to it, or none for this peer.
     Message(Box<SnapshotMeta>),
     /// Through the driver.
@@ -144,20 +144,23 @@ impl Node {
                 self.ask_to_send(peer, number, meta);
             }
         } else if self.now >= peer.progress.supply.after {
-            match self.means_for(peer) {
-                Means::Message(meta) => self.send_meta(peer, meta, round),
-                Means::Driver(meta) if *room > 0 => {
+            match self.delivery_for(peer) {
+                SnapshotDelivery::Message(meta) => self.send_meta(peer, meta, round),
+                SnapshotDelivery::Driver(meta) if *room > 0 => {
                     *room = room.saturating_sub(1);
                     let number = self.snapshots.mint();
                     peer.progress.supply.from = meta.index();
                     peer.progress.supply.brought = meta.index();
-                    peer.progress.sending =
-                        Some(Box::new(Sending { number, meta: (*meta).clone(), again_at }));
+                    peer.progress.sending = Some(Box::new(OutgoingSnapshot {
+                        number,
+                        meta: (*meta).clone(),
+                        again_at,
+                    }));
                     self.ask_to_send(peer, number, *meta);
                 }
-                Means::Driver(_) | Means::Wait => {}
+                SnapshotDelivery::Driver(_) | SnapshotDelivery::Wait => {}
                 // Taken later in this settle, or as soon as anything was applied.
-                Means::None => self.snapshots.wanted |= self.snapshots.taking.is_none(),
+                SnapshotDelivery::None => self.snapshots.wanted |= self.snapshots.taking.is_none(),
             }
         }
         if peer.progress.sent_round < round {
@@ -206,27 +209,29 @@ impl Node {
         self.send(peer, Message::AppendEntries(append));
     }
 
-    fn means_for(&self, peer: &Peer) -> Means {
+    fn delivery_for(&self, peer: &Peer) -> SnapshotDelivery {
         let Some(newest) = &self.snapshots.newest else {
             let genesis = self.genesis().filter(|meta| self.serves(peer, meta));
-            return genesis
-                .map_or_else(|| self.means_to_come(peer), |meta| Means::Message(Box::new(meta)));
+            return genesis.map_or_else(
+                || self.future_delivery(peer),
+                |meta| SnapshotDelivery::Message(Box::new(meta)),
+            );
         };
         if !self.serves(peer, newest) {
-            return self.means_to_come(peer);
+            return self.future_delivery(peer);
         }
         // Who is to be a witness keeps its data until that is decided.
         let bare = peer.seat.is_witness() && peer.content != Content::FullUptoStubs;
         if bare || newest.size_bytes == 0 {
-            return Means::Message(Box::new((**newest).clone().without_data()));
+            return SnapshotDelivery::Message(Box::new((**newest).clone().without_data()));
         }
-        Means::Driver(newest.clone())
+        SnapshotDelivery::Driver(newest.clone())
     }
 
     /// Whether a snapshot taken now would help.
-    fn means_to_come(&self, peer: &Peer) -> Means {
-        let helps = self.describe_handed_out().is_some_and(|meta| self.serves(peer, &meta));
-        if helps { Means::None } else { Means::Wait }
+    fn future_delivery(&self, peer: &Peer) -> SnapshotDelivery {
+        let helps = self.metadata_of_emitted().is_some_and(|meta| self.serves(peer, &meta));
+        if helps { SnapshotDelivery::None } else { SnapshotDelivery::Wait }
     }
 
     /// Whether a snapshot is of use to a peer: it is above what the peer stands on, and does not
@@ -255,7 +260,7 @@ impl Node {
             SnapshotMeta::empty(
                 LogPosition::ZERO,
                 configuration.clone(),
-                self.settings_handed_out(),
+                self.settings_of_emitted(),
                 machine_id,
             )
         })

@@ -8,7 +8,7 @@
 use alloc::boxed::Box;
 
 use crate::{
-    base::remembered::Remembered,
+    base::cached::Cached,
     error::Rejected,
     input::{Capacity, Changed, Input},
     node::{Node, membership::witness::DataState},
@@ -17,7 +17,7 @@ use crate::{
     snapshot::{
         PublishSnapshot, SnapshotId, SnapshotTaken, TakeSnapshotError,
         meta::SnapshotMeta,
-        state::{NotDue, Taking},
+        state::{PendingSnapshot, SnapshotThreshold},
     },
     types::{Instant, LogIndex, LogPosition, Role},
 };
@@ -40,7 +40,7 @@ fn bytes_limit(options: &Options, size: u64) -> Option<u64> {
 
 /// Whether the policy asks for a snapshot when `entries` with `bytes` of payload were applied
 /// since one of `size` bytes.
-fn judge_policy(options: &Options, entries: u64, bytes: u64, size: u64) -> bool {
+fn policy_wants_snapshot(options: &Options, entries: u64, bytes: u64, size: u64) -> bool {
     let by_count = options.snapshot_entries > 0 && entries >= options.snapshot_entries;
     let by_bytes = bytes_limit(options, size).is_some_and(|limit| bytes > limit);
     entries > 0 && (by_count || by_bytes)
@@ -48,7 +48,7 @@ fn judge_policy(options: &Options, entries: u64, bytes: u64, size: u64) -> bool 
 
 /// The same at a store that is nearly full: as soon as it frees more than it takes. Small gains
 /// wait for more, if `more` can come.
-fn judge_pressure(entries: u64, bytes: u64, size: u64, more: bool) -> bool {
+fn full_store_wants_snapshot(entries: u64, bytes: u64, size: u64, more: bool) -> bool {
     let freed = bytes.saturating_add(entries.saturating_mul(ENTRY_BYTES));
     freed > if more { size.max(GROWTH_FLOOR_BYTES) } else { size }
 }
@@ -60,14 +60,14 @@ impl Node {
     /// # Errors
     /// [`TakeSnapshotError`]: definite, nothing changed.
     pub fn take_snapshot(&mut self, now: Instant) -> Result<(), TakeSnapshotError> {
-        let judged = self.judge_take();
+        let judged = self.check_take_snapshot();
         match self.step(now, Input::TakeSnapshot) {
             Ok(_) => Ok(()),
             Err(_) => Err(judged.err().unwrap_or(TakeSnapshotError::Halted)),
         }
     }
 
-    fn judge_take(&self) -> Result<(), TakeSnapshotError> {
+    fn check_take_snapshot(&self) -> Result<(), TakeSnapshotError> {
         if self.halted.is_some() {
             return Err(TakeSnapshotError::Halted);
         }
@@ -87,15 +87,15 @@ impl Node {
     }
 
     pub(crate) fn on_take_snapshot(&mut self) -> Result<(), Rejected> {
-        self.judge_take().map_err(|_| Rejected::SnapshotRefused)?;
+        self.check_take_snapshot().map_err(|_| Rejected::SnapshotRefused)?;
         self.snapshots.wanted = true;
         self.snapshots.retry_at.clear();
         Ok(())
     }
 
     /// The index of terms is close to its bound, and a snapshot here would free some of it.
-    pub(super) fn terms_press(&self) -> bool {
-        self.terms_are_many()
+    pub(super) fn term_index_needs_snapshot(&self) -> bool {
+        self.term_index_is_nearly_full()
             && self
                 .log
                 .term_at(self.machine.handed)
@@ -103,7 +103,7 @@ impl Node {
     }
 
     /// The index of terms is close to its bound.
-    fn terms_are_many(&self) -> bool {
+    fn term_index_is_nearly_full(&self) -> bool {
         let (runs, max) = (self.log.term_runs() as u64, u64::from(self.options.term_runs_max));
         runs.saturating_mul(4) >= max.saturating_mul(3)
     }
@@ -129,14 +129,14 @@ impl Node {
     }
 
     /// Works out for how long the policy asks for nothing while the fast path is kept.
-    pub(crate) fn foresee_snapshot(&mut self) {
+    pub(crate) fn schedule_snapshot_check(&mut self) {
         let (sut, options) = (&self.snapshots, &self.options);
-        let never = NotDue { upto: LogIndex(u64::MAX), bytes: u64::MAX };
+        let never = SnapshotThreshold { upto: LogIndex(u64::MAX), bytes: u64::MAX };
         let not_due = if sut.taking.is_some() || sut.retry_at.is_some() {
             // What ends either leaves the fast path.
             never
-        } else if sut.wanted || self.terms_are_many() || self.capacity != Capacity::All {
-            NotDue::default()
+        } else if sut.wanted || self.term_index_is_nearly_full() || self.capacity != Capacity::All {
+            SnapshotThreshold::default()
         } else {
             let upto = match options.snapshot_entries {
                 0 => never.upto,
@@ -147,9 +147,9 @@ impl Node {
                 let written = self.hard.grown_bytes.saturating_add(limit / 8);
                 sut.sizes.newest().saturating_add(written.min(limit))
             });
-            NotDue { upto, bytes }
+            SnapshotThreshold { upto, bytes }
         };
-        self.snapshots.not_due = Remembered(not_due);
+        self.snapshots.not_due = Cached(not_due);
     }
 
     /// Asks for a snapshot of the machine as it will stand after all that was handed out so far.
@@ -166,15 +166,17 @@ impl Node {
         let size = sut.newest.as_ref().map_or(0, |meta| meta.size_bytes);
         // A leader without room takes no commands.
         let more = || self.role() != Role::Leader || self.machine.handed < self.log.last_index();
-        let pressed =
-            self.capacity != Capacity::All && judge_pressure(entries, bytes, size, more());
+        let pressed = self.capacity != Capacity::All
+            && full_store_wants_snapshot(entries, bytes, size, more());
         let asked = sut.wanted || pressed;
-        let due = asked || judge_policy(&self.options, entries, bytes, size) || self.terms_press();
+        let due = asked
+            || policy_wants_snapshot(&self.options, entries, bytes, size)
+            || self.term_index_needs_snapshot();
         if !due || sut.incoming().is_some() {
             return;
         }
         if sut.handed_out.known_at != self.machine.handed {
-            self.fetch_handed_out();
+            self.fetch_last_emitted();
             return;
         }
         if self.data_state() == DataState::Missing
@@ -185,9 +187,9 @@ impl Node {
             // it passed over the entry or applied it.
             return;
         }
-        let Some(meta) = self.describe_handed_out() else { return };
+        let Some(meta) = self.metadata_of_emitted() else { return };
         self.snapshots.wanted = false;
-        if self.changes.witness_from.is_some() && !self.was_brought_data() {
+        if self.changes.witness_from.is_some() && !self.received_data_snapshot() {
             // It holds no data: the description is the whole snapshot.
             let digest = SnapshotMeta::WITHOUT_DATA;
             self.publish_own(SnapshotMeta { digest, ..meta });
@@ -196,13 +198,14 @@ impl Node {
         let number = self.snapshots.mint();
         let id = SnapshotId { tag: self.writes.tag(), number };
         let bytes = self.snapshots.handed_out.bytes;
-        self.snapshots.taking = Some(Box::new(Taking { number, meta: meta.clone(), bytes }));
+        self.snapshots.taking =
+            Some(Box::new(PendingSnapshot { number, meta: meta.clone(), bytes }));
         let meta = Box::new(SnapshotMeta { size_bytes: SnapshotMeta::SIZE_UNKNOWN, ..meta });
         self.outbox.push_back(Output::TakeSnapshot { id, meta });
     }
 
     /// All that is replicated as of the last entry handed out, the machine aside.
-    pub(super) fn describe_handed_out(&self) -> Option<SnapshotMeta> {
+    pub(super) fn metadata_of_emitted(&self) -> Option<SnapshotMeta> {
         let term = self.log.term_at(self.machine.handed)?;
         let (configuration_index, configuration) = self.markers.history.at(self.machine.handed);
         assert!(configuration_index <= self.machine.handed, "inv:configuration-safety");
@@ -211,7 +214,7 @@ impl Node {
             position: LogPosition::new(term, self.machine.handed),
             configuration: configuration.clone(),
             configuration_index,
-            settings: self.settings_handed_out(),
+            settings: self.settings_of_emitted(),
             stamp: out.stamp,
             label: out.label,
             machine_id: self.options.machine_id,
@@ -222,7 +225,7 @@ impl Node {
 
     /// Reads back the last entry of what a machine on disk held at boot: its stamp and label belong
     /// into the description. Whatever is handed out next has them too, so this waits for nothing.
-    fn fetch_handed_out(&mut self) {
+    fn fetch_last_emitted(&mut self) {
         let last = self.machine.handed;
         if last == self.applicable() && !self.apply_is_held() {
             self.fetch_for_machine((last, last), u64::MAX);
@@ -263,7 +266,7 @@ impl Node {
         Ok(())
     }
 
-    fn close_taking(&mut self, id: SnapshotId) -> Result<Box<Taking>, Rejected> {
+    fn close_taking(&mut self, id: SnapshotId) -> Result<Box<PendingSnapshot>, Rejected> {
         let open = self.snapshots.taking.as_ref().is_some_and(|taking| taking.number == id.number);
         if !open || id.tag != self.writes.tag() {
             return Err(Rejected::StaleSnapshot);
@@ -295,7 +298,7 @@ mod tests {
                         let grown = factor != 0 && bytes > measured * u64::from(factor);
                         let many = most != 0 && bytes > most;
                         let want = entries != 0 && (counted || grown || many);
-                        let got = judge_policy(&options, entries, bytes, size);
+                        let got = policy_wants_snapshot(&options, entries, bytes, size);
                         assert_eq!(got, want, "{options:?}: {entries} {bytes} {size}");
                     }
                 }

@@ -34,7 +34,7 @@ impl Node {
         match self.step(now, Input::TransferLeader(request)) {
             Ok(Accepted { issued: Issued::Operation(ticket), .. }) => Ok(ticket),
             // A refused step changed nothing, so the judgement still stands.
-            _ => Err(self.judge_transfer(request).err().unwrap_or(TransferError::Halted)),
+            _ => Err(self.check_transfer(request).err().unwrap_or(TransferError::Halted)),
         }
     }
 
@@ -46,7 +46,7 @@ impl Node {
     pub fn cancel_transfer(&mut self, now: Instant) -> Result<(), TransferError> {
         match self.step(now, Input::CancelTransfer) {
             Ok(_) => Ok(()),
-            Err(_) => Err(self.judge_cancel().err().unwrap_or(TransferError::Halted)),
+            Err(_) => Err(self.check_cancel().err().unwrap_or(TransferError::Halted)),
         }
     }
 
@@ -67,7 +67,7 @@ impl Node {
     }
 
     /// Who would get leadership.
-    pub(crate) fn judge_transfer(&self, request: TransferRequest) -> Result<NodeId, TransferError> {
+    pub(crate) fn check_transfer(&self, request: TransferRequest) -> Result<NodeId, TransferError> {
         if self.halted.is_some() {
             return Err(TransferError::Halted);
         }
@@ -85,13 +85,13 @@ impl Node {
         }
         let (index, configuration) = self.markers.history.newest();
         // A joint configuration may wait for its operator for long. Who is of no use does not.
-        let waits = configuration.is_joint() && self.is_of_use() && self.options.can_lead;
+        let waits = configuration.is_joint() && self.can_serve() && self.options.can_lead;
         if index > self.commit || waits {
             return Err(TransferError::ChangeInProgress);
         }
         if let Some(to) = request.to {
             let peer = self.peer(to).filter(|peer| peer.seat.is_member());
-            self.judge_target(peer.ok_or(TransferError::NotMember)?)?;
+            self.check_target(peer.ok_or(TransferError::NotMember)?)?;
         }
         if let Some(open) = leader.transfer.as_ref().filter(|_| !request.replace) {
             return Err(TransferError::TransferInProgress { to: open.to });
@@ -100,7 +100,7 @@ impl Node {
     }
 
     /// Whether `peer` could take over soon.
-    pub(crate) fn judge_target(&self, peer: &Peer) -> Result<(), TransferError> {
+    pub(crate) fn check_target(&self, peer: &Peer) -> Result<(), TransferError> {
         if peer.seat.is_witness() {
             return Err(TransferError::TargetIsWitness);
         }
@@ -123,12 +123,12 @@ impl Node {
 
     /// The most caught-up of those that are ready; of equals the lowest. Who refused comes last.
     fn best_target(&self) -> Option<NodeId> {
-        let ready = self.peers.iter().rev().filter(|peer| self.judge_target(peer).is_ok());
-        let rank = |peer: &&Peer| (!peer.unwilling, peer.progress.matched, peer.applied);
+        let ready = self.peers.iter().rev().filter(|peer| self.check_target(peer).is_ok());
+        let rank = |peer: &&Peer| (!peer.declined_transfer, peer.progress.matched, peer.applied);
         ready.max_by_key(rank).map(|peer| peer.id)
     }
 
-    fn judge_cancel(&self) -> Result<(), TransferError> {
+    fn check_cancel(&self) -> Result<(), TransferError> {
         if self.halted.is_some() {
             return Err(TransferError::Halted);
         }
@@ -143,7 +143,7 @@ impl Node {
     }
 
     pub(crate) fn on_transfer(&mut self, request: TransferRequest) -> Result<(), Rejected> {
-        let to = match self.judge_transfer(request) {
+        let to = match self.check_transfer(request) {
             Ok(to) => to,
             Err(TransferError::NotLeader { .. }) => return Err(self.not_leader()),
             Err(_) => return Err(Rejected::TransferRefused),
@@ -160,7 +160,7 @@ impl Node {
     }
 
     pub(crate) fn on_cancel_transfer(&mut self) -> Result<(), Rejected> {
-        match self.judge_cancel() {
+        match self.check_cancel() {
             Ok(()) => self.end_transfer(OperationFailure::Cancelled),
             Err(TransferError::NotLeader { .. }) => return Err(self.not_leader()),
             Err(_) => return Err(Rejected::TransferRefused),
@@ -177,7 +177,7 @@ impl Node {
         );
         self.end_transfer(OperationFailure::Cancelled);
         self.leave_fast_path();
-        let deadline = self.now.plus(self.transfer_patience());
+        let deadline = self.now.plus(self.effective_transfer_timeout());
         let RoleState::Leader(leader) = &mut self.role else { return };
         leader.transfers = leader.transfers.saturating_add(1);
         let number = leader.transfers;
@@ -189,7 +189,7 @@ impl Node {
     }
 
     /// How long a target is given. On slow disks an election takes long, this leader's own did too.
-    pub(crate) fn transfer_patience(&self) -> u64 {
+    pub(crate) fn effective_transfer_timeout(&self) -> u64 {
         let RoleState::Leader(leader) = &self.role else { return self.options.transfer_timeout() };
         self.options.transfer_timeout().max(leader.elected_in_ns.saturating_mul(2))
     }
@@ -205,7 +205,7 @@ impl Node {
         let Some(told) = transfer.told else { return };
         if let RoleState::Leader(leader) = &mut self.role {
             let from_round = leader.round.saturating_add(1);
-            leader.alive_transfers.add(transfer.to, told.index, from_round);
+            leader.aborted_transfers.add(transfer.to, told.index, from_round);
         }
         // A log that goes on past what the target was told keeps it from campaigning for this
         // transfer even after a restart, in which it forgets that it was declared void.

@@ -11,7 +11,7 @@ use crate::{
     message::{AppendReply, Message, TimeoutNow, TransferRefusal, TransferRefused},
     node::Node,
     peer::Peer,
-    role::{state::RoleState, transfer::Watched},
+    role::{state::RoleState, transfer::WatchedTransfer},
     types::{Instant, LogIndex, NodeId, Term},
 };
 
@@ -69,24 +69,24 @@ impl Node {
         let offered = leader.transfer.as_ref().is_some_and(|transfer| transfer.ticket.is_none());
         self.end_transfer(OperationFailure::Refused(answer.reason));
         if answer.reason == TransferRefusal::Ineligible {
-            self.note_unwilling(from, offered);
+            self.note_declined_transfer(from, offered);
         }
         Ok(())
     }
 
     /// `from` does not want to lead. Once nobody who could is left to ask, the others get another turn:
     /// they may want to by now.
-    fn note_unwilling(&mut self, from: NodeId, offered: bool) {
+    fn note_declined_transfer(&mut self, from: NodeId, offered: bool) {
         if let Some(peer) = self.peer_mut(from) {
-            peer.unwilling = true;
+            peer.declined_transfer = true;
         }
         if offered {
-            self.offer_was_refused();
+            self.on_offer_declined();
         }
-        let untried = |peer: &Peer| !peer.unwilling && self.judge_target(peer).is_ok();
+        let untried = |peer: &Peer| !peer.declined_transfer && self.check_target(peer).is_ok();
         let again = !self.peers.iter().any(untried);
         for peer in &mut self.peers {
-            peer.unwilling = peer.id == from || peer.unwilling && !again;
+            peer.declined_transfer = peer.id == from || peer.declined_transfer && !again;
         }
     }
 
@@ -114,14 +114,14 @@ impl Node {
                 (transfer.told.is_some(), transfer.to, transfer.ticket.is_none());
             self.end_transfer(OperationFailure::TimedOut);
             if told {
-                self.note_unwilling(to, offered);
+                self.note_declined_transfer(to, offered);
             }
         }
     }
 
     /// Leadership is over, or the node halts.
     pub(crate) fn transfer_leadership_ends(&mut self) {
-        let deadline = self.now.plus(self.transfer_patience());
+        let deadline = self.now.plus(self.effective_transfer_timeout());
         let open = match &mut self.role {
             RoleState::Leader(leader) => leader.transfer.take(),
             _ => None,
@@ -141,7 +141,7 @@ impl Node {
             self.end_operation(ticket, unknown);
             return;
         }
-        self.handover.watched = Some(Box::new(Watched { ticket, to, deadline }));
+        self.handover.watched = Some(Box::new(WatchedTransfer { ticket, to, deadline }));
     }
 
     /// An append of the current term's leader was taken. After a lost leadership its term is
@@ -167,12 +167,12 @@ impl Node {
     /// A peer answered; perhaps it is the target of a transfer that is over.
     pub(crate) fn settle_alive_transfers(&mut self, from: NodeId, reply: &AppendReply) {
         let RoleState::Leader(leader) = &mut self.role else { return };
-        if leader.alive_transfers.open.is_empty() {
+        if leader.aborted_transfers.open.is_empty() {
             return;
         }
         let peer = self.peers.iter().find(|peer| peer.id == from);
         let matched = peer.map_or(LogIndex::ZERO, |peer| peer.progress.matched);
-        leader.alive_transfers.settle(from, matched, reply.round);
+        leader.aborted_transfers.settle(from, matched, reply.round);
     }
 
     /// Transfers of this leadership up to this number are void; said in every append.

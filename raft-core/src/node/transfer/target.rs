@@ -33,7 +33,7 @@ impl Node {
         if transfer <= self.handover.void {
             return Err(Rejected::Stale);
         }
-        if let Some(reason) = self.judge_timeout_now(ask) {
+        if let Some(reason) = self.transfer_refusal(ask) {
             self.handover.void = transfer;
             let answer = TransferRefused { transfer, reason };
             self.handover.refused = Some(Box::new(Refusal { answer, to: Some(from) }));
@@ -46,7 +46,7 @@ impl Node {
         Ok(())
     }
 
-    fn judge_timeout_now(&self, ask: TimeoutNow) -> Option<TransferRefusal> {
+    fn transfer_refusal(&self, ask: TimeoutNow) -> Option<TransferRefusal> {
         let called = self.may_campaign() && self.options.priority > 0;
         if !called || self.campaign_term().is_none() {
             Some(TransferRefusal::Ineligible)

@@ -212,7 +212,7 @@ impl ChunkReceiver {
         match input {
             ReceiverInput::Tick => {
                 if self.deadline().is_some_and(|at| now >= at) {
-                    self.set_aside();
+                    self.suspend_transfer();
                 }
             }
             ReceiverInput::Message { from, message } => self.on_message(now, from, message),
@@ -220,7 +220,7 @@ impl ChunkReceiver {
             ReceiverInput::Finished { stage } => self.on_finished(stage),
             ReceiverInput::WriteFailed { stage } => {
                 if self.open.as_ref().is_some_and(|open| open.part.stage == stage) {
-                    self.throw_away();
+                    self.discard_transfer();
                 } else if self.part.as_ref().is_some_and(|part| part.stage == stage) {
                     self.drop_part();
                 }
@@ -252,13 +252,13 @@ impl ChunkReceiver {
         let Some(open) = &self.open else { return };
         if open.stream.position.index <= self.commit && !open.finishing {
             let stream = open.stream;
-            self.say(stream, ChunkMessage::Done { stream });
-            self.set_aside();
+            self.send_reply(stream, ChunkMessage::Done { stream });
+            self.suspend_transfer();
             self.drop_part();
         } else if (open.stream.term < self.term || self.is_foreign(open.stream)) && !open.finishing
         {
             // Whoever leads now may offer the same bytes.
-            self.set_aside();
+            self.suspend_transfer();
         }
     }
 
@@ -285,7 +285,7 @@ impl ChunkReceiver {
 
     fn on_cancel(&mut self, stream: StreamId) {
         if self.open.as_ref().is_some_and(|open| open.stream == stream && !open.finishing) {
-            self.set_aside();
+            self.suspend_transfer();
         }
     }
 
@@ -294,7 +294,7 @@ impl ChunkReceiver {
             return;
         }
         if self.done == Some(stream) || stream.position.index <= self.commit {
-            self.say(stream, ChunkMessage::Done { stream });
+            self.send_reply(stream, ChunkMessage::Done { stream });
             return;
         }
         if let Some(open) = &mut self.open {
@@ -324,7 +324,7 @@ impl ChunkReceiver {
             self.refuse(stream, why);
             return;
         }
-        self.set_aside();
+        self.suspend_transfer();
         self.begin(now, stream, meta);
     }
 
@@ -363,7 +363,7 @@ impl ChunkReceiver {
         let Some(open) = self.open.as_mut().filter(|open| open.stream == stream) else {
             // A late chunk never opens a transfer.
             if self.done == Some(stream) {
-                self.say(stream, ChunkMessage::Done { stream });
+                self.send_reply(stream, ChunkMessage::Done { stream });
             } else {
                 self.refuse(stream, ChunkRefusal::Unknown);
             }
@@ -427,7 +427,7 @@ impl ChunkReceiver {
             return;
         }
         if open.part.digest.finish() != open.part.meta.digest && open.part.meta.size_bytes > 0 {
-            self.throw_away();
+            self.discard_transfer();
             return;
         }
         open.finishing = true;
@@ -442,11 +442,11 @@ impl ChunkReceiver {
         let StreamId { leader: from, term, origin, .. } = stream;
         let received = ReceivedSnapshot { stage, meta: open.part.meta, from, term, origin };
         self.outbox.push_back(ReceiverOutput::Received(Box::new(received)));
-        self.say(stream, ChunkMessage::Done { stream });
+        self.send_reply(stream, ChunkMessage::Done { stream });
     }
 
     /// The transfer ends here for now; what is written may be gone on with.
-    fn set_aside(&mut self) {
+    fn suspend_transfer(&mut self) {
         let Some(open) = self.open.take() else { return };
         // The digest may be ahead of what is written; the writes go on whoever leads.
         self.part_unwritten = open.next().saturating_sub(open.written);
@@ -460,7 +460,7 @@ impl ChunkReceiver {
         }
     }
 
-    fn throw_away(&mut self) {
+    fn discard_transfer(&mut self) {
         if let Some(open) = self.open.take() {
             self.outbox.push_back(ReceiverOutput::Discard(open.part.stage));
             self.refuse(open.stream, ChunkRefusal::Broken);
@@ -471,14 +471,14 @@ impl ChunkReceiver {
         let Some(open) = &self.open else { return };
         let session = mix(self.boot.0, self.begun);
         let (stream, offset) = (open.stream, open.written);
-        self.say(stream, ChunkMessage::Want { stream, session, offset });
+        self.send_reply(stream, ChunkMessage::Want { stream, session, offset });
     }
 
     fn refuse(&mut self, stream: StreamId, why: ChunkRefusal) {
-        self.say(stream, ChunkMessage::Refuse { stream, why });
+        self.send_reply(stream, ChunkMessage::Refuse { stream, why });
     }
 
-    fn say(&mut self, stream: StreamId, message: ChunkMessage) {
+    fn send_reply(&mut self, stream: StreamId, message: ChunkMessage) {
         self.outbox.push_back(ReceiverOutput::Send { to: stream.leader, message });
     }
 }

@@ -18,19 +18,19 @@ use crate::base::lazy::Lazy;
         deserialize = "T: serde::Deserialize<'de> + 'static"
     ))
 )]
-pub(crate) struct Short<T: 'static> {
+pub(crate) struct SmallQueue<T: 'static> {
     first: Option<T>,
     /// Empty if there is no first.
     more: Lazy<VecDeque<T>>,
 }
 
-impl<T> Default for Short<T> {
+impl<T> Default for SmallQueue<T> {
     fn default() -> Self {
         Self { first: None, more: Lazy::default() }
     }
 }
 
-impl<T> Short<T> {
+impl<T> SmallQueue<T> {
     pub(crate) fn len(&self) -> usize {
         if self.first.is_none() { 0 } else { self.more.len().saturating_add(1) }
     }
@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn it_is_a_queue() {
         for code in 0..1_u32 << 10 {
-            let (mut sut, mut twin) = (Short::default(), VecDeque::new());
+            let (mut sut, mut twin) = (SmallQueue::default(), VecDeque::new());
             for step in 0..10 {
                 if code >> step & 1 == 0 {
                     sut.push(step);
