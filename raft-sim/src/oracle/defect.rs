@@ -153,9 +153,13 @@ impl Defect {
 impl Rule {
     /// Returns the rule that a violation broke, given its `oracle` and its `reason`.
     ///
-    /// A reason that an older release wrote yields the rule with the same id as `oracle`.
+    /// A reason that an older release wrote has no headline. It yields [`Rule::DriverContract`] if it
+    /// reports a broken contract, and otherwise the rule with the same id as `oracle`.
     #[must_use]
     pub fn broken_by(oracle: OracleId, reason: &str) -> Self {
+        if oracle == OracleId::LaneOrder && reason.contains(" broke the contract: ") {
+            return Self::DriverContract;
+        }
         let defect = Defect::ALL
             .iter()
             .find(|defect| defect.rule().oracle() == oracle && defect.describes(reason));
@@ -178,8 +182,9 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_message_without_a_headline_keeps_its_oracle_id() {
+    fn a_stored_message_without_a_headline_gets_a_general_rule() {
         let reason = "n2 broke the contract: it calls a queue full that has room";
-        assert_eq!(Rule::broken_by(OracleId::LaneOrder, reason), Rule::LaneOrder);
+        assert_eq!(Rule::broken_by(OracleId::LaneOrder, reason), Rule::DriverContract);
+        assert_eq!(Rule::broken_by(OracleId::Healthy, "nobody leads"), Rule::Healthy);
     }
 }

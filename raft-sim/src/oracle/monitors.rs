@@ -79,7 +79,6 @@ impl Monitors {
     }
 
     /// Checks a fact about node `n`.
-
     pub(crate) fn observe(&mut self, c: &impl Cluster, n: usize, fact: Fact<'_>) -> Violations {
         let mut found = Violations::default();
         match fact {

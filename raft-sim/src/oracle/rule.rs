@@ -143,7 +143,8 @@ rules! {
         "A node halts when it is shut down or a write fails, sends nothing while it is disabled, \
          and accepts no write while its store is full.";
     DriverContract, "driver-contract", LaneOrder,
-        "A node keeps the parts of the driver contract that a custom host checks by itself.";
+        "A node keeps the driver contract; this id is used when a report does not say which part \
+         was broken.";
     StateMachineRuns, "state-machine-runs", LaneOrder,
         "The state machine layer processes every entry and snapshot that the node gives it.";
     LabelsMonotone, "labels-monotone", LaneOrder,

@@ -5,7 +5,7 @@ use crate::oracle::{self, OracleId};
 /// The description of one rule.
 #[derive(Clone, Copy, Debug)]
 pub struct Rule {
-    /// What happened when the rule was broken, worded to complete "In N clusters …".
+    /// The violation in a few words, worded to complete "In N runs, …".
     pub broken: &'static str,
     /// The rule as one sentence.
     pub words: &'static str,
@@ -104,9 +104,7 @@ const fn summary_and_source(rule: oracle::Rule) -> (&'static str, &'static str) 
         R::RequestCompletion => ("a request completed twice or not at all", "the driver contract"),
         R::PollTerminates => ("a node emitted outputs without end", "the driver contract"),
         R::DriverObeyed => ("a node ignored an instruction from its driver", "the driver contract"),
-        R::DriverContract => {
-            ("a custom host reported that a node broke the driver contract", "the driver contract")
-        }
+        R::DriverContract => ("a node broke the driver contract", "the driver contract"),
         R::StateMachineRuns => ("the state machine layer stopped", "docs/APPLICATIONS.md"),
         R::LabelsMonotone => {
             ("the label of an entry was lower than the label before it", "the driver contract")
