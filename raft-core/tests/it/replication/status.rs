@@ -46,7 +46,7 @@ fn one_look_shows_everything() {
     // It answers after a halt too.
     rig.step(3, Input::Shutdown).unwrap();
     let told = rig.node(3).status().to_string();
-    assert!(told.ends_with("halted: shut down"), "{told}");
+    assert!(told.ends_with("halted: the driver shut the node down"), "{told}");
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn a_node_that_halted_is_not_shown_as_a_leader_or_candidate() {
         assert_eq!((status.lifecycle, status.halted.is_some()), (Lifecycle::Halted, true));
         let told = status.to_string();
         assert!(told.starts_with("n1 Voter HALTED term "), "{told}");
-        assert!(told.ends_with("; halted: shut down"), "{told}");
+        assert!(told.ends_with("; halted: the driver shut the node down"), "{told}");
         for role in ["Leader", "Candidate", "Follower"] {
             assert!(!told.contains(role), "{told}");
         }
