@@ -26,19 +26,19 @@ use crate::{config, rerun};
 
 /// One message to the follower.
 #[derive(Clone, Debug)]
-enum Post {
+enum Incoming {
     /// Relative to the follower's own state.
     Sketch(Sketch),
     /// From the log of the leader of a term: where it starts, how much of it, and its commit.
     Leader { term: prop::sample::Index, from: prop::sample::Index, count: usize, commit: u64 },
 }
 
-fn post() -> impl Strategy<Value = Post> {
+fn post() -> impl Strategy<Value = Incoming> {
     prop_oneof![
-        3 => valid().prop_filter("of the paper", of_the_paper).prop_map(Post::Sketch),
-        3 => hostile().prop_filter("of the paper", of_the_paper).prop_map(Post::Sketch),
+        3 => valid().prop_filter("of the paper", of_the_paper).prop_map(Incoming::Sketch),
+        3 => hostile().prop_filter("of the paper", of_the_paper).prop_map(Incoming::Sketch),
         5 => (any::<prop::sample::Index>(), any::<prop::sample::Index>(), 0..5_usize, 0..3_u64)
-            .prop_map(|(term, from, count, commit)| Post::Leader { term, from, count, commit }),
+            .prop_map(|(term, from, count, commit)| Incoming::Leader { term, from, count, commit }),
     ]
 }
 
@@ -50,10 +50,12 @@ fn of_the_paper(sketch: &Sketch) -> bool {
     )
 }
 
-fn envelope(post: &Post, family: &Family, scene: &Scene<'_>) -> Envelope {
+fn envelope(post: &Incoming, family: &Family, scene: &Scene<'_>) -> Envelope {
     match post {
-        Post::Sketch(sketch) => Sketch { damage: Damage::None, ..sketch.clone() }.envelope(scene),
-        Post::Leader { term, from, count, commit } => {
+        Incoming::Sketch(sketch) => {
+            Sketch { damage: Damage::None, ..sketch.clone() }.envelope(scene)
+        }
+        Incoming::Leader { term, from, count, commit } => {
             let term = term.index(family.logs.len());
             let log = &family.logs[term];
             let start = from.index(log.len() + 1);

@@ -20,7 +20,7 @@ use crate::{config, rerun};
 
 /// What happens next.
 #[derive(Clone, Debug)]
-enum Next {
+enum Event {
     /// This voter answers the request for its vote.
     Vote(u64, bool),
     /// This voter acknowledges the log up to here.
@@ -31,12 +31,12 @@ enum Next {
     Propose,
 }
 
-fn next() -> impl Strategy<Value = Next> {
+fn next() -> impl Strategy<Value = Event> {
     prop_oneof![
-        3 => (2..10_u64, prop::bool::weighted(0.8)).prop_map(|(from, yes)| Next::Vote(from, yes)),
-        4 => (2..10_u64, any::<Index>()).prop_map(|(from, upto)| Next::Matched(from, upto)),
-        2 => any::<Index>().prop_map(Next::Durable),
-        2 => Just(Next::Propose),
+        3 => (2..10_u64, prop::bool::weighted(0.8)).prop_map(|(from, yes)| Event::Vote(from, yes)),
+        4 => (2..10_u64, any::<Index>()).prop_map(|(from, upto)| Event::Matched(from, upto)),
+        2 => any::<Index>().prop_map(Event::Durable),
+        2 => Just(Event::Propose),
     ]
 }
 
@@ -93,14 +93,14 @@ proptest! {
         for step in &steps {
             let term = node.term();
             match step {
-                Next::Vote(voter, granted) if *voter <= count && model.is_none() => {
+                Event::Vote(voter, granted) if *voter <= count && model.is_none() => {
                     let reply = Message::VoteReply(VoteReply { granted: *granted });
                     node.step(now, from(*voter, term, reply)).expect("a candidate takes answers");
                     if *granted {
                         yes.insert(*voter);
                     }
                 }
-                Next::Matched(voter, upto) if *voter <= count => {
+                Event::Matched(voter, upto) if *voter <= count => {
                     let Some(model) = &mut model else { continue };
                     let upto = upto.index(log.len() + 1) as u64;
                     let result = AppendResult::Matched { matched: LogIndex(upto) };
@@ -108,7 +108,7 @@ proptest! {
                     node.step(now, from(*voter, term, reply)).expect("a leader takes answers");
                     model.acknowledged(*voter, upto);
                 }
-                Next::Durable(which) => {
+                Event::Durable(which) => {
                     let waiting: Vec<usize> =
                         (0..open.len()).filter(|at| !open[*at].2).collect();
                     if waiting.is_empty() {
@@ -118,7 +118,7 @@ proptest! {
                     open[at].2 = true;
                     node.step(now, Input::Persisted(open[at].0)).expect("a true acknowledgement");
                 }
-                Next::Propose => {
+                Event::Propose => {
                     if node.propose(now, "x".into()).is_ok() {
                         log.push(term.0);
                         if let Some(model) = &mut model {
@@ -126,7 +126,7 @@ proptest! {
                         }
                     }
                 }
-                Next::Vote(..) | Next::Matched(..) => continue,
+                Event::Vote(..) | Event::Matched(..) => continue,
             }
             // Only the longest complete prefix of the writes counts, and only then our own vote.
             let done = open.iter().take_while(|(_, _, done)| *done);

@@ -80,7 +80,7 @@ enum Mail {
 
 /// What the callers were told, by request.
 #[derive(Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct Replies {
     /// Commands with the answer of a machine.
     pub(crate) written: Vec<u64>,
     /// How often each request was answered, in whatever way.
@@ -92,7 +92,7 @@ pub(crate) struct World {
     pub(crate) hosts: Vec<Host>,
     pub(crate) random: Random,
     pub(crate) now: Instant,
-    pub(crate) told: Told,
+    pub(crate) told: Replies,
     pub(crate) voters: Configuration,
     options: Options,
     net: Vec<Mail>,
@@ -202,7 +202,7 @@ impl World {
             hosts: (1..=3).map(host).collect(),
             random: Random::new(seed),
             now,
-            told: Told::default(),
+            told: Replies::default(),
             voters,
             options,
             net: Vec::new(),

@@ -20,13 +20,13 @@ const SECOND: u64 = 1_000 * MS;
 type Client = SessionClient<Plain<Sum>, u64>;
 
 /// How a request ended.
-type Told = Result<Answer<u64, u64>, Failure>;
+type RequestResult = Result<Answer<u64, u64>, Failure>;
 
 /// What a client wants done at one moment, and has to tell.
 #[derive(Default)]
 struct Turn {
     asked: Vec<(Tag, Request<u64, ()>)>,
-    told: Vec<(u64, Told)>,
+    told: Vec<(u64, RequestResult)>,
     ended: Vec<SessionEnd>,
 }
 

@@ -26,7 +26,7 @@ const POISON_AT_END: u64 = 14;
 
 /// Counts commands, and whose session ended.
 #[derive(Default)]
-struct Touchy {
+struct PanickingMachine {
     count: u64,
     poisoned: Vec<SessionId>,
     ended: Vec<SessionId>,
@@ -39,7 +39,7 @@ fn panic() -> ! {
     resume_unwind(Box::new(()))
 }
 
-impl Machine for Touchy {
+impl Machine for PanickingMachine {
     type Command = u64;
     type Reply = u64;
     type Query = u64;
@@ -64,7 +64,7 @@ impl Machine for Touchy {
     }
 }
 
-impl Codec for Touchy {
+impl Codec for PanickingMachine {
     fn write(&self, out: &mut Vec<u8>) {
         if let Some(left) = self.unwritable.get().checked_sub(1) {
             self.unwritable.set(left);
@@ -82,7 +82,7 @@ impl Codec for Touchy {
 
 /// Drives a group of one by hand, catching what the machine throws.
 struct Single {
-    replica: Replica<Plain<Touchy>>,
+    replica: Replica<Plain<PanickingMachine>>,
     log: MemoryLog,
     boots: u64,
     now: Instant,
@@ -109,9 +109,9 @@ impl Single {
         log: &mut MemoryLog,
         boots: u64,
         now: Instant,
-    ) -> Replica<Plain<Touchy>> {
+    ) -> Replica<Plain<PanickingMachine>> {
         let boot = log.boot(BootId(boots), boots);
-        Replica::boot(options.clone(), boot, Plain(Touchy::default()), None, now).unwrap()
+        Replica::boot(options.clone(), boot, Plain(PanickingMachine::default()), None, now).unwrap()
     }
 
     fn until_it_leads(&mut self) {
@@ -120,7 +120,7 @@ impl Single {
         }
     }
 
-    fn machine(&self) -> &Touchy {
+    fn machine(&self) -> &PanickingMachine {
         &self.replica.machine().0
     }
 

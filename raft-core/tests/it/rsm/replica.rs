@@ -170,9 +170,9 @@ fn raw_proposals_and_made_up_reports_are_refused() {
 
 /// Counts; fails at 99, as the host's fault.
 #[derive(Default, Serialize, Deserialize)]
-struct Touchy(u64);
+struct FailingCounter(u64);
 
-impl Machine for Touchy {
+impl Machine for FailingCounter {
     type Command = u64;
     type Reply = u64;
     type Query = ();
@@ -235,7 +235,7 @@ fn superseded_and_unknown_are_told_apart() {
 
 #[test]
 fn a_failure_of_the_host_stops_one_node_and_others_lead() {
-    let mut world = World::new(3, Options::default(), || Serde(Touchy::default()));
+    let mut world = World::new(3, Options::default(), || Serde(FailingCounter::default()));
     let first = world.leader();
     // All hosts fail here; what counts is that each steps back and none blames the command.
     let ticket = world.propose(first, &Write::Run(99)).unwrap();

@@ -277,12 +277,12 @@ fn limits_are_the_groups_and_hold_through_a_snapshot() {
 }
 
 /// Its commands are odd numbers.
-struct Picky;
+struct OddOnlyMachine;
 
 #[derive(Clone, Copy)]
-struct Odd(u64);
+struct OddNumber(u64);
 
-impl Codec for Odd {
+impl Codec for OddNumber {
     fn write(&self, out: &mut Vec<u8>) {
         self.0.write(out);
     }
@@ -292,7 +292,7 @@ impl Codec for Odd {
     }
 }
 
-impl Codec for Picky {
+impl Codec for OddOnlyMachine {
     fn write(&self, out: &mut Vec<u8>) {
         ().write(out);
     }
@@ -301,12 +301,12 @@ impl Codec for Picky {
     }
 }
 
-impl Machine for Picky {
-    type Command = Odd;
+impl Machine for OddOnlyMachine {
+    type Command = OddNumber;
     type Reply = u64;
     type Query = ();
     type Answer = ();
-    fn apply(&mut self, _: &Applying, command: Odd) -> u64 {
+    fn apply(&mut self, _: &Applying, command: OddNumber) -> u64 {
         command.0
     }
     fn query(&self, (): ()) {}
@@ -317,15 +317,15 @@ fn a_refusal_is_repeated_as_it_was_also_from_a_snapshot() {
     let options = with(|o| {
         (o.snapshot_entries, o.snapshot_keep_entries, o.retained_entries_max) = (4, 0, 4);
     });
-    let mut world = World::new(1, options, || Plain(Picky));
+    let mut world = World::new(1, options, || Plain(OddOnlyMachine));
     let open = Write::Open { nonce: 7, ttl_ns: 3_000 * SECOND };
     let Response::Opened { session, .. } = world.write(&open) else { panic!("it opens") };
-    let write = Write::InSession { session, serial: 1, acknowledged: 0, command: Odd(2) };
+    let write = Write::InSession { session, serial: 1, acknowledged: 0, command: OddNumber(2) };
     let malformed = Response::Refused(Refusal::Malformed);
     assert_eq!(world.write(&write), malformed);
     assert_eq!(world.write(&write), malformed);
     for _ in 0..20 {
-        world.write(&Write::Run(Odd(1)));
+        world.write(&Write::Run(OddNumber(1)));
     }
     world.restart(0).unwrap();
     assert!(world.hosts[0].disk.log.first().0 > 9);

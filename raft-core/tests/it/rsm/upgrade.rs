@@ -85,7 +85,7 @@ fn short_logs() -> Options {
 }
 
 /// Three nodes, each of which runs the one code or the other: it is up in one of two worlds.
-struct Mixed {
+struct MixedCluster {
     old: World<Serde<Old>>,
     new: World<Serde<New>>,
 }
@@ -106,7 +106,7 @@ fn switch<A: Format, B: Format>(from: &mut World<A>, to: &mut World<B>, at: usiz
     to.restart(at).unwrap();
 }
 
-impl Mixed {
+impl MixedCluster {
     fn new() -> Self {
         let old = World::new(3, short_logs(), || Serde(Old::default()));
         let mut new = World::new(3, short_logs(), || Serde(New::default()));
@@ -185,7 +185,7 @@ impl Mixed {
 
 #[test]
 fn nodes_are_switched_one_by_one_and_the_group_goes_on() {
-    let mut mixed = Mixed::new();
+    let mut mixed = MixedCluster::new();
     let mut sum = mixed.add();
     for at in 0..3 {
         switch(&mut mixed.old, &mut mixed.new, at);

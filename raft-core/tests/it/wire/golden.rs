@@ -302,10 +302,10 @@ fn chunk_messages() -> Vec<Chunk> {
 }
 
 /// A name, a record, and its fields.
-type Written = (&'static str, Vec<u8>, Vec<(&'static str, Vec<u8>)>);
+type GoldenRecord = (&'static str, Vec<u8>, Vec<(&'static str, Vec<u8>)>);
 
 /// Records of the journal of a group of one: what it begins with, a vote, entries, a snapshot.
-fn journal_records() -> Vec<Written> {
+fn journal_records() -> Vec<GoldenRecord> {
     let hard = HardState::new(ClusterId(7), GroupId(300), NodeId(2), Incarnation(0x21));
     let mut journal = Journal::new(hard.clone(), Configuration::new([NodeId(2)]).unwrap(), 5);
     let bytes = |record: &[u8]| [spelt(record.len() as u64), record.to_vec()].concat();
