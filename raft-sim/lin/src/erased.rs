@@ -76,7 +76,7 @@ impl<M: Model<State: 'static>> BoundModel<M> {
         Self {
             model,
             history,
-            keys: numbers.into_iter().map(|(key, _)| key).collect(),
+            keys: numbers.into_keys().collect(),
             key_of,
             loose,
         }
