@@ -73,13 +73,7 @@ impl<M: Model<State: 'static>> BoundModel<M> {
         }
         key_of.iter_mut().for_each(|number| *number = rank[*number as usize]);
         let loose = history.iter().map(|_| OnceCell::new()).collect();
-        Self {
-            model,
-            history,
-            keys: numbers.into_keys().collect(),
-            key_of,
-            loose,
-        }
+        Self { model, history, keys: numbers.into_keys().collect(), key_of, loose }
     }
 
     /// The model for [`BoundModel::operations`].

@@ -476,6 +476,9 @@ impl NodeMirror {
 
 #[cfg(test)]
 mod tests {
+    use rand::{RngExt as _, SeedableRng as _};
+    use rand_chacha::ChaCha8Rng;
+
     use super::*;
     use crate::oracle::testkit::{entry, hard, other_entry};
 
@@ -545,11 +548,8 @@ mod tests {
     /// Chains against plain vectors compared entry by entry.
     #[test]
     fn holders_are_those_whose_whole_prefix_is_equal() {
-        let mut state = 11u64;
-        let mut draw = move |below: u64| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (state >> 33) % below
-        };
+        let mut rng = ChaCha8Rng::seed_from_u64(11);
+        let mut draw = move |below: u64| rng.random_range(0..below);
         let mut held = [0u64; 6];
         for _ in 0..200 {
             let mut mirrors = five();

@@ -124,6 +124,9 @@ impl LogMatching {
 
 #[cfg(test)]
 mod tests {
+    use rand::{RngExt as _, SeedableRng as _};
+    use rand_chacha::ChaCha8Rng;
+
     use super::*;
     use crate::oracle::OracleId::LogMatching as ID;
     use crate::oracle::testkit::{Kit, entry, other_entry};
@@ -174,11 +177,8 @@ mod tests {
 
     #[test]
     fn random_logs_that_copy_one_another_match_and_a_flipped_bit_does_not() {
-        let mut random = 7u64;
-        let mut draw = move |below: u64| {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (random >> 33) % below
-        };
+        let mut rng = ChaCha8Rng::seed_from_u64(7);
+        let mut draw = move |below: u64| rng.random_range(0..below);
         for _ in 0..50 {
             // A tree of logs: each new one is a prefix of an old one plus entries of a new term.
             let mut logs: Vec<Vec<EntryId>> = vec![Vec::new()];
