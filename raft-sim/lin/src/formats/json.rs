@@ -162,6 +162,6 @@ mod tests {
             last("[{}"),
             "line 1: the array is not closed; add `]`, or check whether the file is truncated"
         );
-        assert!(last("{'a': 1}").ends_with("write it with json.dumps"));
+        assert!(last("{'a': 1}").ends_with("write it with json.dumps instead"));
     }
 }
