@@ -232,7 +232,7 @@ mod bytes_of_frames {
                 Self::Raft(bytes) => (2, bytes.clone()),
                 Self::Chunk(bytes) => (3, bytes.clone()),
                 other => {
-                    let bytes = nesting::to_extend(other, Vec::new(), DEPTH_MAX);
+                    let bytes = nesting::to_allocvec(other, DEPTH_MAX);
                     let bytes = bytes.map_err(|_| Garbage::Meaningless)?;
                     let kind = *bytes.first().ok_or(Garbage::Meaningless)?;
                     (kind, Bytes::from(bytes).slice(1..))

@@ -35,12 +35,17 @@ impl<T> Limited<T> {
 const TOO_DEEP: &str = "the value is nested too deeply";
 
 /// Like [`postcard::to_extend`], but fails with `SerdeSerCustom` beyond `levels` of nesting.
-pub(crate) fn to_extend(
+pub(super) fn to_extend(
     value: &impl Serialize,
     out: Vec<u8>,
     levels: u32,
 ) -> postcard::Result<Vec<u8>> {
     postcard::to_extend(&Limited { inner: value, levels }, out)
+}
+
+/// Like [`postcard::to_allocvec`], with the limit of [`to_extend`].
+pub(crate) fn to_allocvec(value: &impl Serialize, levels: u32) -> postcard::Result<Vec<u8>> {
+    postcard::to_allocvec(&Limited { inner: value, levels })
 }
 
 /// Like [`postcard::take_from_bytes`], but fails with `SerdeDeCustom` beyond `levels` of nesting.
