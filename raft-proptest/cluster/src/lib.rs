@@ -7,7 +7,7 @@
 //!
 //! ```
 //! use raft_cluster::{Checks, Cluster};
-//! use raft_core::{Input, Options, Role};
+//! use raft_core::{Input, Options};
 //!
 //! let mut cluster = Cluster::with_voters(3, 0, &Options::default(), Checks::All)?;
 //! cluster.run(2_000_000_000)?;
