@@ -73,9 +73,9 @@ mod tests {
     enum Tree {
         Leaf,
         Newtype(Box<Wrapper>),
-        Tuple(i128, Option<Box<Tree>>),
-        Struct { name: String, children: Vec<(char, Tree)> },
-        Map(BTreeMap<u8, Tree>),
+        Tuple(i128, Option<Box<Self>>),
+        Struct { name: String, children: Vec<(char, Self)> },
+        Map(BTreeMap<u8, Self>),
     }
 
     #[test]

@@ -20,7 +20,7 @@ const TAG: Tag = Tag { call: CallId(1), attempt: 1 };
 enum Chain {
     #[default]
     End,
-    Link(Box<Chain>),
+    Link(Box<Self>),
 }
 
 impl Chain {

@@ -251,8 +251,7 @@ fn a_watch_on_a_range_fires_when_its_limit_changes() {
     let mut cluster = Cluster::<Kv>::new();
     let watch = WatchId { session: cluster.open(1, SECOND), number: 1 };
     cluster.ask(Request::Watch(watch, KvQuery::Range { from: "".into(), to: None, limit: 9 }));
-    let mut limits = KvLimits::default();
-    limits.items_max = 1;
+    let limits = KvLimits { items_max: 1, ..KvLimits::default() };
     cluster.ask(Request::Write(Write::Run(KvCommand::SetLimits(limits))));
     assert_eq!(fired(&mut cluster), 1);
 }
