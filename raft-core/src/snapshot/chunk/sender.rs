@@ -115,6 +115,12 @@ pub struct ChunkSender {
     /// and falls with progress that needed none, so it adapts to a receiver with a slow disk.
     #[cfg_attr(feature = "serde", serde(default))]
     backoff: u8,
+    /// When the last progress or retransmission happened.
+    #[cfg_attr(feature = "serde", serde(default))]
+    waiting_since: Instant,
+    /// How long one chunk takes: the longest recent wait for progress.
+    #[cfg_attr(feature = "serde", serde(default))]
+    chunk_ns: u64,
 }
 
 impl ChunkSender {
@@ -140,6 +146,8 @@ impl ChunkSender {
             outbox: VecDeque::new(),
             delivery: Delivery::InFlight,
             backoff: 0,
+            waiting_since: now,
+            chunk_ns: 0,
         };
         sender.offer();
         sender
@@ -225,6 +233,7 @@ impl ChunkSender {
         }
         if self.delivery == Delivery::Lost {
             self.delivery = Delivery::Retransmitted;
+            self.waiting_since = now;
             self.backoff = self.backoff.saturating_add(1).min(BACKOFF_MAX);
             self.asked = self.confirmed;
             self.fill_window();
@@ -269,10 +278,13 @@ impl ChunkSender {
         } else if offset > self.confirmed {
             self.confirmed = offset;
             self.asked = self.asked.max(offset);
+            let decayed_ns = self.chunk_ns.saturating_sub(self.chunk_ns / 8);
+            self.chunk_ns = now.since(self.waiting_since).max(decayed_ns);
         } else {
             // No news, but a sign of life: it may be slow to write, though not for ever.
             self.resends = 0;
-            if self.delivery == Delivery::Probed && offset == self.confirmed {
+            if self.delivery == Delivery::Probed && offset == self.confirmed && self.is_overdue(now)
+            {
                 // The receiver confirms only what it has written, so wait for a pending write.
                 let delay_ns =
                     (self.options.resend_ns / 4).saturating_mul(1 << self.backoff.min(BACKOFF_MAX));
@@ -288,8 +300,17 @@ impl ChunkSender {
         if self.confirmed != before {
             self.moved_at = now;
         }
+        self.waiting_since = now;
         self.resend_at = now.plus(self.options.resend_ns);
         self.fill_window();
+    }
+
+    /// Whether the link has had the time to carry two windows. Until then, a reply without progress
+    /// may answer an old offer or a duplicate that was queued ahead of the missing chunk. Taking that
+    /// for a loss would add more duplicates, until the link carries nothing else.
+    fn is_overdue(&self, now: Instant) -> bool {
+        let window_ns = self.chunk_ns.saturating_mul(self.options.window.into());
+        now.since(self.waiting_since) >= window_ns.min(self.options.idle_ns).saturating_mul(2)
     }
 
     /// Asks for what the window allows.

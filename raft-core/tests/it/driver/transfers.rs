@@ -208,7 +208,8 @@ fn a_newcomer_gets_a_snapshot_through_losses_and_a_restart() {
             let [first, second] = hosts;
             hosts = [first, second.restart(now)];
         }
-        if caught_up(&hosts) {
+        // The last confirmation can be lost too, so the sender may finish after the receiver.
+        if caught_up(&hosts) && hosts[0].transfers.deadline().is_none() {
             break;
         }
     }

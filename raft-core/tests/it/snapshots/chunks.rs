@@ -588,3 +588,54 @@ fn limits_are_checked() {
     let none = ChunkOptions { window: 0, ..ChunkOptions::default() };
     assert_eq!(none.validate(), Err(ChunkOptionsError::Zero("window")));
 }
+
+/// Transfers the snapshot over an ordered link that needs three resend timeouts for each chunk, and
+/// loses the chunks whose numbers are in `lost`. Returns how many chunks were sent.
+fn chunks_sent_over_a_slow_link(write_ns: u64, lost: &[usize]) -> usize {
+    let mut sut = Pair::new();
+    let mut link = std::collections::VecDeque::new();
+    let (mut free_at, mut written_at, mut sent) = (sut.now, None, 0);
+    sut.drain();
+    while sut.ended.is_empty() {
+        for message in std::mem::take(&mut sut.to_receiver) {
+            let is_chunk = matches!(message, ChunkMessage::Data { .. });
+            sent += usize::from(is_chunk);
+            free_at = Instant(free_at.max(sut.now).0 + if is_chunk { 30 * MS } else { 0 });
+            if !(is_chunk && lost.contains(&sent)) {
+                link.push_back((free_at, message));
+            }
+        }
+        if !sut.writes.is_empty() {
+            written_at.get_or_insert(Instant(sut.now.0 + write_ns));
+        }
+        if !sut.reads.is_empty() {
+            sut.read_one();
+        } else if let Some(stage) = sut.finishes.pop() {
+            sut.tell_receiver(ReceiverInput::Finished { stage });
+        } else if !sut.to_sender.is_empty() {
+            let message = sut.to_sender.remove(0);
+            sut.tell_sender(SenderInput::Message(message));
+        } else if written_at.take_if(|at| *at <= sut.now).is_some() {
+            sut.write_one();
+        } else if link.front().is_some_and(|(at, _)| *at <= sut.now) {
+            sut.hear(link.pop_front().unwrap().1);
+        } else {
+            let due = [sut.sender.deadline(), written_at, link.front().map(|(at, _)| *at)];
+            sut.now = due.into_iter().flatten().min().unwrap();
+            sut.tell_sender(SenderInput::Tick);
+        }
+    }
+    assert_eq!(sut.ended, [Ok(())]);
+    sent
+}
+
+#[test]
+fn a_slow_link_carries_one_extra_window_for_each_lost_chunk() {
+    for write_ns in [0, 5 * MS] {
+        for lost in [&[][..], &[1], &[6], &[3, 14]] {
+            let sent = chunks_sent_over_a_slow_link(write_ns, lost);
+            let needed = DATA.div_ceil(64) + 4 * lost.len();
+            assert!(sent <= needed, "{sent} chunks with {lost:?} lost and writes of {write_ns} ns");
+        }
+    }
+}
