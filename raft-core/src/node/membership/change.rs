@@ -64,7 +64,10 @@ impl Node {
         let before = self.configuration.clone();
         let stage = match next {
             NextStep::Unchanged => {
-                self.overrule_promotions(&before, &change.action);
+                // An outdated duplicate succeeds too, but it must not cancel a later request.
+                if self.is_expected(&change) {
+                    self.overrule_promotions(&before, &change.action);
+                }
                 self.accepted.issued = Issued::Unchanged(self.markers.history.newest().0);
                 return Ok(());
             }
@@ -118,12 +121,7 @@ impl Node {
         if matches!(next, Ok(NextStep::Unchanged)) {
             return next;
         }
-        let holds = match &change.expect {
-            None => true,
-            Some(ConfigExpect::Index(expected)) => *expected == index,
-            Some(ConfigExpect::Voters(expected)) => expected == current.voters(),
-        };
-        if !holds {
+        if !self.is_expected(change) {
             let configuration = current.clone();
             return Err(ChangeError::ConfigMismatch { index, configuration });
         }
@@ -159,6 +157,16 @@ impl Node {
             return Err(ChangeError::CommitStalled);
         }
         Ok(next)
+    }
+
+    /// Whether the configuration in force is the one that `change` is conditional on, if any.
+    fn is_expected(&self, change: &ConfigChange) -> bool {
+        let (index, current) = self.markers.history.newest();
+        match &change.expect {
+            None => true,
+            Some(ConfigExpect::Index(expected)) => *expected == index,
+            Some(ConfigExpect::Voters(expected)) => expected == current.voters(),
+        }
     }
 
     /// Whether this node may begin a change at all.

@@ -142,7 +142,8 @@ impl Node {
         let mut others = halves.into_iter().flatten().filter(copies).peekable();
         let starved =
             self.options.witness_after_data_copy && others.peek().is_some() && !others.any(answers);
-        let mute = |node: &NodeId| self.peer(*node).is_some_and(|peer| self.may_lack_vote(peer));
+        let doubtful = |peer: &Peer| self.may_lack_vote(peer) || peer.silence.is_silent();
+        let mute = |node: &NodeId| self.peer(*node).is_some_and(doubtful);
         let helps =
             |node: &NodeId| answers(node) && !mute(node) && !(starved && after.is_witness(*node));
         // A joint configuration keeps all data; what it is left for may not.
