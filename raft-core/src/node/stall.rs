@@ -196,6 +196,9 @@ impl Empty for Watchdog {
 /// After so many of the longest election timeouts without anything finished, work counts as hanging.
 const PATIENCE_TIMEOUTS: u64 = 10;
 
+/// After this many stall timeouts without progress, requests no longer wait for the stalled work.
+const STUCK_STALLS: u64 = 10;
+
 /// What took long is remembered for so many times as long by a group that is idle since.
 const MEMORY_TIMES: u64 = 32;
 
@@ -340,6 +343,15 @@ impl Node {
         }
     }
 
+    /// Whether the disk or the state machine has been stalled for so long that it may never resume.
+    pub(crate) fn is_stuck(&self) -> bool {
+        let Stalls { disk, machine, .. } = self.stalls();
+        let limit = self.patience().saturating_mul(STUCK_STALLS);
+        let long =
+            |seen: Option<StallTimer>| seen.is_some_and(|s| self.now.since(s.since) >= limit);
+        disk && long(self.watchdog.disk) || machine && long(self.watchdog.machine)
+    }
+
     /// Whether a proposal would wait for a disk or a machine that hangs, or take the room of a
     /// member that is being brought up.
     pub(crate) fn check_not_stalled(&self) -> Result<(), Rejected> {
@@ -394,9 +406,11 @@ impl Node {
         // A target that timed out may have crashed. Only one that is still up can be elected later.
         let declined = |peer: &Peer| peer.declined_transfer && self.check_target(peer).is_ok();
         let all_declined = self.peers.iter().filter(|peer| peer.seat.may_lead()).all(declined);
+        // A node that never campaigns again must leave a voter behind that can win.
+        let recoverable = self.options.can_lead || self.peers.iter().any(declined);
         if self.better_leader().is_some() {
             self.end_offer_pause();
-        } else if broken || all_declined {
+        } else if broken && recoverable || all_declined {
             self.step_down();
             self.election.at = self.now.plus(self.default_stall_timeout().saturating_mul(2));
             self.election.waited = true;

@@ -60,7 +60,8 @@ impl Node {
             return;
         }
         let applies = self.speaks() && !self.own_seat.is_witness() && !self.lacks_data();
-        let will_apply = if applies { self.commit } else { LogIndex::ZERO };
+        let works = self.machine.failed.is_none() && !self.is_stuck();
+        let will_apply = if applies && works { self.commit } else { LogIndex::ZERO };
         let renewed =
             self.now.plus(self.options.pending_after_loss().max(self.options.heartbeat_ns));
         let ended = &mut self.requests.ended;

@@ -17,7 +17,7 @@ use crate::{
     peer::Peer,
     requests::leadership::{TransferError, TransferRequest, TransferStatus},
     role::{state::RoleState, transfer::Transfer},
-    types::{Instant, NUMBER_MAX, NodeId, OperationTicket},
+    types::{Instant, LogPosition, NUMBER_MAX, NodeId, OperationTicket},
 };
 
 impl Node {
@@ -197,16 +197,30 @@ impl Node {
     /// Ends the transfer under way, if any. If its target was told, a `TimeoutNow` may arrive at
     /// any time from now on.
     pub(crate) fn end_transfer(&mut self, failure: OperationFailure) {
-        let RoleState::Leader(leader) = &mut self.role else { return };
-        let Some(transfer) = leader.transfer.take() else { return };
+        let told = self.abort_transfer(failure);
+        self.lead_on(told);
+    }
+
+    /// Reports the transfer in progress as failed. Returns the end of the log that its target was
+    /// told, which a node that keeps leading must pass to [`Node::lead_on`].
+    fn abort_transfer(&mut self, failure: OperationFailure) -> Option<LogPosition> {
+        let RoleState::Leader(leader) = &mut self.role else { return None };
+        let transfer = leader.transfer.take()?;
         if let Some(ticket) = transfer.ticket {
             self.end_operation(ticket, Err(failure));
         }
-        let Some(told) = transfer.told else { return };
+        let told = transfer.told?;
         if let RoleState::Leader(leader) = &mut self.role {
             let from_round = leader.round.saturating_add(1);
             leader.aborted_transfers.add(transfer.to, told.index, from_round);
         }
+        Some(told)
+    }
+
+    /// Makes the `TimeoutNow` of an aborted transfer void. A node that has stepped down meanwhile
+    /// appends nothing, because with the longest log it would refuse its vote to every successor.
+    fn lead_on(&mut self, told: Option<LogPosition>) {
+        let (Some(told), RoleState::Leader(_)) = (told, &self.role) else { return };
         // A log that goes on past what the target was told keeps it from campaigning for this
         // transfer even after a restart, in which it forgets that it was declared void.
         let grown = self.log.last_index() > told.index;

@@ -67,10 +67,11 @@ impl Node {
             return Err(Rejected::Stale);
         }
         let offered = leader.transfer.as_ref().is_some_and(|transfer| transfer.ticket.is_none());
-        self.end_transfer(OperationFailure::Refused(answer.reason));
+        let told = self.abort_transfer(OperationFailure::Refused(answer.reason));
         if answer.reason == TransferRefusal::Ineligible {
             self.note_declined_transfer(from, offered);
         }
+        self.lead_on(told);
         Ok(())
     }
 
@@ -110,12 +111,12 @@ impl Node {
         transfer.due |= heartbeat;
         if now >= transfer.deadline {
             // The oldest protocol level has no word for a refusal.
-            let (told, to, offered) =
-                (transfer.told.is_some(), transfer.to, transfer.ticket.is_none());
-            self.end_transfer(OperationFailure::TimedOut);
-            if told {
+            let (to, offered) = (transfer.to, transfer.ticket.is_none());
+            let told = self.abort_transfer(OperationFailure::TimedOut);
+            if told.is_some() {
                 self.note_declined_transfer(to, offered);
             }
+            self.lead_on(told);
         }
     }
 
