@@ -7,13 +7,14 @@ use super::{
     answer::{Answer, Never, Request},
     light::{CallId, Failure, Tag},
     peers::{NoPeers, Peers},
-    protocol::{Book, Frame, FrameOf, Operate, Operated},
+    protocol::{Book, Frame, FrameOf, Operate, Operated, RANDOM_NUMBER},
     session::SessionClient,
     session_action::{SessionAction, SessionEnd},
 };
 use crate::{
     ConfigChange, Instant, LogIndex, NodeId, ReadRequest, Role,
-    rsm::{Machine, NotArmed, Refusal, Response, numbering_base},
+    base::rng::mix,
+    rsm::{Machine, NotArmed, Refusal, Response},
 };
 
 type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
@@ -167,7 +168,11 @@ where
     /// [`NoPeers`]: nobody is in the book.
     pub fn new(wires: W, nonce: u128, patience_ns: u64) -> Result<Self, NoPeers> {
         let peers = Peers::new(wires.book().keys().copied(), ELECTION_NS)?;
-        let session = SessionClient::new(peers, ANSWER_NS, (nonce, TTL_NS), patience_ns);
+        let mut session = SessionClient::new(peers, ANSWER_NS, (nonce, TTL_NS), patience_ns);
+        // A program that never opens a session may pass the same nonce each time. Servers must not
+        // take its requests for duplicates.
+        let salt = nonce.to_le_bytes().into_iter().map(u64::from).fold(wires.now().0, mix);
+        session.salt_tags(salt);
         Ok(Self {
             wires,
             session,
@@ -176,7 +181,7 @@ where
             may_hold: false,
             unreachable: BTreeSet::new(),
             unsendable: None,
-            operation: numbering_base(nonce),
+            operation: RANDOM_NUMBER | salt >> 2,
             patience_ns,
             seen: LogIndex::ZERO,
             done: None,
@@ -200,6 +205,7 @@ where
         self.nonce = self.nonce.wrapping_add(NONCE_STEP);
         let (peers, session) = (self.session.peers_mut().clone(), (self.nonce, self.ttl_ns));
         self.session = SessionClient::new(peers, ANSWER_NS, session, self.patience_ns);
+        self.session.salt_tags(self.operation);
         self.ended = None;
     }
 

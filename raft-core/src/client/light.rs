@@ -14,12 +14,14 @@ use super::{
     answer::{Answer, Never, Request},
     peers::{Peers, Target, Trouble},
 };
-use crate::{Instant, NodeId, base::rng::mix, rsm::Machine};
+use crate::{Instant, NodeId, Term, base::rng::mix, rsm::Machine};
 
 /// The maximum number of pending requests of one client.
 pub(super) const CALLS_MAX: usize = 1_024;
 /// On a slow link, the response timeout grows to at most this multiple of the configured one.
 const TIMEOUT_FACTOR_MAX: u64 = 8;
+/// The maximum number of overdue attempts that a call remembers.
+const OVERDUE_MAX: usize = 8;
 
 type RequestOf<M> = Request<<M as Machine>::Command, <M as Machine>::Query>;
 type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
@@ -121,13 +123,23 @@ pub enum Action<M: Machine> {
     },
 }
 
+/// An attempt that has timed out, and whose response may still arrive.
+#[derive(Clone, Copy)]
+struct Overdue {
+    attempt: u32,
+    to: NodeId,
+    sent_at: Instant,
+    /// The newest term that the client knew at the timeout.
+    term: Term,
+}
+
 struct Call<M: Machine> {
     request: RequestOf<M>,
     repeat: Repeat,
     deadline: Option<Instant>,
     /// Whether the call keeps retrying until its deadline even if all servers have failed.
     outlasts_outage: bool,
-    /// An upper bound on the response timeout, for requests that are urgent.
+    /// An upper bound on the response timeout of an urgent request, unless the link is slower.
     timeout_max_ns: u64,
     /// The [`Tag::attempt`] of the first and of the latest attempt, once the request has been sent.
     attempts: Option<(u32, u32)>,
@@ -137,6 +149,7 @@ struct Call<M: Machine> {
     sent_at: (Instant, Instant),
     /// To whom it is on its way, and until when an answer is waited for.
     sent: Option<(NodeId, Instant)>,
+    overdue: Vec<Overdue>,
     /// Not to be sent before.
     not_before: Instant,
     /// An earlier attempt may have had an effect.
@@ -232,6 +245,11 @@ where
         self
     }
 
+    /// Mixes `salt` into the call ids. Call this before the first request.
+    pub(super) const fn salt_tags(&mut self, salt: u64) {
+        self.next = mix(self.next, salt) >> 1;
+    }
+
     /// Begins a request. It has until `deadline` over all attempts; without one it ends only with an
     /// answer, however long no server is there.
     pub fn ask(
@@ -249,7 +267,8 @@ where
     }
 
     /// The same for what a session needs for itself, which is never much: there is always room for it.
-    /// The request is retried until `deadline`, at intervals of at most `timeout_max_ns`.
+    /// The request is retried until `deadline`, at intervals of at most `timeout_max_ns` on a
+    /// link that is fast enough for that.
     pub(super) fn start_internal(
         &mut self,
         request: RequestOf<M>,
@@ -286,6 +305,7 @@ where
             transmissions: 0,
             sent_at: Default::default(),
             sent: None,
+            overdue: Vec::new(),
             not_before: Instant::default(),
             repeated: false,
             timer: Instant::default(),
@@ -321,15 +341,18 @@ where
         let is_latest = call.is_latest(tag);
         let from = call.sent.filter(|_| is_latest).map(|(to, _)| to);
         if answer.is_final() {
+            let overdue = call.overdue.iter().find(|it| it.attempt == tag.attempt);
             // Good from any attempt: it was asked after the request began.
             if let Some(from) = from {
                 self.peers.success(from);
                 self.answered_by = Some(from);
+            } else if let Some(overdue) = overdue.filter(|it| it.term == self.peers.term()) {
+                self.peers.success(overdue.to); // the server was only slow
             }
-            // Of an attempt in between nobody remembers when it was: that is as good as the first.
+            // For any attempt but the latest, the time of the first is a safe bound.
             let (first, last) = call.sent_at;
             self.answered_since = if is_latest { last } else { first };
-            let latency_ns = now.since(self.answered_since);
+            let latency_ns = now.since(overdue.map_or(self.answered_since, |it| it.sent_at));
             self.latency_ns = if from.is_none() {
                 latency_ns
             } else {
@@ -415,6 +438,12 @@ where
     /// Whether a request may have reached a server, or has ended.
     pub(super) fn was_sent(&self, call: CallId) -> bool {
         self.calls.get(&call).is_none_or(|call| call.transmissions > 0)
+    }
+
+    /// The number of times that a pending request has been retried.
+    pub(super) fn retries(&self, call: CallId) -> u32 {
+        let attempts = self.calls.get(&call).and_then(|call| call.attempts);
+        attempts.map_or(0, |(first, latest)| latest.saturating_sub(first))
     }
 
     /// Who gave the newest answer, if it ended a request and it is known who that was.
@@ -518,7 +547,18 @@ where
         {
             // The server may only be slow, and its response is still welcome.
             (call.sent, call.outlasts_outage) = (None, true);
-            self.peers.failure(now, to, Trouble::Silent);
+            let (sent_at, term) = (call.sent_at.1, self.peers.term());
+            if call.overdue.len() >= OVERDUE_MAX {
+                call.overdue.remove(0);
+            }
+            let overdue = call.attempts.map(|(_, attempt)| Overdue { attempt, to, sent_at, term });
+            call.overdue.extend(overdue);
+            // An urgent request is retried early, which is no evidence against the server.
+            if now.since(sent_at) < self.answer_ns {
+                self.peers.skip(to);
+            } else {
+                self.peers.failure(now, to, Trouble::Silent);
+            }
             self.on_unknown_outcome(id);
         }
     }
@@ -541,9 +581,9 @@ where
                 (call.attempts, call.sent_at.1) = (Some((first, attempt)), now);
                 call.transmissions = call.transmissions.saturating_add(1);
                 let longest_ns = self.answer_ns.saturating_mul(TIMEOUT_FACTOR_MAX);
-                let timeout_ns =
-                    self.latency_ns.saturating_mul(2).clamp(self.answer_ns, longest_ns);
-                call.sent = Some((to, now.plus(timeout_ns.min(call.timeout_max_ns).max(1))));
+                let shortest_ns = self.answer_ns.min(call.timeout_max_ns);
+                let timeout_ns = self.latency_ns.saturating_mul(2).clamp(shortest_ns, longest_ns);
+                call.sent = Some((to, now.plus(timeout_ns.max(1))));
                 let tag = Tag { call: id, attempt };
                 let request = call.request.clone();
                 self.actions.push_back(Action::Send { to, tag, request });

@@ -155,6 +155,12 @@ impl Peers {
         if let Some(peer) = self.ring.get_mut(at) {
             (peer.failed_until, peer.trouble) = (Some(until), Some(trouble));
         }
+        self.skip(id);
+    }
+
+    /// Tries the other servers before `id`, without marking `id` as failed.
+    pub(super) fn skip(&mut self, id: NodeId) {
+        let at = self.find(id);
         // The others first: by the time that they are through, this one may be asked again.
         if self.current == at {
             self.current = at.saturating_add(1).checked_rem(self.ring.len()).unwrap_or_default();

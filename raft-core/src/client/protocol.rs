@@ -19,6 +19,9 @@ use crate::{Incarnation, LogIndex, NodeId, Role, StageId, Term, rsm::Machine};
 /// Where nodes can be reached, as far as somebody knows.
 pub type Book = BTreeMap<NodeId, String>;
 
+/// The bit that marks the number of a [`Frame::Operate`] as random, and so unique among all clients.
+pub(crate) const RANDOM_NUMBER: u64 = 1 << 63;
+
 /// Who is there.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -195,8 +198,8 @@ mod bytes_of_frames {
     /// Kind and length.
     const HEADER_BYTES: usize = 5;
     const HELLO: u8 = 0;
-    /// The nesting limit of a frame: that of a command, plus the enums that enclose the command.
-    const DEPTH_MAX: u32 = nesting::COMMAND_DEPTH_MAX + 8;
+    /// The nesting limit of a frame: that of a cached reply, plus the enums that enclose the reply.
+    const DEPTH_MAX: u32 = nesting::LOGGED_DEPTH_MAX + 8;
 
     impl<C: Serialize, Q: Serialize, R: Serialize, A: Serialize> Frame<C, Q, R, A> {
         /// Encodes the frame with a body of at most `bytes_max` bytes.

@@ -1,8 +1,9 @@
 //! A session as its client sees it: many callers, each write once.
 //!
 //! A command gets its serial when it is first sent and keeps it through every repetition, until its
-//! reply is known or the session ends. A caller who gives up frees nothing: only a known reply may be
-//! acknowledged, or the command could run a second time. Thesis §6.3.
+//! reply is known or the session ends, even if its caller gives up. Only a command that blocks the
+//! window and has no caller is acknowledged without a reply; replicas then reject all further
+//! copies of it. Thesis §6.3.
 //!
 //! What a session holds is somebody else's once it is over, so its client must not be the last to
 //! know. The group counts the time to live from when it heard of the session, by a clock that never
@@ -34,6 +35,8 @@ type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
 const UNWATCH_CALLS_MAX: usize = 64;
 /// The maximum number of queued cancellations. A server holds no more watches than this.
 const CANCELLED_MAX: usize = 65_536;
+/// The number of retries after which a write without a caller may no longer block the window.
+const BLOCKER_RETRIES_MAX: u32 = 2;
 
 /// What is asked on behalf of the session itself, or of a caller.
 enum Purpose<K> {
@@ -141,6 +144,11 @@ where
             renewed_at: Instant(0),
             actions: VecDeque::new(),
         }
+    }
+
+    /// Mixes `salt` into the client's tags. Call this before the first request.
+    pub(super) const fn salt_tags(&mut self, salt: u64) {
+        self.light.salt_tags(salt);
     }
 
     fn begin(&mut self, nonce: u128, (now, until): (Instant, Instant)) {
@@ -260,6 +268,11 @@ where
     /// What this server would have told of watches is lost. Requests go on.
     pub fn disconnected(&mut self, from: NodeId) {
         self.leader_changed(|at| at == from);
+        self.on_connection_failed();
+    }
+
+    /// The next connection may lead to another cluster, so a close request is withdrawn.
+    fn on_connection_failed(&mut self) {
         self.was_disconnected = true;
         if let State::Closing(_) = self.state {
             self.cancel_lifecycle_call();
@@ -332,12 +345,13 @@ where
     /// Nothing could be sent.
     pub fn unreachable(&mut self, now: Instant, tag: Tag) {
         self.light.unreachable(now, tag);
+        self.on_connection_failed();
     }
 
     /// It was sent, and no answer will come: the connection broke.
     pub fn lost(&mut self, now: Instant, tag: Tag) {
         self.light.lost(now, tag);
-        self.was_disconnected = true;
+        self.on_connection_failed();
     }
 
     /// The session, while it is live.
@@ -376,7 +390,7 @@ where
         let own = match self.state {
             State::Opening(until) => Some(until),
             State::Live(_) => {
-                let own = [self.certain_until(), self.check_at(), Some(self.keep_alive_at())];
+                let own = [self.certain_until(), self.check_at(), self.keep_alive_at()];
                 own.into_iter().flatten().min()
             }
             State::Closing(_) => Some(self.expires_at()),
@@ -388,9 +402,10 @@ where
     }
 
     /// Only a confirmed write postpones the keep-alive, because the leader may reject a write
-    /// without renewing the session.
-    fn keep_alive_at(&self) -> Instant {
-        self.keep_alive_sent_at.max(self.renewed_at).plus(self.keep_alive_interval_ns())
+    /// without renewing the session. `None` while a keep-alive is pending.
+    fn keep_alive_at(&self) -> Option<Instant> {
+        let since = self.keep_alive_sent_at.max(self.renewed_at);
+        self.lifecycle_call.is_none().then(|| since.plus(self.keep_alive_interval_ns()))
     }
 
     /// When to ask next what is armed still.
@@ -472,7 +487,7 @@ where
             State::Live(session) => {
                 self.send_writes(session);
                 self.send_cancellations(now, session);
-                if self.keep_alive_at() <= now {
+                if self.keep_alive_at().is_some_and(|at| at <= now) {
                     self.keep_alive_sent_at = now;
                     self.keep_alive(session);
                 }
@@ -499,9 +514,7 @@ where
             let unsent = write.serial.zip(write.call).filter(|_| !self.may_be_applied(&write));
             self.fail(write, Failure::TimedOut);
             if let Some((serial, call)) = unsent {
-                self.light.cancel(call);
-                self.purposes.remove(&call);
-                self.writes.complete(serial);
+                self.drop_write(serial, call);
             }
         }
         for queued_watch in core::mem::take(&mut self.queued_watches) {
@@ -511,6 +524,13 @@ where
                 self.queued_watches.push(queued_watch);
             }
         }
+    }
+
+    /// Stops retrying a write that has no caller, and frees its slot in the window.
+    fn drop_write(&mut self, serial: u64, call: CallId) {
+        self.light.cancel(call);
+        self.purposes.remove(&call);
+        self.writes.complete(serial);
     }
 
     fn may_be_applied(&self, write: &Abandoned<K>) -> bool {
@@ -540,6 +560,12 @@ where
 
     /// Sends commands in the order in which they came, as far as the window goes.
     fn send_writes(&mut self, session: SessionId) {
+        // The transport may drop one write every time, for example because of its size.
+        while let Some((serial, call)) = self.writes.blocker()
+            && self.light.retries(call) >= BLOCKER_RETRIES_MAX
+        {
+            self.drop_write(serial, call);
+        }
         while self.light.has_room()
             && let Some((serial, command)) = self.writes.next_command()
         {
@@ -587,7 +613,15 @@ where
                     }
                 }
             }
-            Some(Purpose::KeepAlive) if ends_session(&result) => self.end(SessionEnd::Expired),
+            Some(Purpose::KeepAlive) if ends_session(&result) => {
+                // A close request may have been applied before its connection failed.
+                let is_closed = matches!(self.state, State::Closing(_))
+                    && matches!(
+                        result,
+                        Ok(Answer::Written(Response::Refused(Refusal::SessionEnded)))
+                    );
+                self.end(if is_closed { SessionEnd::Closed } else { SessionEnd::Expired });
+            }
             _ => {}
         }
     }

@@ -112,6 +112,18 @@ impl<C, K> Writes<C, K> {
         self.take_command(serial)
     }
 
+    /// The serial and call of a write that keeps queued writes out of the window, although its
+    /// caller no longer waits and later writes have been answered.
+    pub(super) fn blocker(&self) -> Option<(u64, CallId)> {
+        let is_full = self.serial >= self.acknowledged.saturating_add(self.window);
+        if !is_full || self.queued == 0 || self.known.is_empty() {
+            return None;
+        }
+        let serial = self.acknowledged.saturating_add(1);
+        let write = self.writes.get(&Key::Serial(serial)).filter(|it| it.caller.is_none())?;
+        Some((serial, write.call?))
+    }
+
     fn take_command(&mut self, serial: u64) -> Option<(u64, C)> {
         Some((serial, self.writes.get_mut(&Key::Serial(serial))?.command.take()?))
     }

@@ -66,47 +66,48 @@ pub trait Codec: Sized {
 pub struct Reader<'a> {
     cursor: Cursor<&'a Bytes>,
     copies: bool,
-    /// The number of [`Reader::read`] calls in progress.
-    depth: u16,
+    /// The number of [`Reader::read`] calls that may still be nested.
+    levels: u32,
 }
 
 /// The limit on nested [`Reader::read`] calls, which keeps a recursive type within the stack.
-const DEPTH_MAX: u16 = 2_048;
+const DEPTH_MAX: u32 = 2_048;
 
 impl<'a> Reader<'a> {
     /// Of these bytes.
     #[must_use]
     pub fn new(bytes: &'a Bytes) -> Self {
-        Self { cursor: Cursor::starting_at(bytes, 0), copies: false, depth: 0 }
+        Self { cursor: Cursor::starting_at(bytes, 0), copies: false, levels: DEPTH_MAX }
     }
 
     /// Creates a reader that copies each [`Bytes`] that it returns.
     ///
     /// Use it for values that a state machine stores. A value that shared the buffer would keep a
     /// whole snapshot or network message in memory for as long as the value lives.
+    ///
+    /// This reader does not limit nesting, because every state that was written must be readable.
     #[must_use]
     pub fn copying(bytes: &'a Bytes) -> Self {
-        Self::copying_from(bytes, 0)
+        Self { levels: u32::MAX, ..Self::copying_from(bytes, 0) }
     }
 
+    /// Creates the reader of a command, which copies and also limits nesting.
     #[inline]
     pub(super) fn copying_from(bytes: &'a Bytes, at: usize) -> Self {
-        Self { cursor: Cursor::starting_at(bytes, at), copies: true, depth: 0 }
+        Self { cursor: Cursor::starting_at(bytes, at), copies: true, levels: DEPTH_MAX }
     }
 
     /// The next value.
     ///
     /// # Errors
     /// [`CursorError`] if the bytes are not a valid value, or if calls of this method are nested
-    /// more than 2,048 deep.
+    /// more than 2,048 deep in a reader that was not created by [`Reader::copying`].
     #[inline]
     pub fn read<T: Codec>(&mut self) -> Result<T, CursorError> {
-        if self.depth >= DEPTH_MAX {
-            return Err(CursorError::Count);
-        }
-        self.depth = self.depth.wrapping_add(1);
+        let levels = self.levels;
+        self.levels = levels.checked_sub(1).ok_or(CursorError::Count)?;
         let value = T::read(self);
-        self.depth = self.depth.wrapping_sub(1);
+        self.levels = levels;
         value
     }
 

@@ -174,7 +174,7 @@ impl From<CursorError> for RecordError {
 
 impl<'a> Record<'a> {
     pub(super) fn read(payload: &'a Bytes) -> Result<Self, RecordError> {
-        let mut from = Reader::copying(payload);
+        let mut from = Reader::copying_from(payload, 0);
         let write = match from.tag()? {
             // A command is all that is left, and is judged by the machine.
             RUN => return Ok(Self::Write(Write::Run(command(from)?))),

@@ -7,6 +7,8 @@
 
 mod addresses;
 mod bootstrap;
+mod downloads;
+mod duplicates;
 mod operate;
 mod work;
 
@@ -24,21 +26,21 @@ use crate::{
     chunk::{ChunkMessage, ChunkOptions, Partial},
     client::{
         Desk, Request, Tag,
-        protocol::{Book, Frame, FrameOf, Hello, Operate},
+        protocol::{Book, Frame, FrameOf, Hello},
     },
     driver::{Journal, Mistake, SnapshotFile, StoredSnapshot, TransferOutput, Transfers},
     rsm::{Event, Format, MachineHalf, ProtocolHalf, Replica, Work},
     wire,
 };
 use bootstrap::PendingBootstrap;
+use downloads::Downloads;
+use duplicates::Duplicates;
 pub use work::{Fact, Figure, FileTask, Folder, Halted, MachineTask, Todo, Who};
 
 /// The file with the newest [`FileWork::Note`](crate::driver::FileWork::Note).
 pub const NOTE_FILE: &str = "incoming";
 /// What a frame adds to a message, at most.
 const HEADER_BYTES: u32 = 1 << 10;
-/// Most bytes of a backup that are read at once for an operator.
-const PIECE_BYTES_MAX: u32 = 128 << 10;
 /// The minimum time for which a leader that is shutting down waits for a successor.
 const HANDOVER_MIN_NS: u64 = 2_000_000_000;
 
@@ -110,6 +112,8 @@ pub struct Server<M: Format, C> {
     journal: Journal,
     transfers: Transfers,
     desk: Desk<M, (C, Tag)>,
+    duplicates: Duplicates,
+    downloads: Downloads,
     peers: wire::Peers,
     hello: Hello,
     /// Where each node says that it listens itself.
@@ -190,6 +194,8 @@ impl<M: Format, C: Clone> Server<M, C> {
             journal,
             transfers: Transfers::new(chunks, me, stages, part),
             desk,
+            duplicates: Duplicates::default(),
+            downloads: Downloads::default(),
             peers,
             hello,
             own_addresses: Book::new(),
@@ -281,7 +287,8 @@ impl<M: Format, C: Clone> Server<M, C> {
                 for report in self.journal.synced(*batch)? {
                     self.step_or_ignore(now, report);
                 }
-                let garbage = self.journal.take_garbage().into_iter().map(|file| file.to_string());
+                let garbage = self.downloads.release(now, self.journal.take_garbage());
+                let garbage = garbage.into_iter().map(|file| file.to_string());
                 self.todo.extend(garbage.map(|name| Todo::File(FileTask::Remove(name))));
             }
             Fact::Machine(events, report) => {
@@ -345,6 +352,7 @@ impl<M: Format, C: Clone> Server<M, C> {
                     Work::Output(output) => self.pass(now, Event::Output(output))?,
                 }
             } else if let Some(((to, tag), answer)) = self.desk.poll() {
+                self.duplicates.on_answer(tag.call, &answer);
                 return Ok(Some(Todo::Answer(to, Frame::Answer(tag, Box::new(answer)))));
             } else if let Some(output) = self.transfers.poll(now, position, &mut self.journal) {
                 self.transfer(now, output);
@@ -488,15 +496,18 @@ impl<M: Format, C: Clone> Server<M, C> {
                     how.deadline = None;
                 }
                 count(&mut self.counters.requests);
+                if let Request::Change(change) = &*request
+                    && let Some(answer) = self.duplicates.on_change(tag.call, change)
+                {
+                    return self
+                        .todo
+                        .push_back(Todo::Answer(to, Frame::Answer(tag, answer.into())));
+                }
                 self.desk.ask_half(now, &mut self.replica, (to, tag), *request);
             }
-            Frame::Operate(number, Operate::Piece(stage, offset, len)) => {
-                let (to, file, len) = ((to, number), SnapshotFile(stage), len.min(PIECE_BYTES_MAX));
-                self.todo.push_back(Todo::File(FileTask::Piece { to, file, offset, len }));
-            }
             Frame::Operate(number, what) => {
-                let said = Frame::Operated(number, Box::new(self.operate(now, what)));
-                self.todo.push_back(Todo::Answer(to, said));
+                let todo = self.operate(now, (to, number), what);
+                self.todo.push_back(todo);
             }
             _ => count(&mut self.counters.unreadable),
         }

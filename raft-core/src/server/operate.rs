@@ -1,21 +1,26 @@
 //! What operators ask a server for.
 
-use alloc::{
-    format,
-    string::{String, ToString},
-};
+use alloc::{format, string::ToString};
 
-use super::Server;
+use super::{FileTask, Server, Todo};
 use crate::{
-    Instant, LogIndex, TakeSnapshotError, TransferRequest,
-    client::protocol::{Operate, Operated},
+    Instant, LogIndex, NodeId, TakeSnapshotError, TransferRequest,
+    client::protocol::{Frame, Operate, Operated},
+    driver::SnapshotFile,
     rsm::Format,
 };
 
+/// Most bytes of a backup that are read at once for an operator.
+const PIECE_BYTES_MAX: u32 = 128 << 10;
+
 impl<M: Format, C: Clone> Server<M, C> {
-    pub(super) fn operate(&mut self, now: Instant, what: Operate) -> Operated {
-        let refused = |why: String| Operated::Refused(why);
-        match what {
+    pub(super) fn operate(
+        &mut self,
+        now: Instant,
+        (to, number): (C, u64),
+        what: Operate,
+    ) -> Todo<M, C> {
+        let response = match what {
             Operate::Status => {
                 let status = self.node().status();
                 let full =
@@ -23,13 +28,26 @@ impl<M: Format, C: Clone> Server<M, C> {
                 Operated::Status(status.role, status.term, format!("{status}{full}"))
             }
             Operate::Disk(of) => Operated::Disk(self.disk_of(of), self.node().term()),
-            Operate::Transfer(to) => {
-                let begun = self.replica.transfer(now, TransferRequest { to, replace: false });
-                begun.map_or_else(|why| refused(why.to_string()), |_| Operated::Begun)
-            }
+            Operate::Transfer(target) => self.transfer_leadership(now, number, target),
             Operate::Snapshot(index) => self.snapshot(now, index),
-            Operate::Piece(..) => refused("snapshot pieces are read by the file task".into()),
+            Operate::Piece(stage, offset, len) => {
+                let (file, len) = (SnapshotFile(stage), len.min(PIECE_BYTES_MAX));
+                self.downloads.on_piece(now, file, offset.saturating_add(len.into()));
+                return Todo::File(FileTask::Piece { to: (to, number), file, offset, len });
+            }
+        };
+        Todo::Answer(to, Frame::Operated(number, response.into()))
+    }
+
+    fn transfer_leadership(&mut self, now: Instant, number: u64, to: Option<NodeId>) -> Operated {
+        if let Some(response) = self.duplicates.transfer(number) {
+            return response;
         }
+        let begun = self.replica.transfer(now, TransferRequest { to, replace: false });
+        let response =
+            begun.map_or_else(|why| Operated::Refused(why.to_string()), |_| Operated::Begun);
+        self.duplicates.on_transfer(number, &response);
+        response
     }
 
     /// The newest snapshot, if it holds this entry. Otherwise one is begun.
@@ -38,6 +56,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         if let Some(stored) = newest
             && let Some(file) = stored.file()
         {
+            self.downloads.on_offer(now, file, stored.meta.size_bytes);
             return Operated::Snapshot(file.0, stored.meta.encode());
         }
         match self.replica.take_snapshot(now) {

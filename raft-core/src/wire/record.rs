@@ -255,28 +255,32 @@ pub(crate) fn validate_record(tag: u8, bytes: &[u8]) -> Result<(u8, usize), Reco
 /// Whether the record at the start of `bytes`, which looks like a torn write, is in fact complete
 /// and has a corrupt length field.
 ///
-/// That is the case if its checksum matches with one bit of the length flipped, or if the bytes end
-/// with another valid record with the tag `next`, because nothing is written after a torn write.
+/// That is the case if its checksum matches with another length: one that differs by a bit, or one
+/// that ends where the bytes end or a record with the tag `next` begins. It is also the case if the
+/// length is implausible and the bytes end with a valid record.
 pub(crate) fn has_corrupt_length(bytes: &[u8], next: u8) -> bool {
-    let Some((head, rest)) = bytes.split_first_chunk::<8>() else { return false };
-    let Some((sum, rest)) = rest.split_first_chunk::<8>() else { return false };
-    let (head, sum) = (u64::from_le_bytes(*head), u64::from_le_bytes(*sum));
-    let matches_with_flip = (32..64).map(|bit| head ^ (1_u64 << bit)).any(|head| {
-        let body = usize::try_from(head >> 32).ok().and_then(|len| rest.get(..len));
-        body.is_some_and(|body| checksum([head, 0], body) == sum)
-    });
-    // Checksums are only computed for candidates that end exactly at the end, and only for a few,
-    // so that crafted payloads cannot make the search quadratic.
-    let suffixes = (0..rest.len()).rev().filter_map(|at| rest.get(at..));
-    let ends_there = |suffix: &&[u8]| match suffix.first_chunk() {
-        Some(&[tag, FORMAT, 0, 0, l0, l1, l2, l3]) if tag == next => {
-            let len = u32::from_le_bytes([l0, l1, l2, l3]) as usize;
-            len.saturating_add(RECORD_HEADER_BYTES) == suffix.len()
-        }
-        _ => false,
+    /// Only so many candidates get a checksum, so that no payload can make the search quadratic.
+    const CANDIDATES_MAX: usize = 16;
+    /// A torn record may end with a record in its payload, but it hardly lacks this many bytes.
+    const MISSING_BYTES_MAX: usize = 16 << 20;
+
+    let Some((&[h0, h1, h2, h3, length @ ..], rest)) = bytes.split_first_chunk::<8>() else {
+        return false;
     };
-    matches_with_flip
-        || suffixes.filter(ends_there).take(16).any(|last| validate_record(next, last).is_ok())
+    let Some((sum, rest)) = rest.split_first_chunk::<8>() else { return false };
+    let length = u32::from_le_bytes(length);
+    let matches = |len: usize| {
+        let head = u64::from(u32::from_le_bytes([h0, h1, h2, h3])) | (len as u64) << 32;
+        rest.get(..len).is_some_and(|body| checksum([head, 0], body) == u64::from_le_bytes(*sum))
+    };
+    let suffix = |at: usize| rest.get(at..).unwrap_or_default();
+    let starts = (0..rest.len())
+        .filter(|at| suffix(*at).iter().zip([next, FORMAT, 0, 0]).all(|(a, b)| *a == b));
+    let flips = (0..32).map(|bit| (length ^ (1_u32 << bit)) as usize);
+    let mut lengths = flips.chain([rest.len()]).chain(starts.clone().take(CANDIDATES_MAX));
+    let is_last = |at| validate_record(next, suffix(at)) == Ok((FORMAT, suffix(at).len()));
+    let is_implausible = (length as usize).saturating_sub(rest.len()) > MISSING_BYTES_MAX;
+    lengths.any(matches) || is_implausible && starts.rev().take(CANDIDATES_MAX).any(is_last)
 }
 
 /// Reads a record that fills `bytes`.

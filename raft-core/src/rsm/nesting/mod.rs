@@ -12,10 +12,10 @@ mod de;
 mod ser;
 
 /// The nesting limit of a command that is being proposed.
-pub(crate) const COMMAND_DEPTH_MAX: u32 = 256;
+pub(super) const COMMAND_DEPTH_MAX: u32 = 256;
 /// The nesting limit of a command in the log and of a cached reply. It is higher than
 /// [`COMMAND_DEPTH_MAX`], because earlier releases appended commands without a limit.
-pub(super) const LOGGED_DEPTH_MAX: u32 = 1_024;
+pub(crate) const LOGGED_DEPTH_MAX: u32 = 1_024;
 /// The nesting limit of a state machine's state, which many commands may have built up.
 pub(super) const STATE_DEPTH_MAX: u32 = 4_096;
 

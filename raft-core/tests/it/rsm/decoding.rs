@@ -90,10 +90,12 @@ fn a_response_that_does_not_fit_never_denies_that_a_write_was_applied() {
             other => panic!("{other:?}"),
         }
     };
-    for (depth, max) in [(100, 50), (300, 1_000)] {
+    for (depth, max) in [(100, 50), (1_100, 2_000)] {
         let reply = Answer::Written(Response::Reply(Chain::of_depth(depth)));
         assert_eq!(round_trip(reply, max), Answer::Written(Response::ReplyLost { digest: 0 }));
     }
+    let deep = || Answer::Read { answer: Chain::of_depth(1_000), index: LogIndex(1) };
+    assert_eq!(round_trip(deep(), 2_000), deep());
     let read = Answer::Read { answer: Chain::of_depth(100), index: LogIndex(1) };
     assert_eq!(round_trip(read, 50), Answer::Never(Never::TooLarge { max: 50 }));
 }

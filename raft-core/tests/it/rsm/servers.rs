@@ -12,7 +12,7 @@ use raft_core::{
     Incarnation, Input, Instant, NodeId, Options, Role, SnapshotMeta,
     client::{
         Answer, CallId, Request, Tag,
-        protocol::{Frame, FrameOf, Hello},
+        protocol::{Frame, FrameOf, Hello, Operate, Operated},
     },
     driver::{Batch, FileWork, Journal},
     rsm::{Format, MachineHalf, Response, SessionId, Write},
@@ -108,6 +108,7 @@ pub(crate) struct Cluster<M: Format> {
     pub(crate) now: Instant,
     /// The responses to clients that no test has taken yet.
     pub(crate) answers: Vec<(Tag, AnswerOf<M>)>,
+    operated: Option<Operated>,
     /// The messages to operators.
     pub(crate) lines: Vec<String>,
     in_flight: Vec<(NodeId, NodeId, FrameOf<M>)>,
@@ -124,6 +125,7 @@ impl<M: Format + Default> Cluster<M> {
             hosts: BTreeMap::new(),
             now: Instant(0),
             answers: Vec::new(),
+            operated: None,
             lines: Vec::new(),
             in_flight: Vec::new(),
             calls: 0,
@@ -199,6 +201,14 @@ impl<M: Format + Default> Cluster<M> {
         self.answers.remove(at).1
     }
 
+    /// Sends an operator's request to node 1, and returns the response.
+    pub(crate) fn operate(&mut self, number: u64, what: Operate) -> Option<Operated> {
+        let (now, fact) = (self.now, Fact::Said(Who::Client(()), Frame::Operate(number, what)));
+        self.host(1).server.take(now, fact).unwrap();
+        self.run(1);
+        self.operated.take()
+    }
+
     pub(crate) fn open(&mut self, nonce: u128, ttl_ns: u64) -> SessionId {
         match self.ask(Request::Write(Write::Open { nonce, ttl_ns })) {
             Answer::Written(Response::Opened { session, .. }) => session,
@@ -250,6 +260,7 @@ impl<M: Format + Default> Cluster<M> {
                         Todo::Machine(task) => host.tasks.push_back(task),
                         Todo::Send(to, frame) => self.in_flight.push((NodeId(id), to, frame)),
                         Todo::Answer((), Frame::Answer(tag, it)) => self.answers.push((tag, *it)),
+                        Todo::Answer((), Frame::Operated(_, it)) => self.operated = Some(*it),
                         Todo::Say(line) => self.lines.push(line),
                         _ => {}
                     }

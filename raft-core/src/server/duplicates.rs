@@ -1,0 +1,80 @@
+//! Duplicates of membership changes and of leadership transfers.
+//!
+//! These requests belong to no session. A duplicate could undo a later change, or be accepted after
+//! the client was told that the request had no effect. So a server remembers its latest responses,
+//! for clients whose request ids are random.
+
+use alloc::collections::{BTreeMap, VecDeque};
+
+use crate::{
+    ConfigChange, LogIndex,
+    client::{
+        Answer, CallId, Never,
+        protocol::{Operated, RANDOM_NUMBER},
+    },
+};
+
+/// The maximum number of remembered responses of each kind.
+const RESPONSES_MAX: usize = 256;
+
+/// The fields of [`Answer::Changed`], or the reason for a final rejection.
+type Verdict = Result<(LogIndex, bool), Never>;
+
+#[derive(Default)]
+pub(super) struct Duplicates {
+    /// The changes that the request handler has not answered yet.
+    pending: BTreeMap<CallId, ConfigChange>,
+    changes: VecDeque<(CallId, ConfigChange, Verdict)>,
+    transfers: VecDeque<(u64, Operated)>,
+}
+
+impl Duplicates {
+    /// Returns the response if the request is a duplicate. Otherwise the request becomes pending.
+    pub(super) fn on_change<R, A>(
+        &mut self,
+        call: CallId,
+        change: &ConfigChange,
+    ) -> Option<Answer<R, A>> {
+        if u32::try_from(call.0).is_ok() {
+            return None; // clients without a nonce all count from 1
+        }
+        match self.changes.iter().find(|(id, earlier, _)| *id == call && earlier == change) {
+            Some(&(.., Ok((index, already)))) => Some(Answer::Changed { index, already }),
+            Some((.., Err(never))) => Some(Answer::Never(never.clone())),
+            None if self.pending.contains_key(&call) => Some(Answer::Busy),
+            None => {
+                self.pending.insert(call, change.clone());
+                None
+            }
+        }
+    }
+
+    /// Remembers a response of the request handler if it is the final one to a change.
+    pub(super) fn on_answer<R, A>(&mut self, call: CallId, answer: &Answer<R, A>) {
+        let Some(change) = self.pending.remove(&call) else { return };
+        let verdict = match answer {
+            Answer::Changed { index, already } => Ok((*index, *already)),
+            Answer::Never(never) => Err(never.clone()),
+            _ => return,
+        };
+        remember(&mut self.changes, (call, change, verdict));
+    }
+
+    /// The response to an earlier copy of the transfer request with this number.
+    pub(super) fn transfer(&self, number: u64) -> Option<Operated> {
+        self.transfers.iter().find(|(id, _)| *id == number).map(|(_, response)| response.clone())
+    }
+
+    pub(super) fn on_transfer(&mut self, number: u64, response: &Operated) {
+        if number & RANDOM_NUMBER != 0 {
+            remember(&mut self.transfers, (number, response.clone()));
+        }
+    }
+}
+
+fn remember<T>(responses: &mut VecDeque<T>, response: T) {
+    if responses.len() >= RESPONSES_MAX {
+        responses.pop_front();
+    }
+    responses.push_back(response);
+}
