@@ -34,7 +34,6 @@ defects! {
     TruncationBeyondLog, LaneOrder, "truncation outside the log";
     TruncationOfCommitted, LaneOrder, "truncation of committed entries";
     AppendGap, LaneOrder, "gap between written entries";
-    ApplyGap, LaneOrder, "apply out of order";
     WriteRejectedByDisk, LaneOrder, "write does not continue the log";
     WriteOverlapsSnapshot, LaneOrder, "write overlaps its snapshot";
     ApplyBeforeInstall, LaneOrder, "apply before snapshot install";

@@ -42,7 +42,6 @@ const FROZEN: &[(&str, &str)] = &[
     (Defect::TruncationBeyondLog.headline(), "truncates from but its log ends at"),
     (Defect::TruncationOfCommitted.headline(), "truncates from at or below its commit index"),
     (Defect::AppendGap.headline(), "writes entry where its log ends at"),
-    (Defect::ApplyGap.headline(), "hands out to for apply after"),
     (Defect::WriteRejectedByDisk.headline(), "broke the contract"),
     (Defect::WriteOverlapsSnapshot.headline(),
         "broke the contract: a write appends entries that the snapshot it publishes stands for"),

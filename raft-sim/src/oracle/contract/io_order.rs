@@ -1,8 +1,8 @@
 //! `lane-order`: a node emits its writes and its state machine work in log order.
 //!
 //! A host may execute the two lanes without thinking only if what it is handed is
-//! contiguous: writes numbered without gaps, appends that start where the log ends, applies that
-//! continue where the last one stopped.
+//! contiguous: writes numbered without gaps, appends that start where the log ends. That applies
+//! continue where the last one stopped is checked by `apply-once-in-order`.
 
 use raft_core::{LogIndex, NodeId};
 
@@ -17,8 +17,6 @@ struct QueueEnds {
     sequence: u64,
     /// End of the log after all writes handed out.
     log_end: LogIndex,
-    /// Last index handed out for apply.
-    apply_end: LogIndex,
 }
 
 /// The oracle.
@@ -35,9 +33,9 @@ impl Default for LaneOrder {
 }
 
 impl LaneOrder {
-    /// A process started from a log that ends at `last`, with `applied` done.
-    pub(crate) fn on_boot(&mut self, slot: usize, last: LogIndex, applied: LogIndex) {
-        self.lanes[slot] = QueueEnds { sequence: 0, log_end: last, apply_end: applied };
+    /// A process started from a log that ends at `last`.
+    pub(crate) fn on_boot(&mut self, slot: usize, last: LogIndex) {
+        self.lanes[slot] = QueueEnds { sequence: 0, log_end: last };
     }
 
     /// A write publishes a snapshot of `index`: without `keep_log` the log goes on from there.
@@ -45,11 +43,6 @@ impl LaneOrder {
         if !keep_log {
             self.lanes[slot].log_end = index;
         }
-    }
-
-    /// A snapshot of `index` was handed out for the machine.
-    pub(crate) fn on_install_handed(&mut self, slot: usize, index: LogIndex) {
-        self.lanes[slot].apply_end = index;
     }
 
     /// A write was handed out.
@@ -99,26 +92,6 @@ impl LaneOrder {
             }
             lanes.log_end = entry.position.index;
         }
-        Ok(())
-    }
-
-    /// Entries were handed out for apply.
-    pub(crate) fn on_apply(
-        &mut self,
-        slot: usize,
-        node: NodeId,
-        first: LogIndex,
-        last: LogIndex,
-    ) -> Check {
-        self.checks += 1;
-        let lanes = &mut self.lanes[slot];
-        if first != lanes.apply_end.next() || last < first {
-            return Defect::ApplyGap.at(
-                node,
-                format!("{node} emits {first} to {last} for apply after {}", lanes.apply_end),
-            );
-        }
-        lanes.apply_end = last;
         Ok(())
     }
 }
@@ -178,7 +151,7 @@ mod tests {
 
     use super::*;
     use crate::oracle::testkit::{Kit, entry};
-    use crate::oracle::{Observation, OracleId, OracleId::LaneOrder as ID, Rule};
+    use crate::oracle::{Observation, OracleId::LaneOrder as ID, Rule};
 
     #[test]
     fn a_gap_between_writes_is_seen() {
@@ -217,22 +190,6 @@ mod tests {
         kit.hand(2, None, None, &[entry(1, 4), entry(1, 5)]).unwrap();
         kit.hand(2, None, Some(4), &[entry(2, 4)]).unwrap();
         kit.hand(2, None, None, &[entry(2, 5)]).unwrap();
-    }
-
-    #[test]
-    fn apply_continues_where_it_stopped() {
-        let mut kit = Kit::with(3, crate::oracle::testkit::ALL, &[OracleId::ApplyOnceInOrder]);
-        let see = |kit: &mut Kit, first, last| {
-            kit.see(Observation::ApplyHanded {
-                node: NodeId(1),
-                first: LogIndex(first),
-                last: LogIndex(last),
-            })
-        };
-        see(&mut kit, 1, 2).unwrap();
-        see(&mut kit, 3, 3).unwrap();
-        let seen = see(&mut kit, 3, 4);
-        kit.broke(seen, ID, 1, "emits 3 to 4 for apply after 3");
     }
 
     #[test]

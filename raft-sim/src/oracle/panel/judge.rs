@@ -54,7 +54,6 @@ impl Oracles {
             }
             Observation::InstallHanded { node, index } => {
                 let slot = self.mirrors.slot(node);
-                self.io_order.on_install_handed(slot, index);
                 if self.is_on(OracleId::ApplyOnceInOrder) {
                     self.apply.on_install_handed(slot, node, index)?;
                 }
@@ -74,9 +73,6 @@ impl Oracles {
                 let slot = self.mirrors.slot(node);
                 if self.is_on(OracleId::ApplyOnceInOrder) {
                     self.apply.on_handed(&self.mirrors, slot, first, last)?;
-                }
-                if self.is_on(OracleId::LaneOrder) {
-                    self.io_order.on_apply(slot, node, first, last)?;
                 }
                 Ok(())
             }
@@ -228,7 +224,7 @@ impl Oracles {
         let last = self.mirrors.nodes[slot].disk.last();
         self.mirrors.take_quorum(slot, view);
         self.apply.on_boot(slot, view.applied);
-        self.io_order.on_boot(slot, last, view.applied);
+        self.io_order.on_boot(slot, last);
         self.role_order.on_boot(slot, view.term);
         self.coverage.on_boot(&self.mirrors, slot);
         self.contacts.on_boot(slot);
@@ -506,7 +502,7 @@ impl Oracles {
             return Ok(());
         }
         let changed = mirror.memory.become_log(ids);
-        if !mirror.memory.has(base) {
+        if !mirror.memory.has(base) && self.is_on(OracleId::SnapshotAgrees) {
             return broken(
                 OracleId::SnapshotAgrees,
                 node,

@@ -108,6 +108,10 @@ impl Apply {
                 ),
             );
         }
+        if last < first {
+            let how = format!("{} emits the empty range {first} to {last} for apply", node.id);
+            return broken(OracleId::ApplyOnceInOrder, node.id, how);
+        }
         self.handed[slot] = last;
         if last > node.commit {
             return broken(
@@ -219,6 +223,13 @@ mod tests {
             first: LogIndex(first),
             last: LogIndex(last),
         })
+    }
+
+    #[test]
+    fn an_empty_range_is_seen() {
+        let mut kit = Kit::settled(3);
+        let seen = hand(&mut kit, 2, 1, 0);
+        kit.broke(seen, ApplyOnceInOrder, 2, "emits the empty range 1 to 0");
     }
 
     #[test]
