@@ -10,11 +10,11 @@ use std::collections::BTreeSet;
 use super::{
     finding::Finding,
     fingerprint::{self, Fingerprint},
-    trial::Cause,
+    trial::{Cause, Failure},
     watched,
 };
 use crate::{
-    oracle::OracleId,
+    oracle::Rule,
     outcome::{RunOptions, Verdict},
     random::prf::RunKey,
     schedule::{Schedule, plan::Plan},
@@ -40,29 +40,30 @@ const SETTINGS: &[fn(&mut Plan)] = &[
 ];
 
 /// Rules about one thing: a mistake in it breaks now one of them and now the other.
-const RELATED_RULES: &[&[OracleId]] = &[
+const RELATED_RULES: &[&[Rule]] = &[
     // Votes, and whether they are on disk.
-    &[OracleId::OneVotePerTerm, OracleId::LeaderHoldsDurableQuorum, OracleId::PersistBeforeSend],
+    &[Rule::OneVotePerTerm, Rule::LeaderHoldsDurableQuorum, Rule::PersistBeforeSend],
     // What was committed stays.
-    &[OracleId::LeaderCompleteness, OracleId::CommittedImmutable, OracleId::CommittedDurable],
+    &[Rule::LeaderCompleteness, Rule::CommittedImmutable, Rule::CommittedDurable],
 ];
 
-fn are_related(a: OracleId, b: OracleId) -> bool {
+fn are_related(a: Rule, b: Rule) -> bool {
     a == b || RELATED_RULES.iter().any(|rules| rules.contains(&a) && rules.contains(&b))
 }
 
-/// The fingerprints of what `schedule`, in which `cause` was seen, comes to with one thing changed; as
+/// The fingerprints of what `schedule`, in which `failure` was seen, comes to with one thing changed; as
 /// many as were found until `stop` says yes.
 pub(super) fn related_fingerprints(
     system: &System,
     options: &RunOptions,
     schedule: &Schedule,
-    cause: &Cause,
+    failure: &Failure,
     stop: &mut dyn FnMut() -> bool,
 ) -> Vec<Fingerprint> {
-    let Cause::Oracle(broken) = cause else { return Vec::new() };
+    let Cause::Oracle(broken) = failure.cause else { return Vec::new() };
+    let rule = Rule::broken_by(broken, &failure.reason);
     let mut without_rule = options.clone();
-    without_rule.without.push(*broken);
+    without_rule.without.push(broken);
     let less =
         with_one_item_removed(schedule).flat_map(|less| [(less.clone(), true), (less, false)]);
     let changed = core::iter::once((schedule.clone(), false)).chain(less);
@@ -85,7 +86,7 @@ pub(super) fn related_fingerprints(
             other.plan.events_max = other.plan.events_max.min(EVENTS_REDRAWN);
             if !stop() && other.check().is_ok() {
                 let failed = failure_of(system, options, &other, &mut events);
-                let failed = failed.filter(|(oracle, _)| are_related(*oracle, *broken));
+                let failed = failed.filter(|(other, _)| are_related(*other, rule));
                 prints.extend(failed.map(|(_, print)| print));
             }
         }
@@ -117,7 +118,7 @@ fn failure_of(
     options: &RunOptions,
     schedule: &Schedule,
     events: &mut u64,
-) -> Option<(OracleId, Fingerprint)> {
+) -> Option<(Rule, Fingerprint)> {
     if *events > EVENTS_MAX {
         return None;
     }
@@ -125,10 +126,10 @@ fn failure_of(
     *events += outcome.stats.events;
     let Verdict::Violation(violation) = &outcome.verdict else { return None };
     if !fingerprint::needs_trace(violation) {
-        return Some((violation.oracle, fingerprint::of_violation(violation, &[])));
+        return Some((violation.rule(), fingerprint::of_violation(violation, &[])));
     }
     let again = watched::traced(system, schedule, options)?;
-    Some((violation.oracle, fingerprint::of_violation(violation, &again.trace)))
+    Some((violation.rule(), fingerprint::of_violation(violation, &again.trace)))
 }
 
 /// One cause: the finding of the lowest seed, and the others that it shows as.

@@ -63,7 +63,7 @@ pub(super) fn shrink_finding(
     Ok(ShrunkFinding {
         shrunk,
         story: outcome.and_then(|outcome| story::of_failure(&schedule, &outcome)),
-        beside: kin::related_fingerprints(system, options, &schedule, &failure.cause, &mut || {
+        beside: kin::related_fingerprints(system, options, &schedule, failure, &mut || {
             keeper.stop()
         }),
     })
