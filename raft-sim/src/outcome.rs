@@ -86,7 +86,7 @@ pub struct RunStats {
     pub axes: Vec<AxisCount>,
     /// Checks made, by [`OracleId::ALL`].
     pub checks: Vec<u64>,
-    /// Times each mark was hit, by [`crate::oracle::sometimes::Mark::ALL`].
+    /// Times each mark was hit, by [`Point::ALL`].
     pub marks: Vec<u64>,
     /// How linearizability was decided.
     pub lin: LinHow,

@@ -93,11 +93,21 @@ impl System {
 
     /// Returns this system with the checks of `rules` disabled in all of its runs.
     ///
-    /// Other rules of the same oracle stay enabled. To disable an oracle with all of its rules, use
-    /// [`RunOptions::without`].
+    /// Each rule has the same effect as its id in `--without-oracle`. For example,
+    /// [`Rule::FlowControl`] disables one rule, and [`Rule::LaneOrder`] disables its whole group.
     #[must_use]
     pub fn without_rules(self, rules: &[Rule]) -> Self {
         Self { ignored: self.ignored.with(rules), ..self }
+    }
+
+    /// The rules that were disabled with [`System::without_rules`].
+    pub(crate) const fn disabled_rules(&self) -> RuleSet {
+        self.ignored
+    }
+
+    /// The flags that disable the same oracles and rules as a run with `options`.
+    pub(crate) fn disabling_flags(&self, options: &RunOptions) -> String {
+        self.disabled_ids(options).iter().map(|id| format!(" --without-oracle {id}")).collect()
     }
 
     /// The ids of all oracles and rules that a run with `options` does not check.

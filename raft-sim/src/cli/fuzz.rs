@@ -237,7 +237,7 @@ impl Watch for Reporter<'_> {
     }
 
     fn found(&mut self, finding: &Finding) {
-        self.print(&finding.told(&self.program));
+        self.print(&finding.announcement(&self.program, self.subject.disabled_rules()));
     }
 
     fn written(&mut self, _finding: &Finding, story: &str) {

@@ -44,7 +44,7 @@ mod imp {
         cli::{print, resolve, run::exit_of},
         files,
         oracle::OracleLevel,
-        recording::{Imported, import},
+        recording::{Imported, import, import_without_rules},
         story::{self, Detail},
         trace::write::write_trace,
     };
@@ -70,8 +70,8 @@ mod imp {
 
     /// All recordings as one cluster, judged, and written down as a trace.
     pub(super) fn import_all(args: &ImportArgs) -> Result<Exit, CliError> {
-        let without = resolve::oracles(&args.without_oracle)?;
-        let imported = import(&args.recordings, &without, OracleLevel::Safety)?;
+        let without = resolve::rules(&args.without_oracle)?;
+        let imported = import_without_rules(&args.recordings, &without, OracleLevel::Safety)?;
         let out = files::in_folder(&args.out, "trace.jsonl");
         files::write(&out, write_trace(&imported.trace()).as_bytes())?;
         let exit = exit_of_all(&imported);
@@ -102,7 +102,7 @@ mod imp {
         }
         for node in &imported.missing {
             print::result(&format!(
-                "{node}: no recording, so the rules that need the disks of all voters are not \
+                "{node}: no recording, so the rules that need every voter are not \
                  checked"
             ))?;
         }

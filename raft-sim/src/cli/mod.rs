@@ -135,7 +135,6 @@ fn disable_rules(systems: &mut [System], matches: &ArgMatches) {
         .subcommand()
         .and_then(|(_, it)| it.try_get_many::<String>("without_oracle").ok()?);
     let rules = resolve::single_rules(flag.into_iter().flatten().map(String::as_str));
-    finding::always_without(&rules);
     systems.iter_mut().for_each(|system| *system = system.without_rules(&rules));
 }
 

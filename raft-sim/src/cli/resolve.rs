@@ -284,8 +284,12 @@ pub fn oracles(ids: &[String]) -> Result<Vec<OracleId>, CliError> {
 /// Checks that all `ids` name rules, and returns those that name a whole oracle. The others are
 /// disabled in the system; see [`single_rules`].
 pub(super) fn whole_oracles(ids: &[String]) -> Result<Vec<OracleId>, CliError> {
-    let rules = names("oracle", ids, Rule::ALL, Rule::id)?;
-    Ok(rules.into_iter().filter(|rule| rule.is_oracle()).map(Rule::oracle).collect())
+    Ok(rules(ids)?.into_iter().filter(|rule| rule.is_oracle()).map(Rule::oracle).collect())
+}
+
+/// Returns the rules that `ids` name, or an error that lists all ids.
+pub(super) fn rules(ids: &[String]) -> Result<Vec<Rule>, CliError> {
+    names("rule", ids, Rule::ALL, Rule::id)
 }
 
 /// Returns the rules among `ids` that are only a part of an oracle.

@@ -21,7 +21,7 @@ use crate::{
     },
     fuzz::{guard, pool, recipe::Recipe},
     naive::{Bug, systems},
-    oracle::OracleId,
+    oracle::{OracleId, Rule},
     outcome::{RunOptions, Verdict},
     schedule::axes::AxisChoice,
     system::System,
@@ -34,6 +34,8 @@ const OTHER_RULE_SEEDS: u64 = 64;
 struct Detection {
     bug: Bug,
     oracle: OracleId,
+    /// The rule of that oracle that was broken, once the bug is found.
+    rule: Rule,
     /// The first seed in which the oracle fired first.
     seed: Option<u64>,
     /// Oracles that fired first in earlier seeds, with counts.
@@ -144,17 +146,18 @@ impl BugSearch {
         let mut detection = Detection {
             bug,
             oracle,
+            rule: Rule::of(oracle),
             seed: None,
             before: BTreeMap::new(),
             fallback_rule: None,
             clean_run_failure: None,
         };
         self.for_each_seed(system, &[], 0..seeds, |seed, first_violation| match first_violation {
-            Some(name) if name == oracle.name() => {
-                detection.seed = Some(seed);
-                ControlFlow::Break(())
-            }
             Some(name) => {
+                if let Some(rule) = Rule::from_id(name).filter(|rule| rule.oracle() == oracle) {
+                    (detection.rule, detection.seed) = (rule, Some(seed));
+                    return ControlFlow::Break(());
+                }
                 *detection.before.entry(name).or_default() += 1;
                 ControlFlow::Continue(())
             }
@@ -221,7 +224,7 @@ fn first_violation(recipe: &Recipe, options: &RunOptions, seed: u64) -> Option<&
     match guard::run(&recipe.system, &schedule, options) {
         Ok(outcome) => match outcome.verdict {
             Verdict::Clean | Verdict::Excused(_) | Verdict::Inconclusive(_) => None,
-            Verdict::Violation(violation) => Some(violation.oracle.name()),
+            Verdict::Violation(violation) => Some(violation.rule().id()),
             Verdict::Internal(_) => Some("internal"),
             Verdict::Panic { .. } => Some("panic"),
         },
@@ -255,7 +258,7 @@ fn describe(detection: &Detection) -> String {
     };
     format!(
         "{name:<32} {:<28} {found}{earlier}{fallback_rule}{clean_run_failure}",
-        detection.oracle.name()
+        detection.rule.id()
     )
 }
 
@@ -263,10 +266,14 @@ fn to_json(detection: &Detection) -> Value {
     json!({
         "bug": detection.bug.system(),
         "oracle": detection.oracle.name(),
+        "rule": detection.rule.id(),
         "seed": detection.seed,
         "seeds_needed": detection.seed.map(|seed| seed + 1),
         "before": detection.before.iter().map(|(name, runs)| (*name, *runs)).collect::<Value>(),
-        "other": detection.fallback_rule.map(|(name, seed)| json!({ "oracle": name, "seed": seed })),
+        "other": detection.fallback_rule.map(|(name, seed)| {
+            let oracle = Rule::from_id(name).map_or(name, |rule| rule.oracle().name());
+            json!({ "oracle": oracle, "rule": name, "seed": seed })
+        }),
         "unclean_without_bug": detection.clean_run_failure,
         "passed": detection.passed(),
     })

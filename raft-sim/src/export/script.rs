@@ -61,7 +61,7 @@ fn head(run: &Run<'_>) -> String {
     let plan = &run.schedule.plan;
     let (summary, id) = match &run.outcome.verdict {
         Verdict::Violation(broken) => {
-            (story::rules::describe(broken.rule()).broken, broken.oracle.name())
+            (story::rules::describe(broken.rule()).broken, broken.rule().id())
         }
         Verdict::Panic { .. } => ("a node panicked", "nothing-lost"),
         _ => ("no rule was broken", "election-safety"),

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     error::CliError,
     files,
-    oracle::sometimes::{MARKS, Mark},
+    oracle::coverage::{POINTS, Point},
     schedule::Schedule,
     trace::document::{read_schedule, schedule_hash, write_schedule},
 };
@@ -108,7 +108,7 @@ impl Corpus {
             folder: folder.to_path_buf(),
             stored: paths.into_iter().map(read).collect::<Result<_, _>>()?,
             kept: Vec::new(),
-            pairs: vec![0; MARKS * MARKS],
+            pairs: vec![0; POINTS * POINTS],
             disk: FileWriter::default(),
             score: Score::default(),
         })
@@ -174,7 +174,7 @@ impl Corpus {
         let names = once.into_iter().flatten().filter_map(Value::as_str);
         for name in names {
             // What this version does not know it cannot miss.
-            let Some(mark) = Mark::ALL.iter().position(|mark| mark.name() == name) else {
+            let Some(mark) = Point::ALL.iter().position(|mark| mark.name() == name) else {
                 continue;
             };
             self.score.kept_for += 1;
@@ -199,7 +199,7 @@ impl Corpus {
             return;
         }
         let Some(mut schedule) = schedule() else { return };
-        let names = hit.iter().filter_map(|&at| Mark::ALL.get(at)).map(|mark| mark.name());
+        let names = hit.iter().filter_map(|&at| Point::ALL.get(at)).map(|mark| mark.name());
         schedule.unknown.insert(REACHED.to_owned(), names.collect());
         let file = self.folder.join(format!("{:016x}.{SUFFIX}", schedule_hash(&schedule)));
         let text = write_schedule(&schedule);
@@ -228,19 +228,19 @@ impl Corpus {
     }
 }
 
-/// The situations that were met, by [`Mark::ALL`].
+/// The situations that were met, by [`Point::ALL`].
 fn hit(marks: &[u64]) -> Vec<usize> {
-    marks.iter().take(MARKS).enumerate().filter(|(_, n)| **n > 0).map(|(at, _)| at).collect()
+    marks.iter().take(POINTS).enumerate().filter(|(_, n)| **n > 0).map(|(at, _)| at).collect()
 }
 
 /// The places of all pairs, each situation with itself included.
 fn pairs(hit: &[usize]) -> impl Iterator<Item = usize> + '_ {
-    hit.iter().enumerate().flat_map(|(at, a)| hit[at..].iter().map(move |b| a * MARKS + b))
+    hit.iter().enumerate().flat_map(|(at, a)| hit[at..].iter().map(move |b| a * POINTS + b))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Corpus, MARKS, SCHEDULES_MAX};
+    use super::{Corpus, POINTS, SCHEDULES_MAX};
     use crate::schedule::{Schedule, swarm};
 
     fn schedule(seed: u64) -> Schedule {
@@ -248,7 +248,7 @@ mod tests {
     }
 
     fn marks(hit: &[usize]) -> Vec<u64> {
-        (0..MARKS).map(|at| u64::from(hit.contains(&at))).collect()
+        (0..POINTS).map(|at| u64::from(hit.contains(&at))).collect()
     }
 
     #[test]
@@ -284,7 +284,7 @@ mod tests {
             corpus.offer(&marks(&hit), &|| Some(schedule(seed)));
         }
         assert_eq!(corpus.score().schedules, full, "nothing was useless");
-        let everything: Vec<usize> = (0..MARKS).collect();
+        let everything: Vec<usize> = (0..POINTS).collect();
         // Makes no room for itself, but whatever comes after it could.
         corpus.offer(&marks(&everything), &|| Some(schedule(500)));
         assert_eq!(corpus.score().schedules, full);

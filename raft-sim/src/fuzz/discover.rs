@@ -56,15 +56,11 @@ pub(super) fn discover(
     let (system, options) = (&recipe.system, &campaign.options);
     let (seed, again) = match source {
         Source::Seed(trial) => {
-            let off = system
-                .disabled_ids(options)
-                .into_iter()
-                .map(|id| format!(" --without-oracle {id}"));
-            let again = format!("run --seed {} {}", trial.seed, recipe.flags());
-            (Some(trial.seed), again + &off.collect::<String>())
+            (Some(trial.seed), format!("run --seed {} {}", trial.seed, recipe.flags()))
         }
         Source::Corpus(again) => (None, again.clone()),
     };
+    let again = again + &system.disabling_flags(options);
     let token = seed
         .filter(|_| recipe.is_plain())
         .map(|seed| SeedToken { profile: recipe.profile.clone(), seed });

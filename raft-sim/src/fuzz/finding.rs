@@ -23,7 +23,7 @@ use crate::{
         watched,
     },
     lin::formats::jsonl,
-    oracle::{OracleId, Rule},
+    oracle::{OracleId, RuleSet, coverage::Gap},
     outcome::{RunOptions, RunOutcome, Verdict},
     random::token::SeedToken,
     schedule::Schedule,
@@ -76,14 +76,6 @@ pub(crate) fn set_command_flag(system: &System) {
     }
 }
 
-/// The rules that this program's command line disabled individually.
-static WITHOUT: OnceLock<Vec<Rule>> = OnceLock::new();
-
-/// Makes all commands that are printed for pasting disable `rules`.
-pub(crate) fn always_without(rules: &[Rule]) {
-    WITHOUT.get_or_init(|| rules.to_vec());
-}
-
 impl Finding {
     /// Returns the id of the broken rule, or `panic` or `hang`.
     #[must_use]
@@ -92,15 +84,16 @@ impl Finding {
     }
 
     /// The one command that shows it again; `program` is how this program was called.
+    ///
+    /// Prefer [`Findings::command`], which also knows the rules that were disabled individually.
     #[must_use]
     pub fn command(&self, program: &str) -> String {
         let mut text =
             format!("{} replay {}", quoted(program), quoted(&self.schedule_file.to_string_lossy()));
         text.push_str(COMMAND_FLAG.get().map_or("", String::as_str));
-        let rules = WITHOUT.get().into_iter().flatten().map(|rule| rule.id());
-        for id in self.without.iter().map(|oracle| oracle.name()).chain(rules) {
+        for id in &self.without {
             text.push_str(" --without-oracle ");
-            text.push_str(id);
+            text.push_str(id.name());
         }
         text
     }
@@ -114,6 +107,11 @@ impl Finding {
     /// What a person is told at once.
     #[must_use]
     pub fn told(&self, program: &str) -> String {
+        self.announcement(program, RuleSet::default())
+    }
+
+    /// The same as [`Finding::told`], with a command that also disables `rules`.
+    pub(crate) fn announcement(&self, program: &str, rules: RuleSet) -> String {
         let name = match (&self.token, self.seeds.first()) {
             (Some(token), _) => token.to_string(),
             (None, Some(seed)) => format!("seed {seed} with the given flags"),
@@ -136,7 +134,7 @@ impl Finding {
             self.fingerprint,
             self.reason,
             self.schedule_file.display(),
-            self.command(program),
+            self.command(program) + &rules.flags(),
         )
     }
 }
@@ -150,6 +148,11 @@ pub struct Findings {
     beside: Vec<(Fingerprint, Vec<Fingerprint>)>,
     known_counts: KnownCounts,
     rates: Rates,
+    /// The rules that were disabled individually. Oracles are in [`Finding::without`].
+    disabled: RuleSet,
+    /// The missed coverage points that are not marks. They are kept here because neither
+    /// `CampaignResult` nor `Vacuous` can grow.
+    gaps: Vec<Gap>,
 }
 
 impl Findings {
@@ -157,6 +160,19 @@ impl Findings {
     #[must_use]
     pub fn besides(known: Known) -> Self {
         Self { known_counts: KnownCounts::new(known), ..Self::default() }
+    }
+
+    /// Records that these findings come from runs without checks of `rules`.
+    pub(crate) fn without_rules(self, rules: RuleSet) -> Self {
+        Self { disabled: rules, ..self }
+    }
+
+    pub(crate) fn set_gaps(&mut self, gaps: Vec<Gap>) {
+        self.gaps = gaps;
+    }
+
+    pub(crate) fn gaps(&self) -> &[Gap] {
+        &self.gaps
     }
 
     /// What is known, and how often it was met.
@@ -255,7 +271,7 @@ impl Findings {
     pub fn command(&self, finding: &Finding, program: &str) -> String {
         match self.unwritten(finding) {
             Some(again) => format!("{} {again}", quoted(program)),
-            None => finding.command(program),
+            None => finding.command(program) + &self.disabled.flags(),
         }
     }
 
@@ -278,6 +294,7 @@ impl Findings {
     /// Adds the findings of another part of the campaign. Of two that are the same, the one of the
     /// lower seed is kept. Those that are not `counted` were found in runs that count already.
     pub fn join(&mut self, other: &Self, counted: bool) {
+        self.disabled = self.disabled.union(other.disabled);
         for theirs in &other.list {
             let at = self.list.iter().position(|own| own.fingerprint == theirs.fingerprint);
             let Some(at) = at else {

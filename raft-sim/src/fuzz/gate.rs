@@ -6,7 +6,10 @@
 
 use core::fmt;
 
-use crate::{fuzz::summary::Summary, oracle::sometimes::Missing};
+use crate::{
+    fuzz::summary::Summary,
+    oracle::coverage::{GATE_RUNS, Gap, Missing},
+};
 
 /// Campaigns smaller than this are never called vacuous, unless nothing ran at all.
 pub const RUNS_MIN: u64 = 200;
@@ -43,12 +46,7 @@ impl fmt::Display for Vacuous {
                 "{excused} of {runs} runs were excused from a liveness check, but at most \
                  {EXCUSED_PERCENT_MAX}% may be"
             ),
-            Self::Missed(Missing { mark, armed, hit }) => write!(
-                f,
-                "coverage point `{}` was hit in {hit} of the {armed} runs that could reach it; \
-                 at least 1 in 1,000 is required",
-                mark.name()
-            ),
+            Self::Missed(missing) => Gap::from(*missing).fmt(f),
         }
     }
 }
@@ -69,10 +67,19 @@ pub fn judge(summary: &Summary) -> Vec<Vacuous> {
     if summary.excused * 100 > summary.runs * EXCUSED_PERCENT_MAX {
         found.push(Vacuous::Excused { excused: summary.excused, runs: summary.runs });
     }
-    // The tally itself is silent below the number of runs at which one in a thousand can be told.
-    let missed = summary.marks.gate().into_iter().filter(|missing| missing.armed >= ARMED_MIN);
-    found.extend(missed.map(Vacuous::Missed));
+    found.extend(gaps(summary).into_iter().filter_map(Gap::missing).map(Vacuous::Missed));
     found
+}
+
+/// Returns the coverage points that make the campaign vacuous. [`judge`] lists only those that are
+/// also marks, because [`Vacuous`] cannot name any other.
+#[must_use]
+pub fn gaps(summary: &Summary) -> Vec<Gap> {
+    // One run in a thousand cannot be required of fewer than a thousand runs.
+    if summary.marks.runs < GATE_RUNS {
+        return Vec::new();
+    }
+    summary.marks.gaps().into_iter().filter(|gap| gap.armed >= ARMED_MIN).collect()
 }
 
 #[cfg(test)]
@@ -80,11 +87,11 @@ mod tests {
     use super::{Vacuous, judge};
     use crate::{
         fuzz::summary::Summary,
-        oracle::sometimes::{MARKS, Tally},
+        oracle::coverage::{POINTS, Tally},
     };
 
     fn campaign(runs: u64) -> Summary {
-        let marks = Tally { runs, armed: vec![runs; MARKS], hit: vec![runs; MARKS] };
+        let marks = Tally { runs, armed: vec![runs; POINTS], hit: vec![runs; POINTS] };
         Summary { runs, commits: runs, marks, ..Summary::new() }
     }
 

@@ -162,10 +162,24 @@ pub struct Besides<'a> {
 }
 
 impl CampaignResult {
-    fn new(known: Known) -> Self {
+    /// Checks whether the finished campaign reached enough.
+    pub(crate) fn apply_gate(&mut self) {
+        self.vacuous = gate::judge(&self.summary);
+        let mut gaps = gate::gaps(&self.summary);
+        gaps.retain(|gap| gap.point.mark().is_none());
+        self.findings.set_gaps(gaps);
+    }
+
+    /// Returns one sentence for each reason why the campaign is vacuous.
+    pub(crate) fn shortfalls(&self) -> impl Iterator<Item = String> + '_ {
+        let gaps = self.findings.gaps().iter().map(ToString::to_string);
+        self.vacuous.iter().map(ToString::to_string).chain(gaps)
+    }
+
+    fn new(findings: Findings) -> Self {
         Self {
             summary: Summary::new(),
-            findings: Findings::besides(known),
+            findings,
             divergences: Vec::new(),
             unconfirmed: 0,
             vacuous: Vec::new(),
@@ -192,7 +206,7 @@ impl CampaignResult {
         // A schedule that does not reproduce its run, though two runs of it agree, is our fault.
         also(self.unconfirmed > 0 && sums.diverged == 0, Exit::Internal);
         also(sums.diverged > 0, Exit::Nondeterminism);
-        also(!self.vacuous.is_empty(), Exit::Vacuous);
+        also(self.shortfalls().next().is_some(), Exit::Vacuous);
         if let Some(Stop::Signal(signal)) = self.stopped {
             also(true, signal);
         }
@@ -244,8 +258,9 @@ pub fn run_with(
     watch: &mut dyn Watch,
 ) -> Result<CampaignResult, CliError> {
     let Besides { known, shrink_events, skipped, corpus } = besides;
+    let findings = Findings::besides(known).without_rules(campaign.recipe.system.disabled_rules());
     let mut runner =
-        Runner { campaign, shrink_events, corpus, result: CampaignResult::new(known), watch };
+        Runner { campaign, shrink_events, corpus, result: CampaignResult::new(findings), watch };
     // Nothing runs if the signal came first or the range is empty.
     runner.result.stopped = runner.watch.stop();
     runner.replay()?;
@@ -260,7 +275,7 @@ pub fn run_with(
         result.stopped = None;
     }
     if campaign.gate && !matches!(result.stopped, Some(Stop::Signal(_))) {
-        result.vacuous = gate::judge(&result.summary);
+        result.apply_gate();
     }
     Ok(result)
 }

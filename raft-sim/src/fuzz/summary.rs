@@ -15,7 +15,7 @@ use crate::{
     },
     oracle::{
         OracleId,
-        sometimes::{Mark, Tally},
+        coverage::{Point, Tally},
     },
     outcome::{LinHow, RunStats},
     schedule::plan::{Axis, AxisId},
@@ -140,7 +140,7 @@ pub struct Summary {
     pub checks: Vec<u64>,
     /// Marks by run.
     pub marks: Tally,
-    /// Times each mark was met, by [`Mark::ALL`].
+    /// Times each mark was met, by [`Point::ALL`].
     pub mark_hits: Vec<u64>,
     /// Linearizability.
     pub lin: LinSum,
@@ -163,7 +163,7 @@ impl Summary {
         Self {
             axes: vec![AxisSum::default(); AxisId::ALL.len()],
             checks: vec![0; OracleId::ALL.len()],
-            mark_hits: vec![0; Mark::ALL.len()],
+            mark_hits: vec![0; Point::ALL.len()],
             ..Self::default()
         }
     }

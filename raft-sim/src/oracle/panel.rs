@@ -176,8 +176,12 @@ impl Oracles {
         self
     }
 
-    /// The same panel, without checks of `rules`.
-    pub(crate) const fn ignoring(mut self, rules: RuleSet) -> Self {
+    /// The same panel, without checks of `rules`. A rule that has the id of an oracle disables that
+    /// oracle, so that an id means the same in the API, on the command line and in a trace.
+    pub(crate) fn ignoring(mut self, rules: RuleSet) -> Self {
+        for rule in rules.iter().filter(|rule| rule.is_oracle()) {
+            self.on &= !(1 << rule.oracle() as u32);
+        }
         self.ignored = rules;
         self
     }
@@ -255,6 +259,13 @@ impl Oracles {
     /// Times each mark was hit, by [`super::coverage::Mark::ALL`]. Complete only when everything is checked.
     #[must_use]
     pub fn marks(&self) -> &[u64; MARKS] {
+        self.coverage.counts.first_chunk().unwrap_or(&[0; MARKS])
+    }
+
+    /// Returns how often each coverage point was hit, in the order of
+    /// [`Point::ALL`](super::coverage::Point::ALL). Complete only when everything is checked.
+    #[must_use]
+    pub const fn hits(&self) -> &[u64] {
         &self.coverage.counts
     }
 

@@ -240,12 +240,27 @@ impl RuleSet {
         Self(rules.iter().fold(self.0, |bits, rule| bits | 1 << *rule as u32))
     }
 
+    pub(crate) const fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
     pub(crate) const fn contains(self, rule: Rule) -> bool {
         self.0 >> rule as u32 & 1 == 1
     }
 
+    /// Returns the flags that disable these rules, each with a leading space.
+    pub(crate) fn flags(self) -> String {
+        self.iter().map(|rule| format!(" --without-oracle {rule}")).collect()
+    }
+
     pub(crate) fn iter(self) -> impl Iterator<Item = Rule> {
         Rule::ALL.iter().copied().filter(move |rule| self.contains(*rule))
+    }
+}
+
+impl FromIterator<Rule> for RuleSet {
+    fn from_iter<I: IntoIterator<Item = Rule>>(rules: I) -> Self {
+        rules.into_iter().fold(Self::default(), |set, rule| set.with(&[rule]))
     }
 }
 

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     error::CliError,
-    oracle::{Observation, OracleId, OracleLevel, OracleSetup, Oracles, Published},
+    oracle::{Observation, OracleId, OracleLevel, OracleSetup, Oracles, Published, Rule, RuleSet},
     outcome::{FatesMet, RunOutcome, RunStats, Verdict},
     process::{Changed, Claim, EntryId, MessageLabel, NodeView, Promises},
     schedule::{Fault, Schedule, TimedFault, swarm},
@@ -37,18 +37,20 @@ use crate::{
 /// So far apart the clocks of hosts may be.
 const CLOCK_SKEW_MAX_NS: Ns = 100_000_000;
 /// What cannot be judged of recordings that begin in the middle.
-const NEED_FULL_HISTORY: [OracleId; 4] = [
-    OracleId::LeaderHoldsDurableQuorum,
-    OracleId::OnlyVotersCount,
-    OracleId::LeaseBound,
-    OracleId::LeaderCompleteness,
+const NEED_FULL_HISTORY: [Rule; 4] = [
+    Rule::LeaderHoldsDurableQuorum,
+    Rule::OnlyVotersCount,
+    Rule::LeaseBound,
+    Rule::LeaderCompleteness,
 ];
 /// What cannot be judged if some voter was not recorded.
-const NEED_ALL_VOTERS: [OracleId; 4] = [
-    OracleId::LeaderHoldsDurableQuorum,
-    OracleId::OnlyVotersCount,
-    OracleId::LeaderCompleteness,
-    OracleId::CommittedDurable,
+const NEED_ALL_VOTERS: [Rule; 5] = [
+    Rule::LeaderHoldsDurableQuorum,
+    Rule::OnlyVotersCount,
+    // Only the leader's recording shows that it released the voters from their promises.
+    Rule::LeaseBound,
+    Rule::LeaderCompleteness,
+    Rule::CommittedDurable,
 ];
 
 /// Sender, receiver, and what tells messages apart.
@@ -61,6 +63,8 @@ struct Cluster {
     start: u64,
     /// Everything up to here was committed before.
     before: LogIndex,
+    /// The end of the last snapshot that covers entries which no recorded node had committed.
+    unrecorded: LogIndex,
     /// Messages that were sent and not heard.
     in_flight: BTreeMap<MessageKey, u64>,
     kills: Vec<TimedFault>,
@@ -71,21 +75,26 @@ struct Cluster {
 /// Replays these recordings as one run. What a missing one would have to tell is not judged.
 pub(super) fn join(
     paths: &[PathBuf],
-    without: &[OracleId],
+    without: RuleSet,
     level: OracleLevel,
 ) -> Result<Imported, CliError> {
-    let imported = join_all(find(paths)?, without, level)?;
+    let (imported, _) = join_all(find(paths)?, without, level, LogIndex::ZERO)?;
     if imported.missing.is_empty() || level == OracleLevel::None {
         return Ok(imported);
     }
-    join_all(find(paths)?, &[without, &NEED_ALL_VOTERS].concat(), level)
+    // A violation ends a replay, so only a replay without checks sees every snapshot.
+    let (_, unrecorded) = join_all(find(paths)?, without, OracleLevel::None, LogIndex::ZERO)?;
+    Ok(join_all(find(paths)?, without.with(&NEED_ALL_VOTERS), level, unrecorded)?.0)
 }
 
+/// Replays `recordings` without comparing the entries up to `unrecorded`. Also returns
+/// [`Cluster::unrecorded`].
 fn join_all(
     recordings: Vec<NodeRecording>,
-    without: &[OracleId],
+    without: RuleSet,
     level: OracleLevel,
-) -> Result<Imported, CliError> {
+    unrecorded: LogIndex,
+) -> Result<(Imported, LogIndex), CliError> {
     // A node that begins with an empty disk has no past that could be missing.
     let late = recordings.iter().map(|recording| &recording.parts[0]).filter(|part| !part.blank);
     let late = late.map(|part| part.unix_ns).max();
@@ -95,28 +104,27 @@ fn join_all(
         .map(|recording| ReplayNode::open(recording, late.unwrap_or_default()));
     let actors = actors.collect::<Result<Vec<ReplayNode>, _>>()?;
     let before = actors.iter().map(|actor| actor.node.commit()).max();
-    let mut without = without.to_vec();
-    if late.is_some() {
-        without.extend(NEED_FULL_HISTORY);
-    }
+    let without = if late.is_some() { without.with(&NEED_FULL_HISTORY) } else { without };
     let recorded: Vec<NodeId> = actors.iter().map(ReplayNode::id).collect();
     let known = actors.iter().map(|actor| actor.node.configuration_in_force_ref().voters());
     let voters = known.filter(|voters| !voters.is_empty()).last().unwrap_or(&recorded).to_vec();
     let promises = Promises { bounded: false, linearizable_reads: false, ..Promises::ALL };
     let setup =
-        OracleSetup { voters: &voters, promises, without: &without, level, clock_error_ppm: 1_000 };
+        OracleSetup { voters: &voters, promises, without: &[], level, clock_error_ppm: 1_000 };
     let mut cluster = Cluster {
         actors,
-        watch: Watch::new(Oracles::new(setup), true),
+        watch: Watch::new(Oracles::new(setup).ignoring(without), true),
         start: late.or(first).unwrap_or_default(),
-        before: before.unwrap_or_default(),
+        before: before.unwrap_or_default().max(unrecorded),
+        unrecorded: LogIndex::ZERO,
         in_flight: BTreeMap::new(),
         kills: Vec::new(),
         missing: BTreeSet::new(),
     };
     cluster.watch.see(Observation::Founded { ids: &unknown(cluster.before), machine: 0 });
     cluster.run(late.is_some())?;
-    Ok(cluster.outcome(&voters, without))
+    let unrecorded = cluster.unrecorded;
+    Ok((cluster.outcome(&voters, without), unrecorded))
 }
 
 impl Cluster {
@@ -268,6 +276,9 @@ impl Cluster {
         let view = view_of(&actor.node);
         let unrecorded = |voter: &&NodeId| self.actors.iter().all(|actor| actor.id() != **voter);
         self.missing.extend(view.voters.iter().filter(unrecorded));
+        if view.base.index > self.watch.oracles.committed() {
+            self.unrecorded = view.base.index;
+        }
         let view = self.known(view);
         let changed = differ(&self.actors[n].view, &view);
         let idle = name == "timer" && outputs.is_empty() && from.is_none();
@@ -487,7 +498,7 @@ impl Cluster {
         view
     }
 
-    fn outcome(mut self, voters: &[NodeId], without: Vec<OracleId>) -> Imported {
+    fn outcome(mut self, voters: &[NodeId], without: RuleSet) -> Imported {
         self.watch.close();
         let watch = &mut self.watch;
         let stats = RunStats {

@@ -22,7 +22,7 @@ use raft_core::NodeId;
 
 use crate::{
     error::CliError,
-    oracle::{OracleId, OracleLevel},
+    oracle::{OracleId, OracleLevel, Rule, RuleSet},
     outcome::{RunOptions, RunOutcome},
     schedule::Schedule,
     trace::record::{SystemName, Trace},
@@ -68,7 +68,7 @@ pub struct Imported {
     pub schedule: Schedule,
     /// What the oracles say, and what happened.
     pub outcome: RunOutcome,
-    without: Vec<OracleId>,
+    without: RuleSet,
 }
 
 /// Replays the recordings in these files and folders as one cluster. With [`OracleLevel::None`] nobody
@@ -81,21 +81,35 @@ pub fn import(
     without: &[OracleId],
     oracles: OracleLevel,
 ) -> Result<Imported, CliError> {
-    cluster::join(paths, without, oracles)
+    cluster::join(paths, without.iter().copied().map(Rule::of).collect(), oracles)
+}
+
+/// The same as [`import`], but disables [`Rule`]s, as
+/// [`System::without_rules`](crate::system::System::without_rules) does.
+///
+/// # Errors
+/// Names the file that cannot be read, and why.
+pub fn import_without_rules(
+    paths: &[PathBuf],
+    without: &[Rule],
+    oracles: OracleLevel,
+) -> Result<Imported, CliError> {
+    cluster::join(paths, RuleSet::default().with(without), oracles)
 }
 
 impl Imported {
     /// As a trace of scope `cluster`.
     #[must_use]
     pub fn trace(&self) -> Trace {
-        let options = RunOptions {
-            without: self.without.clone(),
-            oracles: OracleLevel::Safety,
-            shadow_one_in: 0,
-            ..RunOptions::default()
-        };
+        let options =
+            RunOptions { oracles: OracleLevel::Safety, shadow_one_in: 0, ..RunOptions::default() };
         let version = env!("CARGO_PKG_VERSION").to_owned();
         let system = SystemName { name: self.schedule.system.clone(), version };
-        Trace::of(system, &self.schedule, &options, &self.outcome)
+        let mut trace = Trace::of(system, &self.schedule, &options, &self.outcome);
+        trace
+            .header
+            .flags
+            .insert("without".to_owned(), self.without.iter().map(Rule::id).collect());
+        trace
     }
 }

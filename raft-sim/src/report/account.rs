@@ -5,7 +5,7 @@ use serde::Serialize;
 use crate::{
     exit::Exit,
     fuzz::{Campaign, CampaignResult, Stop, corpus::Score, recipe, seeds::SeedSet, shard::Shard},
-    oracle::OracleId,
+    oracle::{OracleId, Rule, RuleSet},
     random::token::GENERATOR,
 };
 
@@ -77,6 +77,12 @@ impl Subject {
     #[must_use]
     pub fn is_off(&self, oracle: OracleId) -> bool {
         self.without_oracle.iter().any(|name| name == oracle.name())
+    }
+
+    /// The rules that were disabled individually, rather than as a whole oracle.
+    pub(crate) fn disabled_rules(&self) -> RuleSet {
+        let rules = self.without_oracle.iter().filter_map(|id| Rule::from_id(id));
+        rules.filter(|rule| !rule.is_oracle()).collect()
     }
 
     /// The first thing in which two differ: its name, and what each says.
@@ -167,8 +173,7 @@ impl Account<'_> {
 
     /// What it failed to show, a sentence each.
     pub fn lacks(&self) -> impl Iterator<Item = String> + '_ {
-        let vacuous = self.result.vacuous.iter().map(ToString::to_string);
-        vacuous.chain(self.missing.iter().cloned())
+        self.result.shortfalls().chain(self.missing.iter().cloned())
     }
 
     /// The last words of a summary, if the campaign ended early.

@@ -10,7 +10,7 @@ use crate::{
     fuzz::{
         Campaign, CampaignResult, finding::Finding, kin::Group, summary::Summary, trial::Cause,
     },
-    oracle::{OracleId, Rule, sometimes::Mark},
+    oracle::{OracleId, Rule, coverage::Point},
     report::rate::{per_second, seconds},
     schedule::plan::Axis,
     story::rules::describe,
@@ -146,7 +146,7 @@ pub(crate) fn campaign_problems(account: &Account<'_>) -> String {
     for missing in account.missing {
         line!(text, "MISSING: {missing}\n");
     }
-    for lack in result.vacuous.iter().take(FINDINGS_SHOWN) {
+    for lack in result.shortfalls().take(FINDINGS_SHOWN) {
         line!(text, "INSUFFICIENT COVERAGE: {lack}\n");
     }
     text
@@ -281,11 +281,11 @@ fn statistics(text: &mut String, account: &Account<'_>) {
 fn coverage(text: &mut String, sums: &Summary) {
     let at = |list: &[u64], i: usize| list.get(i).copied().unwrap_or(0);
     let armed = |i: &usize| at(&sums.marks.armed, *i) > 0;
-    let possible: Vec<usize> = (0..Mark::ALL.len()).filter(armed).collect();
+    let possible: Vec<usize> = (0..Point::ALL.len()).filter(armed).collect();
     let missed: Vec<&str> = possible
         .iter()
         .filter(|&&i| at(&sums.marks.hit, i) == 0)
-        .filter_map(|&i| Mark::ALL.get(i).map(|mark| mark.name()))
+        .filter_map(|&i| Point::ALL.get(i).map(|mark| mark.name()))
         .collect();
     let met = possible.len() - missed.len();
     line!(text, "  {:<10} {met} of {} reachable coverage points hit", "Coverage", possible.len());
@@ -295,7 +295,7 @@ fn coverage(text: &mut String, sums: &Summary) {
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         line!(text, "  {:<10} {names}{more}", "Not hit");
     }
-    let out_of_reach = Mark::ALL.len() - possible.len();
+    let out_of_reach = Point::ALL.len() - possible.len();
     if out_of_reach > 0 {
         line!(
             text,

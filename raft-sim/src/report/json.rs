@@ -25,7 +25,7 @@ use crate::{
         summary::Summary,
         trial::Cause,
     },
-    oracle::{OracleId, sometimes::Mark},
+    oracle::{OracleId, coverage::Point},
     report::rate::{per_second, seconds},
 };
 
@@ -180,7 +180,7 @@ fn marks(sums: &Summary) -> Named<CoverageCount> {
         runs: of(at, &sums.marks.hit),
         hits: of(at, &sums.mark_hits),
     };
-    Named(Mark::ALL.iter().enumerate().map(|(at, mark)| (mark.name(), count(at))).collect())
+    Named(Point::ALL.iter().enumerate().map(|(at, mark)| (mark.name(), count(at))).collect())
 }
 
 fn divergence(seed: u64, divergence: &Divergence) -> DivergedRun<'_> {

@@ -86,11 +86,12 @@ fn write(xml: &mut Writer<Vec<u8>>, suite: &str, case: &Case) -> io::Result<()> 
 fn cases(account: &Account<'_>) -> Vec<Case> {
     let result = account.result;
     let (sums, findings) = (&result.summary, &result.findings);
+    let disabled = account.subject.disabled_rules();
     let mut cases = Vec::new();
     let mut add = |name: String, outcome| cases.push(Case { name, outcome });
     for group in findings.groups() {
         let finding = group.first;
-        let mut text = format!("\n{}\n", finding.told(account.program));
+        let mut text = format!("\n{}\n", finding.announcement(account.program, disabled));
         if let Some(also) = group.told() {
             text.push_str(&format!("{also}\n"));
         }
@@ -125,6 +126,9 @@ fn cases(account: &Account<'_>) -> Vec<Case> {
             Outcome::Passed
         };
         add(name, outcome);
+    }
+    for rule in disabled.iter() {
+        add(rule.id().to_owned(), Outcome::Skipped("disabled with --without-oracle".to_owned()));
     }
     let determinism = match result.divergences.first() {
         Some((seed, place)) => {

@@ -12,7 +12,6 @@ use super::{
 use crate::fuzz::{
     CampaignResult, DIVERGENCES_MAX, Stop,
     finding::{Finding, Findings},
-    gate,
     seeds::SeedSet,
     summary::Summary,
 };
@@ -221,7 +220,7 @@ fn finish(whole: &mut Whole, counted: &[&Part]) {
     result.complete = result.summary.seeds.covers(&asked.seeds)
         && (asked.open.is_none() || absent.is_empty() && counted.iter().all(|part| ended(&part)));
     if asked.gate {
-        result.vacuous = gate::judge(&result.summary);
+        result.apply_gate();
     }
     if result.complete {
         asked.parts = None;

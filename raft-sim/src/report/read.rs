@@ -28,7 +28,7 @@ use crate::{
     },
     oracle::{
         OracleId,
-        sometimes::{Mark, Tally},
+        coverage::{Point, Tally},
     },
     random::token::{self, GENERATOR, SeedArgument, SeedToken},
     schedule::plan::AxisId,
@@ -295,9 +295,15 @@ fn summary(root: &Field<'_>) -> Result<Summary, String> {
     sums.checks = root
         .at("oracles")?
         .named(OracleId::ALL, OracleId::name, |oracle| oracle.at("checks")?.count())?;
-    let marks = root.at("marks")?.named(Mark::ALL, Mark::name, |mark| {
+    // A report lacks the points that were added after its release.
+    let marks = root.at("marks")?;
+    let names = marks.object()?;
+    let is_listed = |point: &&Point| point.mark().is_some() || names.contains_key(point.name());
+    let listed = Point::ALL.iter().take_while(is_listed).count();
+    let mut marks = marks.named(&Point::ALL[..listed], Point::name, |mark| {
         Ok([mark.at("armed")?.count()?, mark.at("runs")?.count()?, mark.at("hits")?.count()?])
     })?;
+    marks.resize(Point::ALL.len(), [0; 3]);
     sums.marks = Tally {
         runs: sums.per_run.events.total(),
         armed: marks.iter().map(|[armed, ..]| *armed).collect(),
@@ -347,7 +353,7 @@ fn divergence(field: &Field<'_>) -> Result<(u64, Divergence), String> {
 }
 
 fn findings(root: &Field<'_>, subject: &Subject) -> Result<Findings, String> {
-    let mut findings = Findings::default();
+    let mut findings = Findings::default().without_rules(subject.disabled_rules());
     let off = OracleId::ALL.iter().copied().filter(|id| subject.is_off(*id)).collect::<Vec<_>>();
     findings.rates_mut().add_runs(root.at("runs")?.count()?, &root.at("traits")?.counts()?);
     let mut fields = root.at("findings")?.items()?;

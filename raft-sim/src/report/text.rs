@@ -7,7 +7,7 @@ use core::fmt::Write;
 use super::account::{self, Account, Subject};
 use crate::{
     fuzz::{Campaign, CampaignResult, summary::Summary},
-    oracle::{OracleId, sometimes::Mark},
+    oracle::{OracleId, coverage::Point},
     report::rate::{per_second, seconds},
     story::words,
 };
@@ -105,7 +105,7 @@ fn percentiles(text: &mut String, sums: &Summary) {
 fn coverage(text: &mut String, sums: &Summary) {
     line!(text, "\nCoverage point{:>30} {:>12}", "runs hit", "reachable in");
     let at = |list: &[u64], i: usize| list.get(i).copied().unwrap_or(0);
-    let mut rows: Vec<(u64, u64, &Mark)> = Mark::ALL
+    let mut rows: Vec<(u64, u64, &Point)> = Point::ALL
         .iter()
         .enumerate()
         .map(|(i, mark)| (at(&sums.marks.hit, i), at(&sums.marks.armed, i), mark))
@@ -127,6 +127,9 @@ fn checked(text: &mut String, subject: &Subject, sums: &Summary) {
     for (id, checks) in OracleId::ALL.iter().zip(&sums.checks) {
         let off = if subject.is_off(*id) { "  (disabled)" } else { "" };
         line!(text, "  {:<28} {checks:>9}{off}", id.name());
+    }
+    for rule in subject.disabled_rules().iter() {
+        line!(text, "  {:<28} {:>9}  (disabled)", rule.id(), "-");
     }
     let lin = &sums.lin;
     line!(

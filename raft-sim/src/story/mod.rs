@@ -41,7 +41,7 @@ use columns::Columns;
 use sentences::{add, sentence, write_actions, write_rule};
 
 use crate::{
-    oracle::OracleId,
+    oracle::{OracleId, Rule},
     outcome::{Line, RunOutcome, Verdict},
     schedule::{ClientOp, Schedule},
     system::HANGS,
@@ -136,6 +136,12 @@ fn render_trace(trace: &Trace, detail: Detail, columns: Option<usize>) -> Option
         add(&mut text, &format!("No rule was broken ({}{why}).", trace.footer.verdict));
     }
     Some(text)
+}
+
+/// Returns the rule that the run of `trace` broke, if it broke one.
+pub(crate) fn broken_rule(trace: &Trace) -> Option<Rule> {
+    let failure = failure_in(trace)?;
+    Some(Rule::broken_by(failure.oracle?, &failure.reason))
 }
 
 /// Why the run of `trace` failed, if it did.

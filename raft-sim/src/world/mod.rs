@@ -513,7 +513,7 @@ impl<'s> World<'s> {
                 virtual_ns: self.watch.now,
                 axes: self.axes,
                 checks,
-                marks: oracles.marks().to_vec(),
+                marks: oracles.hits().to_vec(),
                 lin: how,
             },
             materialised,

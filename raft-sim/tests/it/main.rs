@@ -21,6 +21,8 @@ mod own_raft;
 mod pipe;
 mod public_paths;
 mod recipes;
+#[cfg(feature = "recordings")]
+mod recordings;
 mod rules;
 mod seed_tokens;
 mod settings;

@@ -3,7 +3,10 @@
 
 use std::fs;
 
-use raft_sim::oracle::Rule;
+use raft_sim::{
+    fuzz::{gate, summary::Summary},
+    oracle::{Rule, coverage::Point},
+};
 
 use crate::cli_run::{at, run};
 
@@ -61,6 +64,52 @@ fn a_disabled_rule_is_recorded_for_replay() {
     assert_eq!(at(&report, "/plan/without_oracle/0"), "flow-control");
     let trace = folder.path().join(format!("out/findings/{FINGERPRINT}/trace.jsonl"));
     assert!(fs::read_to_string(trace).unwrap().contains(r#""without":["flow-control"]"#));
+}
+
+#[test]
+fn a_merged_report_keeps_the_disabled_rules() {
+    let folder = tempfile::tempdir().unwrap();
+    run(folder.path(), &fuzz("--without-oracle flow-control,pure"));
+    let merged = run(folder.path(), "merge out --json --junit junit.xml").json();
+    let flags = "--without-oracle pure --without-oracle flow-control";
+    let command = at(&merged, "/findings/0/command").as_str().unwrap();
+    assert!(command.ends_with(flags), "{command}");
+    let junit = fs::read_to_string(folder.path().join("junit.xml")).unwrap();
+    assert!(junit.contains(flags) && junit.contains(r#"name="flow-control""#), "{junit}");
+    let details = run(folder.path(), "merge out --details").out;
+    let is_listed = |line: &str| line.contains("flow-control") && line.ends_with("(disabled)");
+    assert!(details.lines().any(is_listed), "{details}");
+}
+
+#[test]
+fn the_timeline_and_the_selftest_name_the_rule() {
+    let folder = tempfile::tempdir().unwrap();
+    run(folder.path(), &format!("view {TICKET_TWICE} --seed 6 --html page.html"));
+    let page = fs::read_to_string(folder.path().join("page.html")).unwrap();
+    assert!(page.contains("breaks <b>request-completion</b>"));
+    let ran = run(folder.path(), "selftest ticket-twice --runs 7");
+    assert!(ran.out.contains("request-completion") && !ran.out.contains("lane-order"), "{ran:?}");
+}
+
+#[test]
+fn every_coverage_point_is_reported_and_gated() {
+    let folder = tempfile::tempdir().unwrap();
+    let report = run(folder.path(), &fuzz("--json")).json();
+    for (index, point) in Point::ALL.iter().enumerate() {
+        assert!(at(&report, &format!("/marks/{}", point.name())).is_object(), "{point:?}");
+        let mut summary = Summary::new();
+        (summary.marks.runs, summary.marks.armed[index]) = (1_000, 1_000);
+        let gaps: Vec<Point> = gate::gaps(&summary).iter().map(|gap| gap.point).collect();
+        assert_eq!(gaps, [*point]);
+    }
+}
+
+/// A delayed heartbeat with a low commit index once made a replaced disk believe that it had caught up.
+#[test]
+fn a_delayed_heartbeat_does_not_let_a_new_disk_vote() {
+    let folder = tempfile::tempdir().unwrap();
+    let ran = run(folder.path(), "run --seed 505 --only replace,membership --quiet");
+    assert_eq!(ran.code, Some(0), "{ran:?}");
 }
 
 #[test]

@@ -4,7 +4,9 @@
 //! a run whose axes, size and system could bring it about; a campaign in which too few of the
 //! armed runs met it has not tested what it claims to.
 
-use super::{Asks, MARKS, Mark};
+use core::fmt;
+
+use super::{Asks, Mark, POINTS, Point};
 use crate::{
     process::{Liberties, Promises},
     schedule::plan::Axis,
@@ -15,9 +17,9 @@ use crate::{
 pub struct Tally {
     /// Runs counted.
     pub runs: u64,
-    /// By [`Mark::ALL`]: runs in which it was within reach.
+    /// By [`Point::ALL`]: runs in which it was within reach.
     pub armed: Vec<u64>,
-    /// By [`Mark::ALL`]: runs of those in which it was met.
+    /// By [`Point::ALL`]: runs of those in which it was met.
     pub hit: Vec<u64>,
 }
 
@@ -32,12 +34,48 @@ pub struct Missing {
     pub hit: u64,
 }
 
+/// A coverage point that too few runs reached. This is the successor of [`Missing`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Gap {
+    /// The coverage point.
+    pub point: Point,
+    /// The number of runs that could reach the point.
+    pub armed: u64,
+    /// The number of those runs that reached it.
+    pub hit: u64,
+}
+
+impl Gap {
+    /// Returns this gap as a [`Missing`], if its point is a [`Mark`].
+    pub(crate) fn missing(self) -> Option<Missing> {
+        Some(Missing { mark: self.point.mark()?, armed: self.armed, hit: self.hit })
+    }
+}
+
+impl From<Missing> for Gap {
+    fn from(Missing { mark, armed, hit }: Missing) -> Self {
+        Self { point: mark.into(), armed, hit }
+    }
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, armed, hit) = (self.point.name(), self.armed, self.hit);
+        write!(
+            f,
+            "coverage point `{name}` was hit in {hit} of the {armed} runs that could reach it; at \
+             least 1 in 1,000 is required"
+        )
+    }
+}
+
 /// Below this many runs [`Tally::gate`] is silent.
 pub const GATE_RUNS: u64 = 1_000;
 
 impl Default for Tally {
     fn default() -> Self {
-        Self { runs: 0, armed: vec![0; MARKS], hit: vec![0; MARKS] }
+        Self { runs: 0, armed: vec![0; POINTS], hit: vec![0; POINTS] }
     }
 }
 
@@ -64,7 +102,10 @@ impl Tally {
         self.runs += 1;
         let met = |mark: Mark| marks.get(mark as usize).is_some_and(|times| *times > 0);
         let layer = met(Mark::SessionOpened);
-        for (at, mark) in Mark::ALL.iter().enumerate() {
+        // A caller may have built this tally with one slot for each `Mark`.
+        self.armed.resize(POINTS, 0);
+        self.hit.resize(POINTS, 0);
+        for (at, mark) in Point::ALL.iter().enumerate() {
             let needs = mark.needs();
             let able = match mark.asks() {
                 Asks::Nothing => true,
@@ -104,13 +145,19 @@ impl Tally {
     /// The marks that were within reach and met too rarely, whatever the number of runs.
     #[must_use]
     pub fn missing(&self) -> Vec<Missing> {
-        Mark::ALL
+        self.gaps().into_iter().filter_map(Gap::missing).collect()
+    }
+
+    /// Returns the coverage points that too few runs reached, whatever the number of runs.
+    #[must_use]
+    pub fn gaps(&self) -> Vec<Gap> {
+        Point::ALL
             .iter()
             .zip(self.armed.iter().zip(&self.hit))
             .filter(|(mark, (armed, hit))| {
                 **armed > 0 && hit.saturating_mul(1_000) < armed.saturating_mul(mark.per_thousand())
             })
-            .map(|(mark, (armed, hit))| Missing { mark: *mark, armed: *armed, hit: *hit })
+            .map(|(point, (armed, hit))| Gap { point: *point, armed: *armed, hit: *hit })
             .collect()
     }
 
@@ -132,7 +179,7 @@ mod tests {
     fn the_gate_names_what_was_within_reach_and_never_met() {
         let only = |on: Axis| move |axis: Axis| axis == on;
         let mut tally = Tally::default();
-        let mut marks = [1; MARKS];
+        let mut marks = [1; POINTS];
         marks[Mark::DuplicateCrossedTerms as usize] = 0;
         // A run with sessions is one of the layer above, which is asked for less of what is below.
         marks[Mark::SessionOpened as usize] = 0;
@@ -142,7 +189,7 @@ mod tests {
         assert_eq!(tally.gate(), [], "too few runs to speak");
         assert_eq!(tally.missing().len(), 1);
         let mut other = Tally::default();
-        other.add(only(Loss), 3, ALL, &[0; MARKS]);
+        other.add(only(Loss), 3, ALL, &[0; POINTS]);
         tally.merge(&other);
         assert_eq!(tally.runs, 1_000);
         let missing: Vec<_> = tally.gate().iter().map(|m| (m.mark, m.armed, m.hit)).collect();
@@ -159,7 +206,7 @@ mod tests {
     #[test]
     fn the_gate_asks_for_one_run_in_a_thousand() {
         let mut tally = Tally::default();
-        let mut marks = [1; MARKS];
+        let mut marks = [1; POINTS];
         tally.add(|_| true, 3, ALL, &marks);
         marks[Mark::VoteSplit as usize] = 0;
         for _ in 0..999 {
@@ -174,7 +221,7 @@ mod tests {
     fn marks_out_of_a_systems_or_clusters_reach_are_not_demanded() {
         let armed = |voters, promises, axes: &[Axis], mark: Mark| {
             let mut tally = Tally::default();
-            tally.add(|a| axes.contains(&a), voters, promises, &[0; MARKS]);
+            tally.add(|a| axes.contains(&a), voters, promises, &[0; POINTS]);
             tally.armed[mark as usize] == 1
         };
         let plain = Promises {
@@ -198,7 +245,7 @@ mod tests {
     fn nobody_is_asked_for_what_its_liberties_rule_out() {
         let armed = |liberties, mark: Mark| {
             let mut tally = Tally::default();
-            tally.add_free(|_| true, 3, (ALL, liberties), &[0; MARKS]);
+            tally.add_free(|_| true, 3, (ALL, liberties), &[0; POINTS]);
             tally.armed[mark as usize] == 1
         };
         let waits = Liberties { waits_for_disk: true, ..Liberties::default() };

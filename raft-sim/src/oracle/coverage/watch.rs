@@ -5,7 +5,7 @@
 
 use raft_core::{LogIndex, NodeId, Role, Term};
 
-use super::{MARKS, Mark};
+use super::{Mark, POINTS, Point};
 use crate::{
     oracle::mirrors::{Mirrors, NODES_MAX},
     process::{Changed, NodeView},
@@ -14,7 +14,7 @@ use crate::{
 /// The marks of one run.
 #[derive(Clone, Debug)]
 pub(in crate::oracle) struct Coverage {
-    pub(in crate::oracle) counts: [u64; MARKS],
+    pub(in crate::oracle) counts: [u64; POINTS],
     /// The newest term anybody was a candidate in, and who (bits by slot).
     candidates: (Term, u64),
     /// The quorum is lost at the moment.
@@ -33,7 +33,7 @@ pub(in crate::oracle) struct Coverage {
 impl Default for Coverage {
     fn default() -> Self {
         Self {
-            counts: [0; MARKS],
+            counts: [0; POINTS],
             candidates: (Term::ZERO, 0),
             quorum_lost: false,
             started: false,
@@ -47,13 +47,13 @@ impl Default for Coverage {
 
 impl Coverage {
     /// Counts `mark`.
-    pub(in crate::oracle) fn hit(&mut self, mark: Mark) {
-        self.counts[mark as usize] += 1;
+    pub(in crate::oracle) fn hit(&mut self, mark: impl Into<Point>) {
+        self.counts[mark.into() as usize] += 1;
     }
 
     /// Counts `mark` if `condition` holds.
-    pub(in crate::oracle) fn hit_if(&mut self, condition: bool, mark: Mark) {
-        self.counts[mark as usize] += u64::from(condition);
+    pub(in crate::oracle) fn hit_if(&mut self, condition: bool, mark: impl Into<Point>) {
+        self.counts[mark.into() as usize] += u64::from(condition);
     }
 
     /// A process started; the mirrors know.

@@ -5,6 +5,7 @@
 use serde_json::{Value, json};
 
 use crate::{
+    oracle::Rule,
     outcome::Line,
     schedule::{Fault, Schedule},
     story::{self, Detail, cluster::NodeNow, words},
@@ -25,7 +26,7 @@ const WINDOWS: usize = 4;
 pub fn page(trace: &Trace) -> Option<String> {
     let schedule = trace.header.schedule.as_ref()?;
     let story = story::explain(trace, Detail::Short)?;
-    let rule = trace.footer.why.as_ref().and_then(|why| why.get("oracle")).and_then(Value::as_str);
+    let rule = story::broken_rule(trace).map(Rule::id);
     let title = format!("{}: {}", trace.header.system.name, rule.unwrap_or(&trace.footer.verdict));
     let heading = match rule {
         Some(rule) => {

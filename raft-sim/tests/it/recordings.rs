@@ -1,0 +1,35 @@
+//! `import` of recordings that lack some voters.
+//!
+//! The files come from a healthy `kv` cluster. Nodes 1 to 3 each took the leadership by a transfer,
+//! node 3 took a snapshot at index 14, and node 4 joined by that snapshot and became the leader.
+
+use std::{fs, path::Path};
+
+use crate::cli_run::{Ran, program};
+
+/// Imports the recordings of `nodes` into `folder`.
+fn import(folder: &Path, nodes: &[u64], flags: &[&str]) -> Ran {
+    let recordings = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/recordings");
+    let files = nodes.iter().map(|node| recordings.join(format!("n{node}-00000001.part")));
+    Ran::of(&program(folder).arg("import").args(files).args(flags).output().unwrap())
+}
+
+#[test]
+fn transfers_and_snapshots_from_an_unrecorded_leader_break_no_rule() {
+    let folder = tempfile::tempdir().unwrap();
+    for nodes in [&[3][..], &[4], &[3, 4]] {
+        let ran = import(folder.path(), nodes, &[]);
+        assert!(ran.out.contains("n1: no recording"), "{nodes:?}: {ran:?}");
+        assert!(ran.out.contains("No rule was broken"), "{nodes:?}: {ran:?}");
+    }
+}
+
+#[test]
+fn import_accepts_and_records_the_id_of_any_rule() {
+    let folder = tempfile::tempdir().unwrap();
+    let ran = import(folder.path(), &[3], &["--without-oracle", "role-order,monotone"]);
+    assert_ne!(ran.code, Some(2), "{ran:?}");
+    let trace = fs::read_to_string(folder.path().join("trace.jsonl")).unwrap();
+    let header = trace.lines().next().unwrap();
+    assert!(header.contains(r#""role-order""#) && header.contains(r#""monotone""#), "{header}");
+}
