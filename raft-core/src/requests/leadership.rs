@@ -79,7 +79,10 @@ impl fmt::Display for TransferError {
                 "the transfer target is {behind} entries behind; wait, or choose another target"
             ),
             Self::TransferInProgress { to } => {
-                write!(f, "a transfer to {to} is in progress; cancel it, or set `replace`")
+                write!(
+                    f,
+                    "a leadership transfer to {to} is in progress; cancel it, or set `replace`"
+                )
             }
             Self::ChangeInProgress => {
                 f.write_str("a membership change is in progress; retry when it has ended")
@@ -91,7 +94,7 @@ impl fmt::Display for TransferError {
                 "the transfer target was already asked to start an election; wait for the \
                  result",
             ),
-            Self::NoTransfer => f.write_str("there is no transfer to cancel"),
+            Self::NoTransfer => f.write_str("there is no leadership transfer to cancel"),
             Self::Halted => f.write_str(text::HALTED),
         }
     }

@@ -117,7 +117,8 @@ impl fmt::Display for SkipError {
             }
             Self::DigestMismatch { actual } => write!(
                 f,
-                "the entry's digest is {actual:#x}, not the given one; inspect the entry again"
+                "the entry to be skipped has digest {actual:#x}, not the given one; inspect the \
+                 entry again"
             ),
             Self::AlreadyAppended { at } => write!(
                 f,
@@ -125,15 +126,15 @@ impl fmt::Display for SkipError {
             ),
             Self::AppliedElsewhere { node } => write!(
                 f,
-                "{node} has applied the entry; repair this node's state machine instead of \
-                 skipping"
+                "{node} has applied the entry to be skipped; repair this node's state machine \
+                 instead of skipping"
             ),
             Self::Level => {
                 f.write_str("skipping an entry requires protocol level 1; raise `Options::level`")
             }
             Self::Busy => f.write_str(
-                "the leader is busy with other operations, a transfer or reading the entry; \
-                 retry later",
+                "the leader has too many pending operations, is transferring leadership, or is \
+                 still reading the entry to be skipped from its log; retry later",
             ),
             Self::Halted => f.write_str(text::HALTED),
         }

@@ -17,11 +17,11 @@ use crate::{
     },
 };
 
-const BEGIN: &str =
-    "<!-- measured: written by `raft-sim check --measure 1000000 --write docs/CHECKER.md` -->\n";
+const BEGIN: &str = "<!-- measured: written by `raft-sim check --measure N --write FILE` -->\n";
 const END: &str = "<!-- end of measured -->\n";
-const HEAD: &str = "| operations | clients | calls | values | unknown | history | witness | \
-                    without | by | counted |\n| ---: | ---: | --- | --- | --- | ---: | ---: | \
+const HEAD: &str = "| operations | clients | writes | written values | unknown outcomes | \
+                    history size | time with log indexes | time without log indexes | \
+                    decided by | search memory |\n| ---: | ---: | --- | --- | --- | ---: | ---: | \
                     ---: | --- | ---: |\n";
 
 struct Row {
@@ -66,7 +66,7 @@ pub(super) fn run(
                 why: error.to_string(),
             })?;
             let marked = text
-                .split_once(BEGIN)
+                .split_once("<!-- measured: written by ")
                 .and_then(|(before, rest)| rest.split_once(END).map(|(_, after)| (before, after)));
             let Some((before, after)) = marked else {
                 let why = format!(

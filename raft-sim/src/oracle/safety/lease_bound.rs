@@ -216,8 +216,8 @@ impl LeaseBound {
             OracleId::LeaseBound,
             node,
             format!(
-                "{node} votes for {vote} in term {}, {} before its promise to {leader}, leader of \
-                 term {}, expires",
+                "{node} votes for {vote} in term {}, {} before its vote promise to {leader}, \
+                 leader of term {}, expires",
                 after.term,
                 time(held.until - at),
                 held.term
@@ -248,7 +248,7 @@ impl LeaseBound {
             OracleId::LeaseBound,
             node,
             format!(
-                "{node} shortens the promise on its disk from {} by {}",
+                "{node} shortens the vote promise on its disk from {} by {}",
                 time(before.promise),
                 time(before.promise - hard.promise)
             ),
@@ -299,8 +299,8 @@ impl LeaseBound {
                 OracleId::LeaseBound,
                 id,
                 format!(
-                    "{id} serves a lease read in term {term}, but {} gave a promise that is \
-                     certain to be still valid",
+                    "{id} serves a lease read in term {term}, but has no quorum for its lease: \
+                     {} gave a promise, certain to be still valid, not to vote for another node",
                     mirrors.of_voters(node.quorum, holders)
                 ),
             );

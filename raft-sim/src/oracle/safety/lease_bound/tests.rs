@@ -121,7 +121,7 @@ fn too_few_promises_are_no_lease() {
 fn a_vote_for_another_before_the_promise_is_over_is_seen() {
     let mut story = Story::leased();
     let seen = story.votes(1_000 + SURE - 100, 2, 4, 2);
-    Story::broke(seen, "n2 votes for n4 in term 2, 100 ns before its promise to n1");
+    Story::broke(seen, "n2 votes for n4 in term 2, 100 ns before its vote promise to n1");
     Story::leased().votes(1_000 + SURE, 2, 4, 2).unwrap();
     // Who promised nothing is free, and so is a vote for the leader itself.
     Story::leased().votes(2_000, 5, 4, 2).unwrap();
@@ -134,7 +134,7 @@ fn a_restart_frees_nobody() {
     story.0.crash(2).unwrap();
     story.0.boot(2).unwrap();
     let seen = story.votes(100_000, 2, 4, 2);
-    Story::broke(seen, "before its promise to n1, leader of term 1, expires");
+    Story::broke(seen, "before its vote promise to n1, leader of term 1, expires");
 }
 
 #[test]
@@ -272,6 +272,6 @@ fn a_promise_is_on_disk_before_it_is_stated_and_never_shortened() {
     story.promises(2_000, 2, 7).unwrap();
     let shorter = HardRecord { promise: PROMISE / 2, ..hard(1, 1) };
     let seen = story.0.write(2, Some(shorter), None, &[]);
-    Story::broke(seen, "shortens the promise on its disk from 1.0 ms by 0.5 ms");
+    Story::broke(seen, "shortens the vote promise on its disk from 1.0 ms by 0.5 ms");
     assert!(story.0.checks(LeaseBound) > 0);
 }
