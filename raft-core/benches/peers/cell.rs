@@ -1,23 +1,24 @@
-//! What every system is asked to do: a cell of the table, its payloads and the checksum.
+//! The workload that every benchmarked system runs: the parameters of a table cell, the payloads,
+//! and a checksum to verify the result.
 
 use bytes::Bytes;
 
-/// Entries committed in one measured run.
+/// The number of entries committed in one measured run.
 pub(crate) const ENTRIES: usize = 200_000;
 
-/// Rounds of proposals on their way at once in a pipelined cell.
+/// The number of proposal rounds in flight at once in a pipelined cell.
 pub(crate) const PIPELINE: usize = 4;
 
-/// One cell of the table.
+/// The workload parameters for one cell of the results table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Cell {
-    /// Servers in the cluster, all of them voters.
+    /// The number of servers in the cluster, all of which are voters.
     pub(crate) nodes: usize,
-    /// Bytes of each payload, at least 8.
+    /// The size of each payload in bytes, at least 8.
     pub(crate) bytes: usize,
-    /// Proposals between two settles of the leader.
+    /// The number of proposals per round. The leader's outputs are drained after each round.
     pub(crate) per_round: usize,
-    /// Rounds proposed before the answers to the first of them are delivered.
+    /// The number of rounds proposed before the responses to the first one are delivered.
     pub(crate) window: usize,
 }
 
@@ -26,14 +27,16 @@ impl Cell {
         self.window > 1
     }
 
-    /// How a round is called in the table.
+    /// Returns the text that the results table shows for this workload: the number of proposals per
+    /// round, and whether rounds are pipelined.
     pub(crate) fn mode(self) -> String {
         let tail = if self.pipelined() { " pipelined" } else { "" };
         format!("{}{tail}", self.per_round)
     }
 }
 
-/// `count` payloads that differ, each in a buffer of its own, as a server reads them off a socket.
+/// Returns `count` distinct payloads of `bytes` bytes. Each has its own allocation, as it would if
+/// a server had read it from a socket.
 pub(crate) fn payloads(count: usize, bytes: usize) -> Vec<Bytes> {
     (0..count as u64)
         .map(|number| {
@@ -44,7 +47,8 @@ pub(crate) fn payloads(count: usize, bytes: usize) -> Vec<Bytes> {
         .collect()
 }
 
-/// What a machine has applied: depends on every payload and on their order.
+/// A state machine that counts the applied payloads and keeps a checksum that depends on each
+/// payload and on their order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Machine {
     pub(crate) applied: u64,
@@ -58,7 +62,7 @@ impl Machine {
         self.applied += 1;
     }
 
-    /// What every machine of every system must hold at the end.
+    /// Returns the state that every node of every system must have after applying `payloads`.
     pub(crate) fn expected(payloads: &[Bytes]) -> Self {
         let mut machine = Self::default();
         payloads.iter().for_each(|payload| machine.apply(payload));
@@ -66,7 +70,7 @@ impl Machine {
     }
 }
 
-/// The end of a run: nanoseconds inside the clock, and each node's machine.
+/// The result of a run: the measured time in nanoseconds, and each node's final state machine.
 pub(crate) struct Outcome {
     pub(crate) nanos: u64,
     pub(crate) machines: Vec<Machine>,

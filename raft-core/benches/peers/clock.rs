@@ -1,8 +1,9 @@
-//! The only clock of the benches: time that this thread spent on a processor.
+//! The clock for all benchmarks, which measures the CPU time of the current thread.
 //!
-//! Whatever else runs on the machine, its turns are not counted; what it leaves in the caches is.
+//! Time during which other processes run is not counted, although their effect on the CPU caches
+//! still is.
 
-/// Runs `work` and returns how many nanoseconds of a processor it took.
+/// Runs `work` and returns the CPU time that it used, in nanoseconds.
 #[cfg(unix)]
 pub(crate) fn nanos(work: impl FnOnce()) -> u64 {
     let now = || {
@@ -15,7 +16,8 @@ pub(crate) fn nanos(work: impl FnOnce()) -> u64 {
     now() - start
 }
 
-/// Runs `work` and returns how many nanoseconds passed; this system does not tell more.
+/// Runs `work` and returns the elapsed wall-clock time in nanoseconds. This is the fallback for
+/// platforms without a thread CPU clock.
 #[cfg(not(unix))]
 #[expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "a bench measures time")]
 pub(crate) fn nanos(work: impl FnOnce()) -> u64 {

@@ -1,8 +1,8 @@
-//! Messages as bytes: what a row costs once nothing is shared in memory.
+//! Serialization for the "encoded" benchmarks, which measure the cost when nodes share no memory.
 //!
-//! Every message becomes a frame of its own, in a buffer of its own as one read off a socket would
-//! be, and is read back from it. For us that is the wire format of docs/WIRE.md, checksum included;
-//! for `raft` it is its protobuf, which has none.
+//! Every message is encoded into its own buffer, as if read from a socket, and then decoded again.
+//! raft-core uses the wire format of docs/WIRE.md, which includes a checksum. The `raft` crate uses
+//! its protobuf encoding, which does not.
 
 use bytes::Bytes;
 use protobuf::Message as _;
@@ -11,7 +11,7 @@ use raft_core::{Envelope, wire};
 
 use super::ours::Link;
 
-/// Our messages, each as one frame.
+/// A link that encodes each raft-core message as one frame and decodes it again.
 pub(crate) struct Frames;
 
 impl Link for Frames {
@@ -25,7 +25,8 @@ impl Link for Frames {
     }
 }
 
-/// A message of `raft` through its protobuf. Payloads are slices of the frame.
+/// Encodes a message of the `raft` crate as protobuf and decodes it again. The decoded payloads are
+/// slices of the encoded buffer.
 pub(crate) fn protobuf(message: Message) -> Message {
     let frame = Bytes::from(message.write_to_bytes().expect("it is complete"));
     drop(message);

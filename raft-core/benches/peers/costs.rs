@@ -1,5 +1,5 @@
-//! What a core costs beside replication: time passing, many groups, a follower far behind, a long
-//! log, the layer above.
+//! Benchmarks for costs other than steady-state replication: idle ticks, many groups, catching up a
+//! lagging follower, a long log, and the state machine layer.
 
 use std::{collections::VecDeque, hint::black_box, sync::Arc};
 
@@ -7,19 +7,19 @@ use raft_core::{Envelope, Input, Instant, Node, Options, Output, Rejected, Role}
 
 use super::{cell::payloads, clock, layer, ours, raft_rs};
 
-/// One line of the second table, in picoseconds.
+/// One row of the second results table, with times in picoseconds.
 pub(crate) struct Cost {
     pub(crate) name: String,
-    /// One value a round.
+    /// The measured time for each round.
     pub(crate) picos: Vec<u64>,
-    /// At most this much, where there is a goal.
+    /// The target that the time should not exceed, if there is one.
     pub(crate) goal: Option<u64>,
 }
 
 const NANO: u64 = 1_000;
 const MILLI: u64 = 1_000_000_000;
 
-/// Measures all of them.
+/// Runs all benchmarks of the second results table.
 pub(crate) fn all(rounds: usize) -> Vec<Cost> {
     let mut costs: Vec<Cost> = ticks(rounds).into();
     costs.extend(groups(rounds));
@@ -39,12 +39,13 @@ pub(crate) fn cost(
     Cost { name, picos: (0..=rounds).map(|_| round()).skip(1).collect(), goal }
 }
 
-/// A follower that has a leader and nothing to do.
+/// Measures the cost of a tick on an idle follower that has a leader.
 fn ticks(rounds: usize) -> [Cost; 2] {
     const TICKS: u64 = 2_000_000;
     let cluster = ours::Cluster::elected(3, ours::LOG_BOUND, ours::Shared);
     let mut node: Node = cluster.node(1).clone();
-    // Right before anything is due: time that went back would be another matter.
+    // Use the instant just before the next deadline, because a time in the past would exercise a
+    // different code path.
     let now = node.deadline().map_or(Instant(1), |due| Instant(due.0 - 1));
     let stepped = cost("a tick with nothing due, stepped", Some(10 * NANO), rounds, || {
         let nanos = clock::nanos(|| {
@@ -69,10 +70,11 @@ fn ticks(rounds: usize) -> [Cost; 2] {
 
 const GROUPS: usize = 10_000;
 const NODES: usize = 3;
-/// A heartbeat goes with every second tick.
+/// The number of ticks per round. Leaders send a heartbeat on every second tick.
 const TICKS: u64 = 20;
 
-/// Every node of every group is ticked; leaders send heartbeats, followers answer.
+/// Measures ticking every node of many idle groups, including the leaders' heartbeats and the
+/// followers' responses.
 fn groups(rounds: usize) -> [Cost; 3] {
     let mut ours = OurGroups::elected();
     let mut full = |name: &str, who: fn(&Node, Instant) -> bool| {
@@ -113,12 +115,14 @@ impl OurGroups {
                 groups.step(at, Input::Tick);
             }
         }
-        // Every reign's first entry is committed and told, so that what follows is idle.
+        // Commit each leader's first entry and let the followers learn of it, so that the groups
+        // are idle afterwards.
         (0..20).for_each(|_| groups.tick(is_due));
         groups
     }
 
-    /// Ticks each node for which `who` says so.
+    /// Advances time by half a heartbeat interval, and ticks each node for which `who` returns
+    /// true.
     fn tick(&mut self, who: impl Fn(&Node, Instant) -> bool) {
         self.now = self.now.plus(Options::default().heartbeat_ns / 2);
         for at in 0..self.nodes.len() {
@@ -128,7 +132,7 @@ impl OurGroups {
         }
     }
 
-    /// Steps one node and delivers whatever follows from it within its group.
+    /// Gives an input to one node, and delivers all resulting messages within its group.
     fn step(&mut self, at: usize, input: Input) {
         let group = at / NODES * NODES;
         self.settle(at, input);
@@ -141,7 +145,7 @@ impl OurGroups {
     #[inline(always)]
     fn settle(&mut self, at: usize, input: Input) {
         let node = &mut self.nodes[at];
-        // An election leaves answers behind that came too late to count.
+        // Responses that arrive after an election has been decided are rejected as stale.
         if let Err(refused) = node.step(self.now, input) {
             assert_eq!(refused, Rejected::Stale, "nothing else is refused");
         }
@@ -201,10 +205,11 @@ impl TheirGroups {
     }
 }
 
-/// A follower misses a million entries, comes back and is brought up to date.
+/// Measures catching up a follower that has missed a million entries.
 fn behind(rounds: usize) -> Vec<Cost> {
     const MISSED: usize = 1_000_000;
-    // The tail in memory, or the disk's answers to `ReadEntries`, feed it.
+    // The leader takes the entries either from its in-memory log tail or from disk through
+    // `ReadEntries`.
     let feeds = [("from memory", u64::MAX), ("from disk", ours::LOG_BOUND)];
     let mut costs = Vec::new();
     for (feed, tail) in feeds {
@@ -225,7 +230,7 @@ fn behind(rounds: usize) -> Vec<Cost> {
     costs
 }
 
-/// The same work on a log that is short and on one that is long.
+/// Measures the same workload on a short log and on a long one.
 fn long_log(rounds: usize) -> [Cost; 2] {
     const STEP: usize = 200_000;
     let mut cluster = ours::Cluster::elected(3, ours::LOG_BOUND, ours::Shared);

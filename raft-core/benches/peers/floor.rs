@@ -1,8 +1,11 @@
-//! The floor: the messages of our row without any protocol.
+//! The baseline ("floor") benchmark, which exchanges the same messages as raft-core but runs no
+//! protocol logic.
 //!
-//! Twice: bare (make a chunk, send it, answer it, apply it), and with lanes (each of these is an
-//! output handed out one by one, writes and applies are acknowledged, commit rides on the next
-//! append). Whatever a protocol costs comes on top. Logs are bounded as in our row.
+//! There are two variants. The bare one creates a batch, sends it, acknowledges it and applies it.
+//! The one "with lanes" also models the driver interface: each step is an output that is polled
+//! from a queue, writes and applies are acknowledged, and the commit index is piggybacked on the
+//! next append. The cost of any real protocol comes on top of this. Logs are bounded as in the
+//! raft-core benchmark.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -28,13 +31,14 @@ impl Chunk {
     }
 }
 
-/// A message; as wide as one that says who speaks to whom and of what.
+/// A message, padded to the size of a real one with its sender, recipient and group identifiers.
 struct Parcel {
     identity: [u64; 16],
     to: usize,
     from: usize,
     run: Option<Arc<Chunk>>,
-    /// The sender has this many entries (an answer), or this many are committed (an append).
+    /// In a response, the number of entries that the sender has. In an append, the number of
+    /// committed entries.
     upto: u64,
 }
 
@@ -84,9 +88,9 @@ impl Server {
 
 struct Cluster {
     servers: Vec<Server>,
-    /// What is on its way to each server.
+    /// The messages in flight to each server.
     inboxes: Vec<VecDeque<Box<Parcel>>>,
-    /// Whether outputs go through lanes.
+    /// Whether outputs go through an output queue, as they do with a real driver.
     lanes: bool,
 }
 
@@ -175,7 +179,7 @@ impl Cluster {
         }
     }
 
-    /// Followers take what has arrived, then the leader takes their answers.
+    /// Delivers the pending messages to the followers, and then their responses to the leader.
     fn deliver_all(&mut self) {
         (1..self.servers.len()).for_each(|at| self.deliver(at));
         self.deliver(0);
@@ -214,7 +218,7 @@ impl Cluster {
             self.drain(0);
             self.deliver_all();
         }
-        // The last commit index.
+        // Send the final commit index to the followers.
         let committed = self.servers[0].committed;
         for to in 1..self.servers.len() {
             self.inboxes[to].push_back(Parcel::boxed(0, to, None, committed));
@@ -223,7 +227,8 @@ impl Cluster {
     }
 }
 
-/// One measured run. Pipelined or not is the same here: nothing waits for an answer.
+/// Performs one measured run. Pipelining makes no difference here, because nothing waits for a
+/// response.
 pub(crate) fn measure(cell: Cell, payloads: Vec<Bytes>, lanes: bool) -> Outcome {
     let servers = (0..cell.nodes)
         .map(|_| Server { matched: vec![0; cell.nodes], ..Server::default() })

@@ -1,24 +1,26 @@
-//! The machine a table was made on, and processes whose allocator keeps its heap.
+//! Describes the host that the benchmarks run on, and starts child processes with a tuned
+//! allocator.
 
 use std::{env, fs, process::Command};
 
-/// What a child's allocator does with memory that was freed.
+/// How a child process's allocator treats freed memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Heap {
-    /// Keeps it. Understood by glibc; other allocators do as they please.
+    /// Keep freed memory instead of returning it to the operating system. Only glibc honours this
+    /// setting.
     Kept,
-    /// Whatever the system does.
+    /// Use the system's default behaviour.
     AsItIs,
 }
 
-/// What glibc is told so that it keeps its heap.
+/// The environment variables that make glibc keep freed memory.
 const KEPT: [(&str, &str); 3] = [
     ("MALLOC_MMAP_MAX_", "0"),
     ("MALLOC_TRIM_THRESHOLD_", "34359738368"),
     ("MALLOC_TOP_PAD_", "268435456"),
 ];
 
-/// Runs this program again with `arguments` and returns what it printed.
+/// Runs this executable as a child process with `arguments`, and returns its standard output.
 pub(crate) fn run_self(arguments: &[&str], heap: Heap) -> Result<String, String> {
     let program = env::current_exe().map_err(|e| format!("where am I? {e}"))?;
     let mut command = Command::new(program);
@@ -37,10 +39,12 @@ pub(crate) fn run_self(arguments: &[&str], heap: Heap) -> Result<String, String>
     String::from_utf8(output.stdout).map_err(|_| String::from("a child printed no text"))
 }
 
-/// How often this process touched a page that was not there, so far; 0 where nobody says.
+/// Returns the number of minor page faults of this process so far, or 0 if the system does not
+/// report it.
 pub(crate) fn page_faults() -> u64 {
     let Ok(stat) = fs::read_to_string("/proc/self/stat") else { return 0 };
-    // Fields count from behind the name, which may hold spaces: state is the first.
+    // Count fields from after the process name, which may contain spaces. The first of them is the
+    // process state.
     let fields = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
     fields.split_whitespace().nth(7).and_then(|field| field.parse().ok()).unwrap_or(0)
 }
@@ -51,7 +55,7 @@ fn first_line_of(program: &str, arguments: &[&str]) -> Option<String> {
     text.lines().next().map(String::from)
 }
 
-/// Processor, system, compiler, load and date, as the system tells them.
+/// Returns a one-line description of the CPU, operating system, compiler, load average and date.
 pub(crate) fn describe() -> String {
     let processor = fs::read_to_string("/proc/cpuinfo").ok().and_then(|text| {
         let line = text.lines().find(|line| line.starts_with("model name"))?;

@@ -1,4 +1,5 @@
-//! What the layer above costs: a replica beside its node, sessions and keys beside plain maps.
+//! Benchmarks for the overhead of the state machine layer: a `Replica` compared with a bare node,
+//! and sessions and the key-value store compared with plain maps.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -27,10 +28,10 @@ const ENTRIES: usize = 200_000;
 const PER_ROUND: usize = 64;
 const BYTES: usize = 16;
 const NODES: usize = 3;
-/// Different keys that are written.
+/// The number of distinct keys that are written.
 const KEYS: usize = 10_000;
 
-/// Measures all of them.
+/// Runs all benchmarks of the state machine layer.
 pub(crate) fn all(rounds: usize) -> Vec<Cost> {
     let per_entry = |nanos: u64| nanos * 1_000 / ENTRIES as u64;
     let alone = cost("64 at a time through a node alone, an entry", None, rounds, || {
@@ -44,7 +45,8 @@ pub(crate) fn all(rounds: usize) -> Vec<Cost> {
         let payloads = commands.into_iter().map(|word| Bytes::copy_from_slice(&word.to_le_bytes()));
         per_entry(clock::nanos(|| cluster.run(payloads, PER_ROUND, 1)))
     });
-    // To that a replica adds less than its node takes.
+    // The target is that a replica adds less than the cost of a bare node to the time with encoded
+    // commands.
     let median = |cost: &Cost| {
         let mut sorted = cost.picos.clone();
         sorted.sort_unstable();
@@ -60,7 +62,7 @@ pub(crate) fn all(rounds: usize) -> Vec<Cost> {
         let mut serial = 0;
         per_entry(group.measure(|command| {
             serial += 1;
-            // The replies to all rounds before are there.
+            // Acknowledge the replies of all earlier rounds.
             let acknowledged = (serial - 1) / PER_ROUND as u64 * PER_ROUND as u64;
             Write::InSession { session, serial, acknowledged, command }
         }))
@@ -91,13 +93,13 @@ pub(crate) fn all(rounds: usize) -> Vec<Cost> {
     costs
 }
 
-/// What the payloads say.
+/// Converts each payload into a command by reading its first 16 bytes as an integer.
 fn commands(payloads: &[Bytes]) -> Vec<u128> {
     let word = |payload: &Bytes| payload.first_chunk().map_or(0, |all| u128::from_le_bytes(*all));
     payloads.iter().map(word).collect()
 }
 
-/// What a session does for each write, with nothing around it.
+/// Performs a session's per-write bookkeeping on plain maps, as a baseline.
 fn remember(writes: u64) {
     let mut sessions: BTreeMap<u64, BTreeMap<u64, Bytes>> = BTreeMap::new();
     for serial in 1..=writes {
@@ -113,7 +115,7 @@ fn remember(writes: u64) {
     }
 }
 
-/// The machine of all other rows, as a replica runs it.
+/// The checksum state machine of the other benchmarks, adapted to run in a `Replica`.
 #[derive(Default)]
 struct Tally(Machine);
 
@@ -146,12 +148,12 @@ impl Codec for Tally {
 
 struct Server {
     replica: Replica<Plain<Tally>>,
-    /// The newest writes, whole, up to the bound.
+    /// The most recent writes, limited to a bounded number of entries.
     disk: VecDeque<Entries>,
     on_disk: u64,
 }
 
-/// A group in one thread, driven as [`ours::Cluster`] is.
+/// A group of replicas in one thread, driven in the same way as [`ours::Cluster`].
 struct Group {
     servers: Vec<Server>,
     now: Instant,
@@ -192,7 +194,8 @@ impl Group {
         self.opened.expect("it is open")
     }
 
-    /// Commits and applies all entries, each as `write` makes it. Returns the time it took.
+    /// Commits and applies all commands, each wrapped by `write`. Returns the CPU time in
+    /// nanoseconds.
     fn measure(mut self, mut write: impl FnMut(u128) -> Write<u128>) -> u64 {
         let payloads = payloads(ENTRIES, BYTES);
         let expected = Machine::expected(&payloads);
@@ -214,7 +217,7 @@ impl Group {
         nanos
     }
 
-    /// Lets time pass until all have applied the same.
+    /// Advances time until every replica has applied the leader's whole log.
     fn finish(&mut self) {
         let last = self.servers[0].replica.node().last().index;
         while self.servers.iter().any(|server| server.replica.applied() < last) {
@@ -233,7 +236,8 @@ impl Group {
         while self.inboxes.iter().any(|inbox| !inbox.is_empty()) {
             for at in (1..NODES).chain([0]) {
                 while let Some(envelope) = self.inboxes[at].pop_front() {
-                    // An election leaves answers behind that came too late to count.
+                    // Responses that arrive after an election has been decided are rejected as
+                    // stale.
                     let _late = self.servers[at].replica.step(self.now, Input::Receive(envelope));
                 }
                 self.drain(at);

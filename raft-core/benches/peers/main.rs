@@ -1,19 +1,19 @@
-//! This core beside `raft` 0.7 and `noraft` 0.7: nanoseconds per committed entry.
+//! Compares raft-core with `raft` 0.7 and `noraft` 0.7, in nanoseconds per committed entry.
 //!
-//! One leader, storage in memory that acknowledges at once, every machine applies every entry.
-//! Systems take turns within a cell, so that whatever else the machine does hits all of them; the
-//! parent starts one child process a cell, with the allocator told to keep its heap, because
-//! returning it to the system between runs costs more than consensus does. Everything is integer
-//! arithmetic on nanoseconds.
+//! Each cluster has one leader and in-memory storage that acknowledges writes immediately, and
+//! every node applies every entry. Within a cell of the table the systems run in turn, so that
+//! background load affects all of them equally. Each cell runs in its own child process, whose
+//! allocator is told to keep freed memory, because returning it to the operating system between
+//! runs costs more than consensus does. All calculations use integer arithmetic.
 //!
 //! ```text
-//! cargo run --profile dist -p raft-peers                  the table, under five minutes
-//! cargo run --profile dist -p raft-peers -- --write       and into docs/BENCHMARKS.md
-//! cargo run --profile dist -p raft-peers -- --rounds 11   more rounds
+//! cargo run --profile dist -p raft-peers                  print the table (under five minutes)
+//! cargo run --profile dist -p raft-peers -- --write       also update docs/BENCHMARKS.md
+//! cargo run --profile dist -p raft-peers -- --rounds 11   run more rounds
 //! cargo run --profile dist -p raft-peers -- --only 3/16/64
-//! cargo run --profile dist -p raft-peers -- --layer       only what the layer above costs
+//! cargo run --profile dist -p raft-peers -- --layer       only the state machine layer
 //! cargo run --profile dist -p raft-peers -- --once 3/16/64 200000
-//!                                                         one run of ours, for a profiler
+//!                                                         one raft-core run, for profiling
 //! ```
 
 mod cell;
@@ -37,7 +37,7 @@ use host::Heap;
 use systems::System;
 use table::{Report, Samples};
 
-/// Fewest rounds that are worth a table.
+/// The minimum number of rounds for meaningful results.
 const ROUNDS_MIN: usize = 5;
 
 fn cells() -> Vec<Cell> {
@@ -51,7 +51,7 @@ fn cells() -> Vec<Cell> {
         .collect()
 }
 
-/// `nodes/bytes/per_round`, with a `p` behind for a pipelined cell.
+/// Parses a cell written as `nodes/bytes/per_round`, with a trailing `p` for a pipelined cell.
 fn parse_cell(text: &str) -> Option<Cell> {
     let (text, window) = match text.strip_suffix('p') {
         Some(text) => (text, PIPELINE),
@@ -121,7 +121,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// One process, one cell: every system once a round, one round not counted.
+/// Measures one cell in a child process and prints the samples. Each system runs once per round,
+/// after one warm-up round that is not reported.
 fn child(cell: &str, rounds: &str) -> Result<(), String> {
     let cell = parse_cell(cell).ok_or("no such cell")?;
     let rounds: usize = rounds.parse().map_err(|_| "rounds is a number")?;
@@ -148,11 +149,12 @@ fn child_costs(rounds: &str, all: fn(usize) -> Vec<costs::Cost>) -> Result<(), S
     Ok(())
 }
 
-/// Entries between two pauses of [`once`].
+/// The number of payloads that [`once`] generates and commits at a time.
 const LAP: usize = 20_480;
 
-/// One run of ours and nothing else, for a profiler or an instruction counter. Payloads are made
-/// lap by lap, so that a long run asks the allocator for the same as a short one, only more often.
+/// Performs a single run of raft-core and nothing else, for a profiler or an instruction counter.
+/// Payloads are generated in fixed-size batches, so that a long run has the same allocation pattern
+/// as a short one.
 fn once(cell: &str, entries: &str) -> Result<(), String> {
     let cell = parse_cell(cell).ok_or("no such cell")?;
     let entries: usize = entries.parse().map_err(|_| "entries is a number")?;

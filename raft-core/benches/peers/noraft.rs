@@ -1,8 +1,9 @@
-//! `noraft` 0.7, driven in memory; it knows positions only, so the caller keeps the payloads.
+//! An in-memory driver for `noraft` 0.7. That library tracks only log positions, so the driver
+//! stores the payloads.
 //!
-//! A leader answers every acknowledgement that is behind its log with all entries after it, under
-//! way or not. So one round at a time is under way here, pipelined cells included: the window at
-//! which nothing is sent twice. A run asserts that nothing was.
+//! Its leader responds to any acknowledgement that is behind its log by sending all later entries,
+//! even if they are already in flight. This driver therefore keeps only one round in flight, even
+//! in pipelined cells, which avoids sending any entry twice. Each run asserts that none was.
 
 use std::collections::VecDeque;
 
@@ -14,7 +15,7 @@ use super::{
     clock,
 };
 
-/// A message with the payloads of the entries it names.
+/// A message together with the payloads of the entries that it refers to.
 struct Parcel {
     message: Message,
     payloads: Vec<Bytes>,
@@ -22,9 +23,10 @@ struct Parcel {
 
 struct Server {
     node: Node,
-    /// The payload of each index from 1; empty for what is no command.
+    /// The payload of each entry, starting at index 1. It is empty for entries that are not
+    /// commands.
     payloads: Vec<Bytes>,
-    /// What the next write appends.
+    /// The payloads that the next log write will append.
     incoming: Vec<Bytes>,
     applied: u64,
     machine: Machine,
@@ -34,7 +36,7 @@ struct Server {
 
 struct Cluster {
     servers: Vec<Server>,
-    /// What is on its way to each server.
+    /// The messages in flight to each server.
     inboxes: Vec<VecDeque<Parcel>>,
     resent: u64,
 }
@@ -70,7 +72,7 @@ impl Cluster {
         cluster
     }
 
-    /// Does all that node `at` asks for, then applies what is committed.
+    /// Performs all pending actions of node `at`, and then applies its committed entries.
     fn drain(&mut self, at: usize) {
         let nodes = self.servers.len();
         let server = &mut self.servers[at];
@@ -82,7 +84,8 @@ impl Cluster {
                 Action::AppendLogEntries(entries) => {
                     server.payloads.truncate(range(&entries).start);
                     server.payloads.append(&mut server.incoming);
-                    // Entries of its own making, such as a new term's first, carry nothing.
+                    // Entries that the library creates itself, such as the first of a new term,
+                    // have no payload.
                     server.payloads.resize(range(&entries).end, Bytes::new());
                 }
                 Action::BroadcastMessage(message) => {
@@ -119,7 +122,7 @@ impl Cluster {
         }
     }
 
-    /// Node `at` takes what has arrived and then does what follows from it.
+    /// Delivers all pending messages to node `at`, and then performs the resulting actions.
     fn deliver(&mut self, at: usize) {
         while let Some(Parcel { message, mut payloads }) = self.inboxes[at].pop_front() {
             let server = &mut self.servers[at];
@@ -154,7 +157,7 @@ impl Cluster {
     }
 }
 
-/// The payloads of the entries that `message` carries.
+/// Returns the payloads of the entries in `message`.
 fn carried(message: &Message, payloads: &[Bytes]) -> Vec<Bytes> {
     match message {
         Message::AppendEntriesCall { entries, .. } => payloads[range(entries)].to_vec(),
@@ -162,7 +165,7 @@ fn carried(message: &Message, payloads: &[Bytes]) -> Vec<Bytes> {
     }
 }
 
-/// One measured run.
+/// Times one benchmark run of the `noraft` Raft library on the given workload.
 pub(crate) fn measure(cell: Cell, payloads: Vec<Bytes>) -> Outcome {
     let mut cluster = Cluster::elected(cell.nodes);
     let nanos = clock::nanos(|| cluster.run(payloads, cell));

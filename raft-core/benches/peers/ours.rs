@@ -1,7 +1,7 @@
-//! This core, driven in memory: the one place of the benches that calls its interface.
+//! An in-memory driver for raft-core, which the benchmarks share.
 //!
-//! Every write is acknowledged at once, every message is carried by a [`Link`], every committed
-//! entry is applied by a checksum. Tests that count what a cluster does use it too.
+//! Writes are acknowledged immediately, messages pass through a [`Link`], and committed entries are
+//! applied to a checksum. Tests that count the work that a cluster does also use this driver.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -14,16 +14,17 @@ use raft_core::{
 
 use super::cell::Machine;
 
-/// What lies between two nodes.
+/// The transport between nodes, which can encode messages or observe the traffic.
 pub(crate) trait Link {
-    /// Takes one message to its receiver.
+    /// Transports one message, and returns it as the recipient receives it.
     fn carry(&mut self, envelope: Box<Envelope>) -> Box<Envelope>;
 
-    /// A node asked for this write.
+    /// Observes a write that a node has requested.
     fn on_persist(&mut self, _write: &Persist) {}
 }
 
-/// Entries are shared in memory: the cost of the protocol alone.
+/// A link that passes messages through unchanged, so that entries are shared in memory and only the
+/// protocol is measured.
 pub(crate) struct Shared;
 
 impl Link for Shared {
@@ -32,20 +33,21 @@ impl Link for Shared {
     }
 }
 
-/// Entries that log and disk keep when they are bounded.
+/// The number of entries that the in-memory log and the simulated disk retain in bounded runs.
 pub(crate) const LOG_BOUND: u64 = 8_192;
 
-/// Options of every node; `bound` limits the entries held in memory.
+/// Returns the options for a benchmark node that keeps at most `bound` entries in memory.
 pub(crate) fn options(bound: u64) -> Options {
     let mut options = Options::default();
     options.tail_entries_max = bound;
     options.tail_bytes_max = u64::MAX;
-    // The peers take none either, and none is due within the log that is kept.
+    // Disable snapshots. The other libraries take none either, and none would be due within the
+    // retained log.
     options.snapshot_entries = 0;
     options
 }
 
-/// A node that has never written anything, of a cluster with `voters` servers.
+/// Boots a node with empty storage, in a cluster of `voters` voters.
 pub(crate) fn fresh(options: impl Into<Arc<Options>>, group: u64, id: u64, voters: usize) -> Node {
     let hard = HardState::new(ClusterId(1), GroupId(group), NodeId(id), Incarnation(1));
     let voters = Configuration::new((1..=voters as u64).map(NodeId)).expect("one to nine");
@@ -54,28 +56,29 @@ pub(crate) fn fresh(options: impl Into<Arc<Options>>, group: u64, id: u64, voter
 
 struct Server {
     node: Node,
-    /// The newest writes, whole, up to the bound.
+    /// The most recent writes, limited to a bounded number of entries.
     disk: VecDeque<Entries>,
     on_disk: u64,
     hard: Option<HardState>,
     machine: Machine,
 }
 
-/// A cluster in one thread.
+/// A cluster that runs in a single thread.
 pub(crate) struct Cluster<L> {
     servers: Vec<Server>,
     link: L,
-    /// Cut off: nothing reaches it.
+    /// The server that is partitioned away and receives no messages, if any.
     away: Option<usize>,
     refused: u64,
     disk_bound: u64,
     now: Instant,
-    /// What is on its way to each server.
+    /// The messages in flight to each server.
     inboxes: Vec<VecDeque<Box<Envelope>>>,
 }
 
 impl<L: Link> Cluster<L> {
-    /// Boots `nodes` servers and has the first elected. `bound` limits log and disk, in entries.
+    /// Boots `nodes` servers and elects the first one. `bound` is the number of entries that the
+    /// in-memory log and the disk retain.
     pub(crate) fn elected(nodes: usize, bound: u64, link: L) -> Self {
         let server = |id| Server {
             node: fresh(options(bound), 1, id, nodes),
@@ -117,14 +120,14 @@ impl<L: Link> Cluster<L> {
         self.servers.iter().map(|server| server.machine).collect()
     }
 
-    /// Whether every disk holds a hard state of the leader's term.
+    /// Returns whether every server has persisted a hard state with the leader's term.
     pub(crate) fn terms_are_on_disk(&self) -> bool {
         let term = self.leader().term();
         self.servers.iter().all(|s| s.hard.as_ref().is_some_and(|hard| hard.term == term))
     }
 
-    /// Commits and applies all of `payloads`, `per_round` of them between two settles. Answers
-    /// reach the leader when `window` rounds are under way.
+    /// Commits and applies all `payloads`, proposing `per_round` of them in each round. The
+    /// responses to a round are delivered to the leader once `window` rounds are in flight.
     pub(crate) fn run<P>(&mut self, payloads: P, per_round: usize, window: usize)
     where
         P: IntoIterator<Item = Bytes, IntoIter: ExactSizeIterator>,
@@ -154,7 +157,8 @@ impl<L: Link> Cluster<L> {
         assert_eq!(self.refused, refused, "nothing is refused under a leader");
     }
 
-    /// Lets time pass until every machine that is not away has applied `target` commands.
+    /// Advances time until every connected server has applied `target` commands and knows the
+    /// leader's commit index.
     pub(crate) fn finish(&mut self, target: u64) {
         self.deliver_all();
         for _ in 0..64 {
@@ -171,17 +175,18 @@ impl<L: Link> Cluster<L> {
         panic!("{} of {target} applied", self.servers[0].machine.applied);
     }
 
-    /// From now on disks keep every write.
+    /// Makes the disks retain all writes from now on.
     pub(crate) fn keep_disk(&mut self) {
         self.disk_bound = u64::MAX;
     }
 
-    /// Cuts the last server off, or lets it hear again.
+    /// Disconnects the last server if `away` is true, and reconnects it otherwise.
     pub(crate) fn cut_last(&mut self, away: bool) {
         self.away = away.then(|| self.servers.len() - 1);
     }
 
-    /// The leader, or who shall become it, takes its next deadline.
+    /// Advances time to the next deadline of the first server, which is or will become the leader,
+    /// and ticks that server.
     fn tick(&mut self) {
         self.now = self.leader().deadline().unwrap_or(self.now).max(self.now);
         self.step(0, Input::Tick);
@@ -200,7 +205,7 @@ impl<L: Link> Cluster<L> {
         (1..self.servers.len()).for_each(|at| self.deliver(at, usize::MAX));
     }
 
-    /// Node `at` takes at most `most` messages and then does what follows from them.
+    /// Delivers up to `most` messages to node `at`, and then handles its outputs.
     fn deliver(&mut self, at: usize, most: usize) {
         for _ in 0..most {
             let Some(envelope) = self.inboxes[at].pop_front() else { break };
@@ -213,19 +218,20 @@ impl<L: Link> Cluster<L> {
         self.drain(at);
     }
 
-    // Inlined, so that a message goes to the function that hears it at once.
+    // Inlined so that the compiler can dispatch a message directly to its handler.
     #[inline(always)]
     fn step(&mut self, at: usize, input: Input) {
-        // An election leaves answers behind that came too late to count.
+        // Responses that arrive after an election has been decided are rejected as stale.
         let refused = self.servers[at].node.step(self.now, input).is_err();
         self.refused += u64::from(refused);
     }
 
-    /// Does all that node `at` asks for.
+    /// Handles all pending outputs of node `at`.
     fn drain(&mut self, at: usize) {
         let Some(server) = self.servers.get_mut(at) else { return };
         while let Some(output) = server.node.poll() {
-            // Each arm says itself what was done: then the right function is called at once.
+            // Each arm calls `step` itself, so that the compiler knows the input variant and can
+            // call its handler directly.
             let told = match output {
                 Output::Persist(write) => {
                     self.link.on_persist(&write);
@@ -267,7 +273,8 @@ impl<L: Link> Cluster<L> {
     }
 }
 
-/// The first part of what `ask` asks for; a part of a write is enough.
+/// Reads a prefix of the entries that `ask` requests. The result may cover only part of a stored
+/// write.
 fn read(disk: &VecDeque<Entries>, ask: &ReadEntries) -> Entries {
     let holds = |write: &Entries| write.last().is_some_and(|last| last.index < ask.first);
     let mut out = Entries::EMPTY;

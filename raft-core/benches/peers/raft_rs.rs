@@ -1,4 +1,4 @@
-//! `raft` 0.7, driven in memory as its own examples drive it.
+//! An in-memory driver for the `raft` crate 0.7, modelled on that crate's own examples.
 
 use std::collections::VecDeque;
 
@@ -14,12 +14,12 @@ use super::{
     clock,
 };
 
-/// How proposals reach it.
+/// How proposals are submitted to the `raft` crate.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Batching {
-    /// One `MsgPropose` each.
+    /// One `MsgPropose` for each proposal.
     Single,
-    /// One `MsgPropose` with all proposals of a round.
+    /// One `MsgPropose` for all proposals of a round.
     PerRound,
 }
 
@@ -28,8 +28,8 @@ pub(crate) struct Server {
     pub(crate) machine: Machine,
 }
 
-/// A server of a cluster with `voters` servers. Limits are those of our own row: a megabyte a
-/// message; 256 messages under way are its default.
+/// Creates a server in a cluster of `voters` voters. The limits match those of the raft-core
+/// benchmark: 1 MiB per message, and the crate's default of 256 messages in flight.
 pub(crate) fn fresh(id: u64, voters: usize) -> Server {
     let config = Config {
         id,
@@ -52,7 +52,7 @@ impl Server {
         }
     }
 
-    /// Does all that the node asks for; messages go to `send`.
+    /// Processes every `Ready` of the node, and passes outgoing messages to `send`.
     pub(crate) fn drain(&mut self, mut send: impl FnMut(Message)) {
         while self.node.has_ready() {
             let mut ready = self.node.ready();
@@ -75,10 +75,11 @@ impl Server {
 }
 
 struct Cluster<C> {
-    /// What a message goes through on its way.
+    /// The function that every message passes through in transit, for example to encode and decode
+    /// it.
     carry: C,
     servers: Vec<Server>,
-    /// What is on its way to each server.
+    /// The messages in flight to each server.
     inboxes: Vec<VecDeque<Message>>,
 }
 
@@ -115,7 +116,7 @@ impl<C: Fn(Message) -> Message> Cluster<C> {
         (1..self.servers.len()).for_each(|at| self.deliver(at, usize::MAX));
     }
 
-    /// Node `at` takes at most `most` messages and then does what follows from them.
+    /// Delivers up to `most` messages to node `at`, and then processes its outputs.
     fn deliver(&mut self, at: usize, most: usize) {
         for _ in 0..most {
             let Some(message) = self.inboxes[at].pop_front() else { break };
@@ -169,7 +170,7 @@ impl<C: Fn(Message) -> Message> Cluster<C> {
     }
 }
 
-/// One measured run.
+/// Performs one measured run of the `raft` crate.
 pub(crate) fn measure(
     cell: Cell,
     payloads: Vec<Bytes>,

@@ -1,4 +1,5 @@
-//! What must cost what it does, and not what is there: the end of sessions, and a snapshot.
+//! Benchmarks for operations whose cost must not grow with the size of the state: expiring a
+//! session and capturing a snapshot.
 
 use raft_core::{
     Boot, BootId, ClusterId, Configuration, GroupId, HardState, Incarnation, Input, Instant,
@@ -15,13 +16,14 @@ use super::{
     ours,
 };
 
-/// Sessions that end at once, with a key each.
+/// The number of sessions that expire together. Each owns one key.
 const ENDING: u64 = 1_000;
 const SECOND: u64 = 1_000_000_000;
-/// Within this a follower must hear from its leader, by the default options.
+/// The default heartbeat interval in picoseconds, within which a follower should hear from its
+/// leader.
 const HEARTBEAT_PICOS: u64 = 50_000_000_000;
 
-/// Measures all of them.
+/// Runs the session expiry and snapshot capture benchmarks.
 pub(crate) fn all(rounds: usize) -> Vec<Cost> {
     let mut all: Vec<Cost> = [1_000_u64, 100_000].map(|others| sessions_end(others, rounds)).into();
     all.extend([1_000_u64, 1_000_000].map(|keys| {
@@ -33,7 +35,7 @@ pub(crate) fn all(rounds: usize) -> Vec<Cost> {
     all
 }
 
-/// Sessions run out beside others that live on. Per session.
+/// Measures the time to expire one session while `others` other sessions stay open.
 fn sessions_end(others: u64, rounds: usize) -> Cost {
     let name = format!("a session with a key ends by itself, beside {others} others");
     let mut group = Alone::elected();
@@ -63,12 +65,12 @@ fn put(key: u64) -> KvCommand {
     KvCommand::put(key.to_be_bytes().to_vec(), &b"a value"[..])
 }
 
-/// A group of one, which does nothing but what it is asked for.
+/// A single-node group without any background activity.
 struct Alone {
     replica: Replica<Kv>,
     now: Instant,
     opened: Vec<SessionId>,
-    /// Sessions that ended so far.
+    /// The number of sessions that have ended so far.
     ended: u64,
 }
 
@@ -105,10 +107,10 @@ impl Alone {
         core::mem::take(&mut self.opened)
     }
 
-    /// Nanoseconds from the wish for a snapshot until the machine can go on; its image is written later,
-    /// on any thread.
+    /// Returns the nanoseconds from requesting a snapshot until the state machine can continue.
+    /// Serializing the snapshot data is not included, because that can happen later on any thread.
     fn capture(&mut self) -> u64 {
-        // One more entry, or there is nothing new to take.
+        // Write one more entry, because otherwise there would be nothing new to snapshot.
         self.write_all([Write::Run(put(0))]);
         let mut save = None;
         let nanos = clock::nanos(|| {

@@ -1,4 +1,4 @@
-//! The rows of the table, and one measured run of each.
+//! The systems that are compared, and how to perform one measured run of each.
 
 use super::{
     cell::{Cell, ENTRIES, Machine, Outcome, payloads},
@@ -6,7 +6,7 @@ use super::{
     raft_rs::{self, Batching},
 };
 
-/// A row.
+/// A benchmarked system: a library in a particular configuration, or a baseline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum System {
     OursBounded,
@@ -21,7 +21,7 @@ pub(crate) enum System {
 }
 
 impl System {
-    /// In the order of the table.
+    /// All systems, in the order in which the table shows them.
     pub(crate) const ALL: [Self; 9] = [
         Self::OursBounded,
         Self::OursKept,
@@ -48,12 +48,13 @@ impl System {
         }
     }
 
-    /// The column it fills, if `name` is one.
+    /// Returns the system with the given display name, if any.
     pub(crate) fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|system| system.name() == name)
     }
 
-    /// Entries of one run. The codecs take longest and hold no goal: a quarter says as much.
+    /// Returns the number of entries in one run. The encoded variants are the slowest and have no
+    /// target, so they use a quarter as many.
     const fn entries(self) -> usize {
         match self {
             Self::OursCodec | Self::RaftRsCodec => ENTRIES / 4,
@@ -61,13 +62,13 @@ impl System {
         }
     }
 
-    /// The system that does exactly the same in this cell, and is measured instead: a batch of one
-    /// proposal is one at a time.
+    /// Returns another system that does identical work in this cell and is measured instead, if
+    /// any. With one proposal per round, batching is the same as not batching.
     pub(crate) fn twin(self, cell: Cell) -> Option<Self> {
         (self == Self::RaftRsBatched && cell.per_round == 1).then_some(Self::RaftRsSingle)
     }
 
-    /// Commits the entries of one run and returns picoseconds inside the clock for each.
+    /// Performs one run and returns the measured time per entry, in picoseconds.
     pub(crate) fn run(self, cell: Cell) -> u64 {
         let payloads = payloads(self.entries(), cell.bytes);
         let expected = Machine::expected(&payloads);

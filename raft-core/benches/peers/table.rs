@@ -1,8 +1,9 @@
-//! From samples to tables: minimum, median and maximum, ratios, and what they show.
+//! Turns samples into tables of minimum, median and maximum times, ratios between systems, and
+//! verdicts against the targets.
 //!
-//! A ratio is taken between two runs of the same round, so that a slow moment of the machine
-//! weighs on both. It shows something only if all rounds agree: a spread that covers the target
-//! is reported as not shown.
+//! Each ratio compares two runs from the same round, so that a temporary slowdown of the machine
+//! affects both. A target counts as met ("shown") or "missed" only if all rounds agree. If the
+//! results fall on both sides of it, the verdict is "not shown".
 
 use std::{fmt::Write, fs, path::Path};
 
@@ -13,12 +14,12 @@ use super::{
     systems::System,
 };
 
-/// Everything one child measured, by system, in order of rounds.
+/// The measurements of one child process, for each system in order of rounds.
 #[derive(Default)]
 pub(crate) struct Samples {
-    /// For each entry.
+    /// The time per entry, in picoseconds.
     picos: [Vec<u64>; System::ALL.len()],
-    /// In a run.
+    /// The number of page faults per run.
     faults: [Vec<u64>; System::ALL.len()],
 }
 
@@ -28,7 +29,8 @@ impl Samples {
         self.faults[system as usize].push(faults);
     }
 
-    /// Gives systems that were not measured in this cell the samples of their twin.
+    /// Fills in each system that was not measured in this cell with the samples of the equivalent
+    /// system that was.
     pub(crate) fn fill_twins(&mut self, cell: Cell) {
         for system in System::ALL {
             if let Some(twin) = system.twin(cell) {
@@ -38,7 +40,7 @@ impl Samples {
         }
     }
 
-    /// Whether every system has as many rounds.
+    /// Returns whether all systems have the same, nonzero number of samples.
     pub(crate) fn complete(&self) -> bool {
         let rounds = self.picos[0].len();
         rounds > 0 && self.picos.iter().all(|picos| picos.len() == rounds)
@@ -48,14 +50,15 @@ impl Samples {
         Spread::of(self.picos[system as usize].clone())
     }
 
-    /// Ten-thousandths of `theirs` that `ours` takes, round by round.
+    /// Returns the spread of the per-round ratios of the time of `ours` to the time of `theirs`, in
+    /// ten-thousandths.
     fn ratio(&self, ours: System, theirs: System) -> Spread {
         let pairs = self.picos[ours as usize].iter().zip(&self.picos[theirs as usize]);
         Spread::of(pairs.map(|(ours, theirs)| ours * 10_000 / (*theirs).max(1)).collect())
     }
 }
 
-/// Minimum, median and maximum.
+/// The minimum, median and maximum of a set of samples.
 #[derive(Clone, Copy)]
 struct Spread {
     min: u64,
@@ -85,8 +88,8 @@ impl Spread {
     }
 }
 
-/// Picoseconds as nanoseconds, with a digit behind the point below a hundred; from a millisecond
-/// on as milliseconds.
+/// Formats picoseconds as nanoseconds, with one decimal place below 100 ns, or as milliseconds from
+/// 1 ms upwards.
 fn nanoseconds(picos: u64) -> String {
     match picos {
         0..100_000 => format!("{}.{}", picos / 1_000, picos % 1_000 / 100),
@@ -95,13 +98,14 @@ fn nanoseconds(picos: u64) -> String {
     }
 }
 
-/// Ten-thousandths as a number with three digits behind the point.
+/// Formats a ratio given in ten-thousandths with three decimal places.
 fn ratio(parts: u64) -> String {
     let thousandths = (parts + 5) / 10;
     format!("{}.{:03}", thousandths / 1_000, thousandths % 1_000)
 }
 
-/// The goal of a cell against `raft` one proposal at a time, in ten-thousandths.
+/// Returns the performance goal for one workload: raft-core's run time divided by that of the
+/// `raft` crate without batching, in ten-thousandths.
 fn target(cell: Cell) -> u64 {
     let base = match cell.per_round {
         1 => 1_800,
@@ -112,7 +116,7 @@ fn target(cell: Cell) -> u64 {
     if home { base } else { base * 3 / 2 }
 }
 
-/// All tables of one run.
+/// The results of a complete benchmark run, from which all tables are rendered.
 pub(crate) struct Report {
     rounds: usize,
     cells: Vec<(Cell, Samples)>,
@@ -137,7 +141,7 @@ impl Report {
         self.costs = costs;
     }
 
-    /// What most readers want: the machine, and the median of every cell.
+    /// Renders the summary: a description of the host, and the median times for every cell.
     pub(crate) fn headline(&self) -> String {
         let mut out = String::new();
         let text = &mut out;
@@ -163,7 +167,8 @@ impl Report {
         out
     }
 
-    /// Everything else that was measured.
+    /// Renders the detailed tables: spreads, ratios, results with the default allocator, and costs
+    /// other than replication.
     pub(crate) fn details(&self) -> String {
         let mut out = String::new();
         let text = &mut out;
@@ -198,7 +203,7 @@ impl Report {
     }
 }
 
-/// The table of what is beside replication.
+/// Renders the table of costs other than replication.
 pub(crate) fn costs(costs: &[Cost]) -> String {
     let mut text = String::from("| other costs in ns | min / median / max | goal | |\n");
     text.push_str("|---|---|---|---|\n");
@@ -248,15 +253,15 @@ fn ratios(text: &mut String, cells: &[(Cell, Samples)]) {
         );
         for theirs in [System::RaftRsBatched, System::Noraft] {
             let spread = to(theirs);
-            // Ahead means below it, not level with it.
+            // To count as ahead, the ratio must be strictly below 1.
             let _ = write!(text, " {} | {} |", spread.show(ratio), spread.verdict(9_999));
         }
         text.push('\n');
     }
 }
 
-/// Page faults of a median run of the system that frees most, kept and not: the proof that the
-/// heap was kept.
+/// Describes the median page faults per run with and without allocator tuning, for the system that
+/// frees the most memory. This confirms that the tuning took effect.
 fn faults(kept: &[(Cell, Samples)], untuned: &[(Cell, Samples)]) -> String {
     let probe = System::RaftRsSingle;
     let median = |cells: &[(Cell, Samples)]| {
