@@ -1,5 +1,7 @@
-//! A machine of one's own on three nodes: a box office that never sells a seat twice. A client buys,
-//! and its answer is lost with the node that gave it; it asks again and is told the same seat.
+//! A custom state machine on three nodes: a box office that never sells a seat twice.
+//!
+//! A client buys a seat, and the reply is lost because the node crashes. The client retries within
+//! its session and gets the same seat instead of a second one.
 use bytes::Bytes;
 use raft_core::{
     Boot, BootId, ClusterId, Configuration, GroupId, HardState, Incarnation, Input, Instant,
@@ -10,13 +12,13 @@ use raft_core::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The replicated state: who has which seat.
+/// The replicated state: the name of each seat's buyer, in order of seat number.
 #[derive(Default, Serialize, Deserialize)]
 struct Office(Vec<String>);
 
 impl Machine for Office {
-    type Command = String; // who buys
-    type Reply = usize; // which seat
+    type Command = String; // the buyer's name
+    type Reply = usize; // the seat number
     type Query = ();
     type Answer = Vec<String>;
     fn apply(&mut self, _: &Applying, name: String) -> usize {
@@ -31,10 +33,10 @@ impl Machine for Office {
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 type Client = SessionClient<Serde<Office>, &'static str>;
 
-/// One node, with a disk that is a value.
+/// A node with its request handler and in-memory storage.
 struct Server {
     replica: Replica<Serde<Office>>,
-    desk: Desk<Serde<Office>, Tag>, // who waits for which answer
+    desk: Desk<Serde<Office>, Tag>, // matches answers to clients
     log: MemoryLog,
     snapshot: Option<(SnapshotMeta, Bytes)>,
 }
@@ -54,13 +56,15 @@ impl Server {
         Ok(Self { replica, desk, log, snapshot })
     }
 
-    /// Does all that the replica asks for. Returns the messages to other nodes.
+    /// Handles all of the replica's pending events, and returns the messages to deliver to other
+    /// nodes.
     fn drain(&mut self, now: Instant) -> Result<Vec<(NodeId, Input)>> {
         let mut messages = Vec::new();
         while let Some(event) = self.replica.poll() {
             let fact = match self.desk.pass(event) {
                 Some(Event::Output(Output::Persist(write))) => {
-                    self.log.write(&write)?; // really: to a disk, see three_nodes_on_disk.rs
+                    // a real driver writes to disk: see three_nodes_on_disk.rs
+                    self.log.write(&write)?;
                     Input::Persisted(write.ack)
                 }
                 Some(Event::Output(Output::ReadEntries(ask))) => self.log.answer(&ask),
@@ -96,8 +100,9 @@ impl World {
         Ok(())
     }
 
-    /// Passes on what the client sends, and what it is answered unless `lose` says so. Returns the
-    /// next answer for a caller.
+    /// Runs the cluster and the client until a request completes, and returns its result as text.
+    /// If `lose` is set, the first reply to a write is dropped and the node that produced it is
+    /// restarted.
     fn serve(&mut self, client: &mut Client, lose: &mut bool) -> Result<String> {
         loop {
             while let Some(action) = client.poll(self.now) {
@@ -141,7 +146,7 @@ impl World {
 }
 
 fn main() -> Result<()> {
-    let now = Instant(0); // really: of a clock that only goes forward
+    let now = Instant(0); // a real driver reads a monotonic clock
     let voters = Configuration::new((1..=3).map(NodeId))?;
     let disk = |id| HardState::new(ClusterId(1), GroupId(1), NodeId(id), Incarnation(1));
     let servers =
@@ -149,7 +154,7 @@ fn main() -> Result<()> {
     let mut world = World { servers: servers.collect::<Result<_>>()?, now };
 
     let peers = Peers::new((1..=3).map(NodeId), Options::default().election_max_ns)?;
-    let (second, nonce) = (1_000_000_000, 0x5eed); // really: a random number
+    let (second, nonce) = (1_000_000_000, 0x5eed); // a real client uses a random nonce
     let mut client = Client::open(peers, second, (nonce, 10 * second), (now, now.plus(9 * second)));
 
     client.write("Ann", "Ann".into(), None);

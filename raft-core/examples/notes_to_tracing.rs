@@ -1,7 +1,9 @@
-//! Why did it refuse? Each `Note` of a node becomes an event of `tracing`, with the node in a span.
+//! Logs the reasons for a node's decisions by turning each `Note` into a `tracing` event, inside a
+//! span that identifies the node.
 //!
-//! Three nodes in one process: a leader is cut off with a command that only it has, another one is
-//! elected, the first comes back. `RUST_LOG` is not read; everything from debug on is shown.
+//! Three nodes run in one process. The leader is partitioned away with a command that it has not
+//! replicated, another node is elected, and the old leader rejoins. The example ignores `RUST_LOG`
+//! and prints everything at debug level and above.
 use std::collections::VecDeque;
 
 use raft_core::{
@@ -10,7 +12,8 @@ use raft_core::{
 };
 use tracing::{Level, debug, error, info, warn};
 
-/// The bridge, to be copied: one event a note, its level by what an operator should do about it.
+/// Logs one of the node's diagnostic notes as a `tracing` event, at a log level that reflects how
+/// much operator attention it needs. Copy this function into your own driver.
 fn trace(note: Note) {
     match note {
         Note::VoteGranted { candidate } => info!(%candidate, "vote granted"),
@@ -26,7 +29,7 @@ fn trace(note: Note) {
         Note::SnapshotJudged { index, taken } => info!(%index, taken, "snapshot judged"),
         Note::TermsFull { runs } => error!(runs, "the index of terms is full: take a snapshot"),
         Note::QuorumLost { term } => warn!(%term, "no quorum answers: stepping down"),
-        // Kinds of a later version.
+        // Any other note, including kinds added in later releases.
         other => debug!(note = ?other, "note"),
     }
 }
@@ -38,7 +41,8 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Steps one node and all that follows from it, messages included.
+    /// Gives an input to node `at`, and processes all resulting outputs and messages until the
+    /// cluster is idle.
     fn step(&mut self, at: usize, fact: Input) {
         let mut facts = VecDeque::from([(at, at, fact)]);
         while let Some((from, at, fact)) = facts.pop_front() {
@@ -75,7 +79,7 @@ impl Cluster {
         }
     }
 
-    /// Lets time pass until `done`.
+    /// Advances time until `done` returns true.
     fn run(&mut self, done: impl Fn(&Self) -> bool) {
         while !done(self) {
             self.now = self.nodes.iter().filter_map(Node::deadline).min().expect("they wait");

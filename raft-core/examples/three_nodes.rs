@@ -1,4 +1,5 @@
-//! Three nodes in one process: elect a leader, commit, lose the leader, commit and read again.
+//! A minimal three-node cluster in one process. It elects a leader and commits a command, then
+//! loses that leader, commits another command and performs a read.
 use raft_core::{
     Boot, BootId, ClusterId, Configuration, GroupId, HardState, Incarnation, Input, Instant, Node,
     NodeId, Options, Output, Role,
@@ -6,13 +7,14 @@ use raft_core::{
 
 struct Cluster {
     nodes: Vec<Node>,
-    machines: Vec<Vec<String>>, // what each node has applied
+    machines: Vec<Vec<String>>, // the commands that each node has applied
     now: Instant,
     down: Option<usize>,
 }
 
 impl Cluster {
-    /// Does all that node `at` asks for: writes and applies at once, delivers every message.
+    /// Handles all outputs of node `at`: acknowledges writes immediately, applies committed entries
+    /// and delivers messages.
     fn drain(&mut self, at: usize) {
         while let Some(output) = self.nodes[at].poll() {
             let (to, fact) = match output {
@@ -36,7 +38,7 @@ impl Cluster {
         }
     }
 
-    /// Lets time pass to the next deadline of a node that is up.
+    /// Advances time to the earliest deadline of any running node, and ticks all running nodes.
     fn turn(&mut self) {
         let up: Vec<usize> = (0..3).filter(|at| self.down != Some(*at)).collect();
         self.now = up.iter().filter_map(|at| self.nodes[*at].deadline()).min().expect("one is up");
@@ -46,7 +48,8 @@ impl Cluster {
         }
     }
 
-    /// Waits for a leader, proposes `command` there and waits until it is applied.
+    /// Waits for a leader, proposes `command` to it, and waits until the leader has applied it.
+    /// Returns the leader's position in the node list.
     fn write(&mut self, command: &'static str) -> usize {
         let up = |c: &Self, at: &usize| c.down != Some(*at) && c.nodes[*at].role() == Role::Leader;
         while (0..3).all(|at| !up(self, &at)) {

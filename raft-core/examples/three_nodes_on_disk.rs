@@ -1,5 +1,7 @@
-//! Three nodes in one process on real files: they write, take snapshots, lose power in the middle of
-//! a write, and go on from their files. `Server` is a whole driver; only its network is a list.
+//! A three-node cluster in one process that stores its data in real files. The nodes commit
+//! commands, take snapshots, lose power in the middle of a write, and recover from their files.
+//!
+//! `Server` is a complete driver, except that its network is an in-memory list of messages.
 use std::fs::{self, File, OpenOptions};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind, Write};
@@ -13,7 +15,7 @@ use raft_core::{
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-/// Writes a file. Durable when it returns, its name included.
+/// Creates a file, and makes both its contents and its directory entry durable before returning.
 fn create(dir: &Path, name: &str, mut pieces: impl Iterator<Item = Vec<u8>>) -> io::Result<()> {
     let mut file = File::create(dir.join(name))?;
     pieces.try_for_each(|piece| file.write_all(&piece))?;
@@ -21,22 +23,24 @@ fn create(dir: &Path, name: &str, mut pieces: impl Iterator<Item = Vec<u8>>) -> 
     sync_names(dir)
 }
 
-/// A new name is durable when its folder is. Windows does that by itself.
+/// Syncs a directory, which makes newly created or renamed files in it durable. Windows does not
+/// need this.
 fn sync_names(dir: &Path) -> io::Result<()> {
     if cfg!(unix) { File::open(dir)?.sync_all() } else { Ok(()) }
 }
 
-/// Makes durable what the journal has new. Returns what the node may be told then, and not before.
+/// Writes and syncs the journal's pending changes. Returns the acknowledgements for the node, which
+/// must not be delivered before the sync.
 fn save(dir: &Path, journal: &mut Journal) -> Result<Vec<Input>> {
     let Some(batch) = journal.next_batch() else { return Ok(Vec::new()) };
     if batch.is_new_file() {
-        create(dir, "journal.new", batch.pieces())?; // whole before it takes the old one's place
+        create(dir, "journal.new", batch.pieces())?; // complete before it replaces the old file
         fs::rename(dir.join("journal.new"), dir.join("journal"))?;
         sync_names(dir)?;
     } else {
         let mut file = OpenOptions::new().append(true).open(dir.join("journal"))?;
         batch.pieces().try_for_each(|piece| file.write_all(&piece))?;
-        file.sync_data()?; // one sync for all that the node asked for
+        file.sync_data()?; // one sync covers the whole batch
     }
     let reports = journal.synced(batch)?;
     for old in journal.take_garbage() {
@@ -55,13 +59,14 @@ pub(crate) struct Server {
     dir: PathBuf,
     journal: Journal,
     pub(crate) node: Node,
-    pub(crate) machine: String, // the replicated state: all words that were written
+    pub(crate) machine: String, // the replicated state: all words written so far
     callers: Callers<&'static str>,
-    pub(crate) outbox: Vec<(NodeId, Input, String)>, // to whom, what, and a snapshot's data
+    pub(crate) outbox: Vec<(NodeId, Input, String)>, // recipient, message, snapshot data
 }
 
 impl Server {
-    /// Starts a node from its folder; a new one if there is none.
+    /// Starts a node from its data directory, or creates a new node if the directory has no
+    /// journal.
     pub(crate) fn open(parent: &Path, id: u64, now: Instant) -> Result<Self> {
         let dir = parent.join(format!("n{id}"));
         fs::create_dir_all(&dir)?;
@@ -69,7 +74,8 @@ impl Server {
         let mut journal = match fs::read(dir.join("journal")) {
             Ok(file) => Journal::open(&file)?,
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                // Really only on demand: a disk that lost its journal could vote twice.
+                // A real driver creates a journal only on explicit request, because a node that
+                // lost its journal could otherwise vote twice in a term.
                 let me = HardState::new(ClusterId(1), GroupId(1), NodeId(id), Incarnation(1));
                 #[expect(clippy::disallowed_methods, reason = "nobody must be able to guess it")]
                 let secret = RandomState::new().hash_one(id);
@@ -78,22 +84,23 @@ impl Server {
             Err(error) => return Err(error.into()),
         };
         for file in fs::read_dir(&dir)? {
-            journal.found(&file?.file_name().to_string_lossy()); // unfinished snapshots go
+            // collects unfinished snapshots for deletion
+            journal.found(&file?.file_name().to_string_lossy());
         }
         let machine = journal.snapshot().map_or(Ok(String::new()), |newest| load(&dir, newest))?;
         println!("n{id} starts from {machine:?} and the log behind it");
-        save(&dir, &mut journal)?; // the number of this boot, before anybody hears of it
-        let mut o = Options::default(); // with a log so short that snapshots are taken and sent
+        save(&dir, &mut journal)?; // persist the boot id before sending anything
+        let mut o = Options::default(); // a tiny log, to force snapshots
         (o.snapshot_entries, o.snapshot_keep_entries, o.retained_entries_max) = (5, 0, 5);
         let (callers, node) = (Callers::new(&o), Node::boot(o, journal.boot()?, now)?);
         Ok(Self { dir, journal, node, machine, callers, outbox: Vec::new() })
     }
 
-    /// Takes a fact, and does all that the node asks for.
+    /// Gives an input to the node, and handles all resulting outputs until the node is idle.
     pub(crate) fn step(&mut self, now: Instant, fact: Input) -> Result<()> {
         let mut facts = vec![fact];
         while !facts.is_empty() {
-            // Refused if something else has overtaken it; nothing is lost.
+            // An input is rejected if it has become obsolete, which is harmless.
             facts.drain(..).for_each(|fact| _ = self.node.step(now, fact));
             while let Some(output) = self.node.poll() {
                 for (caller, end) in self.callers.ended(&output) {
@@ -121,13 +128,15 @@ impl Server {
             }
             Output::TakeSnapshot { id, meta } => {
                 let taken = SnapshotTaken::of(id, self.machine.as_bytes());
-                let stage = self.store(self.machine.clone())?; // before the journal names it
+                // durable before the journal refers to it
+                let stage = self.store(self.machine.clone())?;
                 self.journal.snapshot_taken(stage, *meta, taken)?;
             }
             Output::DiscardSnapshot(stage) => self.journal.discard(stage),
             Output::SendSnapshot(send) => {
                 let Some(found) = self.journal.snapshot_of(&send.meta) else {
-                    // A newer one took its place, and will be asked for.
+                    // A newer snapshot has replaced this one, and the node will ask to send that
+                    // instead.
                     let (id, failure) = (send.id, SendFailure::Failed);
                     return Ok(Some(Input::SnapshotSendFailed { id, failure }));
                 };
@@ -154,7 +163,7 @@ impl Server {
 
     pub(crate) fn receive(&mut self, now: Instant, fact: Input, data: String) -> Result<()> {
         let Input::SnapshotReceived(mut snapshot) = fact else { return self.step(now, fact) };
-        snapshot.stage = self.store(data)?; // before the node hears of it
+        snapshot.stage = self.store(data)?; // durable before the node receives it
         if self.node.step(now, Input::SnapshotReceived(snapshot.clone())).is_err() {
             self.journal.discard(snapshot.stage);
         }
@@ -162,7 +171,8 @@ impl Server {
     }
 }
 
-/// Lets time pass until somebody leads and everybody has his answer. Returns the leader.
+/// Advances time until there is a leader and every pending request has completed. Returns the
+/// leader.
 fn settle<'a>(servers: &'a mut [Server], now: &mut Instant) -> Result<&'a mut Server> {
     let leads = |server: &Server| server.node.role() == Role::Leader;
     while !servers.iter().any(leads) || servers.iter().any(|server| !server.callers.is_empty()) {
@@ -177,14 +187,15 @@ fn settle<'a>(servers: &'a mut [Server], now: &mut Instant) -> Result<&'a mut Se
 }
 
 fn run(dir: &Path) -> Result<()> {
-    let mut now = Instant(0); // really: of a clock that only goes forward
+    let mut now = Instant(0); // a real driver reads a monotonic clock
     let start = |now| (1..=3).map(|id| Server::open(dir, id, now)).collect::<Result<Vec<_>>>();
     let mut servers = start(now)?;
     for word in ["the ", "quick ", "brown ", "fox ", "jumps ", "over ", "the ", "lazy "] {
-        let leader = settle(&mut servers[..2], &mut now)?; // n3 misses all of it
+        let leader = settle(&mut servers[..2], &mut now)?; // n3 is down and misses these writes
         leader.callers.wait(leader.node.propose(now, word.into())?, word.trim())?;
     }
-    // This one is on a single disk when power fails, and nobody was told.
+    // This entry is on only one disk when the power fails, and it was never acknowledged to a
+    // client.
     settle(&mut servers[..2], &mut now)?.step(now, Input::Propose("dog ".into()))?;
     println!("power fails");
     servers = start(now)?;
