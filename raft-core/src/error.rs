@@ -1,8 +1,11 @@
-//! Refusals, one enum an operation, and the reasons to stop for good.
+//! Errors for rejected inputs and requests, and the reasons for which a node halts.
 //!
-//! Three families, never mixed. *Refused*: nothing changed, the caller learns why
-//! and what to do. *Halted*: a promise the core depends on was broken, and going on could lose
-//! data, so the node stops for this boot. *Bug*: an assertion about our own state.
+//! There are three separate kinds of failure:
+//!
+//! - A *rejection* leaves the node unchanged and reports the reason to the caller.
+//! - A *halt* means that a guarantee that the node depends on was violated. Continuing could lose
+//!   data, so the node stops until it is restarted.
+//! - A *bug* is a failed assertion about the node's own state.
 
 use core::fmt;
 
@@ -14,101 +17,113 @@ use crate::{
     types::{Instant, LogIndex, NodeId, Priority, Term},
 };
 
-/// Why `step` refused an input. Nothing changed but a counter.
+/// The error returned when `Node::step` rejects an input. The node is unchanged, except for its
+/// rejection counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Rejected {
-    /// This boot is over; only a restart from disk helps.
+    /// The node has halted and must be restarted from disk.
     Halted,
-    /// Not the leader; ask [`crate::Node::leader_hint`].
+    /// This node is not the leader. [`crate::Node::leader_hint`] returns the leader, if known.
     NotLeader,
-    /// An election is under way; no leader to name.
+    /// An election is in progress, so there is no leader to redirect to.
     ElectionInProgress,
     /// The payload is larger than `Options::entry_bytes_max`.
     TooLarge,
-    /// `Options::proposals_max` accepted proposals are not yet applied, or `Options::deferred_max`
-    /// of low priority.
+    /// `Options::proposals_max` accepted proposals are not yet applied, or the queue of deferred
+    /// proposals has reached `Options::deferred_max`.
     QueueFull,
-    /// The tail is full of entries that are not yet durable or, for a proposal, not committed; or
-    /// the driver said that its store takes no more (`Capacity`).
+    /// The in-memory log is full of entries that are not yet durable (or, for a proposal, not yet
+    /// committed), or the driver reported through `Input::Capacity` that its storage is full.
     CommitStalled,
-    /// `Options::reads_max` reads are open.
+    /// `Options::reads_max` reads are already pending.
     ReadQueueFull,
-    /// The envelope is of another cluster.
+    /// The message belongs to a different cluster.
     WrongCluster,
-    /// The envelope is of another group.
+    /// The message belongs to a different Raft group.
     WrongGroup,
-    /// The envelope is of another recovery epoch.
+    /// The sender and this node differ in their recovery epoch, which identifies the group's latest
+    /// forced recovery from a lost majority.
     WrongEpoch,
-    /// The envelope is for, or from, another life of a disk.
+    /// The message names an unexpected incarnation of its sender or recipient.
     WrongIncarnation,
-    /// The envelope is for another node.
+    /// The message is addressed to a different node.
     NotForUs,
-    /// The sender is not in the configuration, or claims to be this node.
+    /// The sender is not in the configuration, or has this node's own id.
     UnknownSender,
-    /// A reply from an older term, or an answer to something no longer asked.
+    /// The input is a reply from an older term, or a response to a request that is no longer
+    /// pending.
     Stale,
-    /// A vote request while a leader is alive (thesis §4.2.3).
+    /// A vote request was ignored because this node has recently had contact with a leader (thesis
+    /// §4.2.3).
     LeaderAlive,
-    /// The message or report contradicts itself, the protocol, or the number range.
+    /// The message or report is inconsistent, violates the protocol, or contains an out-of-range
+    /// number.
     Malformed,
-    /// The acknowledgement is of another store, node or boot.
+    /// The write acknowledgement belongs to a different store, node or boot.
     ForeignAck,
-    /// `Applied` or `ApplyFailed` names an index that was never handed out, or at which the machine
-    /// stands still.
+    /// `Applied` or `ApplyFailed` names an index that was never emitted for applying, or that the
+    /// state machine cannot have reached because it has failed.
     AppliedTooFar,
-    /// The disk is empty and belongs to no group, or this node was removed from it.
+    /// The node has an empty disk and belongs to no group yet, or it was removed from its group.
     NotInGroup,
-    /// The node is disabled; see `Status::disabled`.
+    /// The node is disabled. `Status::disabled` gives the reason.
     Disabled,
-    /// The node's disk lost acknowledged data; it must be added again as a new incarnation.
+    /// The node's disk lost acknowledged data. The node must be removed and added again with a new
+    /// incarnation.
     Quarantined,
-    /// Leadership is being handed over; ask the target.
+    /// A leadership transfer is in progress. Retry at the transfer target.
     Transferring,
-    /// Too much is committed and not applied: the machine is behind.
+    /// Too many committed entries are waiting for the state machine to apply them.
     ApplyQueueFull,
-    /// The machine failed at an entry; only a skip of it helps.
+    /// The state machine failed to apply an entry and cannot continue until that entry is skipped.
     ApplyHalted,
-    /// The request's deadline is not in the future.
+    /// The request's deadline has already been reached.
     DeadlinePassed,
-    /// This node holds no data to read.
+    /// This node has no state machine data to read from, for example because it is a witness.
     NoData,
-    /// The index asked for is far above everything known here.
+    /// The minimum index of the read is far beyond the end of this node's log.
     IndexTooFarAhead,
-    /// No lease: not enabled, not yet earned, or a transfer may still be under way.
+    /// The node holds no lease: leases are off, a quorum has not granted one yet, or a leadership
+    /// transfer may still be in progress.
     LeaseUnavailable,
-    /// The change of configuration is not legal now; `Node::change` says why.
+    /// The configuration change is not allowed now. `Node::change` returns the detailed reason.
     ChangeRefused,
-    /// The transfer is not possible now; `Node::transfer` says why.
+    /// The leadership transfer is not possible now. `Node::transfer` returns the detailed reason.
     TransferRefused,
-    /// This node may not campaign, or forget its leader, now; `Node::campaign` and
-    /// `Node::forget_leader` say why.
+    /// This node may not start an election or forget its leader now. `Node::campaign` and
+    /// `Node::forget_leader` return the detailed reason.
     CampaignRefused,
-    /// A promise given to the leader still holds.
+    /// This node has promised the leader not to help elect another node for some time, and that
+    /// time has not passed yet.
     LeaseHeld,
-    /// The disk is not empty, or the configuration is not one; `Node::bootstrap` says why.
+    /// The disk is not empty, or the initial configuration is invalid. `Node::bootstrap` returns
+    /// the detailed reason.
     BootstrapRefused,
-    /// The recovery plan does not fit this node; `Node::unsafe_recover` says why.
+    /// The recovery plan does not match this node's state. `Node::unsafe_recover` returns the
+    /// detailed reason.
     RecoveryRefused,
-    /// Already disabled, or already enabled.
+    /// The request to disable or enable the node was rejected, for example because the node is
+    /// already in that state.
     LifecycleRefused,
-    /// The entry cannot be skipped now; `Node::skip_entry` says why.
+    /// The entry cannot be skipped now. `Node::skip_entry` returns the detailed reason.
     SkipRefused,
-    /// The snapshot report names nothing that is open.
+    /// The snapshot report does not match any pending snapshot request.
     StaleSnapshot,
-    /// The snapshot is of another machine than `Options::machine_id`.
+    /// The snapshot's state machine id differs from `Options::machine_id`.
     WrongMachine,
-    /// No snapshot can be taken now; `Node::take_snapshot` says why.
+    /// No snapshot can be taken now. `Node::take_snapshot` returns the detailed reason.
     SnapshotRefused,
-    /// Nothing was written for long: this node's disk hangs.
+    /// This node's disk is stalled: writes are pending and none has completed for a long time.
     DiskHangs,
-    /// Nothing was applied for long: this node's machine hangs.
+    /// This node's state machine is stalled: applies are pending and none has completed for a long
+    /// time.
     MachineHangs,
 }
 
 impl Rejected {
-    /// All reasons, in the order of the status counters.
+    /// All rejection reasons, in the order of the counters in `Status::rejections`.
     pub const ALL: &'static [Self] = &[
         Self::Halted,
         Self::NotLeader,
@@ -152,10 +167,10 @@ impl Rejected {
         Self::DiskHangs,
         Self::MachineHangs,
     ];
-    /// How many reasons there are.
+    /// The number of rejection reasons.
     pub const COUNT: usize = Self::ALL.len();
 
-    /// A short stable name.
+    /// Returns a short, stable name such as `not-leader`, suitable for logs and metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -212,71 +227,75 @@ impl fmt::Display for Rejected {
 
 impl core::error::Error for Rejected {}
 
-/// Why a proposal was refused. Definite: nothing was appended, now or later.
+/// The error returned when a proposal is rejected. The command was not appended and will never take
+/// effect, so it is safe to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum ProposeError {
-    /// Ask the node hinted at, or any other.
+    /// This node is not the leader. Retry at the hinted node, or at any other if there is no hint.
     NotLeader {
-        /// Who leads, as this node believes.
+        /// The current leader, as far as this node knows.
         hint: Option<NodeId>,
     },
-    /// Try again after an election timeout.
+    /// An election is in progress. Retry after an election timeout.
     ElectionInProgress {
         /// The term of the election.
         term: Term,
     },
-    /// Ask another node: this one belongs to no group, or does not any more.
+    /// This node has not joined a group yet, or was removed from it. Retry at another node.
     NotInGroup,
-    /// Ask another node: this one is out of service.
+    /// This node is disabled. Retry at another node.
     Disabled {
-        /// Why, if it is not on its way back already.
+        /// The reason why the node is disabled, or `None` if it is already being re-enabled.
         reason: Option<DisableReason>,
     },
-    /// Ask another node: this one's disk lost data.
+    /// This node's disk lost acknowledged data. Retry at another node.
     Quarantined,
-    /// Ask the target, or try again here after an election timeout.
+    /// A leadership transfer is in progress. Retry at the target, or here after an election
+    /// timeout.
     Transferring {
-        /// To whom leadership is being handed over.
+        /// The target of the leadership transfer, if known.
         to: Option<NodeId>,
     },
-    /// Wait until an operator has skipped the entry.
+    /// The state machine failed to apply an entry. Retry after an operator has skipped that entry.
     ApplyHalted {
-        /// Where this node's machine failed.
+        /// The entry at which this node's state machine failed.
         at: Option<ApplyFailure>,
     },
-    /// Wait for the machine: too much is committed and not applied.
+    /// Too many committed entries are waiting to be applied. Retry when the state machine has
+    /// caught up.
     ApplyQueueFull {
-        /// How many entries.
+        /// The number of entries that are committed but not applied.
         entries: u64,
-        /// How many payload bytes.
+        /// The total payload size of the unapplied entries, in bytes.
         bytes: u64,
     },
-    /// Split the command.
+    /// The command exceeds the size limit for one entry. Split it into smaller commands.
     TooLarge {
-        /// `Options::entry_bytes_max`.
+        /// The limit in bytes, from `Options::entry_bytes_max`.
         max: u64,
     },
-    /// Wait for earlier proposals of this priority to be applied.
+    /// Too many proposals of this priority are pending. Retry after earlier ones have been applied.
     QueueFull {
-        /// Which queue.
+        /// The priority whose queue is full.
         priority: Priority,
     },
-    /// Wait for the store or the group: too much is not yet durable or not committed
-    /// (`Options::tail_bytes_max`), the driver said that the store takes no more
-    /// (`Input::Capacity`), or a member is being brought up and needs the room.
-    /// [`Node::stall`](crate::Node::stall) says which.
+    /// The leader is applying backpressure. Retry later.
+    ///
+    /// Either too much of the log is not yet durable or committed (`Options::tail_bytes_max`), the
+    /// driver reported that its storage is full (`Input::Capacity`), or writes are throttled so
+    /// that a member can catch up. [`Node::stall`](crate::Node::stall) returns the cause.
     CommitStalled,
-    /// Ask again, perhaps another node: this one's disk has finished nothing for long. It hands
-    /// over if another can do better.
+    /// This node's disk has completed no write for a long time. Retry, possibly at another node:
+    /// the leader transfers leadership if another member is healthier.
     DiskHangs,
-    /// Ask again, perhaps another node: this one's machine has finished nothing for long. It hands
-    /// over if another can do better.
+    /// This node's state machine has made no progress for a long time. Retry, possibly at another
+    /// node: the leader transfers leadership if another member is healthier.
     MachineHangs,
-    /// The deadline given is not in the future.
+    /// The proposal's deadline has already been reached.
     DeadlinePassed,
-    /// Restart the node from disk.
+    /// The node has halted and must be restarted from disk.
     Halted,
 }
 
@@ -327,65 +346,70 @@ impl fmt::Display for ProposeError {
 
 impl core::error::Error for ProposeError {}
 
-/// Why a read was refused. Reads have no effect, so this is always definite.
+/// The error returned when a read is rejected. Reads have no side effects, so it is always safe to
+/// retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum ReadError {
-    /// Ask the node hinted at, or any other.
+    /// This node is not the leader. Retry at the hinted node, or at any other if there is no hint.
     NotLeader {
-        /// Who leads, as this node believes.
+        /// The current leader, as far as this node knows.
         hint: Option<NodeId>,
     },
-    /// Try again after an election timeout.
+    /// An election is in progress. Retry after an election timeout.
     ElectionInProgress {
         /// The term of the election.
         term: Term,
     },
-    /// Leadership is being handed over; ask the target, or try again here.
+    /// A leadership transfer is in progress. Retry at the target, or here later.
     Transferring {
-        /// To whom.
+        /// The target of the leadership transfer, if known.
         to: Option<NodeId>,
     },
-    /// Wait for earlier reads.
+    /// `Options::reads_max` reads are already pending. Retry after some have completed.
     QueueFull,
-    /// Wait for the machine: too much is committed and not applied.
+    /// Too many committed entries are waiting to be applied. Retry when the state machine has
+    /// caught up.
     ApplyQueueFull {
-        /// How many entries.
+        /// The number of entries that are committed but not applied.
         entries: u64,
-        /// How many payload bytes.
+        /// The total payload size of the unapplied entries, in bytes.
         bytes: u64,
     },
-    /// A read through the log needs a place in it, and the store takes no more: too much is not yet
-    /// durable, or its driver said so (`Input::Capacity`).
+    /// A read through the log must append an entry, but the log accepts none now: too much of it is
+    /// not yet durable, or the driver reported that its storage is full (`Input::Capacity`).
     CommitStalled,
-    /// No lease now; choose another level.
+    /// A read based on the leader's lease was requested, but the node holds no lease. Use another
+    /// consistency mode, such as a linearizable read.
     LeaseUnavailable(NoLease),
-    /// The least index asked for is far above everything known here; ask a node that is less
-    /// behind.
+    /// The minimum index of the read is far beyond the end of this node's log. Retry at a more
+    /// up-to-date node.
     IndexTooFarAhead {
-        /// The last index of the log here.
+        /// The last index of this node's log.
         last: LogIndex,
     },
-    /// The deadline is not in the future.
+    /// The read's deadline has already been reached.
     DeadlinePassed,
-    /// This node holds no data; ask another.
+    /// This node has no state machine data, for example because it is a witness. Retry at another
+    /// node.
     NoData,
-    /// This node was removed from its group; ask another.
+    /// This node was removed from its group. Retry at another node.
     NotInGroup,
-    /// Ask another node: this one is out of service.
+    /// This node is disabled. Retry at another node.
     Disabled {
-        /// Why, if it is not on its way back already.
+        /// The reason why the node is disabled, or `None` if it is already being re-enabled.
         reason: Option<DisableReason>,
     },
-    /// The node's disk lost data; ask another.
+    /// This node's disk lost acknowledged data. Retry at another node.
     Quarantined,
-    /// Ask another node, or wait until an operator has skipped the entry.
+    /// This node's state machine failed to apply an entry. Retry at another node, or after an
+    /// operator has skipped the entry.
     ApplyHalted {
-        /// Where this node's machine failed.
+        /// The entry at which this node's state machine failed.
         at: Option<ApplyFailure>,
     },
-    /// Restart the node from disk.
+    /// The node has halted and must be restarted from disk.
     Halted,
 }
 
@@ -434,58 +458,63 @@ impl fmt::Display for ReadError {
 
 impl core::error::Error for ReadError {}
 
-/// Why a node stopped for this boot. Restart it from disk; if it halts again, its storage is not
-/// what it promised.
+/// The reason why a node halted.
+///
+/// A halted node rejects all inputs and must be restarted from disk. If it halts again for the same
+/// reason, its storage is probably violating the driver contract.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum HaltReason {
-    /// A write failed after it was handed out.
+    /// The driver reported that a write failed, so the contents of the disk are unknown.
     PersistFailed,
-    /// An acknowledgement for a write that was never handed out.
+    /// The driver acknowledged a write that the node never emitted.
     AckNeverIssued,
-    /// The store could not give back what it acknowledged.
+    /// The storage could not read back entries that it had acknowledged as durable.
     ReadBroken,
-    /// The store gave back entries that differ from what was written, or others than were asked
-    /// for.
+    /// The storage returned entries that differ from those written, or that are outside the
+    /// requested range.
     ReadMismatch {
-        /// Where they differ, or the first asked for.
+        /// The index of the mismatch, or the first index requested.
         index: LogIndex,
     },
-    /// The current leader's log conflicts with a committed entry here.
+    /// The current leader's log conflicts with an entry that this node knows to be committed.
     CommittedConflict {
-        /// Where.
+        /// The index of the conflicting entry.
         index: LogIndex,
     },
-    /// A configuration, settings or skip entry cannot be read; going on without it would fork the
-    /// group.
+    /// A configuration, settings or skip entry cannot be decoded. Ignoring it would make this node
+    /// diverge from the group.
     UnreadableEntry {
-        /// Where.
+        /// The index of the conflicting entry.
         index: LogIndex,
     },
-    /// A member that is to hold data found a witness's stub in its log that boot was not told of.
+    /// A member that must store full entries found one without its payload in its log, and
+    /// `Boot::stubs` did not declare it. Only witnesses, which vote but store no commands, are sent
+    /// such entries.
     StubWithoutData {
-        /// Where.
+        /// The index of the conflicting entry.
         index: LogIndex,
     },
-    /// A configuration was found in the log that boot was not told of: this node counted by an
-    /// older one. Boot it again with `Boot::marks` complete.
+    /// The log contains a configuration entry that `Boot::marks` omitted, so this node has been
+    /// computing quorums from an outdated configuration. Boot it again with a complete
+    /// `Boot::marks`.
     MarkNotTold {
-        /// Where.
+        /// The index of the conflicting entry.
         index: LogIndex,
     },
-    /// The group has agreed to skip the entry at which this node's machine failed. Not a fault of
-    /// the disk: throw the machine's state away, make it anew from the newest snapshot, and boot
-    /// with `Boot::applied` at that snapshot.
+    /// The group has committed a decision to skip the entry at which this node's state machine
+    /// failed. This is not a storage fault. Discard the state machine, rebuild it from the newest
+    /// snapshot, and boot with `Boot::applied` set to the index of that snapshot.
     SkipDecided {
-        /// The entry.
+        /// The index of the skipped entry.
         index: LogIndex,
     },
-    /// The log holds more terms than `Options::term_runs_max`, and more than 1,024.
+    /// The log contains entries of more than `max(Options::term_runs_max, 1024)` different terms.
     TooManyTerms,
-    /// Term or index reached the end of the number range.
+    /// The term or the log index reached its maximum value.
     NumberRange,
-    /// The driver asked for it.
+    /// The driver sent `Input::Shutdown`.
     Shutdown,
 }
 
@@ -545,63 +574,71 @@ impl fmt::Display for HaltReason {
     }
 }
 
-/// Why a proposal that was accepted ended without being applied here.
+/// The reason why the outcome of an accepted proposal or operation is unknown. The request may have
+/// taken effect, or may still do so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum UnknownReason {
-    /// Leadership was lost and nothing decided the entry in time.
+    /// The node lost leadership and did not learn in time whether the entry was committed.
     LeadershipLost,
-    /// A snapshot from a leader covers its index.
+    /// A snapshot from a leader covers the entry's index, so the node cannot tell which entry was
+    /// committed there.
     CoveredBySnapshot,
     /// The node halted.
     Halted,
     /// The node was shut down.
     Shutdown,
-    /// The machine failed at an entry before it, and applies nothing more in this boot.
+    /// The state machine failed at an earlier entry and applies nothing more until the node
+    /// restarts.
     ApplyHalted,
 }
 
-/// Why an accepted read ended without an answer.
+/// The reason why an accepted read failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum ReadFailure {
-    /// Leadership was lost, or at a follower its leader; ask the new one.
+    /// This node lost leadership or, if it is a follower, lost its leader. Retry at the new leader.
     LeadershipLost,
-    /// Leadership is being handed over; ask the target, or try again here.
+    /// A leadership transfer has started. Retry at the target, or here later.
     Transferring {
-        /// To whom.
+        /// The target of the leadership transfer.
         to: NodeId,
     },
-    /// The leader could not confirm it now (it hands its leadership over); try again.
+    /// The leader declined to confirm this follower's read, for example during a leadership
+    /// transfer. Retry later.
     NotConfirmed,
-    /// It was not ready by its deadline. A read that asks a leader elsewhere always has one:
-    /// without another, `Options::pending_after_loss_ns`.
+    /// The read was not ready by its deadline. A follower read without an explicit deadline times
+    /// out after `Options::pending_after_loss_ns`.
     DeadlinePassed,
     /// The node halted or was shut down.
     Halted,
-    /// The machine will not get to the index that the read waits for: it failed, this member has
-    /// become a witness, or a snapshot without data has emptied it. Ask another member.
+    /// The state machine will not reach the index that the read is waiting for: it has failed, this
+    /// member has become a witness, or a snapshot without data has reset it. Retry at another
+    /// member.
     ApplyHalted,
-    /// The machine panicked over the question, and goes on. It may do so at every member.
+    /// The state machine panicked while evaluating the query, and keeps running. The same query may
+    /// panic on every member.
     Panicked,
 }
 
-/// Why an accepted change or transfer did not end in success.
+/// The reason why an accepted operation, such as a configuration change or a leadership transfer,
+/// did not succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum OperationFailure {
-    /// Another entry was committed at its index: it has no effect, ever.
+    /// A different entry was committed at the operation's index, so the operation will never take
+    /// effect.
     Superseded,
-    /// It may have taken effect or may still.
+    /// The outcome is unknown: the operation may have taken effect, or may still do so.
     Unknown(UnknownReason),
-    /// The target of the transfer refused. This node still leads.
+    /// The target rejected the leadership transfer. This node is still the leader.
     Refused(TransferRefusal),
-    /// The transfer took too long. This node still leads.
+    /// The leadership transfer timed out. This node is still the leader.
     TimedOut,
-    /// The transfer was cancelled, or replaced by another. This node still leads.
+    /// The leadership transfer was cancelled or replaced by another. This node is still the leader.
     Cancelled,
     /// A later change cancelled this one. There are three cases:
     ///
@@ -610,39 +647,43 @@ pub enum OperationFailure {
     /// - A joint configuration was left for other voters than the requested ones.
     /// - A voter that was to become a witness keeps its data, because too few others had a copy.
     Overruled,
-    /// The member was to come back with its disk, and that is empty: what it promised and
-    /// acknowledged is forgotten. Remove it, and add it under an incarnation never used before.
+    /// The member was added back under its old incarnation, but its disk is empty, so it has
+    /// forgotten its votes and acknowledgements. Remove it, and add it with an incarnation that was
+    /// never used before.
     Emptied,
 }
 
-/// Why there is no lease now.
+/// The reason why a node cannot serve lease reads now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum NoLease {
-    /// Only leaders have one.
+    /// This node is not the leader.
     NotLeader,
     /// Leases are not enabled in the group's settings.
     SwitchedOff,
-    /// No entry of the leader's own term is committed yet.
+    /// The leader has not yet committed an entry of its own term.
     NothingCommitted,
-    /// Leadership is being handed over.
+    /// A leadership transfer is in progress.
     Transferring {
-        /// To whom.
+        /// The target of the leadership transfer.
         to: NodeId,
     },
-    /// The target of a transfer that is over may still campaign for it.
+    /// A leadership transfer was aborted, but its target may still receive the `TimeoutNow` message
+    /// and win an election.
     TransferAlive {
-        /// Who.
+        /// The target of the aborted transfer.
         to: NodeId,
     },
-    /// The newest step came with a time before an earlier one: this clock measures nothing.
+    /// The time passed to the latest step was earlier than a previous one, so the clock cannot be
+    /// trusted to measure the lease.
     ClockWentBack,
-    /// No quorum has promised anything yet.
+    /// A quorum of voters has not yet promised to refrain from electing another leader.
     NotEarned,
-    /// The promises of a quorum may be over.
+    /// The lease may have expired. It rests on the voters' time-limited promises not to elect
+    /// another leader.
     Expired {
-        /// Since when.
+        /// The time at which the lease expired.
         at: Instant,
     },
 }
@@ -668,12 +709,13 @@ impl fmt::Display for NoLease {
 
 impl core::error::Error for NoLease {}
 
-/// Where a machine stands still.
+/// The log entry that a state machine failed to apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ApplyFailure {
-    /// The entry it failed at.
+    /// The index of the entry.
     pub index: LogIndex,
-    /// Its [`Entry::digest`](crate::Entry::digest); `None` while it is read back from disk.
+    /// The entry's [`Entry::digest`](crate::Entry::digest), or `None` while the entry is still
+    /// being read back from disk.
     pub digest: Option<u64>,
 }

@@ -1,7 +1,7 @@
-//! Inputs: facts that happened, told to the node one at a time.
+//! The inputs that a driver passes to a node, and the result of an accepted step.
 //!
-//! A run is the list of `step(now, input)` and settles; replaying the list replays
-//! the node. Nothing else reaches it.
+//! Inputs are the only way to affect a node. Replaying the same sequence of `step(now, input)` and
+//! `poll` calls reproduces its behaviour exactly.
 
 use alloc::boxed::Box;
 
@@ -26,108 +26,133 @@ use crate::{
     types::{LogIndex, NodeId, OperationTicket, ReadTicket, Term, Ticket},
 };
 
-/// A fact.
+/// An event that the driver passes to [`Node::step`](crate::Node::step): a timer tick, a message, a
+/// request, or the completion of work that the node asked for.
+///
+/// For most requests, `Node` also has a dedicated method, such as
+/// [`Node::propose`](crate::Node::propose), that returns a more detailed error. See [the driver
+/// contract](crate#the-driver-contract) for when completions may be reported.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Input {
-    /// Time has passed. Due at [`crate::Node::deadline`] at the latest; early ticks are harmless.
+    /// Advances the node's timers. Send it when [`crate::Node::deadline`] is reached. An early tick
+    /// is harmless, and a late one only delays elections and heartbeats.
     Tick,
-    /// A message arrived.
+    /// Delivers a message from a peer. Messages may be reordered or duplicated. The node trusts the
+    /// envelope's `from` field, so the transport must authenticate the sender.
     Receive(Box<Envelope>),
-    /// A client wants this command in the log.
+    /// Proposes a command for the log.
     Propose(Bytes),
-    /// A client wants to read the machine, linearizably (thesis §6.4).
+    /// Requests a linearizable read of the state machine (thesis §6.4).
     Read,
-    /// This write is durable. Any order; once is enough.
+    /// Reports that an `Output::Persist` write is durable. Writes may be acknowledged in any order,
+    /// and a duplicate has no effect.
     Persisted(PersistAck),
-    /// This write failed. The node halts: what is on disk is no longer known.
+    /// Reports that an `Output::Persist` write failed. The node halts, because the contents of the
+    /// disk are no longer known.
     PersistFailed(PersistAck),
-    /// The machine has applied everything up to and including this index. Cumulative.
+    /// Reports that the state machine has applied everything up to and including this index. The
+    /// report is cumulative, and also acknowledges `Output::InstallSnapshot`.
     Applied(LogIndex),
-    /// Entries asked for with `ReadEntries`: a non-empty prefix of the range.
+    /// Delivers entries requested by `Output::ReadEntries`. Any non-empty prefix of the requested
+    /// range is sufficient.
     EntriesRead {
-        /// The request.
+        /// The id of the `ReadEntries` request.
         id: FetchId,
-        /// What was read.
+        /// The entries read from the log.
         entries: Entries,
     },
-    /// The entries could not be read.
+    /// Reports that the entries requested by `Output::ReadEntries` could not be read.
     EntriesReadFailed {
-        /// The request.
+        /// The id of the `ReadEntries` request.
         id: FetchId,
-        /// Why.
+        /// The cause of the failure.
         failure: FetchFailure,
     },
-    /// An operator asks the leader to step down. It campaigns again after the longest timeout.
+    /// Asks the leader to step down. The node waits for the maximum election timeout before it
+    /// campaigns again.
     StepDown,
-    /// A client wants this command in the log, and says more about it than its bytes.
+    /// Proposes a command with options such as a priority, a deadline or a label (an
+    /// application-defined number stored with the entry).
     ProposeWith(Box<Proposal>),
-    /// A client wants to read at a chosen level.
+    /// Requests a read with an explicit consistency mode, minimum applied index and deadline.
     ReadWith(ReadRequest),
-    /// An operator asks for another configuration or other settings.
+    /// Requests a change of the group's membership or replicated settings.
     ChangeConfig(Box<ConfigChange>),
-    /// An operator asks the leader to hand its leadership over.
+    /// Asks the leader to transfer leadership to another voter.
     TransferLeader(TransferRequest),
-    /// The transfer under way is no longer wanted.
+    /// Cancels the leadership transfer in progress.
     CancelTransfer,
-    /// Campaign now, in a term of at least this.
+    /// Starts an election immediately.
     Campaign {
-        /// 0 for the next one.
+        /// The lowest term to campaign in. Use 0 for the next term.
         min_term: Term,
     },
-    /// Follow nobody until a leader is heard again.
+    /// Makes a follower forget its current leader until it next receives a message from a leader.
     ForgetLeader,
-    /// Election priority (0 to 10) and whether this node may lead, from now on.
+    /// Changes this node's election priority and whether it may become leader.
     SetEligibility {
-        /// With 0 it campaigns only when nobody else can win.
+        /// The election priority, from 0 to 10. With 0, the node campaigns only when no other node
+        /// can win.
         priority: u8,
-        /// A leader that may no longer lead hands over, then steps down.
+        /// Whether the node may be leader. If this is `false` on a leader, it tries to transfer
+        /// leadership and then steps down.
         can_lead: bool,
     },
-    /// Found a group on this empty disk.
+    /// Bootstraps a new group on this node, whose disk must be empty.
     Bootstrap(Box<Bootstrap>),
-    /// Somebody wants a snapshot of this node's machine now, whatever the policy says.
+    /// Requests a snapshot of this node's state machine now, regardless of the snapshot thresholds
+    /// in `Options`.
     TakeSnapshot,
-    /// The snapshot asked for with `TakeSnapshot` is durable.
+    /// Reports that the snapshot requested by `Output::TakeSnapshot` is durable.
     SnapshotTaken(SnapshotTaken),
-    /// It could not be taken; the core asks again later.
+    /// Reports that the snapshot requested by `Output::TakeSnapshot` could not be taken. The node
+    /// requests another one later.
     SnapshotFailed(SnapshotId),
-    /// The transport has delivered the snapshot asked for with `SendSnapshot`.
+    /// Reports that the transport has delivered the snapshot requested by `Output::SendSnapshot`.
     SnapshotSent(SnapshotId),
-    /// It could not.
+    /// Reports that the snapshot requested by `Output::SendSnapshot` could not be delivered.
     SnapshotSendFailed {
-        /// The request.
+        /// The id of the `SendSnapshot` request.
         id: SnapshotId,
-        /// Why.
+        /// The cause of the failure.
         failure: SendFailure,
     },
-    /// A snapshot from a leader is staged here: whole, checked and durable.
+    /// Reports that a snapshot from a leader has been received completely, verified against its
+    /// digest, and stored durably. It is not yet the node's current snapshot.
     SnapshotReceived(Box<ReceivedSnapshot>),
-    /// The transport knows that this peer cannot be reached.
+    /// Reports that the transport cannot reach this peer. The leader switches to probing the peer
+    /// without waiting for `Options::request_timeout_ns`.
     Unreachable(NodeId),
-    /// What the store can take from now on.
+    /// Reports which new requests the storage has room for from now on.
     Capacity(Capacity),
-    /// The machine failed while applying this index: everything before it was applied, nothing
-    /// after it. The node goes on voting and replicating, and refuses reads and proposals. Of the
-    /// index of an open `InstallSnapshot`: it failed, or was lost, and is handed out again.
+    /// Reports that the state machine failed while applying the entry at this index, having applied
+    /// all earlier entries and no later one.
+    ///
+    /// The node continues to vote and replicate, but rejects reads and proposals. If the index is
+    /// that of a pending `Output::InstallSnapshot`, the report instead means that the install
+    /// failed or was lost, and the node emits it again.
     ApplyFailed(LogIndex),
-    /// Pass over the entry at which this leader's machine failed, everywhere.
+    /// Asks the whole group to skip the entry that this leader's state machine failed to apply.
     SkipEntry {
-        /// Where the machine stands still.
+        /// The index of the entry at which the state machine failed.
         index: LogIndex,
-        /// [`crate::Entry::digest`] of the entry that was looked at.
+        /// The [`crate::Entry::digest`] of the entry that the operator inspected, which guards
+        /// against skipping a different entry.
         digest: u64,
     },
-    /// Take this node out of service, durably. Only an operator's reason is taken.
+    /// Disables this node and persists that decision. Only an operator's reason is accepted.
     Disable(DisableReason),
-    /// Put it back.
+    /// Re-enables a disabled node.
     Enable,
-    /// An operator accepts to lose data: this node goes on with the survivors of the plan.
+    /// Forces a new configuration consisting of the plan's survivors after a majority was lost,
+    /// with this node's log as the source of truth. Committed data may be lost.
     UnsafeRecover(Box<RecoveryPlan>),
-    /// A survivor joins a recovery that was carried out at another node.
+    /// Makes this survivor join an unsafe recovery that is carried out on another node.
     AcceptRecovery(Box<RecoveryPlan>),
-    /// The process is about to end: every open ticket and read ends now, nothing follows.
+    /// Announces that the process is about to exit. The next polls end all pending proposals, reads
+    /// and operations, and the node does nothing afterwards.
     Shutdown,
     /// Makes a leader stamp its next entries with at least this replicated timestamp. Other nodes
     /// ignore it.
@@ -137,37 +162,38 @@ pub enum Input {
     RaiseStamp(u64),
 }
 
-/// Which parts of a node's visible state a step changed; observers stay incremental.
+/// A bit set of the parts of a node's visible state that a step may have changed. Observers can use
+/// it to avoid re-reading everything.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Changed(pub u16);
 
 impl Changed {
     pub(crate) const NOTHING: Self = Self(0);
-    /// Term.
+    /// The current term changed.
     pub const TERM: Self = Self(1);
-    /// Vote.
+    /// The vote in the current term changed.
     pub const VOTE: Self = Self(1 << 1);
-    /// Role or known leader.
+    /// The role or the known leader changed.
     pub const ROLE: Self = Self(1 << 2);
-    /// Entries were appended or removed.
+    /// Log entries were appended or removed.
     pub const LOG: Self = Self(1 << 3);
-    /// What is durable.
+    /// More of the log or hard state became durable, or the durable part was truncated.
     pub const DURABLE: Self = Self(1 << 4);
-    /// Commit index.
+    /// The commit index changed.
     pub const COMMIT: Self = Self(1 << 5);
-    /// Applied index.
+    /// The applied index changed.
     pub const APPLIED: Self = Self(1 << 6);
-    /// Progress of a peer.
+    /// The replication progress of a peer changed.
     pub const PROGRESS: Self = Self(1 << 7);
-    /// The node halted, or is disabled, enabled or quarantined.
+    /// The node halted, or was disabled, enabled or quarantined.
     pub const LIFECYCLE: Self = Self(1 << 8);
-    /// The configuration in force, or which one is committed.
+    /// The active configuration or the committed configuration changed.
     pub const CONFIGURATION: Self = Self(1 << 9);
-    /// The snapshot the log stands on.
+    /// The node's current snapshot changed.
     pub const SNAPSHOT: Self = Self(1 << 10);
 
-    /// Whether any bit of `other` is set.
+    /// Returns whether any bit of `other` is set in `self`.
     #[must_use]
     pub const fn any(self, other: Self) -> bool {
         self.0 & other.0 != 0
@@ -178,49 +204,58 @@ impl Changed {
     }
 }
 
-/// What a step minted.
+/// The handle (ticket), if any, that the node assigned to a request when it accepted it. Later
+/// outputs carry the same ticket to report the request's result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Issued {
-    /// Nothing.
+    /// The input started no request whose result will be reported later.
     #[default]
     Nothing,
-    /// The ticket of a proposal.
+    /// A proposal was appended to the log. Its result will be reported with this handle.
     Proposal(Ticket),
-    /// The ticket of a read.
+    /// A read was accepted. Its result will be reported with this handle.
     Read(ReadTicket),
-    /// A proposal that is not appended yet ([`Ticket::is_deferred`]): `Output::Admitted` names its ticket when it is,
-    /// `Outcome` ends it if it never will be.
+    /// The provisional ticket of a proposal that is queued but not yet appended
+    /// ([`Ticket::is_deferred`]). `Output::Admitted` gives the final ticket when it is appended;
+    /// otherwise `Output::Outcome` ends it.
     Deferred(Ticket),
-    /// The ticket of a change or transfer.
+    /// An operation, such as a configuration change or a leadership transfer, has started. Its
+    /// result will be reported with this handle.
     Operation(OperationTicket),
-    /// The group is as the change wants it already; the index of its configuration.
+    /// The requested change is already in effect. Contains the log index of the current
+    /// configuration.
     Unchanged(LogIndex),
 }
 
-/// What an accepted step did, and the settle before it.
+/// The result of an accepted step. It also covers changes that `poll` made since the previous step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Accepted {
-    /// What may have changed.
+    /// The parts of the node's state that may have changed.
     pub changed: Changed,
-    /// The lowest index written or removed, if the log changed; else 0.
+    /// The lowest log index that was written or removed, or 0 if the log did not change.
     pub log_from: LogIndex,
-    /// The ticket, for `Propose` and `Read`.
+    /// The handle with which the result will be reported, if the input was a proposal, a read or an
+    /// administrative operation.
     pub issued: Issued,
 }
 
-/// What the store can take. Speaks about new requests at a leader only: a follower goes on taking
-/// what its leader sends, and the core's own entries are always appended.
+/// The kinds of new requests that the storage has room for, as reported by `Input::Capacity`.
+///
+/// Capacity restricts only new requests at a leader. A follower still accepts what its leader
+/// sends, and the node's internal entries are always appended. Report a full store while there is
+/// still room for one more snapshot, because the node takes one in order to compact the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Capacity {
-    /// Everything.
+    /// The storage has room for all requests.
     #[default]
     All,
-    /// Changes of configuration, but no proposals.
+    /// The leader accepts configuration changes but rejects proposals.
     ConfigOnly,
-    /// Nothing new, but a skip, which lets the store be emptied.
+    /// The leader rejects all new entries except a skip, which may be needed before the log can be
+    /// compacted.
     None,
 }
 

@@ -1,13 +1,27 @@
-//! A pure, deterministic, sans-IO Raft state machine.
+//! A deterministic, sans-IO implementation of the Raft consensus algorithm.
 //!
-//! [`Node`] takes facts ([`Input`]) one at a time and hands out work ([`Output`]). It has no clock,
-//! no IO, no threads and no randomness of its own: a run is the list of its steps, and replaying
-//! the list replays the node. What makes it different: **outputs are safe by construction**.
-//! Persist in the order handed out, apply in the order handed out, and do everything else whenever
-//! you like, in parallel, late or never; whatever must come first was acknowledged before the
-//! output appeared.
+//! A [`Node`] is one member of a Raft group. It performs no I/O, reads no clock and starts no
+//! threads. Your code, called the *driver*, passes it events ([`Input`]) together with the current
+//! time, and carries out the work that it returns ([`Output`]): persisting log entries, sending
+//! messages, and applying committed commands to your state machine. The same sequence of calls
+//! always produces the same outputs, so a node can be simulated, recorded and replayed exactly.
 //!
-//! # The driving loop
+//! The node emits an output only after everything that the output depends on has been acknowledged.
+//! For example, it emits a vote only after the driver has reported that the vote is durable. The
+//! driver therefore never has to order messages against disk writes, and can run its disk, network
+//! and state machine concurrently. The rules that it must follow are in [the driver
+//! contract](crate#the-driver-contract).
+//!
+//! Besides elections and log replication, the crate implements Pre-Vote, check-quorum, snapshots,
+//! joint consensus, learners, witnesses, leadership transfer, and linearizable, lease and follower
+//! reads. It is `no_std` and requires `alloc`.
+//!
+//! This crate is a library, not a server: it includes no networking, file I/O or threads. It is
+//! also young. We know of no production use, and its API may still change.
+//!
+//! # Example
+//!
+//! This driver runs a single-node group in memory until one command has been applied.
 //!
 //! ```
 //! use raft_core::{Boot, Configuration, HardState, Input, Node, Options, Output};
@@ -19,16 +33,16 @@
 //! let mut node = Node::boot(Options::default(), boot, Instant(0))?;
 //!
 //! let mut machine: Vec<Vec<u8>> = Vec::new(); // the replicated state
-//! let mut disk = Vec::new(); // whatever you make durable
+//! let mut disk = Vec::new(); // stands in for durable storage
 //! let mut ticket = None;
 //! while machine.is_empty() {
-//!     // 1. Tell it what happened; here only time passes until it leads, then we propose.
+//!     // 1. Pass in events. Here, time advances until the node is leader and accepts the proposal.
 //!     let now = node.deadline().unwrap_or(Instant(0));
 //!     node.step(now, Input::Tick)?;
 //!     if ticket.is_none() {
 //!         ticket = node.propose(now, "hello".into()).ok();
 //!     }
-//!     // 2. Do what it asks for, and report back.
+//!     // 2. Carry out the outputs, and report each completion.
 //!     while let Some(output) = node.poll() {
 //!         match output {
 //!             Output::Persist(write) => {
@@ -49,30 +63,29 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! # The contract in four lines
+//! For a complete driver with snapshots and real files, see `examples/three_nodes_on_disk.rs`.
 //!
-//! - `Persist` takes effect in the order handed out, each all or nothing, then `Persisted(ack)`.
-//! - `Apply` and `RoleChanged` are executed in the order handed out, one at a time.
-//! - All other outputs have no order and may be lost. Between the lanes there is no order either.
-//! - A crash between any two calls is safe if recovery yields a prefix of the writes that includes
-//!   the longest complete prefix of acknowledged ones.
+//! # Tour of the crate
 //!
-//! # Who should not use this
+//! | Item | Purpose |
+//! |---|---|
+//! | [`Node`], [`Input`], [`Output`] | The Raft protocol, and the events and work that pass in and out of it. |
+//! | [`Boot`], [`HardState`] | The durable state from which a node starts. |
+//! | [`Options`], [`Settings`] | Timeouts and limits, for one node and for the whole group. |
+//! | [`Configuration`], [`ConfigChange`] | Group membership and changes to it. |
+//! | [`driver`] | Optional building blocks for drivers: a log file format, an in-memory log, and tracking of waiting callers. |
+//! | [`wire`] | The binary encoding of messages and disk records. |
+//! | [`chunk`] | Resumable transfer of snapshots in chunks. |
+//! | [`rsm`] | A layer above the node that runs a typed state machine, with snapshots, restarts and client sessions for exactly-once writes. |
+//! | [`client`] | Clients for a group built on [`rsm`], with leader discovery and retries. |
+//! | [`types`] | Ids, terms, log indexes and time. |
 //!
-//! Whoever wants a server to run rather than a state machine to drive: this crate brings no
-//! network, no storage and no threads. It is young: nobody runs it in production that we know of,
-//! and its interface may still change.
+//! # Further reading
 //!
-//! # A machine of your own
-//!
-//! [`rsm`] stands above the node: a typed state machine instead of a log of bytes, with snapshots,
-//! restarts, and sessions whose writes happen once. [`client`] has the clients of such a group.
-//!
-//! # Where to read on
-//!
-//! `docs/GUIDE.md` is for authors of drivers: storage, founding, every output and input, what each
-//! failure and each mistake does, all options, and as its last part the exact contract.
-//! `docs/APPLICATIONS.md` is for authors of machines and clients.
+//! - `docs/GUIDE.md` is a tutorial on writing a driver.
+//! - `docs/PROTOCOL.md` specifies the node's guarantees and each extension of Raft.
+//! - `docs/OPERATIONS.md` covers membership changes, backups and disaster recovery.
+//! - `docs/APPLICATIONS.md` explains how to write state machines and clients.
 #![doc = ""]
 #![doc = include_str!("contract.md")]
 #![no_std]
@@ -94,12 +107,12 @@
 
 extern crate alloc;
 
-/// The README's examples are tests too.
+/// Runs the examples in the README as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
 struct Readme;
 
-/// So are those of the driver's guide.
+/// Runs the examples in the driver guide as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/GUIDE.md")]
 struct Driving;
@@ -109,7 +122,7 @@ struct Driving;
 #[doc = include_str!("../../docs/OPERATIONS.md")]
 struct Operations;
 
-/// And those for authors of applications.
+/// Runs the examples in the application guide as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/APPLICATIONS.md")]
 struct Applications;

@@ -1,8 +1,7 @@
-//! The messages of the protocol and the envelope they travel in.
+//! The protocol messages and their envelope (thesis Fig. 3.1 and §9.6).
 //!
-//! An envelope says who speaks to whom in which cluster, group, disk life and epoch, and the
-//! sender's durable term; the message says the rest. Every message may be lost, doubled, delayed
-//! without bound and reordered. Thesis Fig. 3.1 and §9.6.
+//! The envelope identifies the cluster, group, recovery epoch, sender and recipient, and carries
+//! the sender's term. Any message may be lost, duplicated, reordered or delayed without bound.
 
 use alloc::boxed::Box;
 
@@ -15,34 +14,39 @@ use crate::{
     },
 };
 
-/// One message on its way.
+/// A protocol message together with its addressing information.
+///
+/// The driver takes envelopes from `Output::Send`, delivers them to the node named in `to`, and
+/// passes them in there with `Input::Receive`. The [`wire`](crate::wire) module converts them to
+/// and from bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Envelope {
-    /// The cluster both belong to.
+    /// The cluster of the sender and the recipient.
     pub cluster: ClusterId,
-    /// The group on that cluster.
+    /// The Raft group within the cluster.
     pub group: GroupId,
-    /// The recovery epoch the sender lives in.
+    /// The sender's recovery epoch, which identifies the group's latest forced recovery from a lost
+    /// majority.
     pub epoch: RecoveryEpoch,
-    /// Sender.
+    /// The id of the sender.
     pub from: NodeId,
-    /// The life of the sender's disk.
+    /// The incarnation of the sender's disk.
     pub from_incarnation: Incarnation,
-    /// Receiver.
+    /// The id of the recipient.
     pub to: NodeId,
-    /// The life of the receiver's disk as the sender knows it; 0 if it does not.
+    /// The incarnation that the sender expects the recipient's disk to have, or 0 if unknown.
     pub to_incarnation: Incarnation,
-    /// The sender's current term, durable at the sender.
+    /// The sender's current term, which it has already persisted.
     pub term: Term,
-    /// What is said.
+    /// The protocol message.
     pub message: Message,
 }
 
 impl Envelope {
-    /// A message of the node that `hard` belongs to, in its term.
-    // Made in its box, the message too: what is made before there is one is copied, and the copy
-    // waits for the stores to each field.
+    /// Creates a boxed envelope with the sender identity and term from `hard`.
+    // The box is allocated first and the message is built in place. Building it earlier would
+    // require a copy, which stalls on the preceding stores to each field.
     #[inline(always)]
     pub(crate) fn boxed(
         hard: &HardState,
@@ -64,8 +68,8 @@ impl Envelope {
         Box::write(place, envelope)
     }
 
-    /// The same in the box of a message that was read, if there is one: what is left in it owns
-    /// nothing.
+    /// Creates a boxed envelope from `hard`, reusing the allocation `spare` of a received message
+    /// if there is one. The old message in `spare` is not dropped, so it must own no heap memory.
     #[inline(always)]
     pub(crate) fn reused(
         spare: Option<Box<Self>>,
@@ -89,217 +93,236 @@ impl Envelope {
     }
 }
 
-/// What is said.
+/// A message of the Raft protocol. Section numbers refer to the Raft thesis.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Message {
-    /// Would you vote for me? Changes nothing at the receiver (§9.6).
+    /// Asks whether the recipient would vote for the sender, without changing its term or vote
+    /// (§9.6).
     PreVote(PreVote),
-    /// The answer to a [`PreVote`].
+    /// The response to a [`PreVote`].
     PreVoteReply(PreVoteReply),
-    /// Vote for me (§3.4).
+    /// Requests the recipient's vote (§3.4).
     RequestVote(RequestVote),
-    /// The answer to a [`RequestVote`].
+    /// The response to a [`RequestVote`].
     VoteReply(VoteReply),
-    /// Entries, or none: then a heartbeat, a probe or a commit notice (§3.5).
+    /// Replicates log entries (§3.5). Without entries, it serves as a heartbeat, a probe or a
+    /// commit index update.
     AppendEntries(AppendEntries),
-    /// The answer to an [`AppendEntries`].
+    /// The response to an [`AppendEntries`].
     AppendReply(AppendReply),
-    /// Campaign at once (§3.10): the sender hands its leadership over.
+    /// Tells the target of a leadership transfer to start an election immediately (§3.10).
     TimeoutNow(TimeoutNow),
-    /// The target of a transfer will not campaign for it.
+    /// Reports that the target of a leadership transfer will not start an election.
     TransferRefused(TransferRefused),
-    /// A follower asks its leader which index a read must wait for (§6.4).
+    /// Asks the leader for the index that a follower's linearizable read must wait for (§6.4).
     ReadIndex(ReadIndex),
-    /// The answer to a [`ReadIndex`].
+    /// The response to a [`ReadIndex`].
     ReadIndexReply(ReadIndexReply),
-    /// A snapshot without data, for members that keep none, or before the first entry.
+    /// Installs a snapshot that consists only of metadata, for a witness or for a state machine
+    /// that is still empty.
     InstallMeta(InstallMeta),
-    /// The receiver is not a member of the sender's committed configuration.
+    /// Reports that the recipient is not a member of the sender's committed configuration.
     NotMember(NotMember),
 }
 
-/// One round of asking for pre-votes; unique over restarts.
+/// Identifies a pre-vote round or a read index request. Ids are unique across restarts of the
+/// requesting node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RoundId {
-    /// The asker's boot.
+    /// The boot id of the requesting node.
     pub boot: BootId,
-    /// Counts up within the boot.
+    /// A counter that increases within one boot.
     pub number: u64,
 }
 
-/// Would you vote for me?
+/// A Pre-Vote request, which asks whether the recipient would grant its vote in an election (thesis
+/// §9.6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct PreVote {
-    /// Which round of asking.
+    /// The id of this pre-vote round, which the reply repeats.
     pub round: RoundId,
-    /// The term an election would be held in: the sender's plus one.
+    /// The term in which the sender would campaign: its current term plus one.
     pub campaign_term: Term,
-    /// The sender's last log position.
+    /// The position of the sender's last log entry.
     pub last: LogPosition,
 }
 
-/// Whether the sender would vote.
+/// The response to a [`PreVote`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct PreVoteReply {
-    /// The round answered.
+    /// The round id from the request.
     pub round: RoundId,
-    /// Yes or no.
+    /// Whether the sender would grant its vote.
     pub granted: bool,
 }
 
-/// Vote for me in the envelope's term. Leaves when (term, vote for self) and the log position
-/// stated are durable (etcd-io/raft, asynchronous storage contract).
+/// A request for the recipient's vote in the envelope's term.
+///
+/// The candidate sends it only after its term, its vote for itself and its log up to `last` are
+/// durable, as in the asynchronous storage contract of etcd-io/raft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RequestVote {
-    /// The candidate's last log position.
+    /// The position of the candidate's last log entry.
     pub last: LogPosition,
-    /// The leader's term that authorised this one campaign by a transfer: voters of exactly that
-    /// term, one below the campaign's, skip the rule of the living leader.
+    /// The term of the leader that requested this election by a leadership transfer, if any. It is
+    /// one below the election's term. Voters that are in exactly that term may vote even though
+    /// they have recently had contact with the leader.
     pub authorised_by: Option<Term>,
 }
 
-/// The vote in the envelope's term. A grant leaves when it is durable.
+/// The response to a [`RequestVote`] in the envelope's term. A granted vote is sent only after it
+/// is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct VoteReply {
-    /// Yes or no.
+    /// Whether the sender would grant its vote.
     pub granted: bool,
 }
 
-/// The log after `previous` continues with `entries`.
+/// A leader's request to append `entries` after the log position `previous`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct AppendEntries {
-    /// The position right before the entries.
+    /// The position of the entry directly before `entries`.
     pub previous: LogPosition,
-    /// The entries; may be empty.
+    /// The entries to append. Empty in a heartbeat.
     pub entries: Entries,
     /// The leader's commit index.
     pub commit: LogIndex,
-    /// The newest round of this reign; answered at once the first time it is seen.
+    /// The leader's latest heartbeat round in this term. A follower replies immediately to the
+    /// first message of each round.
     pub round: u64,
-    /// Transfers of this reign up to this number are void: their `TimeoutNow` is to be ignored.
+    /// Leadership transfers of this term with a number up to and including this one have been
+    /// aborted. The follower must ignore their `TimeoutNow` messages.
     pub void_transfer: u64,
 }
 
-/// What the sender now holds. Cumulative.
+/// A follower's response to [`AppendEntries`]. Each reply is cumulative and supersedes earlier
+/// ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct AppendReply {
-    /// The newest round of this term's leader seen.
+    /// The latest heartbeat round that the follower has received from this term's leader.
     pub round: u64,
-    /// Accepted, refused, or from an older term.
+    /// The result of the log consistency check.
     pub result: AppendResult,
-    /// For how long from receiving this round the sender will elect nobody else, in nanoseconds of
-    /// its own clock; durable at the sender. 0 for no promise.
+    /// The follower's vote promise: it will not help elect another leader for this many
+    /// nanoseconds, on its own clock, after receiving `round`. The promise is persisted before it
+    /// is sent. 0 means no promise.
     pub promise_ns: u64,
-    /// Highest index the sender's machine has applied; with [`AppendResult::NeedSnapshot`], what a
-    /// snapshot must be above, 0 for any.
+    /// The follower's applied index. With [`AppendResult::NeedSnapshot`], this is instead the index
+    /// that the snapshot must exceed, or 0 if any snapshot will do.
     pub applied: LogIndex,
 }
 
-/// Whether the log matched.
+/// The result of an [`AppendEntries`] request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum AppendResult {
-    /// The sender's log equals the leader's up to `matched`, durably there.
+    /// The follower's log matches the leader's up to `matched`, and is durable up to that index.
     Matched {
-        /// Highest index verified by this term's leader and durable.
+        /// The highest index that is both durable and verified against this term's leader.
         matched: LogIndex,
     },
-    /// There is no entry `previous` at the sender.
+    /// The follower's log does not contain the request's `previous` position.
     Refused {
-        /// Index of the position that was refused.
+        /// The index of the rejected `previous` position.
         previous: LogIndex,
-        /// The highest position at the sender that may still match: index and term at most those
-        /// refused.
+        /// The highest position in the follower's log that may still match. Neither its index nor
+        /// its term exceeds that of the rejected position.
         hint: LogPosition,
     },
-    /// The sender's disk is empty and knows no configuration: only a snapshot helps.
+    /// The follower cannot use log entries and needs a snapshot, for example because its disk is
+    /// empty and has no configuration.
     NeedSnapshot,
-    /// The request was from an older term than the envelope's.
+    /// The request's term was older than the follower's term, which is in this reply's envelope.
     #[default]
     StaleTerm,
 }
 
-/// Campaign at once, if your log ends exactly at `last` and you may lead.
+/// Tells the target of a leadership transfer to start an election immediately, provided that its
+/// log ends exactly at `last` and it is eligible to lead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct TimeoutNow {
-    /// Which transfer of this reign, from 1.
+    /// The number of the transfer within the leader's term, starting at 1.
     pub transfer: u64,
-    /// Where the leader's log ends.
+    /// The position of the leader's last log entry.
     pub last: LogPosition,
 }
 
-/// The transfer will not happen.
+/// The response to a [`TimeoutNow`] from a target that will not start an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct TransferRefused {
-    /// Which transfer.
+    /// The transfer number from the `TimeoutNow` message.
     pub transfer: u64,
-    /// Why.
+    /// The reason why the target declined.
     pub reason: TransferRefusal,
 }
 
-/// Why the target of a transfer does not campaign.
+/// The reason why the target of a leadership transfer does not start an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum TransferRefusal {
-    /// Its log does not end where the leader's does.
+    /// The target's log does not end at the same position as the leader's.
     LogDiffers,
-    /// It is no data voter, or was told not to lead.
+    /// The target cannot lead, for example because it is not a voter with data or is configured not
+    /// to lead.
     Ineligible,
 }
 
-/// Which index must a read wait for?
+/// A follower's request for the index that a linearizable read must wait for (thesis §6.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ReadIndex {
-    /// The asker's boot and its count of such questions; all reads that arrived since share one.
+    /// The id of the request. All reads that arrived since the previous request share it.
     pub context: RoundId,
 }
 
-/// A read that waits for `index` is linearizable.
+/// The response to a [`ReadIndex`]. The follower's reads are linearizable once it has applied
+/// `index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ReadIndexReply {
-    /// The question answered.
+    /// The id from the request.
     pub context: RoundId,
-    /// The index; `None` if the leader cannot confirm (queue full, transfer).
+    /// The read index, or `None` if the leader cannot provide one because its read queue is full or
+    /// it is transferring leadership.
     pub index: Option<LogIndex>,
 }
 
-/// Take this position, configuration and clock; there is no data to it.
+/// A snapshot without state machine data. The recipient adopts its log position, configuration and
+/// replicated time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct InstallMeta {
-    /// The snapshot's description.
+    /// The snapshot metadata.
     pub meta: Box<SnapshotMeta>,
-    /// The newest round of this reign.
+    /// The leader's latest heartbeat round in this term.
     pub round: u64,
 }
 
-/// You are not a member.
+/// A notice that the recipient is not a member of the sender's committed configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct NotMember {
     /// The sender's commit index.
     pub commit: LogIndex,
-    /// The index of its committed configuration, in which the receiver is not.
+    /// The log index of the committed configuration that excludes the recipient.
     pub configuration_index: LogIndex,
 }
 
 impl Message {
-    /// Whether it counts from a node that is no member here: its sender's configuration may be
-    /// newer than ours (thesis §4.1).
+    /// Returns whether this kind of message is accepted from a non-member. Requests are, because
+    /// the sender's configuration may be newer than the recipient's (thesis §4.1).
     pub(crate) const fn may_come_from_unknown(&self) -> bool {
         match self {
             Self::PreVote(_)
@@ -317,19 +340,20 @@ impl Message {
         }
     }
 
-    /// Whether it goes to who asked, or leads, and not to a member because it is one.
+    /// Returns whether this message is addressed to a requester or to the leader, as opposed to
+    /// being sent to a node because it is a member.
     pub(crate) const fn is_answer(&self) -> bool {
         matches!(self, Self::NotMember(_)) || !self.may_come_from_unknown()
     }
 
-    /// How many kinds there are.
+    /// The number of message kinds.
     pub const KINDS: usize = 12;
 
-    /// What [`Message::kind`] says of the two that replication consists of.
+    /// The values that [`Message::kind`] returns for the two replication messages.
     pub(crate) const APPEND_ENTRIES: usize = 4;
     pub(crate) const APPEND_REPLY: usize = 5;
 
-    /// Counts the kinds from 0, for counters.
+    /// Returns the zero-based number of this message's kind, for indexing counters.
     pub(crate) const fn kind(&self) -> usize {
         match self {
             Self::PreVote(_) => 0,
@@ -347,7 +371,7 @@ impl Message {
         }
     }
 
-    /// The names of all kinds, in the order of the counters.
+    /// The names of all message kinds, in the order of the per-kind counters.
     pub const NAMES: [&'static str; Self::KINDS] = [
         "PreVote",
         "PreVoteReply",
@@ -363,7 +387,7 @@ impl Message {
         "NotMember",
     ];
 
-    /// Name for people and counters.
+    /// Returns the name of this message's kind, such as `AppendEntries`, for logs and metrics.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {

@@ -1,67 +1,71 @@
-//! Notes: the reasons of decisions, for traces and scenario tests.
+//! Diagnostic notes that explain a node's decisions, for traces and tests.
 //!
-//! A protocol is debugged by asking "why did it refuse?". Each judgement can leave
-//! its reason; nothing reads them back, so switching them on changes nothing else.
+//! A note records, for example, why a vote or an append was rejected. The node never reads its
+//! notes, so enabling them does not change its behaviour.
 
 use crate::types::{LogIndex, LogPosition, NodeId, Term};
 
-/// One reason.
+/// A diagnostic record of a decision that a node made. Emitted as `Output::Note` if
+/// `Options::notes` is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Note {
-    /// A vote was granted.
+    /// The node granted its vote.
     VoteGranted {
-        /// To whom.
+        /// The candidate that received the vote.
         candidate: NodeId,
     },
-    /// A vote was refused: this term's vote is another's.
+    /// The node rejected a vote request because it had already voted for another candidate in this
+    /// term.
     AlreadyVoted {
-        /// Who asked.
+        /// The rejected candidate.
         candidate: NodeId,
-        /// Who has it.
+        /// The candidate that has the node's vote.
         holder: NodeId,
     },
-    /// A vote was refused: the candidate's log is behind.
+    /// The node rejected a vote request because the candidate's log is less up-to-date than its
+    /// own.
     LogBehind {
-        /// Who asked.
+        /// The rejected candidate.
         candidate: NodeId,
-        /// The last position here.
+        /// The position of this node's last entry.
         ours: LogPosition,
     },
-    /// A request was ignored: a leader was heard from lately.
+    /// The node ignored a vote request, or rejected a pre-vote, because it recently had contact
+    /// with a leader.
     LeaderAlive {
-        /// Who asked.
+        /// The node that sent the request.
         candidate: NodeId,
     },
-    /// An append was refused: there is no such entry here.
+    /// The node rejected an append because its log does not contain the preceding position.
     AppendRefused {
-        /// The position asked for.
+        /// The preceding position named in the append.
         previous: LogPosition,
-        /// Where a match may still be.
+        /// The highest position in this node's log that may still match.
         hint: LogPosition,
     },
-    /// A conflicting suffix was removed.
+    /// The node truncated entries that conflicted with the leader's log.
     Truncated {
-        /// First index removed.
+        /// The first index removed.
         from: LogIndex,
     },
-    /// A snapshot from a leader was judged.
+    /// The node accepted or discarded a snapshot from a leader.
     SnapshotJudged {
-        /// Its index.
+        /// The index of the snapshot.
         index: LogIndex,
-        /// Whether it is published; else it is not wanted.
+        /// Whether the snapshot was accepted.
         taken: bool,
     },
-    /// Entries of another term were not taken: the index of terms is full until a snapshot makes
-    /// room.
+    /// The node did not accept entries of a new term, because its log contains the maximum number
+    /// of terms until a snapshot frees some.
     TermsFull {
-        /// Terms in the log.
+        /// The number of terms in the log.
         runs: u64,
     },
-    /// A leader heard from no quorum for too long and stepped down.
+    /// The leader stepped down because no quorum responded within `check_quorum_ns`.
     QuorumLost {
-        /// Its term.
+        /// The term in which it was leader.
         term: Term,
     },
 }

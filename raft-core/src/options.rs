@@ -1,8 +1,8 @@
-//! Local tunables of one node, their defaults and the reasons for them.
+//! A node's options, their defaults and their validation.
 //!
-//! Everything a deployment may want to turn is here, in nanoseconds, bytes and counts; every
-//! relation between two of them is checked once, and no bad value is replaced silently. Thesis §9.1
-//! (timeouts), §10.2 (batching, pipelining), §6.2 (check-quorum).
+//! All values are in nanoseconds, bytes or counts. Invalid values and combinations are rejected,
+//! never silently adjusted. See thesis §9.1 (timeouts), §10.2 (batching and pipelining) and §6.2
+//! (check-quorum).
 
 use alloc::sync::Arc;
 use core::fmt;
@@ -19,140 +19,374 @@ const TIMEOUT_NS: u64 = 300 * MILLISECOND;
 /// The default of `pending_after_loss_ns` and `snapshot_retry_ns`.
 const LONG_TIMEOUT_NS: u64 = 1_000 * MILLISECOND;
 
-/// Tunables of one node. Build with [`Options::default`] and change fields.
+/// The timeouts, limits and feature switches of one node.
+///
+/// Start from [`Options::default`] and change individual fields. The defaults suit a local network.
+/// `Node::boot` rejects invalid options (see [`Options::validate`]) and never adjusts them.
+/// Durations are in nanoseconds, and byte limits count entry payloads only.
+///
+/// Fields described as a *group setting* are replicated as [`Settings`]. A group starts with the
+/// values of the node that bootstraps it or of its first leader, and `ConfigAction::SetSettings`
+/// changes them on all members. The group's values override a node's own options, also after a
+/// restart.
+///
+/// # Examples
+///
+/// ```
+/// use raft_core::Options;
+///
+/// // Longer timeouts for a wide-area network.
+/// let mut options = Options::default();
+/// options.heartbeat_ns = 300_000_000;
+/// options.election_min_ns = 1_000_000_000;
+/// options.election_max_ns = 2_000_000_000;
+/// options.check_quorum_ns = 2_000_000_000;
+/// options.request_timeout_ns = 2_000_000_000;
+/// options.transfer_timeout_ns = 2_000_000_000;
+/// assert!(options.validate().is_ok());
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Options {
-    /// Shortest election timeout. Default 150 ms: at least ten one-way delays of a slow local
-    /// network (thesis §9.1).
+    /// The minimum election timeout in nanoseconds. Default: 150 ms. This is a group setting.
+    ///
+    /// A follower that receives nothing from a leader for a random time between this and
+    /// `election_max_ns` starts an election. This is also the duration of a voter's promise not to
+    /// elect another node, and so bounds the length of a lease.
+    ///
+    /// Use at least ten times the one-way network delay (thesis §9.1), so raise it for wide-area
+    /// networks. Too low a value causes needless elections, and a higher one lengthens the outage
+    /// after a leader fails. It must be greater than `heartbeat_ns`.
     pub election_min_ns: u64,
-    /// Longest election timeout. Default 300 ms: `[T, 2T]` keeps split votes rare.
+    /// The maximum election timeout in nanoseconds. Default: 300 ms. This is a group setting.
+    ///
+    /// Use about twice `election_min_ns`, because a narrower range makes split votes more frequent.
+    /// Several internal timeouts are multiples of this value. For example, a disk or state machine
+    /// counts as stalled after ten of them without progress. It must be at least `election_min_ns`
+    /// and below 2^62.
     pub election_max_ns: u64,
-    /// Heartbeat period of a leader. Default 50 ms: three tries within the shortest timeout.
+    /// The interval between a leader's heartbeats in nanoseconds. Default: 50 ms. This is a group
+    /// setting.
+    ///
+    /// The default allows three heartbeats within the minimum election timeout. A shorter interval
+    /// costs more messages in idle groups, and a longer one lets fewer lost messages cause an
+    /// election. It must be above 0 and below `election_min_ns`.
     pub heartbeat_ns: u64,
-    /// Ask before raising the term (thesis §9.6). Default on.
+    /// Whether to run a Pre-Vote round before incrementing the term (thesis §9.6). Default: `true`.
+    ///
+    /// Pre-Vote adds one round trip to each election. Without it, a partitioned node keeps raising
+    /// its term and deposes a healthy leader when it reconnects.
     pub pre_vote: bool,
-    /// A leader that hears from no quorum for `check_quorum_ns` steps down, and voters that hear
-    /// from a leader ignore vote requests (thesis §6.2, §4.2.3). Default on.
+    /// Whether to enable check-quorum and leader stickiness (thesis §6.2, §4.2.3). Default: `true`.
+    ///
+    /// A leader steps down if no quorum responds within `check_quorum_ns`, and a voter that
+    /// recently had contact with a leader ignores vote requests. Without this, an isolated leader
+    /// keeps accepting proposals that cannot commit. `lease` requires it. Unlike `check_quorum_ns`,
+    /// this switch is not a group setting.
     pub check_quorum: bool,
-    /// How long a leader goes on without replies from a quorum. Default 300 ms. A value below two
-    /// heartbeat periods counts as two heartbeat periods.
+    /// How long a leader continues without replies from a quorum before it steps down, in
+    /// nanoseconds. Default: 300 ms.
+    ///
+    /// A lower value makes a partitioned leader reject requests sooner, but a slow network can then
+    /// depose a healthy leader. A value below two heartbeat intervals counts as two heartbeat
+    /// intervals. This is a group setting.
     pub check_quorum_ns: u64,
-    /// Most appends on their way to one peer. Default 64.
+    /// The maximum number of unacknowledged append messages to one peer. Default: 64.
+    ///
+    /// The default covers a round trip at thousands of messages per second. Too low a value limits
+    /// throughput on high-latency links, and a higher one increases what must be resent after a
+    /// loss. It must be above 0.
     pub inflight_messages_max: u32,
-    /// Most payload bytes on their way to one peer. Default 4 MiB.
+    /// The maximum unacknowledged payload sent to one peer, in bytes. Default: 4 MiB.
+    ///
+    /// Replication throughput is at most this value per round trip, and the transport may have to
+    /// buffer this much per peer. The leader also never has more in flight than `tail_entries_max`
+    /// and `tail_bytes_max`, so that a peer with the same options can hold all of it. It must be
+    /// above 0.
     pub inflight_bytes_max: u64,
-    /// Most entries in one append. Default 4,096.
+    /// The maximum number of entries in one append message. Default: 4,096.
+    ///
+    /// Larger messages have less overhead per entry, but delay the heartbeats queued behind them.
+    /// It must be above 0 and at most `tail_entries_max`.
     pub append_entries_max: u64,
-    /// Most payload bytes in one append; one entry always goes. Default 1 MiB.
+    /// The maximum payload of one append message in bytes. Default: 1 MiB.
+    ///
+    /// A single larger entry is still sent, in a message of its own. Large messages delay the
+    /// heartbeats queued behind them, which can cause elections on slow links. It must be above 0.
     pub append_bytes_max: u64,
-    /// Persists open at once. Default 4: enough to keep a disk busy, few enough to group.
+    /// The maximum number of unacknowledged `Output::Persist` writes. Default: 4.
+    ///
+    /// While this many are pending, further changes accumulate in memory and go into one larger
+    /// write. The default keeps a disk busy while still batching. A higher value produces more and
+    /// smaller writes. It must be above 0.
     pub persist_inflight_max: u32,
-    /// Most entries handed to apply and not yet applied. Default 4,096.
+    /// The maximum number of entries emitted in `Output::Apply` and not yet acknowledged. Default:
+    /// 4,096.
+    ///
+    /// This bounds the driver's apply queue. Too low a value leaves an asynchronous state machine
+    /// idle between acknowledgements. It must be above 0.
     pub apply_inflight_entries_max: u64,
-    /// Most payload bytes handed to apply and not yet applied; the entry that reaches it still
-    /// goes. Default 4 MiB.
+    /// The maximum payload emitted in `Output::Apply` and not yet acknowledged, in bytes. Default:
+    /// 4 MiB.
+    ///
+    /// This bounds the memory in the driver's apply queue. The limit can be exceeded by one entry,
+    /// so that a large entry never blocks. It must be above 0.
     pub apply_inflight_bytes_max: u64,
-    /// Most entries held in memory. Default 65,536.
+    /// The maximum number of log entries cached in memory. Default: 65,536.
+    ///
+    /// An entry must stay cached until it is durable and, on a leader, committed. When such entries
+    /// fill the cache, a leader rejects proposals with `CommitStalled` and a follower accepts only
+    /// what fits. Older entries are evicted, and read back with `Output::ReadEntries` when needed.
+    /// It must be at least `append_entries_max`.
     pub tail_entries_max: u64,
-    /// Most payload bytes held in memory. Default 16 MiB.
+    /// The maximum payload of the log entries cached in memory, in bytes. Default: 16 MiB.
+    ///
+    /// This is usually the largest part of a busy node's memory, so consider lowering it when a
+    /// host runs many groups. When entries that are not yet durable or committed reach the limit, a
+    /// leader rejects proposals with `CommitStalled`. It must be at least `entry_bytes_max`.
     pub tail_bytes_max: u64,
-    /// Largest payload of one proposal. Default 1 MiB.
+    /// The maximum payload of one proposal in bytes. Default: 1 MiB.
+    ///
+    /// Larger proposals are rejected with `TooLarge`. An entry is never split across messages, so
+    /// large entries delay heartbeats; store bulk data outside the log. It must be above 0 and at
+    /// most `tail_bytes_max`.
     pub entry_bytes_max: u64,
-    /// Most proposals accepted here and not yet applied here. Default 65,536.
+    /// The maximum number of proposals that this node has accepted and that have not ended yet.
+    /// Default: 65,536.
+    ///
+    /// Further proposals are rejected with `QueueFull`. A higher value absorbs larger bursts at the
+    /// cost of longer queueing. It must be above 0.
     pub proposals_max: u64,
-    /// Most open reads. Default 5,000.
+    /// The maximum number of reads that this node has accepted and that have not ended yet.
+    /// Default: 5,000.
+    ///
+    /// Further reads are rejected with `QueueFull`. Each pending read takes a small amount of
+    /// memory. It must be above 0.
     pub reads_max: u32,
-    /// After losing leadership, how long an undecided proposal stays pending before it ends as
-    /// unknown. Default 1 s.
-    /// Left at the default, it is at least `3 * election_max_ns`.
+    /// How long a former leader waits to learn the result of a pending proposal before it reports
+    /// the outcome as unknown, in nanoseconds. Default: 1 s.
+    ///
+    /// A higher value gives more callers a definite result, but keeps them waiting longer. If the
+    /// field is left at its default, the effective value is at least `3 * election_max_ns`.
     pub pending_after_loss_ns: u64,
-    /// How long a new commit index waits for an append to ride on before it is told by itself; 0
-    /// tells it at once. Default 5 ms.
+    /// How long a leader waits for an append to carry a new commit index before it sends one just
+    /// for that, in nanoseconds. Default: 5 ms.
+    ///
+    /// With 0, the leader notifies its followers immediately, which costs an extra message per peer
+    /// and commit. A higher value delays applying on the followers of a lightly loaded group. The
+    /// leader's own commit latency is unaffected.
     pub commit_notice_ns: u64,
-    /// Most distinct terms in the log: a snapshot is taken before there are so many. Where none can free
-    /// any, a log has room for 1,024 all the same. Default 65,536 (1 MiB of index).
+    /// The number of distinct terms that the log may contain. Default: 65,536, which takes up to 1
+    /// MiB of memory.
+    ///
+    /// The node requests a snapshot before the limit is reached. At the limit it neither campaigns
+    /// nor accepts entries of a new term. A snapshot cannot free uncommitted terms, so the log
+    /// always has room for 1,024 terms even if this value is lower. It must be above 0.
     pub term_runs_max: u32,
-    /// Report the reasons of decisions as `Note` outputs. Default off.
+    /// Whether to emit `Output::Note` with the reasons for decisions such as rejected votes.
+    /// Default: `false`.
+    ///
+    /// Notes are meant for tracing. Each costs an allocation, and they do not affect the node's
+    /// behaviour.
     pub notes: bool,
-    /// Serve reads by lease where asked for (thesis §6.4.1). Default off: it trusts clocks.
+    /// Whether the leader may serve `ReadLevel::Lease` reads without a heartbeat round (thesis
+    /// §6.4.1). Default: `false`. This is a group setting.
+    ///
+    /// **Leases depend on clocks for safety.** Each node's clock rate must stay within
+    /// `clock_error_ppm`, and its clock must keep running while the host is suspended. Otherwise a
+    /// deposed leader may serve stale reads. Leave leases off on virtual machines that can be
+    /// paused.
+    ///
+    /// With leases on, `Node::campaign` and `Node::forget_leader` are rejected while a vote promise
+    /// is running. Requires `check_quorum`.
     pub lease: bool,
-    /// Bound on each clock's rate error in millionths, for leases. Default 1,000 (0.1 %), ten
-    /// times what a quartz drifts.
+    /// The assumed maximum rate error of each node's clock, in parts per million. Default: 1,000
+    /// (0.1 %), about ten times the drift of a quartz oscillator. This is a group setting.
+    ///
+    /// With an error of `e`, a lease lasts `(1 - e) / (1 + e)` of the voters' promises. A higher
+    /// value only shortens leases, but a value below the real drift allows stale lease reads. It
+    /// must be below 500,000.
     pub clock_error_ppm: u32,
-    /// Send a witness an entry only after a data voter other than the leader acknowledged it.
-    /// Default off: with it, two data voters and a witness cannot write while one of the two is
-    /// down.
+    /// Whether witnesses receive an entry only after two data voters have stored it, instead of
+    /// one. Default: `false`. This is a group setting.
+    ///
+    /// With `true`, every committed entry is on at least two disks with data, provided that the
+    /// group has two data voters. The cost is availability: a group of two data voters and a
+    /// witness cannot commit while either data voter is down. With `false`, it can, but an entry
+    /// committed in that state is lost if the remaining data disk fails.
     pub witness_after_data_copy: bool,
-    /// Most entries committed and not applied before proposals are refused. Default 65,536.
+    /// The number of committed but unapplied entries at which proposals and reads are rejected with
+    /// `ApplyQueueFull`. Default: 65,536. This is a group setting.
+    ///
+    /// This is the backpressure from a slow state machine. A higher value absorbs longer bursts,
+    /// but increases the latency of reads and writes that wait behind the backlog. It must be above
+    /// 0.
     pub apply_queue_entries_max: u64,
-    /// Most payload bytes of such entries. Default 64 MiB.
+    /// The payload of committed but unapplied entries, in bytes, at which proposals and reads are
+    /// rejected with `ApplyQueueFull`. Default: 64 MiB. This is a group setting.
+    ///
+    /// A higher value absorbs longer bursts, but lets a slow state machine fall further behind. It
+    /// must be above 0.
     pub apply_queue_bytes_max: u64,
-    /// The caller's number for what its machine is; a snapshot of another is refused. Default 0.
+    /// An application-defined id for the type and snapshot format of the state machine. Default: 0.
+    ///
+    /// The node records it in each snapshot, and rejects snapshots with a different id, both from
+    /// peers and at boot. Change it when the state machine can no longer read its old snapshots.
+    /// Members with different ids cannot send each other snapshots.
     pub machine_id: u64,
-    /// Election priority from 0 to 10: timeouts are stretched by `10 / priority`; with 0
-    /// this node campaigns only when nobody else can win. Default 10.
+    /// This node's election priority, from 0 to 10. Default: 10. `Input::SetEligibility` changes it
+    /// at run time.
+    ///
+    /// Election timeouts are multiplied by `10 / priority`, so nodes with a higher priority usually
+    /// win. Failover is correspondingly slower if only low-priority nodes are left.
+    ///
+    /// A node with priority 0 campaigns only if it may be the only node that can win, or if a
+    /// quorum would have elected it for ten timeouts and no leader appeared. It transfers
+    /// leadership as soon as another voter has caught up.
     pub priority: u8,
     /// Whether this node may become leader. Default on. A leader that is switched off at run time
     /// keeps leading until another voter is ready to take over.
     pub can_lead: bool,
-    /// Keep proposals that arrive during an own candidacy until it is decided. Default off.
+    /// Whether a candidate queues proposals until its election is decided, instead of rejecting
+    /// them. Default: `false`, because an immediate rejection is simpler to handle.
+    ///
+    /// Queued proposals get deferred tickets and count against `deferred_max`. On a node in a
+    /// minority partition they can wait forever, so give them a deadline.
     pub buffer_while_candidate: bool,
-    /// Most proposals waiting to be appended: of low priority, or buffered. Default 250.
+    /// The maximum number of deferred proposals of each priority. Default: 250.
+    ///
+    /// Deferred proposals are those with low priority, which count until they are applied, and
+    /// those that a candidate has queued. Further ones are rejected with `QueueFull`. A higher
+    /// value lets more background work get ahead of later high-priority proposals. It must be above
+    /// 0.
     pub deferred_max: u32,
-    /// Most payload bytes of those. Low ones count until they are applied, the last 16 KiB and one
-    /// entry a little longer. Default 4 MiB.
+    /// The maximum payload of the deferred proposals of each priority, in bytes. Default: 4 MiB.
+    ///
+    /// Further proposals are rejected with `QueueFull`, but an empty queue always accepts one.
+    /// Low-priority proposals count until they are applied, and up to 16 KiB plus one entry may
+    /// count slightly longer. It must be above 0.
     pub deferred_bytes_max: u64,
-    /// How long low-priority proposals gather before they are appended; 0 appends them at the
-    /// next settle. Default 0.
+    /// How long low-priority proposals are collected before they are appended together, in
+    /// nanoseconds. Default: 0, which appends them at the next poll.
+    ///
+    /// A delay adds up to that much latency in exchange for fewer writes. It is rarely needed,
+    /// because proposals made between two polls or while the disk is busy are batched anyway.
     pub batch_delay_ns: u64,
-    /// As many low-priority proposals are appended without waiting any longer. Default 64.
+    /// The number of waiting low-priority proposals at which they are appended without waiting for
+    /// the rest of `batch_delay_ns`. Default: 64.
+    ///
+    /// It has no effect if `batch_delay_ns` is 0, and must be above 0.
     pub batch_max: u32,
-    /// Take a snapshot when this many entries were applied since the last; 0 leaves it to
-    /// `snapshot_growth` and `snapshot_bytes`. Default 100,000.
+    /// The number of entries applied since the last snapshot at which the node takes another.
+    /// Default: 100,000. 0 disables this trigger.
+    ///
+    /// This bounds how many entries a restart has to replay. A lower value writes the whole state
+    /// machine more often. If `snapshot_growth` and `snapshot_bytes` are also 0, the log can grow
+    /// without bound.
     pub snapshot_entries: u64,
-    /// Take a snapshot when the log's payload bytes above the last one exceed its size times this;
-    /// 0 leaves it to `snapshot_entries` and `snapshot_bytes`. Default 0.
+    /// Takes a snapshot when the payload applied since the last one exceeds that snapshot's size
+    /// multiplied by this factor. Default: 0, which disables this trigger.
+    ///
+    /// This keeps the cost of snapshots proportional to the write volume, which suits large state
+    /// machines. A snapshot smaller than 64 KiB counts as 64 KiB. `snapshot_entries` and
+    /// `snapshot_bytes` still apply unless they are 0.
     pub snapshot_growth: u32,
-    /// Entries kept below the newest snapshot, so that a peer slightly behind needs no snapshot.
-    /// Default 1,000.
+    /// The number of entries below the newest snapshot that compaction keeps, so that a slightly
+    /// lagging peer can catch up without a snapshot. Default: 1,000.
+    ///
+    /// A higher value costs disk space, up to `snapshot_keep_bytes`. A peer that lags further gets
+    /// a snapshot, unless the leader retains the log for it. To force a snapshot transfer in a
+    /// test, also lower `retained_entries_max`.
     pub snapshot_keep_entries: u64,
-    /// Entries kept for peers that are further behind, at most. Default 100,000.
+    /// The maximum log length, in entries, that a leader retains for lagging peers instead of
+    /// compacting. Default: 100,000.
+    ///
+    /// A peer that falls further behind needs a snapshot. A higher value lets a member be offline
+    /// for longer, at the cost of the leader's disk space. The limit does not apply to entries
+    /// written while a snapshot is being transferred, which only `retained_bytes_max` bounds.
     pub retained_entries_max: u64,
-    /// Payload bytes kept below the newest snapshot, at most. Default 64 MiB.
+    /// The maximum payload, in bytes, of the entries that `snapshot_keep_entries` keeps below the
+    /// newest snapshot. Default: 64 MiB.
+    ///
+    /// This bounds the disk space used when entries are large. A lower value makes lagging peers
+    /// need a snapshot sooner.
     #[cfg_attr(feature = "serde", serde(default = "keep_bytes"))]
     pub snapshot_keep_bytes: u64,
-    /// Payload bytes kept for peers that are further behind, at most, as counted since the process
-    /// started: the log is cut at a snapshot. Entries behind a snapshot that is on its way to a
-    /// peer are bounded by this alone. Default 1 GiB.
+    /// The maximum log payload, in bytes, that a leader retains for lagging peers instead of
+    /// compacting. Default: 1 GiB.
+    ///
+    /// Only bytes applied since the process started are counted, and the limit is enforced at
+    /// snapshot boundaries.
+    ///
+    /// This is the only limit on the entries written while a snapshot is being transferred to a
+    /// peer. In the last quarter of it, the leader throttles proposals with `CommitStalled` so that
+    /// the peer can catch up. Beyond it, the peer needs another snapshot, so set it well above the
+    /// write volume during one transfer.
     #[cfg_attr(feature = "serde", serde(default = "retained_bytes"))]
     pub retained_bytes_max: u64,
-    /// Take a snapshot when the log has this many payload bytes above the last one, however few
-    /// entries that are; 0 leaves it to `snapshot_entries` and `snapshot_growth`. Default 1 GiB.
+    /// The payload applied since the last snapshot, in bytes, above which the node takes another,
+    /// however few entries that is. Default: 1 GiB. 0 disables this trigger.
+    ///
+    /// This bounds the log's disk space and the replay at a restart when entries are large. A lower
+    /// value writes the whole state machine more often.
     #[cfg_attr(feature = "serde", serde(default = "retained_bytes"))]
     pub snapshot_bytes: u64,
-    /// How long to wait after a failed snapshot, or after a peer refused one. Default 1 s.
-    /// Left at the default, it is at least `0.6 * election_min_ns`, or three round trips.
+    /// How long to wait before retrying after a snapshot could not be taken or a peer rejected one,
+    /// in nanoseconds. Default: 1 s.
+    ///
+    /// The delay keeps the node from retrying in a tight loop, for example while a disk is full.
+    ///
+    /// If the field is left at its default, the effective value is at least
+    /// `0.6 * election_min_ns`, which is about three round trips.
     pub snapshot_retry_ns: u64,
-    /// Snapshots on their way to peers at once. Default 2.
+    /// The maximum number of concurrent snapshot transfers from a leader. Default: 2.
+    ///
+    /// The limit keeps lagging peers from using the whole network; further peers wait their turn.
+    /// Transfers to learners do not block those to voters, so the total may temporarily be higher.
+    /// It must be above 0.
     pub snapshot_sends_max: u32,
-    /// How long a transfer of leadership may take. Default 300 ms: an election timeout.
-    /// Left at the default, it is at least `0.6 * election_min_ns`, or three round trips.
+    /// How long a leadership transfer may take before it is abandoned, in nanoseconds. Default: 300
+    /// ms.
+    ///
+    /// The leader rejects requests during a transfer, so a higher value lengthens the outage if the
+    /// target does not respond.
+    ///
+    /// If the field is left at its default, the effective value is at least
+    /// `0.6 * election_min_ns`, which is about three round trips.
     pub transfer_timeout_ns: u64,
-    /// How many entries a peer may lack, in match and in apply, to count as ready for promotion or
-    /// transfer. Default 5,000.
+    /// How many entries a peer's log and state machine may lag behind the voters and still count as
+    /// ready for promotion or leadership transfer. Default: 5,000.
+    ///
+    /// With a higher value, commits may pause while a new voter catches up. With too low a value, a
+    /// peer in a busy group may never qualify. Reads whose minimum index is more than this far
+    /// beyond the log are rejected.
     pub ready_lag_max: u64,
-    /// Without an answer for this long a peer is probed, at growing distances. Default 300 ms:
-    /// twice the shortest election timeout.
-    /// Left at the default, it is at least `0.6 * election_min_ns`, or three round trips.
+    /// How long a peer may leave a request unanswered before the leader only probes it, at growing
+    /// intervals, in nanoseconds. Default: 300 ms.
+    ///
+    /// Entries that are already in flight are not retransmitted until the peer reports that it
+    /// lacks them.
+    ///
+    /// If the field is left at its default, the effective value is at least
+    /// `0.6 * election_min_ns`, which is about three round trips.
     pub request_timeout_ns: u64,
-    /// Status says `lagging` above this many committed and unapplied entries. Default 5,000.
+    /// The number of entries by which the applied index may trail the leader's commit index before
+    /// `Status::health` reports the node as lagging. Default: 5,000.
+    ///
+    /// This affects only health reporting.
     pub lagging_entries: u64,
-    /// Status says `stale` after this long without a leader. Default 30 s.
+    /// How long a node may go without contact with a leader before `Status::health` reports it as
+    /// stale, in nanoseconds. Default: 30 s.
+    ///
+    /// This affects only health reporting.
     pub stale_ns: u64,
-    /// The newest protocol level this node speaks, for upgrades one node at a time: an entry kind
-    /// of a later level stops it. Default [`Options::LEVEL_MAX`].
+    /// The highest protocol level that this node uses. Default: [`Options::LEVEL_MAX`].
+    ///
+    /// During a rolling upgrade, keep it at the level of the oldest release in the group, because a
+    /// leader at a higher level never considers older nodes ready for promotion. A lower level
+    /// turns off newer features, such as skipping entries. A node that encounters an entry kind of
+    /// a level above its own disables itself.
     pub level: u8,
 }
 
@@ -227,16 +461,16 @@ impl Default for Options {
     }
 }
 
-/// Under a name of its own, or what is read would be borrowed for ever.
+/// An alias that keeps serde from treating the field as borrowed from the input for `'static`.
 type LimitName = &'static str;
 
-/// Reads the name of a limit back: one of those there are.
+/// Deserializes the name of an option that must be above 0.
 #[cfg(feature = "serde")]
 fn limit_name<'de, D: serde::Deserializer<'de>>(from: D) -> Result<LimitName, D::Error> {
     one_of(Options::default().limits().map(|(name, _)| name), from)
 }
 
-/// Reads one of `names` back.
+/// Deserializes a string that must be one of `names`.
 #[cfg(feature = "serde")]
 pub(crate) fn one_of<'de, D: serde::Deserializer<'de>>(
     names: impl IntoIterator<Item = &'static str>,
@@ -247,31 +481,32 @@ pub(crate) fn one_of<'de, D: serde::Deserializer<'de>>(
     known.ok_or_else(|| serde::de::Error::custom("no limit of this name"))
 }
 
-/// A relation between tunables that does not hold.
+/// The error returned when [`Options`] or [`Settings`] are invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum OptionsError {
     /// `heartbeat_ns` must be above 0 and below `election_min_ns`.
     Heartbeat,
-    /// `election_min_ns` must be at most `election_max_ns`, and that below 2^62.
+    /// `election_min_ns` must be at most `election_max_ns`, which must be below 2^62.
     ElectionTimeout,
     /// `check_quorum_ns` must be at least `election_min_ns`.
     CheckQuorum,
-    /// The named limit must be above 0.
+    /// The option with this name must be above 0.
     Zero(#[cfg_attr(feature = "serde", serde(deserialize_with = "limit_name"))] LimitName),
-    /// `entry_bytes_max` must be at most `tail_bytes_max`, or an accepted entry could never be
-    /// held.
+    /// `entry_bytes_max` must be at most `tail_bytes_max`, so that any accepted entry fits in the
+    /// log cache.
     EntryAboveTail,
     /// `append_entries_max` must be at most `tail_entries_max`.
     AppendAboveTail,
     /// `priority` must be at most 10.
     Priority,
-    /// `clock_error_ppm` must be below 500,000: beyond that no lease is left.
+    /// `clock_error_ppm` must be below 500,000.
     ClockError,
-    /// A lease needs `check_quorum`: without it nobody promises anything.
+    /// `lease` requires `check_quorum`, because a lease rests on the voters' promises not to elect
+    /// another leader, which they make only with check-quorum enabled.
     LeaseWithoutCheckQuorum,
-    /// `level` is above [`Options::LEVEL_MAX`].
+    /// The protocol version `level` must be at most [`Options::LEVEL_MAX`].
     Level,
 }
 
@@ -303,11 +538,12 @@ impl fmt::Display for OptionsError {
 impl core::error::Error for OptionsError {}
 
 impl Options {
-    /// Terms that every log has room for. Each leader that commits nothing leaves one that no snapshot
-    /// can free, and a group whose logs are full of those elects nobody any more.
+    /// The minimum number of terms that a log has room for. Each leader that commits nothing leaves
+    /// a term that no snapshot can free, and a group whose logs are full of those cannot elect a
+    /// leader.
     const TERM_RUNS_MIN: u32 = 1_024;
 
-    /// How many terms a log may hold.
+    /// Returns the maximum number of terms in the log.
     pub(crate) fn room_for_terms(&self) -> usize {
         self.term_runs_max.max(Self::TERM_RUNS_MIN) as usize
     }
@@ -350,10 +586,12 @@ impl Options {
         self.election_max_ns.saturating_mul(3)
     }
 
-    /// The newest protocol level this version speaks.
+    /// The newest protocol version that this release supports, and so the highest valid value of
+    /// `Options::level`.
     pub const LEVEL_MAX: u8 = 1;
 
-    /// The replicated part, as a group is born with it.
+    /// Returns the replicated subset of these options as [`Settings`] of version 0, which a new
+    /// group starts with.
     #[must_use]
     pub const fn settings(&self) -> Settings {
         Settings {
@@ -370,14 +608,14 @@ impl Options {
         }
     }
 
-    /// Takes over the group's settings. Options that say the same already stay shared.
+    /// Overwrites shared options with the group's `settings`, cloning them only if a value differs.
     pub(crate) fn adopt_in(this: &mut Arc<Self>, settings: &Settings) {
         if (Settings { version: settings.version, ..this.settings() }) != *settings {
             Arc::make_mut(this).adopt(settings);
         }
     }
 
-    /// The same for options that nobody shares.
+    /// Overwrites the replicated fields of these options with `settings`.
     pub(crate) const fn adopt(&mut self, settings: &Settings) {
         self.election_min_ns = settings.election_min_ns;
         self.election_max_ns = settings.election_max_ns;
@@ -390,7 +628,7 @@ impl Options {
         self.apply_queue_bytes_max = settings.apply_queue_bytes_max;
     }
 
-    /// Every limit that must be above 0, by name.
+    /// Returns the name and value of every option that must be above 0.
     fn limits(&self) -> [(&'static str, u64); 22] {
         [
             ("inflight_messages_max", u64::from(self.inflight_messages_max)),
@@ -418,10 +656,10 @@ impl Options {
         ]
     }
 
-    /// Checks every relation.
+    /// Checks that each option is in range and consistent with the others.
     ///
     /// # Errors
-    /// The first relation that does not hold.
+    /// Returns the first constraint that is violated.
     pub fn validate(&self) -> Result<(), OptionsError> {
         if let Some((name, _)) = self.limits().iter().find(|(_, value)| *value == 0) {
             return Err(OptionsError::Zero(name));
@@ -457,24 +695,24 @@ impl Options {
     }
 }
 
-/// Settings are judged as part of a node's options: most relations are between the two.
+/// Validation of settings, which uses the same rules as [`Options::validate`].
 impl Settings {
-    /// What a settings entry says; `None` if no leader can have written it, or only one of a newer
-    /// version.
+    /// Decodes the payload of a settings entry. Returns `None` if it is invalid or in a newer
+    /// format.
     pub(crate) fn of_entry(payload: &Bytes) -> Option<Self> {
         Self::decode(payload.clone()).ok().filter(Self::hold)
     }
 
-    /// Whether the relations between these settings hold, whatever a node's own options are. A group
-    /// may have what one of its nodes would not choose; it follows all the same.
+    /// Returns whether these settings are consistent in themselves. A node follows such settings
+    /// even if they conflict with its own options.
     pub(crate) fn hold(&self) -> bool {
         self.validate(&Options::default()).is_ok()
     }
 
-    /// Checks the relations between these settings, as part of `options`.
+    /// Checks that `options` would be valid with these settings applied.
     ///
     /// # Errors
-    /// The first relation that does not hold.
+    /// Returns the first constraint that is violated.
     pub fn validate(&self, options: &Options) -> Result<(), OptionsError> {
         let mut whole = options.clone();
         whole.adopt(self);

@@ -1,9 +1,6 @@
-//! Outputs: work the node asks for.
+//! The outputs through which a node asks its driver to do work.
 //!
-//! Three kinds of work. The *write queue* (`Persist`) takes effect in the order handed out,
-//! each all or nothing. The *apply queue* (`Apply`, `RoleChanged`) is executed in order, one at a time.
-//! Everything else has no order, may run in parallel, late, or never. Between lanes there is no
-//! order either: whatever must come first was acknowledged before the output appeared.
+//! [The driver contract](crate#the-driver-contract) specifies how they must be executed.
 
 use alloc::boxed::Box;
 
@@ -26,122 +23,191 @@ use crate::{
     },
 };
 
-/// One piece of work.
+/// A piece of work or a notification for the driver, returned by [`Node::poll`](crate::Node::poll).
+///
+/// Each variant states whether it belongs to the *write queue*, the *apply queue* or neither, and
+/// which input acknowledges it. [The driver contract](crate#the-driver-contract) defines the
+/// ordering and durability rules for those queues.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Output {
-    /// Write queue. Make durable as one: cut the log, append, replace the hard state; then
-    /// `Persisted(ack)`.
+    /// Asks the driver to write a snapshot reference, log changes and hard state to disk
+    /// atomically. See [`Persist`] for the steps.
+    ///
+    /// Write queue. Acknowledge with `Input::Persisted` once the write is durable, or report
+    /// `Input::PersistFailed`. The write is never emitted again.
     Persist(Persist),
-    /// Hand to the network. May be lost.
+    /// Asks the driver to send a message to a peer.
+    ///
+    /// Unordered, with no acknowledgement. The message may be dropped, because the node retransmits
+    /// as needed.
     Send(Box<Envelope>),
-    /// Apply queue. Apply to the machine in order; then `Applied(last index)`.
+    /// Asks the driver to apply committed commands to the state machine.
+    ///
+    /// Apply queue. Acknowledge with `Input::Applied` for [`Apply::last`], or report
+    /// `Input::ApplyFailed`.
     Apply(Apply),
-    /// Apply queue. The node now has this role in this term.
+    /// Reports that the node's role has changed, so that the driver can start or stop leader-only
+    /// work.
+    ///
+    /// Apply queue, with no acknowledgement. The role may have changed again by the time this is
+    /// executed.
     RoleChanged {
-        /// Role.
+        /// The new role.
         role: Role,
-        /// Term.
+        /// The term in which the node has that role.
         term: Term,
     },
-    /// The read may be evaluated on any state at or above `index`.
+    /// Reports that a read may now be served from the state machine, at `index` or any later state.
+    ///
+    /// Unordered, with no acknowledgement.
     ReadReady {
-        /// The read.
+        /// The handle that the node returned when it accepted the read.
         ticket: ReadTicket,
-        /// Lowest index that may answer it; of a local read, what is applied here now.
+        /// The lowest applied index at which the read may be served. For a local read, this is the
+        /// current applied index.
         index: LogIndex,
-        /// This node's term now.
+        /// This node's current term.
         term: Term,
-        /// How it was confirmed.
+        /// The read's consistency mode, such as linearizable, lease-based or local.
         level: ReadLevel,
-        /// Of a local read: the age of the state, in nanoseconds since this node heard of a moment at
-        /// which nothing was committed that its machine lacks by now. `None` if that is not known, as
-        /// before a leader was heard. 0 of all others.
+        /// For a local read, the staleness of the state machine: the nanoseconds since this node
+        /// last learned of a commit index that the state machine has now reached. `None` if
+        /// unknown, for example before any contact with a leader. Always `Some(0)` for other read
+        /// levels.
         staleness_ns: Option<u64>,
     },
-    /// The read ends without an answer.
+    /// Reports that an accepted read has failed.
+    ///
+    /// Unordered, with no acknowledgement.
     ReadFailed {
-        /// The read.
+        /// The handle that the node returned when it accepted the read.
         ticket: ReadTicket,
-        /// Why.
+        /// The cause of the failure.
         reason: ReadFailure,
     },
-    /// `count` proposals from `first` on end without being applied here.
+    /// Reports that `count` proposals with consecutive handles (tickets) have ended without being
+    /// applied on this node.
+    ///
+    /// Unordered, with no acknowledgement.
     Outcome {
-        /// First ticket.
+        /// The handle that the node issued for the first of these proposals.
         first: Ticket,
-        /// How many, at least 1.
+        /// The number of proposals, at least 1.
         count: u64,
-        /// How they end.
+        /// Whether the proposals definitely had no effect or their outcome is unknown.
         outcome: Outcome,
     },
-    /// A deferred proposal was appended: from now on it has this ticket. Comes before any end of
-    /// it.
+    /// Reports that a deferred proposal was appended to the log and has a new ticket.
+    ///
+    /// Unordered, with no acknowledgement. It is emitted before any `Apply` or `Outcome` for the
+    /// new ticket, so record it before executing those.
     Admitted {
-        /// What `propose` gave.
+        /// The provisional handle that was issued when the proposal was queued, before it was in
+        /// the log.
         deferred: Ticket,
-        /// What `Apply` or `Outcome` will name.
+        /// The proposal's final handle, with which a later `Apply` or `Outcome` reports its result.
         ticket: Ticket,
-        /// Where it stands in the log.
+        /// The proposal's log index.
         index: LogIndex,
     },
-    /// A change or transfer has ended.
+    /// Reports the result of an operation, such as a configuration change, leadership transfer,
+    /// bootstrap, skip or recovery.
+    ///
+    /// Unordered, with no acknowledgement.
     OperationEnded {
-        /// Which.
+        /// The handle that the node returned when it accepted the operation.
         ticket: OperationTicket,
-        /// Its index (of the final configuration, the settings, the skip; for a transfer the
-        /// new leader's opening entry, or 0), or why not.
+        /// The cause of failure or, on success, the log index of the operation's final
+        /// configuration, settings or skip entry. For a transfer, this is the index of the new
+        /// leader's first entry, or 0 if unknown.
         result: Result<LogIndex, OperationFailure>,
     },
-    /// Apply queue. Capture the machine as it stands, which is exactly at `meta.index()`; write it in
-    /// the background, make it durable, then `SnapshotTaken`.
+    /// Asks the driver to capture the state machine, which is exactly at `meta.index()` when this
+    /// output's turn comes. The capture may be written to disk in the background.
+    ///
+    /// Apply queue. Acknowledge with `Input::SnapshotTaken` once the snapshot is durable, or report
+    /// `Input::SnapshotFailed`. The node requests no other snapshot until then.
     TakeSnapshot {
-        /// Comes back with the result.
+        /// The request id, to be passed back with the result.
         id: SnapshotId,
-        /// What it stands for. Fill in digest and size before it is written beside the data: boot
-        /// refuses it as it is ([`SnapshotMeta::SIZE_UNKNOWN`]).
+        /// The snapshot metadata. Fill in its digest and size before storing it with the data,
+        /// because boot rejects a size of [`SnapshotMeta::SIZE_UNKNOWN`].
         meta: Box<SnapshotMeta>,
     },
-    /// Send the snapshot `meta` to a peer, by whatever transport; then `SnapshotSent` or
-    /// `SnapshotSendFailed`.
+    /// Asks the driver to transfer a snapshot to a peer, using any transport.
+    ///
+    /// Unordered. Acknowledge with `Input::SnapshotSent` or `Input::SnapshotSendFailed`. The
+    /// request may be repeated with the same id, in which case a transfer in progress simply
+    /// continues.
     SendSnapshot(Box<SendSnapshot>),
-    /// Apply queue. Replace the machine by the snapshot that was published; then `Applied` of its
-    /// index.
+    /// Asks the driver to replace the state machine with the snapshot that an earlier write
+    /// published. A snapshot without data stands for an empty state machine.
+    ///
+    /// Apply queue. Acknowledge with `Input::Applied` for the snapshot's index, or report
+    /// `Input::ApplyFailed` for that index to have it emitted again. Never drop this output,
+    /// because the node applies nothing more until it is acknowledged.
     InstallSnapshot(Box<SnapshotMeta>),
-    /// The staged snapshot is not wanted; throw it away.
+    /// Tells the driver that the snapshot data stored under this id will not be used and can be
+    /// deleted.
+    ///
+    /// Unordered, with no acknowledgement.
     DiscardSnapshot(StageId),
-    /// Nothing at or below this index is needed any more; drop it from the log when convenient.
+    /// Tells the driver that it may delete the log entries up to and including this index, at any
+    /// time.
+    ///
+    /// Unordered, with no acknowledgement.
     CompactTo(LogIndex),
-    /// Another configuration is in force, or the one in force became committed.
+    /// Reports that the active configuration has changed or has become committed, so that the
+    /// driver can open and close connections.
+    ///
+    /// Unordered, with no acknowledgement.
     ConfigChanged(Box<ConfigChanged>),
-    /// Read entries of the durable log; then `EntriesRead` or `EntriesReadFailed`.
+    /// Asks the driver to read entries from the durable log.
+    ///
+    /// Unordered. Respond with `Input::EntriesRead` or `Input::EntriesReadFailed`. An unanswered
+    /// request is repeated with the same id, and the first response counts.
     ReadEntries(ReadEntries),
-    /// This node is out of service, or back in it, and that is durable. Told once a change.
+    /// Reports that the node was disabled or re-enabled, once that is durable.
+    ///
+    /// Unordered, with no acknowledgement.
     LifecycleChanged {
-        /// Whether it takes part.
+        /// The node's lifecycle state after the change.
         lifecycle: Lifecycle,
-        /// Why not.
+        /// The reason why the node is disabled, or `None` if it was re-enabled.
         reason: Option<DisableReason>,
     },
-    /// Fail-stop: this boot is over. Nothing is sent or persisted after it.
+    /// Reports that the node has halted and must be restarted from disk. No message or write
+    /// follows it.
+    ///
+    /// Unordered, with no acknowledgement.
     Halted(HaltReason),
-    /// A reason, for traces; only with `Options::notes`.
+    /// A diagnostic note for traces, emitted only if `Options::notes` is set.
+    ///
+    /// Unordered, with no acknowledgement.
     Note(Box<Note>),
 }
 
-/// A write of the write queue.
+/// One atomic disk write, as requested by [`Output::Persist`].
+///
+/// The driver performs these steps in order, and makes all or none of them durable:
+///
+/// 1. Publish [`Persist::snapshot`], if present.
+/// 2. Truncate the log at [`Persist::truncate_from`], if present.
+/// 3. Append `entries`.
+/// 4. Replace the hard state with [`Persist::hard_state`], if present.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Persist {
-    /// Comes back in `Persisted`.
+    /// The token to pass to `Input::Persisted` or `Input::PersistFailed`.
     pub ack: PersistAck,
-    /// Entries to append after the cut.
+    /// The entries to append, after any truncation. May be empty.
     pub entries: Entries,
     pub(crate) extra: Option<Box<PersistExtra>>,
 }
 
-/// The rarer parts of a write; boxed so that the common output stays small.
+/// The infrequent parts of a write, boxed to keep `Output` small.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct PersistExtra {
@@ -150,39 +216,41 @@ pub(crate) struct PersistExtra {
     pub(crate) snapshot: Option<PublishSnapshot>,
 }
 
-/// A snapshot to be sent to a peer.
+/// A request to transfer a snapshot to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct SendSnapshot {
-    /// Comes back with the result.
+    /// The request id, to be passed back with the result.
     pub id: SnapshotId,
-    /// To whom.
+    /// The peer that needs the snapshot.
     pub to: NodeId,
-    /// The life of its disk, as far as known.
+    /// The incarnation of the peer's disk, or 0 if unknown.
     pub to_incarnation: Incarnation,
-    /// The term it is sent in; the receiver reports it with `SnapshotReceived`.
+    /// The sender's term. The receiving driver passes it on in `Input::SnapshotReceived`.
     pub term: Term,
-    /// Who sends it, likewise: of another cluster, group or epoch it is refused.
+    /// The sender's cluster, group and recovery epoch (which identifies the latest forced recovery
+    /// from a lost majority). The receiving driver passes them on, and the receiving node rejects a
+    /// mismatch.
     pub origin: Origin,
-    /// Which snapshot: the newest this node has.
+    /// The metadata of the snapshot to send, which was this node's newest when the transfer began.
     pub meta: SnapshotMeta,
 }
 
-/// What is in force now.
+/// The active configuration of a node, as reported by [`Output::ConfigChanged`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ConfigChanged {
-    /// The configuration.
+    /// The active configuration.
     pub configuration: Configuration,
-    /// The index of its entry.
+    /// The log index of the configuration's entry.
     pub index: LogIndex,
-    /// Whether it is committed.
+    /// Whether the configuration is committed.
     pub committed: bool,
 }
 
 impl SendSnapshot {
-    /// What the receiver reports once the data is staged there at `stage`: whole, checked and
-    /// durable. `from` is the sender.
+    /// Builds the report for the receiving node, once the snapshot has been received completely,
+    /// verified and durably stored as `stage`. `from` is the id of the sender.
     #[must_use]
     pub fn received(self, from: NodeId, stage: StageId) -> ReceivedSnapshot {
         let Self { meta, term, origin, .. } = self;
@@ -191,51 +259,60 @@ impl SendSnapshot {
 }
 
 impl Persist {
-    /// The snapshot to publish with this write: before the log's part of it.
+    /// Returns the snapshot to publish before changing the log, if any.
     #[must_use]
     pub fn snapshot(&self) -> Option<&PublishSnapshot> {
         self.extra.as_ref()?.snapshot.as_ref()
     }
 
-    /// The new hard state, if it changed.
+    /// Returns the hard state that replaces the stored one, or `None` if it is unchanged.
     #[must_use]
     pub fn hard_state(&self) -> Option<&HardState> {
         self.extra.as_ref()?.hard_state.as_ref()
     }
 
-    /// Remove this index and everything after it before appending.
+    /// Returns the index from which, inclusive, the log must be truncated before appending, if any.
     #[must_use]
     pub fn truncate_from(&self) -> Option<LogIndex> {
         self.extra.as_ref()?.truncate_from
     }
 }
 
-/// Committed and durable entries, contiguous from the last handed out.
+/// A batch of committed entries to apply, as requested by [`Output::Apply`].
+///
+/// The entries are durable on this node, and directly follow the previous batch or installed
+/// snapshot. Execute only those that [`Apply::commands`] returns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Apply {
-    /// The entries.
+    /// All entries of the batch, including internal ones that the state machine must not execute.
     pub entries: Entries,
-    /// Ticket of the first entry if these were proposed here; the others count up from it. Their
-    /// proposals end here, as successes. A term's opening no-op comes alone and without a ticket.
+    /// The ticket of the first entry, if the entries were proposed on this node. The following
+    /// entries have consecutive tickets, and all of these proposals have succeeded unless `skipped`
+    /// is set. Internal entries, such as a leader's initial no-op, are emitted separately without a
+    /// ticket.
     pub first_ticket: Option<Ticket>,
-    /// The group has agreed to pass over this one entry: the machine does not see it, and a
-    /// proposal that ends here ends as skipped. `Applied` is reported as ever; a machine that keeps
-    /// its own `applied` on disk must also keep which of the newest indexes it skipped, for
-    /// [`crate::Boot::skipped`].
+    /// Whether the group has decided to skip this batch, which then has a single entry.
+    ///
+    /// The state machine must not execute the entry, but the driver acknowledges it with
+    /// `Input::Applied` as usual. A state machine that persists its applied index must also persist
+    /// which recent indexes it skipped, for [`crate::Boot::skipped`].
     pub skipped: bool,
 }
 
 impl Apply {
-    /// Index of its last entry: what [`crate::Input::Applied`] reports when all of it is done.
+    /// Returns the index of the last entry, to be reported with [`crate::Input::Applied`] when the
+    /// batch is done.
     #[must_use]
     pub fn last(&self) -> LogIndex {
         self.entries.last().unwrap_or_default().index
     }
 
-    /// What the machine runs: the commands, each with its ticket if it was proposed here. The log
-    /// also holds entries of the core's own (no-ops, configurations, settings, reads); those, and a
-    /// command that is skipped, are not for the machine.
+    /// Iterates over the commands that the state machine must execute, each with its ticket if it
+    /// was proposed on this node.
+    ///
+    /// Skipped commands and internal entries (no-ops, configurations, settings and reads) are left
+    /// out.
     pub fn commands(&self) -> impl Iterator<Item = (Option<Ticket>, EntryRef<'_>)> {
         let entries = self.entries.iter().zip(0_u64..).filter(|_| !self.skipped);
         entries.filter(|(e, _)| e.entry.kind == EntryKind::COMMAND).map(|(entry, offset)| {
@@ -244,32 +321,35 @@ impl Apply {
     }
 }
 
-/// A request for entries of the durable log.
+/// A request to read a range of entries from the durable log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ReadEntries {
-    /// Comes back with the entries.
+    /// The request id, to be passed back with the result.
     pub id: FetchId,
-    /// First index.
+    /// The index of the first entry to read.
     pub first: LogIndex,
-    /// Last index; a shorter non-empty prefix is enough.
+    /// The index of the last entry to read, inclusive. The driver may return any non-empty prefix
+    /// of the range.
     pub last: LogIndex,
-    /// Stop after this many payload bytes; one entry always.
+    /// The payload size in bytes at which to stop reading. At least one entry must be returned,
+    /// even if it is larger.
     pub bytes_max: u64,
-    /// What for.
+    /// The reason why the node needs the entries.
     pub purpose: FetchPurpose,
 }
 
-/// How a proposal ends that was not applied here.
+/// The result of a proposal that ended without being applied on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Outcome {
-    /// Another entry was committed at its index: it has no effect, ever.
+    /// A different entry was committed at the proposal's index, so the proposal will never take
+    /// effect.
     Superseded,
-    /// It may have taken effect or may still.
+    /// The proposal may have taken effect, or may still do so.
     Unknown(UnknownReason),
-    /// It was never appended and never will be.
+    /// The deferred proposal was never appended, and will never take effect.
     Refused(DeferredRefusal),
 }
 

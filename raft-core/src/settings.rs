@@ -1,9 +1,9 @@
-//! Replicated settings: what all members of a group must agree on.
+//! The settings that are replicated to all members of a group.
 //!
-//! Timeouts and leases are promises between nodes, so they belong to the group and not to one
-//! process's options. A settings entry takes effect where it is committed; a node that restarts or
-//! is caught up by a snapshot gets the group's, whatever its options say. Mistakes seen elsewhere:
-//! RaftedValue keeps group settings in the log.
+//! Timeouts and leases work only if the nodes agree on them, so they are stored in the log (as in
+//! RaftedValue) instead of only in each process's options. A settings entry takes effect on a node
+//! when it is committed there. A node that restarts or installs a snapshot uses the group's
+//! settings regardless of its own options.
 
 use alloc::vec::Vec;
 
@@ -11,46 +11,106 @@ use bytes::Bytes;
 
 use crate::base::cursor::{Cursor, CursorError, put_u64};
 
-/// Format written by this version.
+/// The format version that this release writes.
 const FORMAT: u8 = 1;
 
-/// The settings of a group.
+/// The subset of [`Options`](crate::Options) that is replicated to all members of a group.
+///
+/// A group starts with the settings of the node that bootstraps it or of its first leader. To
+/// change them, modify a copy of `Node::settings` and pass it to `Node::change` in
+/// `ConfigAction::SetSettings`. They take effect on each node when committed there, and override
+/// that node's own options, also after a restart.
+///
+/// # Examples
+///
+/// ```
+/// use raft_core::{ConfigAction, Options};
+///
+/// let options = Options::default();
+/// let mut settings = options.settings();
+/// settings.heartbeat_ns = 25_000_000;
+/// assert!(settings.validate(&options).is_ok());
+/// let action = ConfigAction::SetSettings(settings);
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Settings {
-    /// Counts up with each change; 0 for those a group was born with.
+    /// The number of times that the settings have been changed: 0 for a group's initial settings.
+    /// The leader assigns it, and ignores the value in a change request.
     pub version: u64,
-    /// Shortest election timeout, and the promise a voter gives its leader.
+    /// The minimum election timeout in nanoseconds, which is also the duration of a voter's promise
+    /// not to elect another node. Default: 150 ms.
+    ///
+    /// Use at least ten times the one-way network delay, so raise it for wide-area networks. Too
+    /// low a value causes needless elections, and a higher one lengthens the outage after a leader
+    /// fails. It must be greater than `heartbeat_ns`.
     pub election_min_ns: u64,
-    /// Longest election timeout.
+    /// The maximum election timeout in nanoseconds. Default: 300 ms.
+    ///
+    /// Use about twice `election_min_ns`, because a narrower range makes split votes more frequent.
+    /// A higher value slows down failover and stall detection. It must be at least
+    /// `election_min_ns` and below 2^62.
     pub election_max_ns: u64,
-    /// Heartbeat period.
+    /// The interval between a leader's heartbeats in nanoseconds. Default: 50 ms, which allows
+    /// three heartbeats within the minimum election timeout.
+    ///
+    /// A shorter interval costs more messages in idle groups, and a longer one lets fewer lost
+    /// messages cause an election. It must be above 0 and below `election_min_ns`.
     pub heartbeat_ns: u64,
-    /// Longest time a leader goes on without answers from a quorum.
+    /// How long a leader may go without responses from a quorum before it steps down, in
+    /// nanoseconds. Default: 300 ms.
+    ///
+    /// Too low a value makes healthy leaders step down, and a higher one keeps clients waiting at
+    /// an isolated leader. It must be at least `election_min_ns`. Whether check-quorum is enabled
+    /// at all is a local option of each node.
     pub check_quorum_ns: u64,
-    /// Whether leaders may serve reads by lease.
+    /// Whether the leader may serve `ReadLevel::Lease` reads without a heartbeat round. Default:
+    /// `false`.
+    ///
+    /// **Leases depend on clocks for safety.** Each node's clock rate must stay within
+    /// `clock_error_ppm`, and its clock must keep running while the host is suspended. Otherwise a
+    /// deposed leader may serve stale reads. Leave leases off on virtual machines that can be
+    /// paused. Requires `Options::check_quorum`.
     pub lease: bool,
-    /// Bound on each clock's rate error, in millionths.
+    /// The assumed maximum rate error of each node's clock, in parts per million. Default: 1,000
+    /// (0.1 %), about ten times the drift of a quartz oscillator.
+    ///
+    /// A higher value only shortens leases, but a value below the real drift allows stale lease
+    /// reads. It must be below 500,000.
     pub clock_error_ppm: u32,
-    /// Whether a witness is sent an entry only after another data voter acknowledged it.
+    /// Whether witnesses receive an entry only after two data voters have stored it, instead of
+    /// one. Default: `false`.
+    ///
+    /// With `true`, every committed entry is on at least two disks with data, provided that the
+    /// group has two data voters. The cost is that a group of two data voters and a witness cannot
+    /// commit while either data voter is down. With `false`, an entry committed in that state is
+    /// lost if the remaining data disk fails.
     pub witness_after_data_copy: bool,
-    /// Most entries committed and not applied before proposals are refused.
+    /// The number of committed but unapplied entries at which proposals and reads are rejected with
+    /// `ApplyQueueFull`. Default: 65,536.
+    ///
+    /// A higher value absorbs longer bursts, but increases the latency of requests that wait behind
+    /// the backlog. It must be above 0.
     pub apply_queue_entries_max: u64,
-    /// Most payload bytes committed and not applied before proposals are refused.
+    /// The payload of committed but unapplied entries, in bytes, at which proposals and reads are
+    /// rejected with `ApplyQueueFull`. Default: 64 MiB.
+    ///
+    /// A higher value absorbs longer bursts, but lets a slow state machine fall further behind. It
+    /// must be above 0.
     pub apply_queue_bytes_max: u64,
 }
 
-/// Why bytes are no settings.
+/// The error returned when [`Settings`] cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum DecodeSettingsError {
-    /// Written in a format that this version does not know.
+    /// The settings have a format version that this release does not know.
     Format(u8),
-    /// The bytes end early or hold a bad number.
+    /// The bytes are truncated or contain an invalid value.
     Bytes(CursorError),
-    /// Something stands behind the settings.
+    /// There are unexpected bytes after the settings.
     Trailing,
 }
 
@@ -61,10 +121,10 @@ impl From<CursorError> for DecodeSettingsError {
 }
 
 impl Settings {
-    /// Most bytes of a settings entry's payload: a format and ten numbers.
+    /// The maximum size of encoded settings in bytes: a format byte and ten varints.
     pub const BYTES_MAX: u64 = 101;
 
-    /// The bytes of a settings entry's payload.
+    /// Encodes the settings as the payload of a settings entry.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::new();
@@ -86,10 +146,10 @@ impl Settings {
         Bytes::from(out)
     }
 
-    /// Reads what [`Settings::encode`] wrote.
+    /// Decodes settings written by [`Settings::encode`], without validating the values.
     ///
     /// # Errors
-    /// [`DecodeSettingsError`] names what is wrong.
+    /// Returns a [`DecodeSettingsError`] if the format is unknown or the bytes are malformed.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeSettingsError> {
         let mut cursor = Cursor::new(bytes);
         let format = cursor.u8()?;

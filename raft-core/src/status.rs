@@ -1,7 +1,7 @@
-//! Status: everything worth seeing, taken in one look.
+//! The types that describe a node's state for monitoring.
 //!
-//! One value from one moment, so that no two numbers in it are from different times. Moments are given
-//! as moments of the node's clock, with its `now`; how long ago something was is asked of the value.
+//! A [`Status`] is captured at one instant, so all its fields are consistent with each other. Times
+//! are instants on the node's own clock, and helper methods convert them to ages relative to `now`.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -23,86 +23,95 @@ use crate::{
     },
 };
 
-/// One peer as a leader sees it.
+/// A leader's view of one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct PeerStatus {
-    /// Whose.
+    /// The id of the peer.
     pub peer: NodeId,
-    /// The life of its disk; 0 while not known.
+    /// The incarnation of the peer's disk, or 0 if unknown.
     pub incarnation: Incarnation,
-    /// Probing, streaming, or waiting for a snapshot.
+    /// Whether the leader is probing the peer, replicating to it, or waiting for it to receive a
+    /// snapshot.
     pub state: ProgressState,
-    /// It has not answered for so long that it is only probed.
+    /// Whether the peer is considered unresponsive and is sent only probes.
     pub silent: bool,
-    /// Highest index durable there and equal to ours.
+    /// The match index: the highest index known to be durable on the peer and to match the leader's
+    /// log.
     pub matched: LogIndex,
-    /// Next index to send.
+    /// The index of the next entry to send to the peer.
     pub next: LogIndex,
-    /// Highest index its machine has applied, as it last said.
+    /// The highest applied index that the peer has reported.
     pub applied: LogIndex,
-    /// When its last answer of this reign came.
+    /// When the peer's last reply in this leader's term arrived.
     pub answered_at: Option<Instant>,
-    /// Appends on their way.
+    /// The number of unacknowledged append messages.
     pub inflight: u64,
-    /// Payload bytes on their way.
+    /// The payload bytes of the unacknowledged append messages.
     pub inflight_bytes: u64,
-    /// It is silent, and another disk answers under its name, in this incarnation. Nobody told the
-    /// group that the disk was replaced: remove the member, and add it in the new incarnation.
+    /// The incarnation of a different disk that responds under this peer's id while the peer itself
+    /// is unresponsive.
+    ///
+    /// This means that the disk was replaced without a membership change. Remove the member, and
+    /// add it again with this incarnation.
     #[cfg_attr(feature = "serde", serde(default))]
     pub replaced_by: Option<Incarnation>,
 }
 
-/// What the queues hold now.
+/// The current sizes of a node's internal queues.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Queues {
-    /// Entries held in memory.
+    /// The number of log entries cached in memory.
     pub tail_entries: u64,
-    /// Payload bytes held in memory.
+    /// The payload bytes of the log entries cached in memory.
     pub tail_bytes: u64,
-    /// Writes handed out and not acknowledged.
+    /// The number of writes that have been emitted and do not yet count as durable.
     pub persists: u64,
-    /// Reads accepted and not answered.
+    /// The number of accepted reads that have not ended.
     pub reads: u64,
-    /// Proposals appended and not ended.
+    /// The number of appended proposals that have not ended.
     pub proposals: u64,
-    /// Proposals of high priority that a candidate keeps.
+    /// The number of high-priority proposals that were queued during an election and are not yet
+    /// appended.
     pub buffered: u64,
-    /// Proposals of low priority that wait to be appended.
+    /// The number of low-priority proposals waiting to be appended.
     pub deferred: u64,
-    /// Payload bytes of both.
+    /// The payload bytes of the `buffered` and `deferred` proposals together.
     pub deferred_bytes: u64,
-    /// Changes, transfers and other operations not ended, as far as they end by this list.
+    /// The number of pending bootstrap, skip, recovery, disable and enable operations.
+    /// Configuration changes and leadership transfers are not included.
     pub operations: u64,
-    /// Entries handed to apply and not applied.
+    /// The number of entries emitted for applying and not yet acknowledged.
     pub applying: u64,
-    /// Entries committed and not applied.
+    /// The number of entries that are committed but not applied.
     pub unapplied: u64,
-    /// Payload bytes of those, as far as they were in memory.
+    /// The payload bytes of the committed but unapplied entries, counting only those that have been
+    /// in memory.
     pub unapplied_bytes: u64,
-    /// Outputs waiting to be polled.
+    /// The number of outputs waiting to be polled.
     pub outbox: u64,
 }
 
-/// What was counted since boot.
+/// Event counts since the node booted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Counters {
-    /// Messages sent, by kind in the order of [`Message::NAMES`].
+    /// The number of messages sent, by kind, in the order of [`Message::NAMES`].
     pub sent: [u64; Message::KINDS],
-    /// Messages accepted, likewise; refused ones are counted by reason.
+    /// The number of messages accepted, by kind, in the order of [`Message::NAMES`]. Rejected
+    /// messages are counted in [`Status::rejections`].
     pub received: [u64; Message::KINDS],
-    /// Elections begun here.
+    /// The number of elections that this node has started, not counting pre-votes.
     pub elections_started: u64,
-    /// Elections won here.
+    /// The number of elections that this node has won.
     pub elections_won: u64,
-    /// Entries appended to the log here, own or a leader's.
+    /// The number of entries appended to this node's log, as leader or as follower.
     pub entries_appended: u64,
-    /// Entries that became committed here.
+    /// The number of entries by which this node's commit index has advanced.
     pub entries_committed: u64,
 }
 
@@ -131,18 +140,20 @@ impl Counters {
     }
 }
 
-/// Why a node takes less than it could.
+/// A condition that prevents a node from accepting writes at full speed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Stall {
-    /// Its disk has open writes and has finished none for long.
+    /// Disk writes are pending, and none has completed for a long time.
     Disk,
-    /// Its machine has entries or a snapshot to take, and has finished nothing for long.
+    /// Entries or a snapshot are waiting for the state machine, which has made no progress for a
+    /// long time.
     Machine,
-    /// Its driver said that the store takes no more (`Input::Capacity`).
+    /// The driver has reported through `Input::Capacity` that its storage is full.
     Store,
-    /// A member is being brought up, and the log has little room left for it.
+    /// Writes are throttled, because the log retained for a member that is catching up is near its
+    /// limit.
     Newcomer,
 }
 
@@ -157,165 +168,172 @@ impl fmt::Display for Stall {
     }
 }
 
-/// Whether a node is of use to its clients.
+/// A summary of whether a node can serve clients, for health checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Health {
-    /// It takes part, leads with a quorum or has lately heard from a leader, and neither its disk
-    /// nor its machine hangs.
+    /// Whether the node is a running member, has recent contact with a quorum (as leader) or with a
+    /// leader, and has no stalled disk or state machine.
     pub live: bool,
-    /// It is not live, or its machine is more than `Options::lagging_entries` behind what it knows
-    /// to be committed in the group.
+    /// Whether the node is not live, or its applied index trails the known commit index by more
+    /// than `Options::lagging_entries`.
     pub lagging: bool,
-    /// It takes part and has heard from no leader for `Options::stale_ns`, or never.
+    /// Whether the node is a running member that has had no contact with a leader within
+    /// `Options::stale_ns` or, as leader, with a quorum within `Options::check_quorum_ns`.
     pub stale: bool,
 }
 
-/// What is known of one index. Local and at once: nothing about linearizability is claimed.
+/// The result of looking up a log index with `Node::get_entry`. It reflects only the local log and
+/// is not a linearizable read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Look {
-    /// The entry, held in memory. A witness's has a kind for which
-    /// [`EntryKind::is_stub`](crate::EntryKind::is_stub) holds, and a digest for its payload.
+    /// The entry is cached in memory. On a witness (a voter that stores no commands), it may have a
+    /// digest in place of the payload; see [`EntryKind::is_stub`](crate::EntryKind::is_stub).
     Entry {
-        /// Where it stands.
+        /// The entry's term and index.
         position: LogPosition,
-        /// What it says.
+        /// The entry's content.
         entry: Entry,
-        /// Whether it is committed.
+        /// Whether this node knows the entry to be committed.
         committed: bool,
     },
-    /// It is in the log and not in memory: ask the driver's store, whose answer is right if it has
-    /// this position.
+    /// The entry is in the log but not in memory. Read it from storage, and check that the result
+    /// has this position.
     OnDisk {
-        /// Where it stands.
+        /// The entry's term and index.
         position: LogPosition,
-        /// Whether it is committed.
+        /// Whether this node knows the entry to be committed.
         committed: bool,
     },
-    /// A snapshot stands in its place, or it is index 0.
+    /// The entry has been compacted, or the index is 0.
     Compacted {
-        /// The first index that could be looked at.
+        /// The first index that is still in the log.
         first: LogIndex,
     },
-    /// The log ends before it.
+    /// The index is beyond the end of the log.
     NotYet {
-        /// Where it ends.
+        /// The last index of the log.
         last: LogIndex,
     },
 }
 
-/// One look at a node.
+/// The observable state of a node at one instant, as returned by `Node::status`. Its `Display` form
+/// is a one-line summary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Status {
-    /// When it was taken, by the node's own clock: the time of its newest step.
+    /// The time of the node's latest step, on its own clock.
     pub now: Instant,
-    /// The cluster.
+    /// The id of the node's cluster.
     pub cluster: ClusterId,
-    /// The group.
+    /// The id of the node's group.
     pub group: GroupId,
-    /// This node.
+    /// The id of the node.
     pub node: NodeId,
-    /// The life of its disk.
+    /// The incarnation of the node's disk.
     pub incarnation: Incarnation,
-    /// This boot.
+    /// The id of the current boot.
     pub boot: BootId,
-    /// The recovery epoch. Which recoveries there were is told by
-    /// `configuration.parts().recoveries`, for ever.
+    /// The recovery epoch, which identifies the group's latest forced recovery from a lost
+    /// majority. `configuration.parts().recoveries` lists all past recoveries.
     pub epoch: RecoveryEpoch,
-    /// Role. A node that halted leads nothing and campaigns for nothing, whatever it did before: it
-    /// is shown as a follower, of nobody unless it was one.
+    /// The node's role. A halted node is always shown as a follower.
     pub role: Role,
-    /// Since when.
+    /// When the node entered its current role.
     pub role_since: Instant,
-    /// What it is to its group.
+    /// The node's membership status in its group.
     pub membership: Membership,
-    /// Whether it takes part.
+    /// Whether the node is running, disabled, quarantined or halted.
     pub lifecycle: Lifecycle,
-    /// Why it is out of service, if it is.
+    /// The reason why the node is disabled, if it is.
     pub disabled: Option<DisableReason>,
-    /// Why it halted, if it did.
+    /// The reason why the node halted, if it did.
     pub halted: Option<HaltReason>,
-    /// Where its machine failed, if it did.
+    /// The entry that the state machine failed to apply, if any.
     pub apply_halted: Option<ApplyFailure>,
-    /// Current term.
+    /// The new current term.
     pub term: Term,
-    /// Vote in it.
+    /// The candidate that the node voted for in the current term, if any.
     pub vote: Option<NodeId>,
-    /// Who leads, as this node believes; advisory.
+    /// The current leader as far as this node knows. This may be out of date.
     pub leader: Option<NodeId>,
-    /// When it last heard from a leader.
+    /// When the node last received a message from a leader.
     pub contact: Option<Instant>,
-    /// While campaigning, who granted so far, ascending; else empty.
+    /// During an election or pre-vote, the nodes that have granted their vote so far, in ascending
+    /// order. Otherwise empty.
     pub votes: Vec<NodeId>,
-    /// The newest durable snapshot's position.
+    /// The position of the newest durable snapshot, if any.
     pub snapshot: Option<LogPosition>,
-    /// First index of the log; above `last` if it is empty.
+    /// The first index of the log. It is above `last.index` if the log is empty.
     pub first: LogIndex,
-    /// Last position of the log, durable or not.
+    /// The position of the last log entry, whether or not it is durable.
     pub last: LogPosition,
-    /// Highest durable index.
+    /// The highest log index that is durable on this node.
     pub durable: LogIndex,
-    /// Highest index verified by this term's leader.
+    /// The highest index at which a follower's log is known to match the current leader's.
     pub verified: LogIndex,
-    /// Commit index.
+    /// This node's commit index.
     pub commit: LogIndex,
-    /// Highest index known to be committed in the group: by the word of the present term's leader,
-    /// whose log this node may not have yet, or here.
+    /// The highest index known to be committed in the group. It exceeds `commit` if the leader has
+    /// reported entries as committed that this node does not have yet.
     #[cfg_attr(feature = "serde", serde(default))]
     pub known_commit: LogIndex,
-    /// Highest index the machine has applied.
+    /// The highest index that the state machine has applied.
     pub applied: LogIndex,
-    /// The configuration in force.
+    /// The active configuration, committed or not.
     pub configuration: Configuration,
-    /// The index of its entry.
+    /// The log index of the active configuration.
     pub configuration_index: LogIndex,
-    /// Whether that is committed.
+    /// Whether the active configuration is committed.
     pub configuration_committed: bool,
-    /// The group's settings, as committed here.
+    /// The group's settings as of this node's commit index.
     pub settings: Settings,
-    /// Replicated time at the end of the log, in nanoseconds.
+    /// The replicated timestamp of the last log entry, in nanoseconds.
     pub stamp: u64,
-    /// Label of the last entry, if known.
+    /// The application-defined number (label) of the last log entry, if known.
     pub label: Option<u64>,
-    /// Progress by peer, while leading; else empty. Ascending.
+    /// The replication progress of each peer, in ascending order of id. Empty unless the node is
+    /// the leader.
     pub peers: Vec<PeerStatus>,
-    /// Queues.
+    /// The current sizes of the node's queues.
     pub queues: Queues,
-    /// Their limits, and everything else that was chosen for this node.
+    /// The node's effective options, including the limits on its queues.
     pub limits: Options,
-    /// Whom leadership is being handed over to.
+    /// The target of the leadership transfer in progress, if any.
     pub transferring: Option<NodeId>,
-    /// Newest time at which a quorum was surely with this leader.
+    /// On a leader, the latest time at which a quorum is known to have recognized it.
     pub quorum_contact: Option<Instant>,
-    /// Until when this leader may answer reads by its lease, by its own clock, or why it may not.
+    /// The expiry of this leader's lease on its own clock, or the reason why it has no lease.
     pub lease: Result<Instant, NoLease>,
-    /// The transfer of leadership under way.
+    /// The state of the leadership transfer in progress, if any.
     pub transfer: Option<TransferStatus>,
-    /// What was counted since boot.
+    /// The event counts since boot.
     pub counters: Counters,
-    /// Steps refused, with their reason; zeros left out.
+    /// The number of rejected inputs for each reason that has occurred.
     pub rejections: Vec<(Rejected, u64)>,
-    /// Times `now` went backwards.
+    /// The number of steps whose time was earlier than that of a previous step.
     pub clock_regressions: u64,
-    /// Why it takes less than it could, if it does.
+    /// The condition that is limiting writes, if any.
     #[cfg_attr(feature = "serde", serde(default))]
     pub stall: Option<Stall>,
-    /// Since when the oldest open write is awaited, if a heartbeat has found it open.
+    /// Since when the oldest pending write has been waiting. `None` if there is none, or if no
+    /// heartbeat has observed it yet.
     #[cfg_attr(feature = "serde", serde(default))]
     pub writing_since: Option<Instant>,
-    /// Since when the machine owes the oldest entry that it was handed, likewise.
+    /// Since when the oldest pending `Apply` has been waiting. `None` if there is none, or if no
+    /// heartbeat has observed it yet.
     #[cfg_attr(feature = "serde", serde(default))]
     pub applying_since: Option<Instant>,
-    /// Since when the machine is being brought to a snapshot, likewise.
+    /// Since when the pending snapshot install has been waiting. `None` if there is none, or if no
+    /// heartbeat has observed it yet.
     #[cfg_attr(feature = "serde", serde(default))]
     pub installing_since: Option<Instant>,
 }
 
 impl Status {
-    /// Whether the node is of use to its clients.
+    /// Returns whether the node is live, lagging or stale.
     #[must_use]
     pub fn health(&self) -> Health {
         let member = !matches!(self.membership, Membership::Blank | Membership::Removed);
@@ -333,20 +351,22 @@ impl Status {
         Health { live, lagging: !live || behind, stale: takes_part && !in_touch }
     }
 
-    /// How long the node has had its role, in nanoseconds.
+    /// Returns how long the node has had its current role, in nanoseconds.
     #[must_use]
     pub const fn time_in_role_ns(&self) -> u64 {
         self.now.since(self.role_since)
     }
 
-    /// How long the oldest open write, apply and install have been awaited, in nanoseconds.
+    /// Returns how long the oldest pending write, apply and snapshot install have been waiting, in
+    /// that order, in nanoseconds.
     #[must_use]
     pub fn work_ages_ns(&self) -> [Option<u64>; 3] {
         let since = [self.writing_since, self.applying_since, self.installing_since];
         since.map(|since| since.map(|at| self.now.since(at)))
     }
 
-    /// How long ago a peer answered, in nanoseconds.
+    /// Returns the nanoseconds since `peer` last replied to this leader, or `None` if it has not
+    /// replied or this node is not the leader.
     #[must_use]
     pub fn answer_age_ns(&self, peer: NodeId) -> Option<u64> {
         let peer = self.peers.iter().find(|other| other.peer == peer)?;

@@ -1,8 +1,7 @@
-//! The plain values every other file speaks in: ids, terms, indexes, positions, instants.
+//! Basic value types: ids, terms, log indexes and positions, time, and node states.
 //!
-//! Most consensus bugs begin as one bare integer used for another. Each quantity is its own type
-//! here, so a term cannot be compared with an index and no signature holds a bare `u64`. Thesis
-//! §3.3 (terms), §3.5 (indexes), §3.6.1 (positions compare by term, then index).
+//! Each quantity has its own type, so that, for example, a term cannot be compared with an index by
+//! mistake. See thesis §3.3 (terms), §3.5 (indexes) and §3.6.1 (comparing positions).
 
 use core::fmt;
 
@@ -23,54 +22,65 @@ macro_rules! id {
 }
 
 id! {
-    /// A server, unique in its cluster for ever. Any value is legal.
+    /// The id of a node. Any value is allowed, but an id must never be reused for a different node
+    /// of the cluster.
     NodeId, "n"
 }
 id! {
-    /// An election term (thesis §3.3). Starts at 0, where nobody has ever campaigned.
+    /// An election term (thesis §3.3). Term 0 precedes the first election.
     Term, ""
 }
 id! {
-    /// A position in the log, counted from 1. 0 means "before the first entry".
+    /// The index of a log entry. The first entry has index 1, and 0 means "before the first entry".
     LogIndex, ""
 }
 id! {
-    /// Which cluster an envelope belongs to. Messages of another cluster are refused and counted.
+    /// The id of a cluster, normally derived from its bootstrap arguments. A node rejects messages
+    /// from other clusters. 0 means that the node has not joined a cluster yet.
     ClusterId, "c"
 }
 id! {
-    /// The caller's number of one Raft group on its host.
+    /// The application-defined id of a Raft group, which is the same on all its members. It
+    /// distinguishes groups that share hosts.
     GroupId, "g"
 }
 id! {
-    /// One life of one disk. Durable; changes only when the disk was wiped. 0 in an envelope's
-    /// destination means "not known yet".
+    /// The number that distinguishes successive disks of one node.
+    ///
+    /// A node's first disk has incarnation 1. Whenever the node continues with a wiped or different
+    /// disk, it must use a number that it never used before, because it has forgotten its votes and
+    /// acknowledgements. In messages and configurations, 0 means "unknown".
     Incarnation, "i"
 }
 id! {
-    /// One start of one store, chosen by the driver and never used before for that store.
-    /// Whatever carries another boot id is from before a restart and is not believed.
+    /// The id of one start of a node. The driver chooses it and must never reuse it for the same
+    /// disk, so that the node can reject reports and replies from before a restart.
     BootId, "b"
 }
 id! {
-    /// Names one accepted proposal; ends exactly once (`Apply`, or `Outcome`).
+    /// Identifies an accepted proposal. Each ticket ends exactly once, in `Output::Apply` or
+    /// `Output::Outcome`.
     ///
-    /// Tickets are minted in order of append, so a batch is a range. A proposal that waits to be
-    /// appended has a ticket of a space of its own ([`Ticket::is_deferred`]).
+    /// Tickets are issued in log order, so consecutive entries have consecutive tickets. A proposal
+    /// that is not yet appended has a provisional ticket from a separate range
+    /// ([`Ticket::is_deferred`]).
     Ticket, "t"
 }
 id! {
-    /// Names one accepted read; ends exactly once (`ReadReady` or `ReadFailed`).
+    /// The handle of an accepted read. Its result is reported exactly once, by an
+    /// `Output::ReadReady` or `Output::ReadFailed` that carries this handle.
     ReadTicket, "r"
 }
 
 id! {
-    /// Names one accepted configuration change, transfer, settings change or skip; ends exactly
-    /// once, with `OperationEnded`.
+    /// The handle of an accepted operation, such as a configuration change, leadership transfer,
+    /// bootstrap or decision to skip an entry. Its result is reported exactly once, by an
+    /// `Output::OperationEnded` that carries this handle.
     OperationTicket, "o"
 }
 id! {
-    /// A received snapshot that the driver keeps in its staging area; the driver's own number.
+    /// The driver's id for a *stage*: snapshot data that it has stored durably and that a write may
+    /// later publish. Stage ids must never repeat on one disk, even across restarts.
     StageId, "s"
 }
 
@@ -81,8 +91,9 @@ impl Ticket {
         Self(number | Self::DEFERRED)
     }
 
-    /// Whether the proposal waits to be appended: it ends with `Outcome::Refused`, or
-    /// `Output::Admitted` gives it the log's ticket, which no deferred one ever equals.
+    /// Returns whether this is the provisional ticket of a proposal that was not appended
+    /// immediately. Such a ticket either ends in `Outcome::Refused`, or is replaced by a regular
+    /// one in `Output::Admitted`.
     #[must_use]
     pub const fn is_deferred(self) -> bool {
         self.0 & Self::DEFERRED != 0
@@ -90,10 +101,10 @@ impl Ticket {
 }
 
 impl Term {
-    /// The term in which nobody has campaigned yet.
+    /// The initial term, before any election.
     pub const ZERO: Self = Self(0);
 
-    /// The next term, or `None` at the end of the number range.
+    /// Returns the next term, or `None` on overflow.
     #[must_use]
     pub const fn next(self) -> Option<Self> {
         match self.0.checked_add(1) {
@@ -104,52 +115,53 @@ impl Term {
 }
 
 impl LogIndex {
-    /// "Before the first entry".
+    /// The index before the first entry.
     pub const ZERO: Self = Self(0);
 
-    /// The following index. Saturates: no log reaches `u64::MAX` entries (`boot` and every append
-    /// refuse indexes near it).
+    /// Returns the next index. This saturates at `u64::MAX`, which no log can reach.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 
-    /// The preceding index, 0 for 0.
+    /// Returns the previous index, saturating at 0.
     #[must_use]
     pub const fn prev(self) -> Self {
         Self(self.0.saturating_sub(1))
     }
 
-    /// This index moved up by `count` entries, saturating.
+    /// Returns this index plus `count`, saturating at `u64::MAX`.
     #[must_use]
     pub const fn plus(self, count: u64) -> Self {
         Self(self.0.saturating_add(count))
     }
 
-    /// How many entries lie above `below` up to and including this one; 0 if none.
+    /// Returns `self - below`, the number of entries after `below` up to this index, saturating at
+    /// 0.
     #[must_use]
     pub const fn since(self, below: Self) -> u64 {
         self.0.saturating_sub(below.0)
     }
 }
 
-/// The place of an entry: its term and its index.
+/// The term and index of a log entry, displayed as `term/index`.
 ///
-/// The order is the thesis's "at least as up-to-date" (§3.6.1): by term, then by index.
+/// Positions are ordered by term and then by index, so the log with the greater last position is
+/// the more up-to-date one (thesis §3.6.1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct LogPosition {
-    /// Term of the entry; 0 only together with index 0.
+    /// The term of the entry. It is 0 only if the index is 0.
     pub term: Term,
-    /// Index of the entry.
+    /// The index of the entry.
     pub index: LogIndex,
 }
 
 impl LogPosition {
-    /// Before the first entry of an empty log.
+    /// The position before the first entry: term 0, index 0.
     pub const ZERO: Self = Self { term: Term::ZERO, index: LogIndex::ZERO };
 
-    /// The position of index `index` with term `term`.
+    /// Creates a position from a term and an index.
     #[must_use]
     pub const fn new(term: Term, index: LogIndex) -> Self {
         Self { term, index }
@@ -162,64 +174,68 @@ impl fmt::Display for LogPosition {
     }
 }
 
-/// A moment on *this node's own* clock, in nanoseconds from an arbitrary origin.
+/// A time on the node's own monotonic clock, in nanoseconds from an arbitrary origin.
 ///
-/// Never compared between nodes. The clock must run during suspend.
+/// The origin may change with each boot, and instants are never compared between nodes. For leases
+/// to be safe, the clock must keep running while the host is suspended, as `CLOCK_BOOTTIME` does on
+/// Linux.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
 pub struct Instant(pub u64);
 
 impl Instant {
-    /// The moment `nanos` nanoseconds later, saturating at the end of time.
+    /// Returns the instant `nanos` nanoseconds later, saturating at `u64::MAX`.
     #[must_use]
     pub const fn plus(self, nanos: u64) -> Self {
         Self(self.0.saturating_add(nanos))
     }
 
-    /// Nanoseconds from `earlier` to here, 0 if `earlier` is later.
+    /// Returns the nanoseconds from `earlier` to this instant, or 0 if `earlier` is later.
     #[must_use]
     pub const fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
 }
 
-/// Which unsafe recovery, if any, this group has been through. Messages of another epoch are
-/// refused, so an old majority coming back cannot mix with the recovered group.
+/// Identifies a group's latest unsafe recovery, in which an operator forces a new configuration
+/// after a majority is lost. Nodes reject messages from other epochs, so members of the lost
+/// majority cannot interfere if they return.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RecoveryEpoch {
-    /// How many recoveries came before.
+    /// A number that increases with each recovery, or 0 if there has been none.
     pub number: u64,
-    /// Which operator's plan the last one was.
+    /// The id of the plan that the latest recovery carried out.
     pub plan_id: u64,
 }
 
-/// Of which cluster, group and epoch the sender of a snapshot is: what an envelope says in its head,
-/// for a transfer that has a channel of its own.
+/// The cluster, group and recovery epoch of a snapshot's sender. A snapshot travels without an
+/// envelope, so it carries these for the receiver to check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Origin {
-    /// The cluster.
+    /// The sender's cluster.
     pub cluster: ClusterId,
-    /// The group.
+    /// The sender's group.
     pub group: GroupId,
-    /// The recovery epoch it lives in.
+    /// The sender's recovery epoch, which identifies the group's latest forced recovery from a lost
+    /// majority.
     pub epoch: RecoveryEpoch,
 }
 
-/// What a server is doing in its group's elections (thesis Fig. 3.3, with Pre-Vote of §9.6).
+/// A node's role in the Raft protocol (thesis Fig. 3.3, with the pre-candidate of §9.6).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Role {
-    /// Follows a leader, or waits for one.
+    /// The node follows a leader, or is waiting for one.
     #[default]
     Follower,
-    /// Asks whether an election would be worth it; its term has not moved.
+    /// The node is running a pre-vote and has not incremented its term.
     PreCandidate,
-    /// Asks for votes in its own new term.
+    /// The node has started a new term and is requesting votes.
     Candidate,
-    /// Leads its term.
+    /// The node is the leader of its current term.
     Leader,
 }
 
@@ -234,20 +250,21 @@ impl fmt::Display for Role {
     }
 }
 
-/// What a server is to its group.
+/// A node's membership status in its group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Membership {
-    /// No configuration is known here: an empty disk that waits for a bootstrap or a leader.
+    /// The node has no configuration, and is waiting to be bootstrapped or added to a group.
     #[default]
     Blank,
-    /// Receives the log and does not count.
+    /// The node receives the log, but does not count towards quorums.
     Learner,
-    /// Counts in elections and commits.
+    /// The node stores data and counts towards election and commit quorums.
     Voter,
-    /// Votes and acknowledges, holds no data, never leads.
+    /// The node stores entries without their payloads and never campaigns. Unless it is still a
+    /// learner, it counts towards quorums.
     Witness,
-    /// Knows that it was a member and is none any more.
+    /// The node is no longer a member of the group.
     Removed,
 }
 
@@ -263,19 +280,24 @@ impl fmt::Display for Membership {
     }
 }
 
-/// Whether a server takes part at all.
+/// Whether a node participates in the protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Lifecycle {
-    /// It does.
+    /// The node is operating normally.
     #[default]
     Running,
-    /// Its disk lost what it had acknowledged: no votes, no acknowledgements, no campaign, until it
-    /// is added again as a new incarnation.
+    /// The node's disk has lost acknowledged data, or has an incarnation that the group does not
+    /// expect. The node neither votes, acknowledges nor campaigns until it is added again with a
+    /// new incarnation.
+    ///
+    /// A former witness that has become a data member is also in this state until it has received
+    /// its data.
     Quarantined,
-    /// By an operator or unsupported data; durable.
+    /// The node was disabled by an operator or by an entry that it cannot process. This survives
+    /// restarts.
     Disabled,
-    /// Fail-stop, this boot only.
+    /// The node has stopped after a fatal error or a shutdown. A restart clears this state.
     Halted,
 }
 
@@ -290,16 +312,18 @@ impl fmt::Display for Lifecycle {
     }
 }
 
-/// Which of two queues a proposal waits in.
+/// The priority of a proposal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Priority {
-    /// Appended at once; never refused because of low ones.
+    /// The proposal is appended immediately, and is never rejected because of pending low-priority
+    /// proposals.
     #[default]
     High,
-    /// Appended after the high ones of the same batch.
+    /// The proposal is deferred, and appended after the high-priority proposals of the same batch.
     Low,
 }
 
-/// Highest term and index that leave room to go on.
+/// The highest allowed term and log index. It leaves enough headroom that arithmetic on them cannot
+/// overflow.
 pub(crate) const NUMBER_MAX: u64 = u64::MAX >> 2;
