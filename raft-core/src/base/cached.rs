@@ -1,7 +1,7 @@
-//! Values that were worked out of the rest of the state and may be worked out again.
+//! A wrapper for cached values that can be recomputed from the rest of the state.
 
-/// What was worked out of the rest of the state and may be worked out again. Two nodes that differ
-/// in this alone are equal.
+/// A cached value derived from other state. All instances compare equal, so the contents of a cache
+/// never make two nodes unequal.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Cached<T>(pub(crate) T);
 

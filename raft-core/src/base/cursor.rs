@@ -1,30 +1,30 @@
-//! Reading and writing the primitive parts of every byte format of this crate.
+//! Encoding and decoding of the primitives shared by all binary formats of this crate.
 //!
-//! Numbers are little-endian base-128 with one legal spelling each, lists are a
-//! count and then the items. A reader knows how much is left, so nothing is allocated for a count
-//! that the bytes cannot hold.
+//! Integers are little-endian base-128 varints, and only the shortest encoding is valid. A list is
+//! a count followed by the items. The decoder checks each count against the remaining input, so a
+//! corrupt count cannot cause a large allocation.
 
 use alloc::vec::Vec;
 use core::{borrow::Borrow, fmt};
 
 use bytes::Bytes;
 
-/// Why bytes have no meaning.
+/// The error returned when a byte string cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum CursorError {
-    /// They end in the middle of something.
+    /// The input ends in the middle of a value.
     Short,
-    /// A number is spelled with more bytes than it needs, or does not fit its type.
+    /// An integer is encoded with more bytes than necessary, or overflows its type.
     Number,
-    /// A count is above its limit or above what the bytes can hold.
+    /// A count exceeds its limit, or the remaining input is too short for that many items.
     Count,
-    /// A tag or flag has a value that this version does not know.
+    /// A tag or flag byte has a value that this version does not know.
     Tag(u8),
-    /// Every part can be read and together they mean nothing.
+    /// Each field was decoded, but the combination of values is invalid.
     Value,
-    /// Something stands behind the last part.
+    /// There are unexpected bytes after the last field.
     Trailing,
 }
 
@@ -45,25 +45,25 @@ impl fmt::Display for CursorError {
 
 impl core::error::Error for CursorError {}
 
-/// Appends a number.
+/// Appends `value` to `out` as a varint.
 #[inline]
 pub(crate) fn put_u64(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
-        // The mask makes the cast exact.
+        // The value is masked to 7 bits, so the conversion cannot fail.
         out.push(u8::try_from(value & 0x7f).unwrap_or(0) | 0x80);
         value >>= 7;
     }
     out.push(u8::try_from(value & 0x7f).unwrap_or(0));
 }
 
-/// Appends a length and the bytes.
+/// Appends `bytes` to `out`, prefixed with their length.
 pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_u64(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
-/// Takes parts from the front of a buffer, its own or a borrowed one. Nothing is taken by a call that
-/// fails.
+/// A decoder that consumes values from the front of an owned or borrowed buffer. A failed call
+/// consumes nothing.
 #[derive(Clone, Debug)]
 pub(crate) struct Cursor<B = Bytes> {
     bytes: B,
@@ -76,13 +76,14 @@ impl<B: Borrow<Bytes>> Cursor<B> {
         Self::starting_at(bytes, 0)
     }
 
-    /// The same buffer from `at` on.
+    /// Creates a cursor that starts at offset `at` of `bytes`.
     pub(crate) fn starting_at(bytes: B, at: usize) -> Self {
         let end = bytes.borrow().len();
         Self { bytes, at, end }
     }
 
-    /// Lets only the next `len` bytes be taken; gives what [`Cursor::widen`] wants afterwards.
+    /// Restricts reading to the next `len` bytes. Returns the previous end offset, which the caller
+    /// passes to [`Cursor::widen`] afterwards.
     pub(crate) const fn narrow(&mut self, len: usize) -> Result<usize, CursorError> {
         if len > self.left() {
             return Err(CursorError::Short);
@@ -92,23 +93,24 @@ impl<B: Borrow<Bytes>> Cursor<B> {
         Ok(outer)
     }
 
-    /// Ends a [`Cursor::narrow`]; what was not taken of it is passed over.
+    /// Lifts the restriction set by [`Cursor::narrow`], skipping any unread bytes of the restricted
+    /// range.
     pub(crate) const fn widen(&mut self, outer: usize) {
         self.at = self.end;
         self.end = outer;
     }
 
-    /// How many bytes were taken.
+    /// Returns the current offset in the buffer.
     pub(crate) const fn at(&self) -> usize {
         self.at
     }
 
-    /// How long the buffer is, taken and left.
+    /// Returns the total length of the buffer, including the bytes already consumed.
     pub(crate) fn whole(&self) -> usize {
         self.bytes.borrow().len()
     }
 
-    /// Passes over `len` bytes, or over what is left.
+    /// Skips `len` bytes, or all remaining bytes if there are fewer.
     pub(crate) fn skip(&mut self, len: usize) {
         self.at = self.at.saturating_add(len).min(self.end);
     }
@@ -121,7 +123,7 @@ impl<B: Borrow<Bytes>> Cursor<B> {
         self.end.saturating_sub(self.at)
     }
 
-    /// What is left.
+    /// Returns the unread bytes.
     #[inline]
     pub(crate) fn rest(&self) -> &[u8] {
         self.bytes.borrow().get(self.at..self.end).unwrap_or(&[])
@@ -142,7 +144,8 @@ impl<B: Borrow<Bytes>> Cursor<B> {
         }
     }
 
-    /// Four bytes, little-endian: a length that was written before it was known.
+    /// Reads a fixed-width little-endian `u32`. Encoders use this form for a length that they fill
+    /// in after writing the content.
     pub(crate) fn u32_fixed(&mut self) -> Result<u32, CursorError> {
         let bytes = self.rest().first_chunk().copied().ok_or(CursorError::Short)?;
         self.at = self.at.saturating_add(4);
@@ -181,7 +184,8 @@ impl<B: Borrow<Bytes>> Cursor<B> {
         Err(if shift > 63 { CursorError::Number } else { CursorError::Short })
     }
 
-    /// A count of items of at least `item_bytes` bytes each, at most `max`.
+    /// Reads an item count. Fails if it exceeds `max`, or if the remaining input cannot hold that
+    /// many items of `item_bytes` bytes each.
     pub(crate) fn count(&mut self, item_bytes: usize, max: usize) -> Result<usize, CursorError> {
         let start = self.at;
         let count = usize::try_from(self.u64()?).ok().filter(|count| *count <= max);
@@ -195,7 +199,7 @@ impl<B: Borrow<Bytes>> Cursor<B> {
         }
     }
 
-    /// The next `N` bytes, copied.
+    /// Reads the next `N` bytes into an array.
     #[cfg(feature = "rsm")]
     #[inline]
     pub(crate) fn chunk<const N: usize>(&mut self) -> Result<[u8; N], CursorError> {
@@ -204,7 +208,7 @@ impl<B: Borrow<Bytes>> Cursor<B> {
         Ok(chunk)
     }
 
-    /// The next `len` bytes, shared with the buffer.
+    /// Reads the next `len` bytes without copying them.
     pub(crate) fn take(&mut self, len: usize) -> Result<Bytes, CursorError> {
         let end = self.at.saturating_add(len);
         if len > self.left() {
@@ -215,7 +219,7 @@ impl<B: Borrow<Bytes>> Cursor<B> {
         Ok(taken)
     }
 
-    /// A length and that many bytes, at most `max`.
+    /// Reads a length-prefixed byte string of at most `max` bytes.
     pub(crate) fn bytes(&mut self, max: usize) -> Result<Bytes, CursorError> {
         let len = self.count(1, max)?;
         self.take(len)

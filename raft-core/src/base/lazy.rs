@@ -1,9 +1,9 @@
-//! Rare state: a word until it is needed.
+//! Lazily allocated storage for rarely used state.
 //!
-//! A host keeps tens of thousands of groups, nearly all of them idle, and what an
-//! idle group does not hold stays in the processor's cache for one that works. So state that most
-//! groups never have lives in a box that is made when it is first written; to a reader it is there
-//! all along, empty.
+//! A host may run tens of thousands of mostly idle groups, and smaller nodes leave more CPU cache
+//! for the active ones. State that most groups never need is therefore kept in a box that is
+//! allocated on the first write. Until then it occupies one pointer, and readers see an empty
+//! value.
 
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 use core::{
@@ -11,7 +11,7 @@ use core::{
     ops::{Deref, DerefMut},
 };
 
-/// What an unmade box is read as.
+/// A type with a constant empty value, which readers see while the box is unallocated.
 pub(crate) trait Empty: Default + 'static {
     const EMPTY: &'static Self;
 }
@@ -28,17 +28,17 @@ impl<T: 'static> Empty for Option<T> {
     const EMPTY: &'static Self = &None;
 }
 
-/// A `T` that takes one word while it is empty.
+/// A lazily boxed `T` that occupies only one pointer while it is empty.
 #[derive(Clone)]
 pub(crate) struct Lazy<T>(Option<Box<T>>);
 
 impl<T: Empty> Lazy<T> {
-    /// Makes it empty, and gives the box back.
+    /// Resets the value to empty and frees the allocation.
     pub(crate) fn clear(&mut self) {
         self.0 = None;
     }
 
-    /// One that holds `value`; no box for an empty one.
+    /// Wraps `value`, without allocating if it is the empty value.
     pub(crate) fn of(value: T) -> Self
     where
         T: PartialEq,
@@ -48,7 +48,7 @@ impl<T: Empty> Lazy<T> {
         lazy
     }
 
-    /// Makes it `value`; no box for an empty one.
+    /// Replaces the content with `value`, freeing the allocation if it is the empty value.
     pub(crate) fn set(&mut self, value: T)
     where
         T: PartialEq,
@@ -60,17 +60,18 @@ impl<T: Empty> Lazy<T> {
         }
     }
 
-    /// Whether there is a box.
+    /// Returns whether the box is allocated.
     pub(crate) const fn is_made(&self) -> bool {
         self.0.is_some()
     }
 
-    /// What it holds, if anything was ever written into it. Writing through this makes no box.
+    /// Returns the value for mutation if the box is allocated. Unlike `deref_mut`, this never
+    /// allocates.
     pub(crate) fn made(&mut self) -> Option<&mut T> {
         self.0.as_deref_mut()
     }
 
-    /// Gives the box back if it holds nothing.
+    /// Frees the allocation if the value is empty.
     pub(crate) fn tidy(&mut self)
     where
         T: PartialEq,
@@ -82,7 +83,7 @@ impl<T: Empty> Lazy<T> {
 }
 
 impl<T: Copy> Lazy<Option<T>> {
-    /// The same as reading it, for constant functions.
+    /// Returns a copy of the value. Unlike `deref`, this is usable in `const fn`.
     pub(crate) const fn copied(&self) -> Option<T> {
         match &self.0 {
             Some(value) => **value,
@@ -92,7 +93,7 @@ impl<T: Copy> Lazy<Option<T>> {
 }
 
 impl<T> Lazy<T> {
-    /// An empty one.
+    /// Creates an empty value without allocating.
     pub(crate) const fn new() -> Self {
         Self(None)
     }

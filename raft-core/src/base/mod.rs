@@ -1,7 +1,7 @@
-//! Small tools that everything else stands on.
+//! Low-level utilities used throughout the crate.
 //!
-//! They know nothing of Raft: containers that cost next to nothing while they are empty, a
-//! generator of numbers, and the reading and writing of plain bytes.
+//! None of them is specific to Raft: containers that are cheap while empty, a deterministic random
+//! number generator, and byte encoding and decoding.
 
 pub(crate) mod cached;
 pub(crate) mod cursor;

@@ -1,10 +1,10 @@
-//! The node's own jitter: draw `n` is a function of the boot seed and `n`.
+//! Deterministic randomness for timeouts: the `n`th sample depends only on the boot seed and `n`.
 //!
-//! Randomised timeouts need numbers that differ between nodes and repeat for a replay. A counter
-//! pushed through a strong mixer gives both, and the draw does not depend on who else drew.
-//! SplitMix64's finalizer (Steele, Lea, Flood 2014).
+//! Randomized timeouts must differ between nodes but repeat in a replay. Hashing a counter with the
+//! seed gives both, independently of any other user of randomness. The hash is the finalizer of
+//! SplitMix64 (Steele, Lea, Flood 2014).
 
-/// Draw counter of one boot.
+/// A counter-based random number generator, seeded once per boot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Jitter {
@@ -12,7 +12,7 @@ pub(crate) struct Jitter {
     drawn: u64,
 }
 
-/// Mixes a seed and a number into 64 well-spread bits.
+/// Hashes a seed and a counter into 64 well-distributed bits.
 pub(crate) const fn mix(seed: u64, n: u64) -> u64 {
     let mut z = seed.wrapping_add(n.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -25,14 +25,15 @@ impl Jitter {
         Self { seed, drawn: 0 }
     }
 
-    /// A number in `[low, high]`, `low` if the range is empty.
+    /// Returns a random number in `low..=high`, or `low` if the range is empty.
     #[inline(always)]
     pub(crate) fn between(&mut self, low: u64, high: u64) -> u64 {
         let draw = mix(self.seed, self.drawn);
         self.drawn = self.drawn.wrapping_add(1);
         let width = u128::from(high.saturating_sub(low)).saturating_add(1);
-        // The high half of a 64 x 64-bit product is uniform enough below 2^62 and needs no loop.
-        // It never wraps: the draw is below 2^64 and the width at most that.
+        // The high half of a 64 x 64-bit product is uniform enough for widths below 2^62 and needs
+        // no rejection loop. The product cannot overflow, because the sample is below 2^64 and the
+        // width is at most 2^64.
         let offset = u128::from(draw).wrapping_mul(width) >> 64;
         low.saturating_add(u64::try_from(offset).unwrap_or(0))
     }

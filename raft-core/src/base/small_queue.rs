@@ -1,14 +1,14 @@
-//! Short queues: at most one element nearly always, and room for more.
+//! A queue optimized for holding at most one element.
 //!
-//! One write open, one append on its way, one batch in the machine: with a fast disk
-//! and a near peer each of these queues holds one element that comes and goes with every entry. So
-//! the first lives in place, and only what comes behind it needs a ring.
+//! With a fast disk and nearby peers, the queues of pending writes, in-flight appends and pending
+//! applies each hold a single element, which is pushed and popped for every log entry. The first
+//! element is therefore stored inline, and only further elements use a heap-allocated ring buffer.
 
 use alloc::collections::VecDeque;
 
 use crate::base::lazy::Lazy;
 
-/// A queue whose first element lives in place.
+/// A FIFO queue that stores its first element inline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(
@@ -20,7 +20,7 @@ use crate::base::lazy::Lazy;
 )]
 pub(crate) struct SmallQueue<T: 'static> {
     first: Option<T>,
-    /// Empty if there is no first.
+    /// The elements after the first. Empty whenever `first` is `None`.
     more: Lazy<VecDeque<T>>,
 }
 
@@ -39,7 +39,7 @@ impl<T> SmallQueue<T> {
         self.first.as_ref()
     }
 
-    /// Whether it holds exactly one.
+    /// Returns whether the queue holds exactly one element.
     pub(crate) fn is_single(&self) -> bool {
         self.first.is_some() && self.more.is_empty()
     }
@@ -53,7 +53,7 @@ impl<T> SmallQueue<T> {
         }
     }
 
-    /// Takes the first out.
+    /// Removes and returns the first element.
     #[inline(always)]
     pub(crate) fn pop(&mut self) -> Option<T> {
         let next = self.more.made().and_then(VecDeque::pop_front);
@@ -86,7 +86,7 @@ mod tests {
 
     use super::*;
 
-    /// Every sequence of ten pushes and pops, beside a plain queue.
+    /// Compares the queue with a `VecDeque` over every sequence of ten pushes and pops.
     #[test]
     fn it_is_a_queue() {
         for code in 0..1_u32 << 10 {
