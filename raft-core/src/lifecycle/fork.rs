@@ -1,10 +1,11 @@
-//! Fork: a new group of one from a copy of a member's disk.
+//! Creation of a new single-voter group from a copy of a member's disk.
 //!
-//! Restoring a backup is not restarting a member: the copy must never again speak as the node it
-//! was taken from. So it gets a new identity (cluster, group, node, disk life), in which no old
-//! message means anything, and a decree as in an unsafe recovery that makes it the only voter. Its
-//! uncommitted tail is kept, and committed when the new group elects its one member. Mistakes seen
-//! elsewhere: a restore that treated the tail as committed, in the old identity.
+//! Restoring a backup differs from restarting a member, because the copy must never act as the node
+//! that it was taken from. A fork therefore gets a new identity (cluster, group, node and
+//! incarnation), under which all old messages are rejected. As in an unsafe recovery, a forced
+//! configuration entry makes it the only voter. Uncommitted entries are kept, and become committed
+//! once the new group has elected its only member. Treating them as committed under the old
+//! identity would be unsafe.
 
 use core::fmt;
 
@@ -22,47 +23,50 @@ use crate::{
     types::{ClusterId, GroupId, Incarnation, LogPosition, NUMBER_MAX, NodeId, RecoveryEpoch},
 };
 
-/// Who the copy is to be.
+/// The new identity for a disk copy that is being forked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Fork {
-    /// The new group's number on its host.
+    /// The id of the new group.
     pub group: GroupId,
-    /// The only member.
+    /// The id of the new group's only member.
     pub node: NodeId,
-    /// The life of the new disk.
+    /// The incarnation of the new disk. It must be above 0, and must differ from the copy's if the
+    /// node id is unchanged.
     pub incarnation: Incarnation,
-    /// Makes the new cluster's identity unique: never use one twice.
+    /// A number that makes the new cluster id unique. Never reuse one.
     pub plan_id: u64,
 }
 
-/// A forked disk, before it is written.
+/// The result of [`fork`]: the changes to write to the disk copy, and the state to boot from
+/// afterwards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Forked {
-    /// To boot from, once `boot.hard_state` replaced the copy's and `entry` was appended to its
-    /// log, both durably.
+    /// The state to boot from. Before booting, durably replace the copy's hard state with
+    /// `boot.hard_state` and append `entry` to its log.
     pub boot: Boot,
-    /// The decree.
+    /// The configuration entry that makes the node the only voter, with its log position.
     pub entry: (LogPosition, Entry),
 }
 
-/// Why a disk cannot be forked.
+/// The error returned when a disk copy cannot be forked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum ForkError {
-    /// It could not be booted either.
+    /// The copy fails the validation that `Node::boot` performs.
     Boot(BootError),
-    /// It knows no configuration: there is nothing to fork. Bootstrap instead.
+    /// The copy has no configuration, so there is nothing to fork. Bootstrap a group instead.
     Blank,
-    /// It holds no data.
+    /// The copy is from a witness and contains no state machine data.
     Witness,
-    /// The new disk needs a life above 0, and one of its own if the node keeps its id.
+    /// The new incarnation is 0, or both the node id and the incarnation equal those of the copy.
     Incarnation,
-    /// The forks and recoveries of the past fill the list.
+    /// The new configuration is invalid, for example because its list of past forks and recoveries
+    /// is full.
     Configuration(ConfigurationError),
-    /// Term or index are at the end of their range, or the log holds too many terms.
+    /// The term or the log index has reached its maximum, or the log contains too many terms.
     NumberRange,
 }
 
@@ -89,10 +93,12 @@ impl fmt::Display for ForkError {
 
 impl core::error::Error for ForkError {}
 
-/// Turns a copy of a member's disk into the disk of a new group of one. Pure: nothing is written.
+/// Computes the changes that turn a copy of a member's disk into the disk of a new single-voter
+/// group. This function writes nothing; the caller persists the returned [`Forked`].
 ///
 /// # Errors
-/// [`ForkError`] names what is in the way.
+/// Returns a [`ForkError`] if the copy is invalid, blank or from a witness, or if the new identity
+/// is not acceptable.
 pub fn fork(options: &Options, mut boot: Boot, to: Fork) -> Result<Forked, ForkError> {
     check_boot(options, &boot).map_err(ForkError::Boot)?;
     let old = boot.hard_state.clone();
@@ -108,7 +114,7 @@ pub fn fork(options: &Options, mut boot: Boot, to: Fork) -> Result<Forked, ForkE
         return Err(ForkError::Incarnation);
     }
     let term = old.term.next().filter(|term| term.0 < NUMBER_MAX).ok_or(ForkError::NumberRange)?;
-    // The decree's term and that of the reign which follows it.
+    // Reserve two more terms: one for the forced configuration entry and one for the first leader.
     let runs = boot.terms.len().saturating_add(2);
     if boot.last.0 >= NUMBER_MAX || runs > options.room_for_terms() {
         return Err(ForkError::NumberRange);
@@ -152,7 +158,7 @@ mod tests {
         types::{BootId, Instant, LogIndex, Term},
     };
 
-    /// A copy of the disk of n2, in its second life, which voted in term 5.
+    /// Returns a copy of the disk of n2, with incarnation 2 and term 5.
     fn copy() -> Boot {
         let mut hard = HardState::new(ClusterId(7), GroupId(1), NodeId(2), Incarnation(2));
         hard.term = Term(5);

@@ -1,4 +1,4 @@
-//! Recovery plans and forks: what a driver works out from disks alone.
+//! Recovery plans and forks, which a driver computes offline from the contents of disks.
 
 pub(crate) mod fork;
 pub(crate) mod plan;

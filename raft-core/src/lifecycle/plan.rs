@@ -1,8 +1,8 @@
-//! Planning a recovery: which survivor goes on.
+//! Selection of the survivor whose log a group keeps after losing its majority.
 //!
-//! Whoever decides must compare disks, not nodes: a running one may change while it is asked. Of
-//! the logs that are left the most up-to-date holds all that the others could know to be committed,
-//! for the same reason that lets it win elections. Thesis §3.6.1 (which log is more up-to-date).
+//! The choice is made from the disks of stopped nodes, because a running node could change in the
+//! meantime. The most up-to-date surviving log contains every entry that any survivor could know to
+//! be committed, by the same argument that applies to elections (thesis §3.6.1).
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -13,22 +13,23 @@ use crate::{
     types::{NodeId, RecoveryEpoch},
 };
 
-/// Why no plan could be made.
+/// The error returned when [`RecoveryPlan::choose`] cannot make a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum PlanError {
-    /// Nobody was inspected.
+    /// The list of survivors is empty.
     NoSurvivors,
-    /// Two inspections are of one node.
+    /// This node appears twice in the list of survivors.
     Twice(NodeId),
-    /// Two disks are of different clusters, groups or epochs and must not be mixed.
+    /// This node's disk belongs to a different cluster, group or recovery history than the others.
     MixedIdentity(NodeId),
-    /// No survivor holds data and takes part.
+    /// No survivor has state machine data, for example because all are witnesses.
     NoKeeper,
-    /// The survivor is no member by the keeper's configuration.
+    /// This survivor is not a member of the configuration in the chosen log.
     NotMember(NodeId),
-    /// Disk of a node that lost data or is disabled; leave it out, and add it anew afterwards.
+    /// This node has lost data or is disabled. Leave it out, and add it as a new member after the
+    /// recovery.
     NotInService(NodeId),
 }
 
@@ -66,17 +67,21 @@ impl fmt::Display for PlanError {
 impl core::error::Error for PlanError {}
 
 impl RecoveryPlan {
-    /// Chooses the survivor with the greatest last position to go on with, among those that hold
-    /// data. One whose log is longer and holds none, such as a witness, cannot follow it and is no
-    /// survivor of the plan: add it anew afterwards. The plan still says that no data may be lost:
-    /// set `data_may_be_lost` to accept it.
+    /// Makes a recovery plan that keeps the most up-to-date log among the survivors that have state
+    /// machine data.
+    ///
+    /// A survivor that has a more up-to-date log but no data, such as a witness, cannot follow the
+    /// chosen node and is left out of the plan. Add it as a new member afterwards. `plan_id` must
+    /// never have been used before. The returned plan has `data_may_be_lost` set to `false`; the
+    /// operator must set it to `true` to accept the risk.
     ///
     /// # Errors
-    /// [`PlanError`] names what is in the way.
+    /// Returns a [`PlanError`] if the survivors do not belong together, one of them is unusable, or
+    /// none has data.
     pub fn choose(survivors: &[Inspection], plan_id: u64) -> Result<Self, PlanError> {
         let first = survivors.first().ok_or(PlanError::NoSurvivors)?;
-        // An earlier plan may have been accepted by some, and carried out by one or by nobody: the
-        // recoveries that each log knows of are then the beginning of the longest such list.
+        // An earlier plan may have been accepted by some survivors, and carried out by one node or
+        // none. Each log's list of recoveries must then be a prefix of the longest list.
         let known = |of: &Inspection| of.configuration.parts().recoveries.clone();
         let most = survivors.iter().rev().map(known).max_by_key(Vec::len).unwrap_or_default();
         let newest = most.last().map_or(0, |(epoch, _)| epoch.number);
@@ -98,7 +103,7 @@ impl RecoveryPlan {
             return Err(PlanError::NotInService(out.node));
         }
         let holds_data = |of: &&Inspection| !of.lacks_data && !of.configuration.is_witness(of.node);
-        // Of equals the lowest id, so that two operators choose alike.
+        // Break ties by the lowest id, so that two operators get the same plan.
         let best = survivors
             .iter()
             .filter(holds_data)
@@ -106,7 +111,7 @@ impl RecoveryPlan {
             .ok_or(PlanError::NoKeeper)?;
         let mut nodes: Vec<NodeId> = survivors.iter().map(|survivor| survivor.node).collect();
         nodes.sort_unstable();
-        // A log that goes on where the chosen one ends can never follow it.
+        // A survivor whose log is more up-to-date than the chosen one can never follow it.
         let ahead = survivors.iter().filter(|survivor| survivor.last > best.last);
         let ahead: Vec<NodeId> = ahead.map(|survivor| survivor.node).collect();
         let twice = nodes.iter().zip(nodes.iter().skip(1)).find(|(a, b)| a == b);
@@ -139,7 +144,8 @@ mod tests {
         types::{BootId, ClusterId, GroupId, Incarnation, LogIndex, LogPosition, Term},
     };
 
-    /// The disk of a member of three, in `term`, with a log of `entries` of term 1.
+    /// Returns the inspected disk of one of three members, in `term`, with `entries` entries of
+    /// term 1.
     fn disk(node: u64, term: u64, entries: u64) -> Inspection {
         let mut hard = HardState::new(ClusterId(7), GroupId(1), NodeId(node), Incarnation(1));
         hard.term = Term(term);
