@@ -1,7 +1,9 @@
-//! Entries in order: what is written, sent and applied, as runs that follow each other.
+//! A contiguous sequence of log entries, as used in writes, append messages and applies (thesis
+//! §3.5).
 //!
-//! Nearly always they are one run, so one run needs no list and every output stays small. What does
-//! not follow is refused here, so nobody behind has to look for holes. Thesis §3.5 (entries).
+//! The sequence is stored as runs of entries that share a term. There is almost always a single
+//! run, which is stored inline to keep outputs small. Contiguity is checked on construction, so
+//! other code need not check for gaps.
 
 use alloc::{boxed::Box, vec::Vec};
 use core::fmt;
@@ -9,9 +11,11 @@ use core::fmt;
 use super::entry::{Entry, EntryRef, Run};
 use crate::types::{LogIndex, LogPosition};
 
-/// Entries in order without a hole: no run, one run, or several. Small; cloning shares.
+/// A sequence of log entries with consecutive indexes and non-decreasing terms.
 ///
-/// Equal if they are the same entries at the same positions, whatever runs they come in.
+/// The entries are stored as zero or more [`Run`]s. Cloning shares them instead of copying. Two
+/// values are equal if they contain the same entries at the same positions, however they are split
+/// into runs.
 #[derive(Clone, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(try_from = "Vec<Run>", into = "Vec<Run>"))]
@@ -48,19 +52,19 @@ enum Runs {
     #[default]
     None,
     One(Run),
-    // Boxed so that the usual single run keeps every output small.
+    // Boxed so that this rare variant does not enlarge every `Output`.
     #[expect(clippy::box_collection, reason = "a bare vector would widen every output by a word")]
     Many(Box<Vec<Run>>),
 }
 
-/// A run does not continue the entries before it: its first index is not the next one, or its
-/// term is lower.
+/// The error returned when an entry does not continue the preceding ones: its index is not the next
+/// index, or its term is lower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct NotContiguous {
-    /// The last position before it.
+    /// The position of the last preceding entry.
     pub after: LogPosition,
-    /// Where it begins.
+    /// The position of the entry that does not fit.
     pub found: LogPosition,
 }
 
@@ -77,13 +81,14 @@ impl fmt::Display for NotContiguous {
 impl core::error::Error for NotContiguous {}
 
 impl Entries {
-    /// No entries.
+    /// The empty sequence.
     pub const EMPTY: Self = Self(Runs::None);
 
-    /// Builds entries from a store: positions must be consecutive and terms must not fall.
+    /// Builds a sequence from entries and their positions, for example as read from storage.
     ///
     /// # Errors
-    /// [`NotContiguous`] names the first entry out of place; nothing is returned.
+    /// Returns [`NotContiguous`] for the first entry whose index is not consecutive, is 0 or
+    /// `u64::MAX`, or whose term is lower than the previous one.
     pub fn collect(
         entries: impl IntoIterator<Item = (LogPosition, Entry)>,
     ) -> Result<Self, NotContiguous> {
@@ -98,7 +103,7 @@ impl Entries {
                 return Err(NotContiguous { after: last, found: position });
             }
             if position.index.0 == u64::MAX {
-                // No index would follow it, and a run never ends there.
+                // This index has no successor, so a run must not end there.
                 return Err(NotContiguous { after: last, found: position });
             }
             if starts || position.term != last.term {
@@ -116,10 +121,11 @@ impl Entries {
         Ok(out)
     }
 
-    /// Adds `run` at the end.
+    /// Appends `run` to the sequence.
     ///
     /// # Errors
-    /// [`NotContiguous`] if it does not follow; `self` is unchanged.
+    /// Returns [`NotContiguous`] and leaves `self` unchanged if `run` does not start at the next
+    /// index or has a lower term.
     pub fn push(&mut self, run: Run) -> Result<(), NotContiguous> {
         if let Some(tip) = self.runs().last() {
             let after = LogPosition::new(tip.term(), tip.last());
@@ -139,7 +145,7 @@ impl Entries {
         Ok(())
     }
 
-    /// The runs, in order.
+    /// Returns the runs in log order.
     #[must_use]
     pub fn runs(&self) -> &[Run] {
         match &self.0 {
@@ -149,7 +155,7 @@ impl Entries {
         }
     }
 
-    /// The only run, if there is exactly one.
+    /// Returns the run if there is exactly one.
     #[inline(always)]
     pub(crate) const fn only(&self) -> Option<&Run> {
         match &self.0 {
@@ -158,7 +164,8 @@ impl Entries {
         }
     }
 
-    /// The only run, as nearly always; else all of them, in order.
+    /// Returns `Ok` with the run if there is exactly one, which is the common case, and otherwise
+    /// `Err` with all runs in order.
     pub(crate) fn into_only(self) -> Result<Run, Vec<Run>> {
         match self.0 {
             Runs::None => Err(Vec::new()),
@@ -167,19 +174,19 @@ impl Entries {
         }
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no entries.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         matches!(self.0, Runs::None)
     }
 
-    /// How many entries.
+    /// Returns the number of entries.
     #[must_use]
     pub fn len(&self) -> u64 {
         self.runs().iter().fold(0, |sum, run| sum.saturating_add(run.len()))
     }
 
-    /// Those at or below `last`; `None` if there are none.
+    /// Returns the entries at or below index `last`, or `None` if there are none.
     pub(crate) fn upto(self, last: LogIndex) -> Option<Self> {
         if self.last().is_some_and(|end| end.index <= last) {
             return Some(self);
@@ -191,25 +198,25 @@ impl Entries {
         (!kept.is_empty()).then_some(kept)
     }
 
-    /// Payload bytes.
+    /// Returns the total payload size in bytes.
     #[must_use]
     pub fn len_bytes(&self) -> u64 {
         self.runs().iter().fold(0, |sum, run| sum.saturating_add(run.len_bytes()))
     }
 
-    /// Index of the first entry.
+    /// Returns the index of the first entry, or `None` if the sequence is empty.
     #[must_use]
     pub fn first(&self) -> Option<LogIndex> {
         self.runs().first().map(Run::first)
     }
 
-    /// Position of the last entry.
+    /// Returns the position of the last entry, or `None` if the sequence is empty.
     #[must_use]
     pub fn last(&self) -> Option<LogPosition> {
         self.runs().last().map(|run| LogPosition::new(run.term(), run.last()))
     }
 
-    /// All entries with their positions, ascending.
+    /// Iterates over the entries and their positions in log order.
     pub fn iter(&self) -> impl Iterator<Item = EntryRef<'_>> + '_ {
         self.runs().iter().flat_map(Run::iter)
     }

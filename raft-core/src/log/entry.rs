@@ -1,9 +1,9 @@
-//! Entries, and the shared runs they travel in.
+//! Log entries, and the shared batches in which they are stored (thesis §3.5).
 //!
-//! Entries are written once and read many times: by the log, the disk, every peer and the machine.
-//! So a batch is sealed into one reference-counted chunk and everybody holds a [`Run`], a chunk and
-//! a range. All entries of a chunk have one term and consecutive indexes, which therefore stand in
-//! its head and not in each entry. Thesis §3.5 (entries).
+//! An entry is written once and then read by the disk, every peer and the state machine. To avoid
+//! copies, each batch is frozen into one reference-counted chunk, and every user holds a [`Run`],
+//! which is a range of that chunk. The entries of a chunk have one term and consecutive indexes, so
+//! the chunk stores the term and first index only once.
 
 use alloc::{sync::Arc, vec::Vec};
 use core::fmt;
@@ -15,51 +15,58 @@ use crate::{
     types::{LogIndex, LogPosition, Term},
 };
 
-/// What an entry is for. An open enumeration: numbers are frozen, a replica that meets a kind it
-/// does not know is disabled rather than skip it.
+/// The type of a log entry.
+///
+/// The numeric values are stable, and later versions may add more. A node that encounters a kind
+/// that it does not know disables itself, because ignoring the entry could make it diverge.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
 pub struct EntryKind(pub u8);
 
 impl EntryKind {
-    /// Written by a leader at the start of its term (thesis §6.4); carries nothing. Until the
-    /// group's settings are changed it writes these instead.
+    /// The empty entry that a leader appends at the start of its term (thesis §6.4). As long as the
+    /// group's settings have never been changed, a leader appends a settings entry in its place.
     pub const NOOP: Self = Self(0);
-    /// A command for the state machine; the payload is the caller's.
+    /// A command for the state machine. The payload is supplied by the proposer.
     pub const COMMAND: Self = Self(1);
-    /// A configuration ([`crate::Configuration::encode`]); in force from append.
+    /// A configuration, encoded by [`crate::Configuration::encode`]. It takes effect as soon as it
+    /// is appended.
     pub const CONFIGURATION: Self = Self(2);
-    /// Settings ([`crate::Settings::encode`]); in force from commit.
+    /// The group's settings, encoded by [`crate::Settings::encode`]. They take effect when
+    /// committed.
     pub const SETTINGS: Self = Self(3);
-    /// A read through the log: evaluated where it was asked, nothing anywhere else.
+    /// A read through the log. The node that accepted the read serves it at this index, and other
+    /// nodes ignore the entry.
     pub const QUERY: Self = Self(4);
-    /// A decision to skip the effect of one earlier entry that no machine can apply. Since level 1.
+    /// A decision to skip an earlier entry that no state machine can apply. Requires protocol
+    /// version (`Options::level`) 1 or later.
     pub const SKIP: Self = Self(5);
-    /// This bit on a kind says that the payload is left out and its digest stands in its place:
-    /// what a witness keeps of an entry.
+    /// The flag bit that marks an entry as a stub, whose payload has been replaced by its digest.
+    /// Witnesses, which vote but have no copy of the data, store stubs instead of commands.
     pub const STUB: u8 = 0x80;
 
-    /// Whether a node of protocol level `level` knows what to do with the kind.
+    /// Returns whether a node that uses protocol version `level` understands this kind of entry.
     #[must_use]
     pub const fn is_known(self, level: u8) -> bool {
         let newest = if level == 0 { Self::QUERY.0 } else { Self::SKIP.0 };
         self.base().0 <= newest
     }
 
-    /// The kind without the mark of a stub.
+    /// Returns this entry kind without the flag that marks a payload as replaced by its digest.
     #[must_use]
     pub const fn base(self) -> Self {
         Self(self.0 & !Self::STUB)
     }
 
-    /// Whether the payload is left out.
+    /// Returns whether the entry is a stub, whose payload has been replaced by its digest.
     #[must_use]
     pub const fn is_stub(self) -> bool {
         self.0 & Self::STUB != 0
     }
 
-    /// Whether the core itself acts on the entry: the driver must hand these back at boot.
+    /// Returns whether this is a configuration, settings or skip entry. The node interprets these
+    /// *log markers* itself, so the driver must pass them in `Boot::marks` at startup.
     #[must_use]
     pub const fn is_mark(self) -> bool {
         matches!(self, Self::CONFIGURATION | Self::SETTINGS | Self::SKIP)
@@ -81,29 +88,31 @@ impl fmt::Display for EntryKind {
     }
 }
 
-/// The content of one entry; its term and index are the run's.
+/// The content of a log entry. Its term and index are stored in the enclosing [`Run`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Entry {
-    /// What it is for.
+    /// The type of the entry.
     pub kind: EntryKind,
-    /// Replicated time in nanoseconds, written by the leader at append. Never decreases along a
-    /// log, and counts only time led under quorum contact.
+    /// The replicated timestamp in nanoseconds, assigned by the leader on append. It never
+    /// decreases along the log, and advances only while a leader is in contact with a quorum.
     pub stamp: u64,
-    /// The proposer's label, carried on by entries without one of their own; 0 before the first.
+    /// An application-defined number set by the proposer. An entry proposed without a label
+    /// inherits that of the previous entry. The initial value is 0.
     pub label: u64,
-    /// The command; opaque to the core.
+    /// The entry's data. The node does not interpret the payload of a command.
     pub payload: Bytes,
 }
 
 impl Entry {
-    /// Payload bytes.
+    /// Returns the payload size in bytes.
     #[must_use]
     pub const fn len_bytes(&self) -> u64 {
         self.payload.len() as u64
     }
 
-    /// A digest of what the entry says: its kind and payload, wherever it stands.
+    /// Returns a non-cryptographic hash of the entry's kind and payload. It does not depend on the
+    /// entry's position.
     #[must_use]
     pub fn digest(&self) -> u64 {
         let word = |chunk: &[u8]| {
@@ -114,18 +123,18 @@ impl Entry {
     }
 }
 
-/// One entry of a run, with its position.
+/// A borrowed log entry together with its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryRef<'a> {
-    /// Term and index.
+    /// The entry's term and index.
     pub position: LogPosition,
-    /// Content.
+    /// The entry's content.
     pub entry: &'a Entry,
 }
 
 #[derive(Clone, Debug)]
 enum Body {
-    // One proposal a round is common: it costs one allocation instead of two.
+    // Single-entry batches are common, and storing the entry inline saves an allocation.
     One(Entry),
     Many(Vec<Entry>),
 }
@@ -136,7 +145,8 @@ struct Chunk {
     first: LogIndex,
     bytes: u64,
     len: u32,
-    /// The highest kind of any entry; stubs are above all others.
+    /// The numerically highest kind of any entry in the chunk. Entries whose payload was replaced
+    /// by its digest rank above all others.
     newest_kind: EntryKind,
     body: Body,
 }
@@ -150,18 +160,19 @@ impl Chunk {
     }
 }
 
-/// What a run covers.
+/// The index range and size of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Extent {
     pub(crate) first: LogIndex,
     pub(crate) last: LogIndex,
-    /// Payload bytes.
+    /// The total payload size in bytes.
     pub(crate) bytes: u64,
 }
 
-/// A non-empty range of a sealed chunk: consecutive entries of one term. Cloning shares.
+/// A non-empty sequence of consecutive log entries that have the same term.
 ///
-/// Equal if it holds equal entries at equal positions, whatever chunk they are in.
+/// A run is a range of an immutable, reference-counted batch, so cloning or slicing it copies no
+/// entries. Two runs are equal if they contain equal entries at equal positions.
 #[derive(Clone)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(try_from = "RunParts", into = "RunParts"))]
@@ -170,8 +181,9 @@ pub struct Run {
     span: Span,
 }
 
-/// Which entries of a chunk: the first from 0, and how many. One word, written and read as one:
-/// two half words that are read together right after they were written make the processor wait.
+/// A range within a chunk: a zero-based start offset and a length, packed into one word. Separate
+/// 32-bit fields would cause a store-forwarding stall when they are read together right after being
+/// written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct Span(u64);
@@ -179,7 +191,7 @@ struct Span(u64);
 impl Span {
     const HALF: u64 = u32::MAX as u64;
 
-    /// Both are below 2^32: a chunk is no longer.
+    /// Packs `start` and `len`. Both must be below 2^32, the maximum length of a chunk.
     const fn new(start: u64, len: u64) -> Self {
         debug_assert!(start <= Self::HALF && len <= Self::HALF, "a chunk is below 2^32 entries");
         Self(start << 32 | len & Self::HALF)
@@ -202,7 +214,7 @@ impl PartialEq for Run {
 
 impl Eq for Run {}
 
-/// A run as it is written by serde; reading goes through [`Run::seal`].
+/// The serde representation of a run. Deserialization validates it with [`Run::seal`].
 #[cfg(feature = "serde")]
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(rename = "Run")]
@@ -236,12 +248,13 @@ impl fmt::Debug for Run {
 }
 
 impl Run {
-    /// Most entries one run can hold.
+    /// The maximum number of entries in one run.
     pub const ENTRIES_MAX: usize = u32::MAX as usize;
 
-    /// Seals `entries`, the first of them at index `first` (from 1), all of term `term`.
+    /// Creates a run from `entries`, all of term `term`, with the first entry at index `first`.
     ///
-    /// Returns `None` if there are none, too many, or the last index would not exist.
+    /// Returns `None` if `entries` is empty or longer than [`Run::ENTRIES_MAX`], if `first` is 0,
+    /// or if the indexes would overflow.
     #[must_use]
     pub fn seal(term: Term, first: LogIndex, mut entries: Vec<Entry>) -> Option<Self> {
         let len = u32::try_from(entries.len()).ok()?;
@@ -264,7 +277,7 @@ impl Run {
         Some(Self { chunk: Arc::new(chunk), span: Span::new(0, u64::from(len)) })
     }
 
-    /// Seals one entry.
+    /// Creates a run that contains a single entry.
     pub(crate) fn one(position: LogPosition, entry: Entry) -> Self {
         let chunk = Chunk {
             term: position.term,
@@ -277,46 +290,46 @@ impl Run {
         Self { chunk: Arc::new(chunk), span: Span::new(0, 1) }
     }
 
-    /// The term of every entry.
+    /// Returns the term shared by all entries of the run.
     #[must_use]
     pub fn term(&self) -> Term {
         self.chunk.term
     }
 
-    /// Index of the first entry.
+    /// Returns the index of the first entry.
     #[must_use]
     pub fn first(&self) -> LogIndex {
-        // Nothing wraps here or below: a run is never empty, and its last index is not the last
-        // possible one, see [`Run::seal`].
+        // The arithmetic here and below cannot wrap, because `Run::seal` guarantees that a run is
+        // non-empty and ends below the maximum index.
         LogIndex(self.chunk.first.0.wrapping_add(self.span.start()))
     }
 
-    /// Index of the last entry.
+    /// Returns the index of the last entry.
     #[must_use]
     pub fn last(&self) -> LogIndex {
         LogIndex(self.first().0.wrapping_add(self.len()).wrapping_sub(1))
     }
 
-    /// Position of the first entry.
+    /// Returns the term and index of the first entry.
     #[must_use]
     pub fn first_position(&self) -> LogPosition {
         LogPosition::new(self.term(), self.first())
     }
 
-    /// How many entries; never 0.
+    /// Returns the number of entries, which is never 0.
     #[must_use]
     #[expect(clippy::len_without_is_empty, reason = "a run is never empty")]
     pub const fn len(&self) -> u64 {
         self.span.len()
     }
 
-    /// Where it begins and ends and what it holds, read once.
+    /// Returns the run's first index, last index and payload size in one call.
     #[inline(always)]
     pub(crate) fn extent(&self) -> Extent {
         Extent { first: self.first(), last: self.last(), bytes: self.len_bytes() }
     }
 
-    /// Its last entry.
+    /// Returns the last entry.
     pub(crate) fn newest(&self) -> Option<&Entry> {
         match &self.chunk.body {
             Body::One(entry) => Some(entry),
@@ -324,19 +337,20 @@ impl Run {
         }
     }
 
-    /// Payload bytes of all entries. Constant time for a whole chunk.
+    /// Returns the total payload size in bytes. This takes constant time unless the run has been
+    /// sliced.
     #[must_use]
     pub fn len_bytes(&self) -> u64 {
         if self.len() == u64::from(self.chunk.len) { self.chunk.bytes } else { self.sum_bytes() }
     }
 
-    // Apart, so that whoever asks about whole chunks does not pay for a loop.
+    // A separate function, so that the common whole-chunk case does not pay for the loop.
     #[inline(never)]
     fn sum_bytes(&self) -> u64 {
         self.as_slice().iter().fold(0, |sum, e| sum.saturating_add(e.len_bytes()))
     }
 
-    /// The entries.
+    /// Returns the entries as a slice.
     #[must_use]
     pub fn as_slice(&self) -> &[Entry] {
         let end = self.span.start().saturating_add(self.span.len());
@@ -345,20 +359,21 @@ impl Run {
         range.and_then(|(start, end)| self.chunk.entries().get(start..end)).unwrap_or_default()
     }
 
-    /// The entry at `index`, if it is in this run.
+    /// Returns the entry at `index`, or `None` if it is outside this run.
     #[must_use]
     pub fn get(&self, index: LogIndex) -> Option<&Entry> {
         let offset = index.0.checked_sub(self.first().0)?;
         self.as_slice().get(usize::try_from(offset).ok()?)
     }
 
-    /// Whether it surely holds nothing but commands and no-ops, which the core passes on without a
-    /// look and every version knows. Constant time; asked of the whole chunk.
+    /// Returns `true` if the run contains only commands and no-ops, which need no special handling
+    /// at any protocol level. The check takes constant time and covers the whole chunk, so it may
+    /// return `false` for a slice that qualifies.
     pub(crate) fn is_plain(&self) -> bool {
         self.chunk.newest_kind <= EntryKind::COMMAND
     }
 
-    /// The entries with their positions, ascending.
+    /// Iterates over the entries and their positions in log order.
     pub fn iter(&self) -> impl Iterator<Item = EntryRef<'_>> + '_ {
         let (term, first) = (self.term(), self.first());
         self.as_slice().iter().zip(0_u64..).map(move |(entry, offset)| EntryRef {
@@ -367,7 +382,7 @@ impl Run {
         })
     }
 
-    /// The part of this run from `from` on, or `None` if nothing is left.
+    /// Returns the entries from index `from` onwards, or `None` if there are none.
     #[must_use]
     pub fn suffix(&self, from: LogIndex) -> Option<Self> {
         let skip = from.since(self.first());
@@ -376,7 +391,7 @@ impl Run {
         Some(Self { chunk: Arc::clone(&self.chunk), span })
     }
 
-    /// The part of this run up to and including `upto`, or `None` if nothing is left.
+    /// Returns the entries up to and including index `upto`, or `None` if there are none.
     #[must_use]
     pub fn prefix(&self, upto: LogIndex) -> Option<Self> {
         if upto < self.first() {
@@ -387,8 +402,8 @@ impl Run {
         Some(Self { chunk: Arc::clone(&self.chunk), span })
     }
 
-    /// The longest prefix of at most `entries` entries and `bytes` payload bytes; always at least
-    /// one entry, so that an entry over the limit still travels.
+    /// Returns the longest prefix with at most `entries` entries and `bytes` payload bytes. The
+    /// result always contains at least one entry, so that an oversized entry can still be sent.
     #[must_use]
     pub fn limited(&self, entries: u64, bytes: u64) -> Self {
         if self.len() <= entries && self.len_bytes() <= bytes {

@@ -1,10 +1,9 @@
-//! The log: what is known of every index, and the entries still held in memory.
+//! The node's in-memory view of its log (thesis §3.5, §5).
 //!
-//! A log is two things here. The *term index* knows the term of every entry ever appended and costs
-//! a few words a term. The *tail* holds the newest entries themselves: all that are not yet
-//! durable, and as many durable ones as the limits allow. Older entries are asked for with
-//! `ReadEntries`. Below the base, which a snapshot covers, nothing is known at all. Thesis §3.5,
-//! §5.
+//! It has two parts. The *term index* records the term of every entry, using a few words per term.
+//! The *tail* caches the newest entries: all that are not yet durable, and as many durable ones as
+//! the limits allow. The node fetches older entries from the driver with `ReadEntries`. Entries
+//! below the *base* position have been compacted, and not even their terms are known.
 
 pub(crate) mod entries;
 pub(crate) mod entry;
@@ -22,7 +21,7 @@ pub use terms::TermRun;
 use tail::Tail;
 use terms::TermIndex;
 
-/// The log of one node.
+/// The term index and cached entries of one node's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Log {
@@ -31,8 +30,8 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// A log whose entries are all durable and all on disk: `terms` from `first` to `last`, on a
-    /// snapshot at `snapshot` (0/0 without one).
+    /// Creates the log of a booting node. The entries from `first` to `last` are on disk and have
+    /// the given `terms`. `snapshot` is the position of the node's snapshot, or 0/0 if it has none.
     pub(crate) fn recovered(
         snapshot: LogPosition,
         first: LogIndex,
@@ -44,8 +43,8 @@ impl Log {
         } else if first == snapshot.index.next() {
             snapshot
         } else {
-            // Entries were kept below the snapshot. The term before the first of them is not
-            // known, so that one only serves as the base.
+            // The log overlaps the snapshot. The term before its first entry is unknown, so that
+            // entry can serve only as the base.
             let base = LogPosition::new(terms.first().map_or(Term::ZERO, |run| run.term), first);
             let more = terms.get(1).map_or(last, |run| run.first.prev()) > first;
             match terms.first_mut() {
@@ -57,7 +56,8 @@ impl Log {
         Self { terms: TermIndex::new(base, terms, last), tail: Tail::starting_after(last) }
     }
 
-    /// The position before the first known entry: 0/0, or where the log was compacted.
+    /// Returns the position before the first known entry: the compaction point, or 0/0 if the log
+    /// was never compacted.
     pub(crate) const fn base(&self) -> LogPosition {
         self.terms.base()
     }
@@ -74,13 +74,15 @@ impl Log {
         self.terms.term_at(index)
     }
 
-    /// Whether `index`, which may lie above the end, is of `term` if that is the log's last term.
+    /// Returns whether `term` is the log's last term and `index` falls within that term. `index`
+    /// may be beyond the end of the log.
     #[inline(always)]
     pub(crate) fn is_of_last_term(&self, term: Term, index: LogIndex) -> bool {
         self.terms.is_of_last_term(term, index)
     }
 
-    /// Whether this log holds an entry at that position; position 0/0 always matches.
+    /// Returns whether the log contains `position`. The base position counts as contained, which
+    /// for an uncompacted log is 0/0.
     pub(crate) fn matches(&self, position: LogPosition) -> bool {
         self.term_at(position.index) == Some(position.term)
     }
@@ -97,7 +99,8 @@ impl Log {
         &self.tail
     }
 
-    /// Appends one entry of `term` at the end; sealed with its neighbours by [`Log::seal`].
+    /// Appends one entry of `term` to the open batch and returns its index. [`Log::seal`] later
+    /// turns the batch into a run.
     #[inline(always)]
     pub(crate) fn append(&mut self, term: Term, entry: Entry) -> LogIndex {
         let last = self.last();
@@ -108,7 +111,7 @@ impl Log {
         index
     }
 
-    /// Appends a sealed run that begins right after the end.
+    /// Appends a run, which must start directly after the last entry.
     #[inline(always)]
     pub(crate) fn append_run(&mut self, run: Run, extent: Extent) {
         let (last, term) = (self.last(), run.term());
@@ -118,31 +121,32 @@ impl Log {
         self.tail.push_run(run, extent);
     }
 
-    /// Seals what was appended one by one since the last time.
+    /// Freezes the individually appended entries into a shareable run.
     pub(crate) fn seal(&mut self) {
         self.tail.seal();
     }
 
-    /// Removes `from` and everything after it.
+    /// Removes the entry at `from` and all later entries.
     pub(crate) fn truncate_from(&mut self, from: LogIndex) {
         self.terms.truncate_from(from);
         self.tail.truncate_from(from);
     }
 
-    /// Forgets everything below `index`, whose own term stays known.
+    /// Discards the entries up to `index`, which becomes the base. Only its term remains known.
     pub(crate) fn compact_to(&mut self, index: LogIndex) {
         assert!(index <= self.last_index(), "only what exists is compacted");
         self.terms.compact_to(index);
         self.tail.compact_to(index);
     }
 
-    /// Forgets everything: the log is empty and goes on at `base`.
+    /// Discards all entries, leaving an empty log that continues after `base`.
     pub(crate) fn reset_to(&mut self, base: LogPosition) {
         self.terms.reset_to(base);
         self.tail = Tail::starting_after(base.index);
     }
 
-    /// [`Log::evict`], but only if that brings the tail within the limits. Returns whether it did.
+    /// Evicts entries like [`Log::evict`], but only if that brings the tail within the limits.
+    /// Returns whether the tail is now within them.
     #[inline(always)]
     pub(crate) fn evict_if_enough(
         &mut self,
@@ -153,7 +157,7 @@ impl Log {
         self.tail.evict_if_enough(durable, entries_max, bytes_max)
     }
 
-    /// Drops the oldest entries from memory while the tail is over a limit and they are durable.
+    /// Evicts the oldest durable entries from memory until the tail is within the limits.
     pub(crate) fn evict(&mut self, durable: LogIndex, entries_max: u64, bytes_max: u64) {
         self.tail.evict(durable, entries_max, bytes_max);
     }
@@ -163,7 +167,8 @@ impl Log {
 mod tests {
     use super::*;
 
-    /// A log of 1/1, 1/2, 4/3, 4/4 from `first` on, with a snapshot at `snapshot`.
+    /// Returns a recovered log with the positions 1/1, 1/2, 4/3 and 4/4, starting at index `first`,
+    /// with a snapshot at `snapshot`.
     fn recovered(snapshot: (u64, u64), first: u64) -> Log {
         let run = |first, term| TermRun { first: LogIndex(first), term: Term(term) };
         let terms = match first {
@@ -181,7 +186,7 @@ mod tests {
         for (snapshot, first, base) in [
             ((0, 0), 1, at(0, 0)),
             ((1, 2), 3, at(1, 2)),
-            // Kept below the snapshot: the first entry serves as the base.
+            // The log overlaps the snapshot, so its first entry serves as the base.
             ((4, 3), 2, at(1, 2)),
             ((4, 3), 3, at(4, 3)),
             ((4, 3), 1, at(0, 0)),

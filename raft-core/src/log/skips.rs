@@ -1,7 +1,8 @@
-//! The log's skips: committed decisions to pass over one entry that no machine can apply.
+//! Tracking of skip entries, which tell all members to ignore an entry that no state machine can
+//! apply.
 //!
-//! A skip is an entry like any other and stands behind the one it names. Whoever is about to apply
-//! an entry looks ahead for a skip of it.
+//! A skip is an ordinary log entry that follows the entry that it targets. Before applying an
+//! entry, a node therefore looks ahead in its log for a skip of that entry.
 
 use alloc::vec::Vec;
 
@@ -15,34 +16,37 @@ use crate::{
     types::LogIndex,
 };
 
-/// A skip of the log.
+/// A skip entry in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Skip {
-    /// Where the skip stands.
+    /// The index of the skip entry itself.
     pub(crate) at: LogIndex,
-    /// What it skips.
+    /// The index of the entry to be skipped.
     pub(crate) target: LogIndex,
     pub(crate) digest: u64,
-    /// The entry was handed out as skipped, or so the driver said at boot.
+    /// Whether the target was emitted to the state machine as skipped, in this boot or (according
+    /// to the driver) in an earlier one.
     pub(crate) honoured: bool,
-    /// The machine is past both: it matters to others alone.
+    /// Whether the state machine is past both the target and the skip, so that the skip matters
+    /// only to other nodes.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) passed: bool,
 }
 
-/// What to do with the entry that is to be applied next.
+/// How the skips in the log affect the next entry to apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lookahead {
-    /// No skip concerns anything up to this index.
+    /// No skip affects any entry up to and including this index.
     ClearUpto(LogIndex),
-    /// A skip of it is in the log and not committed yet.
+    /// Applying must wait: a skip of the entry is not committed yet, or an entry that was already
+    /// emitted has since been skipped.
     Wait,
-    /// A committed skip names it by this digest.
+    /// A committed skip targets the entry, provided that the entry has this digest.
     Skip(u64),
 }
 
-/// The log's skips that may still matter, ascending.
+/// The skip entries that may still be relevant, in log order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Skips {
@@ -50,10 +54,10 @@ pub(crate) struct Skips {
 }
 
 impl Skips {
-    /// What the log's skips say about `next` and what follows it.
+    /// Returns how the known skips affect the entry at `next` and those after it.
     pub(crate) fn lookahead(&self, next: LogIndex, commit: LogIndex) -> Lookahead {
-        // The machine may be at work on an entry that is skipped: what becomes of it decides
-        // whether this replica goes on at all.
+        // The state machine may be executing an entry that has since been skipped. Wait for the
+        // result, which determines whether this replica can continue.
         let behind = |s: &Skip| s.at <= commit && !s.honoured && s.target < next;
         if self.known.iter().any(behind) {
             return Lookahead::Wait;
@@ -73,20 +77,21 @@ impl Skips {
         }
     }
 
-    /// The entry was handed out as skipped.
+    /// Records that the entry at `target` was emitted as skipped.
     pub(crate) fn honour(&mut self, target: LogIndex) {
         for skip in self.known.iter_mut().filter(|skip| skip.target == target) {
             skip.honoured = true;
         }
     }
 
-    /// The skips of `target` say nothing: they name another entry by digest.
+    /// Discards the skips of `target` whose digest differs from the entry's `actual` digest,
+    /// because they refer to a different entry.
     pub(crate) fn void(&mut self, target: LogIndex, actual: u64) {
         self.known.retain(|skip| skip.target != target || skip.digest == actual);
     }
 
-    /// Whether `index` lies between an entry and a skip of it: at the entry or above, below the
-    /// skip.
+    /// Returns whether `target <= index < at` holds for any skip, meaning that a log ending at
+    /// `index` has the target but not its skip.
     pub(crate) fn straddle(&self, index: LogIndex) -> bool {
         self.known.iter().any(|skip| skip.target <= index && index < skip.at)
     }
@@ -95,12 +100,12 @@ impl Skips {
         self.known.is_empty()
     }
 
-    /// Whether none of them matters to this node's own machine.
+    /// Returns whether this node's state machine is past all known skips.
     pub(crate) fn are_passed(&self) -> bool {
         self.known.iter().all(|skip| skip.passed)
     }
 
-    /// The newest entry of which it is decided by `commit` that no machine applies it; 0 for none.
+    /// Returns the highest index targeted by a skip at or below `commit`, or 0 if there is none.
     pub(crate) fn decided(&self, commit: LogIndex) -> LogIndex {
         let decided = self.known.iter().filter(|skip| skip.at <= commit);
         decided.map(|skip| skip.target).max().unwrap_or_default()
@@ -115,7 +120,7 @@ impl Skips {
     }
 }
 
-/// The payload of a skip: which entry, and its digest.
+/// Encodes the payload of a skip entry: the target's index and digest.
 pub(crate) fn encode_skip(target: LogIndex, digest: u64) -> Bytes {
     let mut out = Vec::new();
     put_u64(&mut out, target.0);
@@ -123,7 +128,7 @@ pub(crate) fn encode_skip(target: LogIndex, digest: u64) -> Bytes {
     Bytes::from(out)
 }
 
-/// Reads a skip's payload.
+/// Decodes the payload of a skip entry, or returns `None` if it is malformed.
 pub(crate) fn decode_skip(payload: Bytes) -> Option<(LogIndex, u64)> {
     let mut cursor = Cursor::new(payload);
     let target = LogIndex(cursor.u64().ok()?);

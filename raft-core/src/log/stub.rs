@@ -1,7 +1,8 @@
-//! Stubs: what is left of an entry where there is no data.
+//! Stubs, the payload-free form of entries that witnesses store.
 //!
-//! A witness needs to know where the log is, not what is in it. It keeps term, index, kind and a
-//! digest of each entry, and in full only those that the core itself acts on.
+//! A witness needs to compare log positions but never applies commands. It therefore stores
+//! commands and queries with a digest in place of the payload. Entries that the node itself
+//! interprets, such as configurations, are stored in full.
 
 use alloc::vec::Vec;
 
@@ -15,7 +16,8 @@ use crate::{
     },
 };
 
-/// The digest that stands for a payload in a stub. Frozen.
+/// Returns the digest that a witness (a voter that stores no commands) keeps in place of `payload`.
+/// The function is part of the storage format and will not change.
 #[must_use]
 pub fn payload_digest(payload: &[u8]) -> u64 {
     let start = mix(0x7769_746e_6573_7300, payload.len() as u64);
@@ -27,7 +29,7 @@ pub fn payload_digest(payload: &[u8]) -> u64 {
     mix(digest, rest.iter().rev().fold(0_u64, |word, byte| word << 8 | u64::from(*byte)))
 }
 
-/// What a witness keeps of an entry.
+/// Returns the form of `entry` that a witness stores.
 fn stub(entry: &Entry) -> Entry {
     let carries = matches!(entry.kind, EntryKind::COMMAND | EntryKind::QUERY);
     if !carries {
@@ -38,7 +40,7 @@ fn stub(entry: &Entry) -> Entry {
     Entry { kind, payload: Bytes::copy_from_slice(&digest), ..*entry }
 }
 
-/// What a witness is sent of `entries`.
+/// Converts `entries` to the form that is sent to a witness.
 pub(crate) fn stubs(entries: &Entries) -> Entries {
     let mut out = Entries::EMPTY;
     for run in entries.runs() {

@@ -1,8 +1,9 @@
-//! The newest entries, held in memory as shared runs.
+//! The in-memory cache of the newest log entries.
 //!
-//! Proposals gather in one open vector; settling seals it into a run that disk,
-//! peers and machine then share. Whole runs leave at the front once they are durable and the tail
-//! is over its limits; nothing is ever copied or trimmed entry by entry.
+//! Proposals accumulate in an open batch. When outputs are built, the batch is sealed into a run
+//! that the disk write, the append messages and the state machine share. When the cache exceeds its
+//! limits, whole runs are evicted from the front once they are durable. Entries are never copied or
+//! evicted individually.
 
 use alloc::{collections::VecDeque, vec::Vec};
 
@@ -12,7 +13,7 @@ use super::{
 };
 use crate::types::{LogIndex, LogPosition, Term};
 
-/// Runs that follow each other without a hole, then the open entries.
+/// The cached end of the log: contiguous sealed runs, followed by the open batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Tail {
@@ -20,24 +21,24 @@ pub(crate) struct Tail {
     open: Vec<Entry>,
     open_first: LogPosition,
     open_bytes: u64,
-    /// Index before the first held entry.
+    /// The index before the first cached entry.
     before: LogIndex,
     last: LogIndex,
     run_bytes: u64,
 }
 
-/// Most entries for which room is made before they arrive.
+/// The maximum number of entries to preallocate for a new batch.
 const OPEN_GUESS_MAX: usize = 1_024;
-/// Most entries whose room an idle node keeps.
+/// The largest batch capacity, in entries, that is kept for reuse.
 const OPEN_SPARE_MAX: usize = 4;
 
-/// The oldest runs that have to leave.
+/// The oldest runs that must be evicted to meet the limits.
 struct Excess {
     runs: usize,
     bytes: u64,
-    /// Index of their last entry.
+    /// The index of the last entry to evict.
     before: LogIndex,
-    /// Without them the limits are kept.
+    /// Whether evicting these runs is sufficient to meet the limits.
     enough: bool,
 }
 
@@ -46,12 +47,13 @@ impl Tail {
         Self { before: last, last, ..Self::default() }
     }
 
-    /// Index of the oldest entry held; one past the end if none is.
+    /// Returns the index of the oldest cached entry, or the last index plus one if the cache is
+    /// empty.
     pub(crate) const fn first(&self) -> LogIndex {
         self.before.next()
     }
 
-    /// Whether entries are gathering that no run holds yet.
+    /// Returns whether the open batch contains entries.
     pub(crate) const fn is_open(&self) -> bool {
         !self.open.is_empty()
     }
@@ -70,7 +72,7 @@ impl Tail {
             self.begin_open(LogPosition::new(term, index));
         }
         self.open_bytes = self.open_bytes.saturating_add(entry.len_bytes());
-        // Made in its place, like an output.
+        // Construct the entry in place to avoid a copy.
         self.open.extend(core::iter::once_with(|| entry));
         self.last = index;
     }
@@ -82,7 +84,7 @@ impl Tail {
         }
         self.open_first = first;
         if self.open.capacity() == 0 {
-            // A batch is usually as large as the one before it.
+            // A batch is usually about as large as the previous one.
             let before = self.runs.back().map_or(0, Run::len);
             self.open.reserve_exact(usize::try_from(before).unwrap_or(0).min(OPEN_GUESS_MAX));
         }
@@ -96,7 +98,7 @@ impl Tail {
         self.run_bytes = self.run_bytes.saturating_add(extent.bytes);
         self.last = extent.last;
         if self.runs.len() < self.runs.capacity() {
-            // Nothing can fail here, so the run stays in registers.
+            // This push cannot reallocate, which lets the compiler keep the run in registers.
             self.runs.push_back(run);
         } else {
             self.push_growing(run);
@@ -114,7 +116,8 @@ impl Tail {
         }
         let run = if self.open.len() == 1 {
             let entry = self.open.pop();
-            // Keeps a small buffer for the next round: one allocation a proposal, not two.
+            // Keep a small buffer for the next batch, so that a proposal costs one allocation
+            // instead of two.
             if self.open.capacity() > OPEN_SPARE_MAX {
                 self.open = Vec::new();
             }
@@ -122,7 +125,7 @@ impl Tail {
         } else {
             let mut entries = core::mem::take(&mut self.open);
             if entries.capacity().saturating_sub(entries.len()) > entries.len() / 16 {
-                // What is sealed stays for long.
+                // Sealed runs are long-lived, so release the unused capacity.
                 entries.shrink_to_fit();
             }
             Run::seal(self.open_first.term, self.open_first.index, entries)
@@ -152,12 +155,12 @@ impl Tail {
         self.before = self.before.min(self.last);
     }
 
-    /// Whether it is within these limits as it is.
+    /// Returns whether the cache is within the given limits.
     pub(crate) const fn is_within(&self, entries_max: u64, bytes_max: u64) -> bool {
         self.entries() <= entries_max && self.bytes() <= bytes_max
     }
 
-    /// Drops the runs that lie wholly at or below `index`: nobody will ask for them.
+    /// Drops the runs that end at or below `index`, because they have been compacted.
     pub(crate) fn compact_to(&mut self, index: LogIndex) {
         while let Some(run) = self.runs.front().filter(|run| run.last() <= index) {
             self.run_bytes = self.run_bytes.saturating_sub(run.len_bytes());
@@ -171,7 +174,8 @@ impl Tail {
         self.drop_oldest(&excess);
     }
 
-    /// [`Tail::evict`], but only if that reaches the limits. Returns whether it did.
+    /// Evicts runs like [`Tail::evict`], but only if that brings the cache within the limits.
+    /// Returns whether it is now within them.
     #[inline(always)]
     pub(crate) fn evict_if_enough(
         &mut self,
@@ -182,7 +186,7 @@ impl Tail {
         if self.is_within(entries_max, bytes_max) {
             return true;
         }
-        // A full tail that takes one run as it comes gives one as it goes.
+        // Fast path: in steady state, a full cache evicts one run for each run that it receives.
         if let Some(Extent { last, bytes, .. }) = self.runs.front().map(Run::extent)
             && last <= durable
             && self.last.since(last) <= entries_max
@@ -200,7 +204,8 @@ impl Tail {
         excess.enough
     }
 
-    /// What must leave until the limits are reached; only what is durable may.
+    /// Computes which runs to evict to meet the limits. Only runs that end at or below `durable`
+    /// qualify.
     #[inline(never)]
     fn excess(&self, durable: LogIndex, entries_max: u64, bytes_max: u64) -> Excess {
         let mut excess = Excess { runs: 0, bytes: 0, before: self.before, enough: true };
@@ -231,8 +236,8 @@ impl Tail {
         self.before = excess.before;
     }
 
-    /// Where the run that holds `index` stands. Looks at the newest few first: nearly every
-    /// question is about them.
+    /// Returns the queue position of the run that contains `index`. The newest runs are checked
+    /// first, because most lookups hit them.
     fn position(&self, index: LogIndex) -> usize {
         for (steps, run) in self.runs.iter().rev().take(4).enumerate() {
             if run.first() <= index {
@@ -242,12 +247,12 @@ impl Tail {
         self.runs.partition_point(|run| run.last() < index)
     }
 
-    /// The newest run, if there is any.
+    /// Returns the newest sealed run, if any.
     pub(crate) fn newest(&self) -> Option<&Run> {
         self.runs.back()
     }
 
-    /// The run from `first` to `last`, if one of the two newest is.
+    /// Returns the run that spans exactly `first..=last`, if it is one of the two newest.
     #[inline(always)]
     pub(crate) fn exactly(&self, first: LogIndex, last: LogIndex) -> Option<&Run> {
         let newest = self.runs.back()?;
@@ -259,9 +264,9 @@ impl Tail {
         (run.first() == first && run.len() == last.since(first.prev())).then_some(run)
     }
 
-    /// The sealed entries from `first` to `last`, at most `entries` and `bytes` of them but at
-    /// least one. `None` if `first` is not held.
-    // Inlined, so that the one run stays in registers on its way into an output.
+    /// Returns the sealed entries in `first..=last`, limited to `entries` entries and `bytes`
+    /// payload bytes but never fewer than one entry. Returns `None` if `first` is not cached.
+    // Inlined so that a single run stays in registers until it is stored in an output.
     #[inline(always)]
     pub(crate) fn slice(
         &self,
@@ -270,7 +275,7 @@ impl Tail {
         entries: u64,
         bytes: u64,
     ) -> Option<Entries> {
-        // Nearly every question is about exactly one of the newest runs.
+        // Most requests are for exactly one of the newest runs.
         match self.exactly(first, last) {
             Some(run) if run.len() <= entries && run.len_bytes() <= bytes => {
                 Some(Entries::from(run.clone()))
@@ -313,7 +318,8 @@ impl Tail {
         (!out.is_empty()).then_some(out)
     }
 
-    /// Payload bytes of the sealed entries above `below` up to `upto`, as far as they are held.
+    /// Returns the payload size in bytes of the cached, sealed entries with
+    /// `below < index <= upto`.
     pub(crate) fn bytes_between(&self, below: LogIndex, upto: LogIndex) -> u64 {
         let first = below.next().max(self.first());
         let runs = self.runs.iter().skip(self.position(first));
@@ -323,7 +329,8 @@ impl Tail {
         })
     }
 
-    /// Every held entry from `from` on, sealed or not, with its position.
+    /// Iterates over the cached entries from index `from` onwards, including those in the open
+    /// batch.
     pub(crate) fn iter_from(
         &self,
         from: LogIndex,
@@ -339,12 +346,12 @@ impl Tail {
             .filter(move |(position, _)| position.index >= from)
     }
 
-    /// The last entry, if it is held.
+    /// Returns the last entry of the log, if it is cached.
     pub(crate) fn last_entry(&self) -> Option<&Entry> {
         self.open.last().or_else(|| self.runs.back()?.as_slice().last())
     }
 
-    /// The entry at `index`, if it is held.
+    /// Returns the entry at `index`, if it is cached.
     pub(crate) fn get(&self, index: LogIndex) -> Option<&Entry> {
         self.iter_from(index).next().filter(|(at, _)| at.index == index).map(|(_, entry)| entry)
     }
@@ -362,7 +369,8 @@ mod tests {
         Entry { payload: Bytes::from(alloc::vec![0; size]), ..Entry::default() }
     }
 
-    /// Runs 1–3 (term 1), 4 (term 1), 5–7 (term 2); every payload 10 bytes.
+    /// Returns a tail with the runs 1–3 (term 1), 4 (term 1) and 5–7 (term 2). Each payload has 10
+    /// bytes.
     fn tail() -> Tail {
         let mut tail = Tail::starting_after(LogIndex(0));
         for index in 1..=3 {
@@ -415,8 +423,8 @@ mod tests {
         assert!(tail.slice(LogIndex(4), LogIndex(7), 9, 99).is_none());
     }
 
-    /// A refused proposal used to evict entries although it changed nothing else: whether there
-    /// would be room must be known before anything leaves.
+    /// A rejected proposal must not change the node, so entries may be evicted only if that is
+    /// known to make enough room.
     #[test]
     fn nothing_leaves_unless_that_makes_the_room() {
         for durable in 0..=7 {

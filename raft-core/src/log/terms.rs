@@ -1,43 +1,43 @@
-//! The term of every index, run by run.
+//! A run-length encoded map from log index to term.
 //!
-//! Terms never fall along a log, so "which term has index i" is a short sorted list of where each
-//! term begins. The log-matching test and the back-off of a leader that found a conflict need
-//! nothing else, however long the log is. Thesis §3.5 (consistency check), §3.6.3 (terms along a
-//! log never decrease).
+//! Terms never decrease along a log (thesis §3.6.3), so a short sorted list of each term's first
+//! index describes the whole log. That list is all that the consistency check (§3.5) and the
+//! leader's backtracking after a conflict need.
 
 use alloc::vec::Vec;
 
 use crate::types::{LogIndex, LogPosition, Term};
 
-/// From `first` on, entries have this term, up to where the next run begins.
+/// The start of a range of log entries that have the same term. The range ends where the next one
+/// starts, or at the end of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct TermRun {
-    /// First index of the term.
+    /// The index of the first entry in the range.
     pub first: LogIndex,
-    /// The term.
+    /// The term of all entries in the range.
     pub term: Term,
 }
 
-/// Where each term begins, ascending in both.
+/// The first index of each term in the log, ascending in both term and index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct TermIndex {
-    /// The position before the first known entry: 0/0, or where the log was compacted. Its own
-    /// term is known, that of everything below is not.
+    /// The position before the first known entry: the compaction point, or 0/0. The terms of
+    /// earlier entries are unknown.
     base: LogPosition,
     runs: Vec<TermRun>,
     last: LogIndex,
 }
 
 impl TermIndex {
-    /// The index of a log that stands on `base` and holds `runs` up to `last`; the caller has
-    /// checked their order.
+    /// Creates the index of a log that follows `base` and consists of `runs` up to index `last`.
+    /// The caller must have validated their order.
     pub(crate) const fn new(base: LogPosition, runs: Vec<TermRun>, last: LogIndex) -> Self {
         Self { base, runs, last }
     }
 
-    /// The position before the first known entry.
+    /// Returns the position before the first known entry.
     pub(crate) const fn base(&self) -> LogPosition {
         self.base
     }
@@ -54,20 +54,21 @@ impl TermIndex {
         self.runs.last().map_or(self.base, |run| LogPosition::new(run.term, self.last))
     }
 
-    /// The term of `index`; 0 for index 0 of a log that was never compacted, `None` above the end
-    /// and below the base (what is compacted matches nothing).
+    /// Returns the term of the entry at `index`, or `None` if `index` is beyond the end or below
+    /// the base. Index 0 of an uncompacted log has term 0.
     pub(crate) fn term_at(&self, index: LogIndex) -> Option<Term> {
         if index > self.last || index < self.base.index {
             return None;
         }
         match self.runs.last() {
-            // Nearly every question is about the newest term.
+            // Most lookups are for the newest term.
             Some(run) if index >= run.first => Some(run.term),
             _ => Some(self.position_of(index).map_or(self.base.term, |run| run.term)),
         }
     }
 
-    /// Whether `term` is the last one known, and `index` at or above where it is known to begin.
+    /// Returns whether `term` is the last term of the log and `index` is not before the known start
+    /// of that term.
     #[inline(always)]
     pub(crate) fn is_of_last_term(&self, term: Term, index: LogIndex) -> bool {
         match self.runs.last() {
@@ -76,12 +77,13 @@ impl TermIndex {
         }
     }
 
-    /// Forgets everything below `index`, which must be known; its own term stays known.
+    /// Makes `index` the new base and discards the terms before it. Does nothing if `index` is
+    /// unknown or not above the base.
     pub(crate) fn compact_to(&mut self, index: LogIndex) {
         let Some(term) = self.term_at(index).filter(|_| index > self.base.index) else { return };
         self.base = LogPosition::new(term, index);
         let gone = self.runs.partition_point(|run| run.first <= index);
-        // The run that holds `index` goes on behind it, unless the next one begins there.
+        // If the run that contains `index` continues after it, keep the remainder.
         let next = index.next();
         let ends = self.runs.get(gone).map_or(self.last, |run| run.first.prev());
         self.runs.drain(..gone);
@@ -90,7 +92,7 @@ impl TermIndex {
         }
     }
 
-    /// Forgets everything: the log is empty and stands on `base`.
+    /// Discards all terms, leaving an empty log that continues after `base`.
     pub(crate) fn reset_to(&mut self, base: LogPosition) {
         self.runs.clear();
         self.base = base;
@@ -102,7 +104,8 @@ impl TermIndex {
         self.runs.get(after.checked_sub(1)?)
     }
 
-    /// Adds entries of `term` up to `last`. The caller keeps terms and indexes ascending.
+    /// Extends the log to index `last` with entries of `term`. The caller must keep terms and
+    /// indexes ascending.
     pub(crate) fn extend(&mut self, term: Term, last: LogIndex) {
         debug_assert!(last > self.last, "only grows");
         if self.runs.last().is_none_or(|run| run.term != term) {
@@ -111,7 +114,7 @@ impl TermIndex {
         self.last = last;
     }
 
-    /// Removes `from` and everything after it.
+    /// Removes the entry at `from` and all later entries.
     pub(crate) fn truncate_from(&mut self, from: LogIndex) {
         let keep = self.runs.partition_point(|run| run.first < from);
         self.runs.truncate(keep);
@@ -119,10 +122,11 @@ impl TermIndex {
         assert!(self.last >= self.base.index, "nothing compacted is cut off");
     }
 
-    /// The highest position whose index is at most `index` and whose term is at most `term`.
+    /// Returns the highest position in this log with an index of at most `index` and a term of at
+    /// most `term`.
     ///
-    /// Above it nothing of another log whose entry at `index` has term `term` can match, so each
-    /// refusal skips at least one whole term.
+    /// If another log has `term` at `index`, the two logs cannot match between the returned
+    /// position and `index`. This lets each rejected append skip at least one whole term.
     pub(crate) fn last_at_or_below(&self, index: LogIndex, term: Term) -> LogPosition {
         let index = index.min(self.last);
         let after = self.runs.partition_point(|run| run.first <= index && run.term <= term);
