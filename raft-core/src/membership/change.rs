@@ -1,4 +1,4 @@
-//! Changes of membership and settings: what can be wanted, and why it is refused.
+//! Requests to change the membership or settings of a group, and their errors.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -14,91 +14,116 @@ use crate::{
     types::{Incarnation, LogIndex, NodeId, OperationTicket, Term},
 };
 
-/// A wanted change.
+/// A request to change the group's membership or settings, passed to `Node::change` on the leader.
+///
+/// # Examples
+///
+/// ```
+/// use raft_core::{ConfigAction, ConfigChange, Incarnation, NodeId};
+///
+/// // Add node 4 as a learner, and promote it once it has caught up.
+/// let change = ConfigChange {
+///     expect: None,
+///     action: ConfigAction::AddVoter {
+///         node: NodeId(4),
+///         incarnation: Incarnation(1),
+///         witness: false,
+///     },
+///     force: false,
+/// };
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ConfigChange {
-    /// Only if this still holds.
+    /// An optional precondition. If it does not hold, the change fails with
+    /// [`ChangeError::ConfigMismatch`].
     pub expect: Option<ConfigExpect>,
-    /// What to do.
+    /// The change to make.
     pub action: ConfigAction,
-    /// Skip the check that the remaining voters answer, can vote and hold the data; nothing else. A
-    /// group that is forced onto voters that cannot may elect nobody, or commit nothing more: then only
-    /// an unsafe recovery helps.
+    /// Skips the check that enough of the remaining voters are responsive, able to vote and have
+    /// the data. All other checks still apply.
+    ///
+    /// Forcing a change onto voters that fail this check can leave the group unable to elect a
+    /// leader or to commit. Only an unsafe recovery repairs that.
     pub force: bool,
 }
 
-/// What must still hold for a change to be made.
+/// A precondition on the current configuration, which makes a change a compare-and-swap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum ConfigExpect {
-    /// The configuration's entry has this index.
+    /// The current configuration entry must have this log index.
     Index(LogIndex),
-    /// The voters are exactly these, ascending.
+    /// The voters must be exactly these nodes, in ascending order.
     Voters(Vec<NodeId>),
 }
 
-/// A change of membership or settings.
+/// A change of the group's membership or settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum ConfigAction {
-    /// Add a member that only listens.
+    /// Adds a learner, which receives the log but does not vote.
     AddLearner {
-        /// Who.
+        /// The node to add.
         node: NodeId,
-        /// The incarnation of its disk; 0 believes the first it shows, and states that when it is
-        /// promoted.
+        /// The incarnation of the node's disk. With 0, the leader accepts the first incarnation
+        /// that the node reports, and records it in the configuration on promotion.
         incarnation: Incarnation,
-        /// Without data.
+        /// Whether the node is a witness, which stores no command payloads and has no state
+        /// machine.
         witness: bool,
     },
-    /// Let a learner vote.
+    /// Promotes a learner to voter.
     Promote {
-        /// Who.
+        /// The learner to promote.
         node: NodeId,
-        /// Refuse unless it is caught up.
+        /// Whether to reject the change if the learner has not caught up.
         if_ready: bool,
     },
-    /// Add a learner and promote it as soon as it is caught up.
+    /// Adds a node as a learner, and promotes it to voter as soon as it has caught up.
     AddVoter {
-        /// Who.
+        /// The node to add.
         node: NodeId,
-        /// The incarnation of its disk; 0 believes the first it shows, and states that when it is
-        /// promoted.
+        /// The incarnation of the node's disk. With 0, the leader accepts the first incarnation
+        /// that the node reports, and records it in the configuration on promotion.
         incarnation: Incarnation,
-        /// Without data.
+        /// Whether the node is a witness, which stores no command payloads and has no state
+        /// machine.
         witness: bool,
     },
-    /// A voter stays as a learner.
+    /// Demotes a voter to learner.
     Demote {
-        /// Who.
+        /// The voter to demote.
         node: NodeId,
     },
-    /// A member leaves.
+    /// Removes a voter or learner from the group. The leader cannot remove itself this way.
     Remove {
-        /// Who.
+        /// The voter to demote.
         node: NodeId,
     },
-    /// A voter drops its data and goes on voting.
+    /// Turns a voter into a witness, which discards its data but continues to vote.
     ToWitness {
-        /// Who.
+        /// The voter to demote.
         node: NodeId,
     },
-    /// All voters at once, through joint consensus if more than one vote changes. Voters that are
-    /// not named leave. In a joint configuration those of the old half take the change back: who
-    /// came with it stays as a learner.
+    /// Replaces the whole set of voters, using joint consensus if more than one voter changes.
+    /// Current voters that are not listed leave the group.
+    ///
+    /// In a joint configuration, listing exactly the old voters reverts the change in progress. The
+    /// nodes that it added remain as learners.
     ReplaceVoters {
-        /// The new ones, ascending.
+        /// The new voters, in ascending order.
         voters: Vec<NodeId>,
-        /// Go through a joint configuration in any case, and stay there until `LeaveJoint`.
+        /// Whether to always use a joint configuration, and to stay in it until a `LeaveJoint`
+        /// change.
         explicit_leave: bool,
     },
-    /// Leave a joint configuration that waits for it.
+    /// Leaves a joint configuration that was entered with `explicit_leave`.
     LeaveJoint,
-    /// Append the present configuration once more.
+    /// Appends the current configuration to the log again, unchanged.
     Refresh,
-    /// Replace the group's settings; the version is counted up by the core.
+    /// Replaces the group's replicated settings. The node assigns the new version number itself.
     SetSettings(Settings),
 }
 
@@ -113,79 +138,86 @@ impl ConfigAction {
     }
 }
 
-/// Why a change was refused. Definite: nothing was appended, now or later.
+/// The error returned when a configuration change is rejected. Nothing was appended, and the change
+/// will never take effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum ChangeError {
-    /// Ask the node hinted at.
+    /// This node is not the leader. Retry at the hinted node.
     NotLeader {
-        /// Who leads, as this node believes.
+        /// The current leader, as far as this node knows.
         hint: Option<NodeId>,
     },
-    /// Try again after an election timeout.
+    /// An election is in progress. Retry after an election timeout.
     ElectionInProgress {
         /// The term of the election.
         term: Term,
     },
-    /// The node belongs to no group: it is blank, or was removed. Ask a member.
+    /// This node has not joined a group yet, or was removed from it. Retry at a member.
     NotInGroup,
-    /// The node is disabled or quarantined. Ask another.
+    /// This node is disabled or quarantined. Retry at another node.
     OutOfService,
-    /// Leadership is being handed over; ask the target.
+    /// A leadership transfer is in progress. Retry at the target.
     Transferring {
-        /// To whom.
+        /// The target of the leadership transfer.
         to: NodeId,
     },
-    /// No entry of this leader's term is committed yet; try again when one is.
+    /// The leader has not yet committed an entry of its own term. Retry shortly.
     NoQuorumInTerm,
-    /// An earlier change is not yet committed, or the configuration is joint; wait for it.
+    /// An earlier change is not yet committed, or the configuration is joint. Retry when that
+    /// change has finished.
     ChangeInProgress {
-        /// The index of its newest entry.
+        /// The log index of the earlier change's newest entry.
         index: LogIndex,
     },
-    /// What was expected does not hold; look at what does, and decide again.
+    /// The precondition in [`ConfigChange::expect`] does not hold.
     ConfigMismatch {
-        /// The index of the present configuration's entry.
+        /// The log index of the current configuration entry.
         index: LogIndex,
-        /// The present configuration.
+        /// The current configuration.
         configuration: Configuration,
     },
-    /// The node is a voter already, in another way than asked for.
+    /// The node is already a voter, but not in the requested form, for example with a different
+    /// incarnation.
     AlreadyVoter,
-    /// The node is a learner already, with another incarnation of its disk. Remove it first.
+    /// The node is already a learner with a different incarnation. Remove it first.
     AlreadyLearner,
-    /// The node votes as a witness: to hold data it must be demoted and added again.
+    /// The node is already a voting witness. To make it hold data, demote it and then add it as a
+    /// voter again.
     AlreadyWitness,
-    /// The node votes and holds data; ask a voter to become a witness with `ToWitness`.
+    /// The node was requested as a witness, but is already a voter with data. Use `ToWitness` to
+    /// convert it.
     NotWitness,
-    /// The node is no member.
+    /// The node named in the change is not a member.
     NotMember,
-    /// The node is a learner; promote it first.
+    /// The node named in the change is a learner, not a voter. Promote it first.
     NotVoter,
-    /// Nothing was heard of this node, and the configuration does not state the incarnation of its
-    /// disk: add it as a learner first, stating the incarnation or waiting until it answers.
-    /// Without that a wiped disk could vote in its place.
+    /// The leader does not know this node's incarnation, because the configuration does not list it
+    /// and the node has not responded. Without it, a wiped disk could vote in the node's place. Add
+    /// the node as a learner first, and either specify its incarnation or wait until it responds.
     LifeUnknown(NodeId),
-    /// The node is not caught up; wait, or add it with `AddVoter`.
+    /// The node has not caught up. Retry later, or use `AddVoter`, which waits for it.
     NotReady(Readiness),
-    /// The leader cannot take away its own vote or data in one step; hand leadership over first.
+    /// The leader cannot remove its own vote or data in a single-step change. Transfer leadership
+    /// first.
     CannotRemoveLeader,
-    /// Too few of the voters that would be left answer; `force` goes on all the same.
+    /// Too few of the voters in the new configuration are responsive. [`ConfigChange::force`]
+    /// overrides this check.
     WouldBreakQuorum {
-        /// How many answered lately, this node included.
+        /// The number of those voters that have responded recently, counting the leader itself.
         responsive: usize,
-        /// How many are needed.
+        /// The number of responsive voters required.
         needed: usize,
     },
-    /// What is wanted is no configuration.
+    /// The change would produce an invalid configuration.
     InvalidConfiguration(ConfigurationError),
-    /// The settings contradict each other or this node's options.
+    /// The new settings are inconsistent with each other or with this node's options.
     InvalidSettings(OptionsError),
-    /// Wait for the store: too much is not yet durable, or its driver said that it takes nothing at
-    /// all (`Capacity::None`).
+    /// The log accepts no entries now: too much of it is not yet durable, or the driver reported
+    /// `Capacity::None`. Retry later.
     CommitStalled,
-    /// Restart the node from disk.
+    /// The node has halted and must be restarted from disk.
     Halted,
 }
 
@@ -252,13 +284,14 @@ impl fmt::Display for ChangeError {
 
 impl core::error::Error for ChangeError {}
 
-/// An accepted change.
+/// The result of an accepted configuration change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Change {
-    /// The group is as wanted already; this is the index of its configuration. Nothing was
-    /// appended.
+    /// The requested change was already in effect, so nothing was appended. Contains the log index
+    /// of the current configuration.
     Unchanged(LogIndex),
-    /// Begun; `OperationEnded` tells how it ends.
+    /// The change has started. An `Output::OperationEnded` that carries this handle will report the
+    /// result.
     Begun(OperationTicket),
 }

@@ -1,7 +1,8 @@
-//! Configurations as bytes: the payload of a configuration entry.
+//! The binary encoding of a configuration, used as the payload of a configuration entry.
 //!
-//! One format version in front, then the lists. A newer version is refused as a whole: half a
-//! configuration is worse than none. Mistakes seen elsewhere: refuse newer formats.
+//! The encoding is a format version followed by the member lists. The decoder rejects a newer
+//! format outright, because acting on a partly understood configuration could produce wrong
+//! quorums.
 
 use alloc::vec::Vec;
 
@@ -13,23 +14,22 @@ use crate::{
     types::{Incarnation, LogIndex, NodeId, RecoveryEpoch},
 };
 
-/// Format written by this version. Numbers 2 and 3 are kept for configurations that also state
-/// sizes of quorums (flexible quorums) and groups of voters (group commit); until then they are
-/// refused like any other.
+/// The format version that this release writes. Versions 2 and 3 are reserved for flexible quorums
+/// and for group commit, and are rejected like any other unknown version.
 const FORMAT: u8 = 1;
 
-/// Why bytes are no configuration.
+/// The error returned when a configuration cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum DecodeConfigurationError {
-    /// Written in a format that this version does not know.
+    /// The configuration has a format version that this release does not know.
     Format(u8),
-    /// The bytes end early, hold a bad number or have something behind them.
+    /// The bytes are truncated or contain an invalid value.
     Bytes(CursorError),
-    /// Something stands behind the configuration.
+    /// There are unexpected bytes after the configuration.
     Trailing,
-    /// The parts contradict each other.
+    /// The decoded member lists do not form a valid configuration.
     Parts(ConfigurationError),
 }
 
@@ -40,7 +40,7 @@ impl From<CursorError> for DecodeConfigurationError {
 }
 
 impl Configuration {
-    /// The bytes of a configuration entry's payload.
+    /// Encodes the configuration as the payload of a configuration entry.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let parts = self.parts();
@@ -74,10 +74,12 @@ impl Configuration {
         Bytes::from(out)
     }
 
-    /// Reads what [`Configuration::encode`] wrote. A blank configuration is legal.
+    /// Decodes a configuration written by [`Configuration::encode`]. A blank configuration is
+    /// accepted.
     ///
     /// # Errors
-    /// [`DecodeConfigurationError`] names what is wrong.
+    /// Returns a [`DecodeConfigurationError`] if the format is unknown, the bytes are malformed, or
+    /// the configuration is invalid.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeConfigurationError> {
         let mut cursor = Cursor::new(bytes);
         let format = cursor.u8()?;

@@ -1,4 +1,4 @@
-//! A configuration: the members of a group and what each may do.
+//! The configuration of a group: its members and their roles.
 
 use alloc::{sync::Arc, vec::Vec};
 use core::fmt;
@@ -8,7 +8,22 @@ use crate::{
     types::{Incarnation, LogIndex, Membership, NodeId, RecoveryEpoch},
 };
 
-/// The members of a group and what each may do. Small; cloning shares.
+/// The members of a group and their roles: voters, learners and witnesses.
+///
+/// A configuration is immutable and cheap to clone. During joint consensus it has two sets of
+/// voters, called *halves*, and every decision needs a majority of both. The default value is the
+/// *blank* configuration of a node that has not joined a group.
+///
+/// # Examples
+///
+/// ```
+/// use raft_core::{Configuration, NodeId};
+///
+/// let configuration = Configuration::new([NodeId(3), NodeId(1), NodeId(2)])?;
+/// assert_eq!(configuration.voters(), [NodeId(1), NodeId(2), NodeId(3)]);
+/// assert!(!configuration.is_member(NodeId(4)));
+/// # Ok::<(), raft_core::ConfigurationError>(())
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(try_from = "ConfigurationParts", into = "ConfigurationParts"))]
@@ -16,67 +31,71 @@ pub struct Configuration {
     parts: Arc<ConfigurationParts>,
 }
 
-/// A configuration spelled out. Every list ascends and names a node once.
+/// The fields of a [`Configuration`]. Each list of nodes must be in ascending order, without
+/// duplicates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ConfigurationParts {
-    /// The voters; while joint, those of the new half.
+    /// The voters. In a joint configuration, these are the new voters.
     pub voters: Vec<NodeId>,
-    /// While joint, the voters of the old half; else empty.
+    /// The old voters of a joint configuration. Empty if the configuration is not joint.
     pub outgoing: Vec<NodeId>,
-    /// Members that receive the log and do not count.
+    /// The members that receive the log but do not count towards quorums.
     pub learners: Vec<NodeId>,
-    /// While joint, voters of the old half that will be learners.
+    /// The old voters that become learners when the joint configuration is left.
     pub learners_next: Vec<NodeId>,
-    /// Those among voters and learners that hold no data.
+    /// The voters and learners that store no command payloads.
     pub witnesses: Vec<NodeId>,
-    /// The incarnation of a member's disk, where it was stated. A member without one is believed in
-    /// the first incarnation it shows.
+    /// The disk incarnation of each member for which one is recorded. For other members, the first
+    /// incarnation that they report is accepted.
     pub incarnations: Vec<(NodeId, Incarnation)>,
-    /// While joint, leaving waits for an explicit request.
+    /// Whether the joint configuration remains until a `LeaveJoint` change, instead of being left
+    /// automatically.
     pub explicit_leave: bool,
-    /// The unsafe recoveries this group went through, oldest first, with the index of each.
+    /// The unsafe recoveries that this group has gone through, oldest first, each with its log
+    /// index.
     pub recoveries: Vec<(RecoveryEpoch, LogIndex)>,
 }
 
-/// Which configuration is asked for.
+/// Selects the active or the committed configuration of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum ConfigLevel {
-    /// The newest of the log: the one that counts here, committed or not.
+    /// The newest configuration in the log, committed or not. The node uses this one for quorums.
     InForce,
-    /// The newest that is known to be committed here: nothing undoes it.
+    /// The newest configuration that this node knows to be committed. Log truncation cannot undo
+    /// it.
     Committed,
 }
 
-/// Why a set of members is no configuration.
+/// The error returned when member lists do not form a valid configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum ConfigurationError {
-    /// Nobody could ever lead.
+    /// The configuration has no voters.
     NoVoters,
-    /// More than [`Configuration::VOTERS_MAX`] in one half.
+    /// The new or the old voter set has more than [`Configuration::VOTERS_MAX`] nodes.
     TooManyVoters {
-        /// How many were given.
+        /// The number of voters in that set.
         given: usize,
     },
-    /// More than [`Configuration::LEARNERS_MAX`].
+    /// There are more than [`Configuration::LEARNERS_MAX`] learners.
     TooManyLearners {
-        /// How many were given.
+        /// The number of voters in that set.
         given: usize,
     },
-    /// A node is named twice in one list, or a list does not ascend.
+    /// This node appears twice in one list, or is out of ascending order.
     Duplicate(NodeId),
-    /// A node is voter and learner at once.
+    /// This node is both a voter and a learner.
     VoterAndLearner(NodeId),
-    /// A learner-to-be is not leaving the voters.
+    /// This node is in `learners_next`, but is not an old voter that is losing its vote.
     NotLeaving(NodeId),
-    /// A witness, or a stated incarnation, of a node that is no member.
+    /// This node is listed as a witness or with an incarnation, but is not a member.
     NotMember(NodeId),
-    /// A half without a voter that holds data: nobody could lead.
+    /// The new or the old voter set consists only of witnesses, which cannot lead.
     NoDataVoter,
-    /// More than [`Configuration::RECOVERIES_MAX`] unsafe recoveries.
+    /// The configuration records more than [`Configuration::RECOVERIES_MAX`] unsafe recoveries.
     TooManyRecoveries,
 }
 
@@ -123,28 +142,30 @@ impl fmt::Display for ConfigurationError {
 impl core::error::Error for ConfigurationError {}
 
 impl Configuration {
-    /// Most voters of one half.
+    /// The maximum number of voters. In a joint configuration, the limit applies to each half.
     pub const VOTERS_MAX: usize = 9;
-    /// Most learners.
+    /// The maximum number of learners.
     pub const LEARNERS_MAX: usize = 32;
-    /// Most unsafe recoveries remembered; one more is refused.
+    /// The maximum number of unsafe recoveries that a configuration can record. Further recoveries
+    /// are rejected.
     pub const RECOVERIES_MAX: usize = 64;
 
-    /// A configuration of these voters, in any order, and nobody else.
+    /// Creates a configuration whose only members are the given voters, in any order.
     ///
     /// # Errors
-    /// [`ConfigurationError`] names what is wrong.
+    /// Returns a [`ConfigurationError`] if there are no voters, too many, or duplicates.
     pub fn new(voters: impl IntoIterator<Item = NodeId>) -> Result<Self, ConfigurationError> {
         let mut voters: Vec<NodeId> = voters.into_iter().collect();
         voters.sort_unstable();
         Self::from_parts(ConfigurationParts { voters, ..ConfigurationParts::default() })
     }
 
-    /// A configuration of these voters, in any order, and nobody else, which states the incarnation
-    /// of each one's disk: another disk under the same id has no vote.
+    /// Creates a configuration whose only members are the given voters, in any order, each with the
+    /// incarnation of its disk. A node that has the same id but a different incarnation cannot
+    /// vote.
     ///
     /// # Errors
-    /// [`ConfigurationError`] names what is wrong.
+    /// Returns a [`ConfigurationError`] if there are no voters, too many, or duplicates.
     pub fn with_lives(
         voters: impl IntoIterator<Item = (NodeId, Incarnation)>,
     ) -> Result<Self, ConfigurationError> {
@@ -158,70 +179,74 @@ impl Configuration {
         })
     }
 
-    /// A configuration with these parts; each list must ascend.
+    /// Creates a configuration from its fields. Each list of nodes must be in ascending order.
     ///
     /// # Errors
-    /// [`ConfigurationError`] names what is wrong.
+    /// Returns a [`ConfigurationError`] if a list is unsorted or too long, or if the lists are
+    /// inconsistent.
     pub fn from_parts(parts: ConfigurationParts) -> Result<Self, ConfigurationError> {
         check_parts(&parts)?;
         Ok(Self { parts: Arc::new(parts) })
     }
 
-    /// Spelled out.
+    /// Returns the fields of the configuration.
     #[must_use]
     pub fn parts(&self) -> &ConfigurationParts {
         &self.parts
     }
 
-    /// The voters, ascending; while joint, those of the new half.
+    /// Returns the voters in ascending order. In a joint configuration, these are the new voters.
     #[must_use]
     pub fn voters(&self) -> &[NodeId] {
         &self.parts.voters
     }
 
-    /// While joint, the voters of the old half, ascending; else none.
+    /// Returns the old voters of a joint configuration in ascending order, or an empty slice if it
+    /// is not joint.
     #[must_use]
     pub fn outgoing(&self) -> &[NodeId] {
         &self.parts.outgoing
     }
 
-    /// The learners, ascending.
+    /// Returns the learners in ascending order.
     #[must_use]
     pub fn learners(&self) -> &[NodeId] {
         &self.parts.learners
     }
 
-    /// Whether decisions need a majority of both halves.
+    /// Returns whether this is a joint configuration, in which decisions need a majority of both
+    /// the old and the new voters.
     #[must_use]
     pub fn is_joint(&self) -> bool {
         !self.parts.outgoing.is_empty()
     }
 
-    /// Whether this is no configuration at all: what an empty disk knows.
+    /// Returns whether this is the empty configuration of a node that has not joined a group.
     #[must_use]
     pub fn is_blank(&self) -> bool {
         self.parts.voters.is_empty()
     }
 
-    /// Whether `node` is a voter in either half.
+    /// Returns whether `node` is a voter. In a joint configuration, both old and new voters count.
     #[must_use]
     pub fn is_voter(&self, node: NodeId) -> bool {
         has(&self.parts.voters, node) || has(&self.parts.outgoing, node)
     }
 
-    /// Whether `node` is a voter or a learner.
+    /// Returns whether `node` is a voter or a learner.
     #[must_use]
     pub fn is_member(&self, node: NodeId) -> bool {
         self.is_voter(node) || has(&self.parts.learners, node)
     }
 
-    /// Whether `node` is a member that holds no data.
+    /// Returns whether `node` is a witness, which is a member that stores no command payloads.
     #[must_use]
     pub fn is_witness(&self, node: NodeId) -> bool {
         has(&self.parts.witnesses, node)
     }
 
-    /// What `node` is; `Removed` if it is no member, `Blank` if nobody is.
+    /// Returns the role of `node` in this configuration: `Removed` if it is not a member, or
+    /// `Blank` if the configuration is empty.
     #[must_use]
     pub fn membership(&self, node: NodeId) -> Membership {
         if self.is_blank() {
@@ -237,7 +262,7 @@ impl Configuration {
         }
     }
 
-    /// The stated incarnation of `node`'s disk; 0 if none was stated.
+    /// Returns the disk incarnation recorded for `node`, or 0 if none is recorded.
     #[must_use]
     pub fn incarnation(&self, node: NodeId) -> Incarnation {
         let stated = &self.parts.incarnations;
@@ -247,7 +272,7 @@ impl Configuration {
             .map_or(Incarnation(0), |(_, incarnation)| *incarnation)
     }
 
-    /// Every member once, ascending.
+    /// Returns all members in ascending order, without duplicates.
     #[must_use]
     pub fn members(&self) -> Vec<NodeId> {
         let parts = &*self.parts;

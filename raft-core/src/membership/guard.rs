@@ -1,4 +1,5 @@
-//! Whether enough is left after a change: readiness of one member, copies of the data.
+//! Safety checks for membership changes: whether a member has caught up, and whether enough copies
+//! of the data remain.
 
 use core::fmt;
 
@@ -7,27 +8,29 @@ use crate::{
     types::{LogIndex, NodeId},
 };
 
-/// Whether a peer can be promoted, or leadership handed to it: its log and its machine are at most
-/// `Options::ready_lag_max` entries behind the leader's last, and it has answered within
-/// `check_quorum_ns`.
+/// Whether a peer is ready to be promoted or to take over leadership.
+///
+/// A peer is ready if it has responded within `check_quorum_ns`, and both its log and its state
+/// machine lag by at most `Options::ready_lag_max` entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Readiness {
-    /// It can.
+    /// The peer is responsive and has caught up.
     Ready,
-    /// It has not answered lately.
+    /// The peer has not responded recently.
     Unheard,
-    /// It came back under an incarnation of its disk that had acknowledged something, and the disk
-    /// is empty. Remove it, and add it under an incarnation never used before.
+    /// The peer has an empty disk, but uses an incarnation that previously acknowledged entries.
+    /// Remove it, and add it with an incarnation that was never used before.
     Emptied,
-    /// Its log or its machine is too far behind.
+    /// The peer's log or state machine is too far behind.
     Lagging {
-        /// Highest index durable there and equal to ours.
+        /// The peer's match index: the highest index known to be durable there and equal to the
+        /// leader's log.
         matched: LogIndex,
-        /// Highest index its machine has applied, as it last said.
+        /// The applied index that the peer last reported.
         applied: LogIndex,
-        /// What both must reach.
+        /// The index that both `matched` and `applied` must reach.
         needed: LogIndex,
     },
 }
@@ -49,9 +52,9 @@ impl fmt::Display for Readiness {
     }
 }
 
-/// How many of `data` data voters must hold an entry so that each quorum of `voters`, of which the
-/// other `voters - data` are witnesses, has one among its data voters. A quorum of witnesses alone
-/// elects nobody, so at least one data voter is in each that matters.
+/// Returns how many data voters must store an entry so that every quorum includes at least one of
+/// them, in a group of `voters` voters of which `data` store data and the rest are witnesses.
+/// Quorums made up only of witnesses are ignored, because they cannot elect a leader.
 pub(crate) fn data_copies_needed(voters: usize, data: usize) -> usize {
     let quorum = (voters / 2).saturating_add(1);
     let witnesses = voters.saturating_sub(data);
@@ -59,8 +62,9 @@ pub(crate) fn data_copies_needed(voters: usize, data: usize) -> usize {
     data.saturating_sub(fewest).saturating_add(1)
 }
 
-/// Whether `after` lets go of data: a voter that holds it leaves or drops it, and witnesses are
-/// among the voters that stay, so that an acknowledged entry need not be on any data disk left.
+/// Returns whether changing from `before` to `after` risks losing the only copy of an entry. That
+/// is the case if a data voter leaves or becomes a witness while `after` has voting witnesses,
+/// because an entry may have been committed by that voter and witnesses alone.
 pub(crate) fn drops_data(before: &Configuration, after: &Configuration) -> bool {
     let holds = |of: &Configuration, node| of.is_voter(node) && !of.is_witness(node);
     let halves = [before.voters(), before.outgoing()];
@@ -68,8 +72,8 @@ pub(crate) fn drops_data(before: &Configuration, after: &Configuration) -> bool 
         && halves.into_iter().flatten().any(|n| holds(before, *n) && !holds(after, *n))
 }
 
-/// Whether all `after` changes about the voters of `before` is that some who were to be witnesses
-/// keep their data: nothing but taking such a change back does that.
+/// Returns whether `after` reverts a `ToWitness` change: the voters are unchanged, and at least one
+/// witness of `before` is a data voter again. No other change has that effect.
 pub(crate) fn takes_back(before: &Configuration, after: &Configuration) -> bool {
     let same = before.voters() == after.voters() && before.outgoing() == after.outgoing();
     let spared = |node: &NodeId| before.is_witness(*node) && !after.is_witness(*node);
@@ -80,12 +84,13 @@ pub(crate) fn takes_back(before: &Configuration, after: &Configuration) -> bool 
 mod tests {
     use super::*;
 
-    /// The slow twin: place the copies as badly as possible and look at every quorum.
+    /// Compares the formula with a brute-force check of every quorum.
     #[test]
     fn copies_needed_equal_trying_every_quorum() {
         for voters in 1..=7_u32 {
             for data in 1..=voters {
-                // Data voters are the low bits; the worst place for `copies` is any of them.
+                // The low bits are the data voters. By symmetry, it does not matter which of them
+                // hold the copies.
                 let enough = |copies: u32| {
                     let holders = (1_u32 << copies) - 1;
                     (0..1_u32 << voters)

@@ -1,14 +1,14 @@
-//! The configurations of the log, by index.
+//! The history of configurations in the log.
 //!
-//! The newest configuration entry in the log is in force, committed or not; when its entry is cut
-//! off, the one before it is in force again. So the log's configurations are a stack above the one
-//! that is known to be committed. Thesis §4.1 (in force from append).
+//! The newest configuration entry is active whether or not it is committed (thesis §4.1). If it is
+//! truncated, the previous one becomes active again. The uncommitted configurations therefore form
+//! a stack on top of the last committed one.
 
 use alloc::vec::Vec;
 
 use crate::{base::lazy::Lazy, membership::configuration::Configuration, types::LogIndex};
 
-/// A base, and the configuration entries above it, ascending.
+/// A base configuration that cannot be undone, and the later configuration entries in log order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct History {
@@ -21,36 +21,39 @@ impl History {
         Self { base: (index, configuration), above: Lazy::default() }
     }
 
-    /// The newest, which is in force, and the index of its entry (0 if it came with the disk).
+    /// Returns the active configuration and its log index. The index is 0 for a disk's initial
+    /// configuration.
     pub(crate) fn newest(&self) -> (LogIndex, &Configuration) {
         let (index, configuration) = self.above.last().unwrap_or(&self.base);
         (*index, configuration)
     }
 
-    /// The newest at or below `index`.
+    /// Returns the newest configuration at or below `index` with its own index, or the base if
+    /// there is none.
     pub(crate) fn at(&self, index: LogIndex) -> (LogIndex, &Configuration) {
         let found = self.above.iter().rev().find(|(at, _)| *at <= index).unwrap_or(&self.base);
         (found.0, &found.1)
     }
 
-    /// The first entry above `index`, if there is one.
+    /// Returns the index of the first configuration entry above `index`, if any.
     pub(crate) fn first_above(&self, index: LogIndex) -> Option<LogIndex> {
         let entries = core::iter::once(&self.base).chain(&*self.above);
         entries.map(|(at, _)| *at).find(|at| *at > index)
     }
 
-    /// How many entries stand above the base.
+    /// Returns the number of configuration entries after the base.
     pub(crate) fn len(&self) -> usize {
         self.above.len()
     }
 
-    /// An entry at `index` was appended.
+    /// Records that a configuration entry was appended at `index`.
     pub(crate) fn push(&mut self, index: LogIndex, configuration: Configuration) {
         assert!(index > self.newest().0, "configurations ascend (inv:configuration-safety)");
         self.above.push((index, configuration));
     }
 
-    /// The log was cut at `from`. Returns whether another configuration is in force now.
+    /// Records that the log was truncated from index `from`. Returns whether the active
+    /// configuration changed.
     pub(crate) fn truncate_from(&mut self, from: LogIndex) -> bool {
         let before = self.above.len();
         if let Some(above) = self.above.made() {
@@ -59,8 +62,9 @@ impl History {
         self.above.len() != before
     }
 
-    /// A snapshot took the place of the log up to `upto`: its configuration is the base, and only
-    /// entries above stay. Where the log did not hold the snapshot's position nothing stays.
+    /// Makes a snapshot's configuration the base, and keeps only the entries above `upto`. If the
+    /// snapshot replaces the whole log, the caller passes the maximum index so that no entry is
+    /// kept.
     pub(crate) fn rebase(&mut self, index: LogIndex, configuration: Configuration, upto: LogIndex) {
         self.base = (index, configuration);
         if let Some(above) = self.above.made() {
@@ -68,7 +72,8 @@ impl History {
         }
     }
 
-    /// Everything up to `index` is settled for good: only the newest of it is kept.
+    /// Makes the newest configuration at or below the committed `index` the base, and discards
+    /// older ones.
     pub(crate) fn settle_upto(&mut self, index: LogIndex) {
         let settled = self.above.iter().take_while(|(at, _)| *at <= index).count();
         if settled == 0 {

@@ -1,7 +1,8 @@
-//! Log markers: the entries that the core itself acts on.
+//! Tracking of log markers: the configuration, settings and skip entries that the node interprets
+//! itself.
 //!
-//! Configurations count from append, settings from commit. Both are kept here until they are
-//! settled, and forgotten when the log is cut.
+//! A configuration takes effect when appended, and settings take effect when committed. Both are
+//! tracked here until they are committed, and are discarded if the log is truncated first.
 
 use alloc::{collections::VecDeque, vec::Vec};
 
@@ -13,13 +14,13 @@ use crate::{
     types::{LogIndex, LogPosition},
 };
 
-/// Configurations and settings held above what is settled. A leader has one change open at a time,
-/// so a log that is up to date holds hardly any; a follower that is brought up accepts no more than
-/// this and goes on when the commit index has followed.
+/// The maximum number of uncommitted configuration and settings entries that a node tracks. A
+/// leader makes one change at a time, so an up-to-date log has very few. A follower that is
+/// catching up stops accepting entries at this limit until its commit index advances.
 const MARKERS_MAX: usize = 1_024;
 
-/// Whether a driver that leaves this log marker out at boot makes a difference. Settings that every
-/// leader tells anyway are missed by nobody.
+/// Returns whether `entry` is a log marker that the driver must include in `Boot::marks`. Settings
+/// of version 0 are exempt, because every new leader appends them again.
 pub(crate) fn must_be_passed_at_boot(entry: &Entry) -> bool {
     match entry.kind {
         EntryKind::SETTINGS => {
@@ -29,13 +30,14 @@ pub(crate) fn must_be_passed_at_boot(entry: &Entry) -> bool {
     }
 }
 
-/// Where the log markers stand that a driver must not leave out at boot.
+/// The indexes of the configuration, settings and skip entries (log markers) that the driver must
+/// pass to the node at boot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Places {
-    /// Above this all are known.
+    /// The list is complete for all indexes above this one.
     above: LogIndex,
-    /// Ascending.
+    /// The indexes of the configuration, settings and skip entries, in ascending order.
     at: VecDeque<LogIndex>,
 }
 
@@ -50,7 +52,8 @@ impl Default for Places {
 }
 
 impl Places {
-    /// One was appended at `index`. Of very many the oldest is forgotten.
+    /// Records a configuration, settings or skip entry at `index`. If the list is full, the oldest
+    /// index is dropped.
     pub(crate) fn push(&mut self, index: LogIndex) {
         if self.at.len() >= MARKERS_MAX
             && let Some(oldest) = self.at.pop_front()
@@ -60,56 +63,62 @@ impl Places {
         self.at.push_back(index);
     }
 
-    /// The log was cut at `from`.
+    /// Records that the log was truncated from index `from`.
     pub(crate) fn cut(&mut self, from: LogIndex) {
         self.above = self.above.min(from.prev());
         self.at.retain(|at| *at < from);
     }
 
-    /// A snapshot covers all up to `index`.
+    /// Forgets the recorded indexes at or below `index`, which a snapshot now covers.
     pub(crate) fn cover(&mut self, index: LogIndex) {
         while self.at.front().is_some_and(|at| *at <= index) {
             self.at.pop_front();
         }
     }
 
-    /// Whether there may be one at `index`, as far as boot and the log have told.
+    /// Returns whether a marker at `index` is consistent with what is known: it is listed, or lies
+    /// below the range for which the list is complete.
     pub(crate) fn allow(&self, index: LogIndex) -> bool {
         index <= self.above || self.at.binary_search(&index).is_ok()
     }
 
-    /// The newest, if any is known.
+    /// Returns the index of the newest known configuration, settings or skip entry.
     pub(crate) fn newest(&self) -> Option<LogIndex> {
         self.at.back().copied()
     }
 
-    /// Those before the one at `newest`.
+    /// Returns the indexes of the configuration, settings and skip entries below index `newest`.
     pub(crate) fn before(&self, newest: LogIndex) -> Vec<LogIndex> {
         self.at.iter().copied().filter(|at| *at < newest).collect()
     }
 }
 
-/// The log's markers above what is settled.
+/// Tracks the log entries that the node interprets itself: the configuration history, the
+/// uncommitted settings, and the positions of configuration, settings and skip entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Markers {
     pub(crate) history: History,
-    /// Settings entries not yet committed.
+    /// The settings entries that are not yet committed.
     pub(crate) settings: Lazy<Vec<(LogIndex, Settings)>>,
-    /// Which configuration was last announced, and whether as committed.
+    /// The index of the configuration last reported to the driver, and whether it was reported as
+    /// committed.
     pub(crate) announced: (LogIndex, bool),
-    /// The newest marker of the log that a driver must not leave out.
+    /// The position of the newest configuration, settings or skip entry that the driver must pass
+    /// to the node at boot.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) newest: LogPosition,
-    /// The newest marker that is known to be committed.
+    /// The index of the newest configuration, settings or skip entry that is known to be committed.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) decided: LogIndex,
-    /// Where those above the newest snapshot stand that a driver must not leave out.
+    /// The indexes of the configuration, settings and skip entries after the newest snapshot, which
+    /// the driver must pass to the node at boot.
     #[cfg_attr(feature = "serde", serde(default = "unknown"))]
     pub(crate) places: Lazy<Places>,
 }
 
-/// Of a node that was stored before they were kept.
+/// Returns the serde default for a node that was serialized without the indexes of its
+/// configuration, settings and skip entries: any index may hold one.
 #[cfg(feature = "serde")]
 fn unknown() -> Lazy<Places> {
     Lazy::of(Places { above: LogIndex(u64::MAX), at: VecDeque::new() })
@@ -127,20 +136,22 @@ impl Markers {
         }
     }
 
-    /// How many more entries the core itself acts on may be appended before some are settled.
+    /// Returns how many more configuration or settings entries can be appended before some must be
+    /// committed.
     pub(crate) fn room(&self) -> usize {
         let held = self.history.len().saturating_add(self.settings.len());
         MARKERS_MAX.saturating_sub(held)
     }
 
-    /// Whether all of them are settled by `commit`, and the driver was told so.
+    /// Returns whether all tracked entries are committed at `commit` and the driver has been
+    /// notified of the committed configuration.
     pub(crate) fn is_settled(&self, commit: LogIndex) -> bool {
         let (index, _) = self.history.newest();
         let settled = self.history.len() == 0 && self.settings.is_empty();
         settled && index <= commit && self.announced == (index, true)
     }
 
-    /// Whatever was announced, the driver hears which configuration is in force.
+    /// Forces the active configuration to be reported to the driver again.
     pub(crate) const fn announce_again(&mut self) {
         self.announced = (LogIndex(u64::MAX), false);
     }

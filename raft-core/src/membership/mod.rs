@@ -1,8 +1,9 @@
-//! Membership: who votes, who only listens, and who is on the way in or out.
+//! Group membership: configurations, quorums and changes (thesis chapter 4).
 //!
-//! Every count in Raft asks one question: is this set a quorum of the configuration in force? A
-//! configuration is in force from the moment its entry is in the log, and no longer when that entry
-//! is cut off. While two majorities are needed (joint consensus) it has two halves. Thesis ch. 4.
+//! Elections, commits and reads all ask whether a set of nodes is a quorum of the active
+//! configuration. A configuration becomes active as soon as its entry is appended, and is reverted
+//! if that entry is truncated. During joint consensus it has two sets of voters, called halves, and
+//! a quorum needs a majority of each.
 
 pub(crate) mod change;
 pub(crate) mod codec;

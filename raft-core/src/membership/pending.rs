@@ -1,4 +1,4 @@
-//! How far changes of membership are, and what they make of this node.
+//! The progress of pending membership changes, and their effect on this node's own status.
 
 use alloc::vec::Vec;
 
@@ -7,23 +7,25 @@ use crate::{
     types::{Instant, LogIndex, LogPosition, NodeId, OperationTicket},
 };
 
-/// Changes open at once; one more is refused. More than one is open only while joiners catch up and
-/// after lost leaderships.
+/// The maximum number of pending changes; further ones are rejected. Several are pending only while
+/// new members catch up or after leadership was lost.
 const OPEN_MAX: usize = 64;
 
 /// With this many changes pending, a repeated `AddVoter` is rejected. Together with one promotion
 /// for each of the 32 possible learners, that leaves room for other changes, such as `Remove`.
 const REPEATS_MAX: usize = 16;
 
-/// How far a change is.
+/// The progress of a pending change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) enum Stage {
-    /// Its last entry stands here.
+    /// The change's final entry is at this position.
     Last(LogPosition),
-    /// Its joint configuration stands here; it ends with the one that leaves it.
+    /// The change's joint configuration is at this position. The change completes with the entry
+    /// that leaves it.
     Joint(LogPosition),
-    /// The configuration that holds the learner stands here; its promotion is still to come.
+    /// The entry that added this node as a learner is at this position. The promotion has not been
+    /// appended yet.
     Learner(NodeId, LogPosition),
 }
 
@@ -35,45 +37,50 @@ impl Stage {
     }
 }
 
-/// A change somebody waits for.
+/// A change whose result has not been reported to the caller yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct OpenChange {
     pub(crate) ticket: OperationTicket,
     pub(crate) stage: Stage,
-    /// The leadership it began in is over: when to give up.
+    /// The time at which to report the outcome as unknown. Set when the node loses the leadership
+    /// under which the change began.
     pub(crate) expires: Option<Instant>,
 }
 
-/// What this node knows of changes beyond the log's markers.
+/// The membership state of this node that is not stored in configuration entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Changes {
     pub(crate) open: Vec<OpenChange>,
-    /// A member told that it is none any more.
+    /// Whether another member has reported that this node was removed from the group.
     pub(crate) told_removed: bool,
-    /// The configuration in force pins another incarnation of this node's disk.
+    /// Whether the active configuration lists a different incarnation for this node.
     #[cfg_attr(feature = "serde", serde(rename = "other_life"))]
     pub(crate) other_incarnation: bool,
-    /// The newest append named this incarnation of the disk: its leader knows it, though a log that
-    /// is still being read may pin an earlier one, and can send what names this incarnation too.
+    /// Whether the latest append was addressed to this node's current incarnation. If so, the
+    /// leader knows that incarnation and will send a configuration that lists it, even if the part
+    /// of the log received so far lists an earlier one.
     pub(crate) addressed: bool,
-    /// This node was made a data member while its disk held stubs.
+    /// Whether this node became a member that must store full entries while its log still had
+    /// entries without payloads, from its time as a witness.
     #[cfg_attr(feature = "serde", serde(rename = "tainted"))]
     pub(crate) needs_data: bool,
-    /// A witness by the committed configuration of this index: what is committed from there on
-    /// counts as applied.
+    /// The index of the committed configuration that made this node a witness. From there on,
+    /// committed entries count as applied.
     pub(crate) witness_from: Option<LogIndex>,
-    /// The highest index whose data this disk may lack; 0 for none.
+    /// The highest index whose payload this disk may lack, or 0 if it lacks none.
     pub(crate) stubs: LogIndex,
-    /// What counts as applied was passed over by a witness, or by a snapshot without data: until the next
-    /// install is reported the machine has none of it.
+    /// Whether the applied index advanced without the state machine executing the entries, because
+    /// this node was a witness or received a snapshot without data. Cleared when the next snapshot
+    /// install is reported.
     #[cfg_attr(feature = "serde", serde(default, rename = "passed_over"))]
     pub(crate) needs_install: bool,
-    /// An uncommitted configuration that makes a data voter a witness: it commits only when enough
-    /// of the others hold it.
+    /// The index of an uncommitted configuration that turns a data voter into a witness. It may
+    /// commit only when enough other data voters have stored it.
     pub(crate) data_gate: Option<LogIndex>,
-    /// This empty disk heard a leader speak to the disk that it took the place of.
+    /// Whether this node, which has no configuration yet, has received a leader's message addressed
+    /// to the disk that it replaced.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) unannounced: bool,
 }
@@ -94,14 +101,16 @@ impl Empty for Changes {
 }
 
 impl Changes {
-    /// At boot, from a log whose last stub is at `stubs`.
+    /// Creates the state at boot. `stubs` is the index of the last log entry that is stored without
+    /// its payload.
     pub(crate) fn recovered(stubs: LogIndex) -> Lazy<Self> {
         let mut changes: Lazy<Self> = Lazy::default();
         changes.set(Self { stubs, ..Self::default() });
         changes
     }
 
-    /// Whether no change is open, and this node's place in the configuration is an ordinary one.
+    /// Returns whether no change is pending and this node's own membership needs no special
+    /// handling.
     pub(crate) const fn is_idle(&self) -> bool {
         self.open.is_empty()
             && !self.told_removed
@@ -126,7 +135,8 @@ impl Changes {
         self.open.len() >= OPEN_MAX
     }
 
-    /// Everything that decides what happens next; tickets aside.
+    /// Passes all state that affects future behaviour, except request handles, to the hash function
+    /// `word`.
     pub(crate) fn fold(&self, was_member: bool, now: Instant, mut word: impl FnMut(u64)) {
         for open in &self.open {
             let (kind, node) = match open.stage {

@@ -1,8 +1,8 @@
-//! The next configuration, as a pure function of the present one and what is wanted.
+//! Pure functions that compute the next configuration from the current one and a requested change.
 //!
-//! One vote more or one less keeps any old and any new majority meeting in some node, so it takes
-//! one entry. Anything wider goes through a joint configuration, in which both halves must agree,
-//! and is left by a second entry. Thesis §4.1 (Fig. 4.3), §4.3.
+//! Adding or removing one voter takes a single entry, because any old majority still overlaps any
+//! new majority (thesis §4.1, Fig. 4.3). A larger change goes through a joint configuration, which
+//! needs majorities of both the old and the new voters and is left by a second entry (§4.3).
 
 use alloc::vec::Vec;
 
@@ -15,26 +15,28 @@ use crate::{
     types::{Incarnation, NodeId},
 };
 
-/// What is to be appended for a change.
+/// The entry, if any, that the leader must append to carry out a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NextStep {
-    /// Nothing: it is so already.
+    /// Nothing, because the change is already in effect.
     Unchanged,
-    /// One configuration, the last of the change.
+    /// A single configuration that completes the change.
     Once(Configuration),
-    /// A joint configuration; leaving it ends the change.
+    /// A joint configuration. The change completes when it is left.
     Joint(Configuration),
-    /// A configuration with this learner, to be promoted later.
+    /// A configuration that adds this node as a learner, to be promoted later.
     Learner(NodeId, Configuration),
-    /// Nothing now: this learner is a member already and is to be promoted when it is ready.
+    /// Nothing yet. This node is already a learner, and is promoted once it has caught up.
     Waiting(NodeId),
-    /// Settings.
+    /// A settings entry.
     Settings(Settings),
 }
 
-/// What `action` makes of `current`, at a leader that is `leader` and heard the others' disks as
-/// `incarnation` says, 0 for not at all. `SetSettings` is none of this function's business and
-/// changes nothing.
+/// Computes what to append in order to apply `action` to the `current` configuration.
+///
+/// `leader` is this node's id. `incarnation` returns the incarnation that a node has reported to
+/// the leader, or 0 if it has reported none. `SetSettings` is handled by the caller and yields no
+/// change here.
 pub(crate) fn plan(
     current: &Configuration,
     action: &ConfigAction,
@@ -56,7 +58,7 @@ pub(crate) fn plan(
             if added.is_none() && current.is_voter(*node) {
                 return Ok(NextStep::Unchanged);
             }
-            // Whether it can ever be promoted is known now.
+            // Fail now if the eventual promotion would produce an invalid configuration.
             let added = added.map(build).transpose()?;
             let mut voter = added.as_ref().unwrap_or(current).parts().clone();
             move_to_voters(&mut voter, *node);
@@ -130,7 +132,8 @@ pub(crate) fn plan(
     }
 }
 
-/// The configuration that leaves a joint one; `None` if `joint` is none.
+/// Returns the configuration that follows the joint configuration `joint`, or `None` if it is not
+/// joint.
 pub(crate) fn leave(joint: &Configuration) -> Option<Configuration> {
     if !joint.is_joint() {
         return None;
@@ -145,8 +148,8 @@ pub(crate) fn leave(joint: &Configuration) -> Option<Configuration> {
     Configuration::from_parts(parts).ok()
 }
 
-/// What takes a joint configuration back: the old half. Who came with the new one stays as a
-/// learner, while there is room.
+/// Returns the configuration that reverts `joint` to its old voters. Nodes that were only among the
+/// new voters remain as learners, up to the learner limit.
 fn give_up(joint: &Configuration) -> ConfigurationParts {
     let mut parts = joint.parts().clone();
     let came = core::mem::replace(&mut parts.voters, core::mem::take(&mut parts.outgoing));
@@ -161,8 +164,9 @@ fn give_up(joint: &Configuration) -> ConfigurationParts {
     parts
 }
 
-/// `current` with `node` as a learner; `None` if it is a member already, as asked for. Beside the
-/// incarnation that was named is the one that was heard.
+/// Returns `current` with `node` as a learner, or `None` if `node` is already a member in the
+/// requested form. `incarnation` is the one in the request, and `heard` is the one that the node
+/// reported.
 fn learner(
     current: &Configuration,
     node: NodeId,
@@ -181,17 +185,17 @@ fn learner(
         return Ok(Some(parts));
     }
     let votes = current.is_voter(node);
-    // Who has no vote yet is what it was last asked for as: nobody counts on it.
+    // A learner may switch between witness and data member, because no quorum depends on it.
     let turns = current.is_witness(node) != witness;
     if turns && votes {
         return Err(if witness { ChangeError::NotWitness } else { ChangeError::AlreadyWitness });
     }
-    // Who added a learner without naming its disk's incarnation can still name it.
+    // A learner that was added without an incarnation can be given one later.
     let names = !votes
         && current.incarnation(node) == Incarnation(0)
         && incarnation != Incarnation(0)
         && [Incarnation(0), incarnation].contains(&heard);
-    // Another incarnation of the disk is another member: the old one must leave first.
+    // A different incarnation is a different member, so the old one must be removed first.
     if !names && incarnation != Incarnation(0) && incarnation != current.incarnation(node) {
         return Err(if votes { ChangeError::AlreadyVoter } else { ChangeError::AlreadyLearner });
     }
@@ -215,7 +219,8 @@ fn state(stated: &mut Vec<(NodeId, Incarnation)>, node: NodeId, incarnation: Inc
     stated.insert(at, (node, incarnation));
 }
 
-/// The first step from `current` to `target`, which is not joint.
+/// Returns the first entry on the way from `current` to the non-joint `target`: either `target`
+/// itself or a joint configuration.
 fn towards(
     current: &Configuration,
     mut target: ConfigurationParts,
@@ -239,9 +244,12 @@ fn towards(
     Ok(NextStep::Joint(build(target)?))
 }
 
-/// Who gains a vote has its disk's incarnation stated: what this leader heard is forgotten with it,
-/// and the next one must not take a wiped disk for the one that promised and acknowledged (seen in
-/// WARaft).
+/// Records in `target` the incarnation of every node that gains a vote, and fails if one is
+/// unknown.
+///
+/// The incarnations that a leader has observed exist only in its memory. Without this record, the
+/// next leader could mistake a wiped disk for the one that voted and acknowledged entries (a bug
+/// seen in WARaft).
 fn state_incarnations(
     current: &Configuration,
     target: &mut ConfigurationParts,
@@ -259,7 +267,7 @@ fn state_incarnations(
     Ok(())
 }
 
-/// Drops what is said about nodes that are no members any more.
+/// Removes the witness flags and incarnations of nodes that are no longer members.
 fn forget_outsiders(parts: &mut ConfigurationParts) {
     let ConfigurationParts { voters, outgoing, learners, witnesses, incarnations, .. } = parts;
     let stays = |node: NodeId| has(voters, node) || has(outgoing, node) || has(learners, node);
@@ -299,12 +307,14 @@ mod tests {
         ids.iter().copied().map(NodeId).collect()
     }
 
-    /// Nothing was heard of 66; the incarnations of the others tell whose they are.
+    /// Returns the incarnation that `node` reported: 100 plus its id, except that node 66 has
+    /// reported none.
     fn heard(node: NodeId) -> Incarnation {
         Incarnation(if node.0 == 66 { 0 } else { 100 + node.0 })
     }
 
-    /// Voters 1 to 4 (4 a witness), learner 7, witness learner 8; 1 pinned to life 5.
+    /// Returns a configuration with voters 1 to 4, learners 7 and 8, and witnesses 4 and 8. Node 1
+    /// has incarnation 5.
     fn base() -> Configuration {
         Configuration::from_parts(ConfigurationParts {
             voters: nodes(&[1, 2, 3, 4]),
@@ -367,7 +377,7 @@ mod tests {
         assert_eq!(once(ConfigAction::Refresh), *base().parts());
     }
 
-    /// What a leader heard in passing is written down before it decides votes.
+    /// An incarnation that the leader has only observed must be recorded before the node may vote.
     #[test]
     fn who_gains_a_vote_has_the_life_of_its_disk_stated() {
         let promote = |node| ConfigAction::Promote { node: NodeId(node), if_ready: false };
@@ -492,8 +502,7 @@ mod tests {
         assert!(!left.parts().explicit_leave);
     }
 
-    /// Whatever single entry a plan yields, any majority
-    /// before and any majority after share a node.
+    /// For every planned entry, any quorum before it and any quorum after it share a node.
     #[test]
     fn majorities_of_neighbouring_configurations_meet() {
         let majority = |voters: &[NodeId], set: u32| {

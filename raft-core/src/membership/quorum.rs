@@ -1,12 +1,14 @@
-//! Quorum arithmetic: is this a majority, and what has a majority reached?
+//! Computation of the highest value that a majority of voters has reached (thesis §3.4, §3.5,
+//! §4.3).
 //!
-//! Sort what every voter has reached, highest first; the value in the middle is the highest that a
-//! majority holds. Nine values at most, so a sort on the stack is all it takes. While joint, both
-//! halves must agree, so the lower of the two counts. Thesis §3.4, §3.5, §4.3.
+//! With the voters' values sorted in descending order, the middle one is the answer. There are at
+//! most nine values, so they are sorted on the stack. In a joint configuration, the caller takes
+//! the lower of the results for the two halves.
 
 use crate::membership::configuration::Configuration;
 
-/// Up to nine values of one half, of which the one that a majority reached is wanted.
+/// One value, such as the match index, for each of the up to nine voters in a voter set. A joint
+/// configuration has two such sets.
 pub(crate) struct Half {
     values: [u64; Configuration::VOTERS_MAX],
     pub(crate) count: usize,
@@ -24,12 +26,13 @@ impl Half {
         }
     }
 
-    /// The highest value that a majority reached; 0 of nobody.
+    /// Returns the highest value that a majority has reached, or 0 if there are no values.
     pub(crate) fn reached(&mut self) -> u64 {
         let count = self.count;
         let Some(values) = self.values.get_mut(..count) else { return 0 };
         values.sort_unstable_by(|a, b| b.cmp(a));
-        // Highest first: the entry at n/2 has n/2 others at or above it, a majority with itself.
+        // In descending order, positions `0..=n/2` form a majority, and all are at least the value
+        // at `n/2`.
         values.get(count / 2).copied().unwrap_or(0)
     }
 }
@@ -41,7 +44,7 @@ mod tests {
 
     use super::*;
 
-    /// The slow twin: try every value, count who has it.
+    /// Reference implementation: tries every value and counts the voters that have reached it.
     fn slow(values: &[u64]) -> u64 {
         (0..=10)
             .rev()
@@ -49,7 +52,7 @@ mod tests {
             .unwrap_or(0)
     }
 
-    /// Seen in RaftedValue.
+    /// Guards against a quorum miscalculation like one seen in RaftedValue.
     #[test]
     fn equals_counting_for_every_vector_of_up_to_five_voters() {
         for n in 1..=5_usize {

@@ -1,6 +1,7 @@
-//! What one member is in each half of a configuration.
+//! A compact representation of one member's role in a configuration.
 
-/// What one member is in each half, as bits: counting must not search lists.
+/// A member's role among the old and the new voters of a configuration, as bit flags, so that
+/// counting a quorum need not search the member lists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Seat(u8);
@@ -26,17 +27,18 @@ impl Seat {
         self.is_member() && !self.is_witness()
     }
 
-    /// Votes in the only, or while joint the new, half.
+    /// Returns whether the member is a voter or, in a joint configuration, one of the new voters.
     pub(crate) const fn is_incoming(self) -> bool {
         self.0 & Self::INCOMING != 0
     }
 
-    /// Votes in the old half while joint.
+    /// Returns whether the member is one of the old voters of a joint configuration.
     pub(crate) const fn is_outgoing(self) -> bool {
         self.0 & Self::OUTGOING != 0
     }
 
-    /// Votes in either half.
+    /// Returns whether the member is a voter. In a joint configuration, both old and new voters
+    /// count.
     pub(crate) const fn is_voter(self) -> bool {
         self.0 & (Self::INCOMING | Self::OUTGOING) != 0
     }
@@ -45,7 +47,7 @@ impl Seat {
         self.0 & Self::WITNESS != 0
     }
 
-    /// A voter that holds data, and so may lead.
+    /// Returns whether the member is a voter with data, and can therefore become leader.
     pub(crate) const fn may_lead(self) -> bool {
         self.is_voter() && !self.is_witness()
     }
