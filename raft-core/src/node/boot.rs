@@ -1,4 +1,4 @@
-//! Starting a node from its disk.
+//! Construction of a node from its durable state.
 
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
@@ -24,10 +24,14 @@ use crate::{
 };
 
 impl Node {
-    /// Starts a node from its disk at local time `now`, as a follower.
+    /// Starts a node as a follower from the durable state in `boot`. `now` is the current time on
+    /// the driver's monotonic clock.
+    ///
+    /// `options` may be an `Arc`, so that many groups on one host can share a single copy.
     ///
     /// # Errors
-    /// [`BootError`] names the first thing that no crash can have left behind.
+    /// Returns a [`BootError`] if the options are invalid, or if `boot` describes a disk state that
+    /// no crash could have produced.
     pub fn boot(
         options: impl Into<Arc<Options>>,
         mut boot: Boot,
@@ -127,7 +131,7 @@ impl Node {
             notes: Lazy::default(),
             outbox: Outbox::default(),
             spare: Cached::default(),
-            // What is known to be committed and not applied needs no leader.
+            // Entries that are known to be committed can be applied without waiting for a leader.
             unsettled: commit > applied,
             fast: false,
             due: Cached::default(),
@@ -145,16 +149,18 @@ impl Node {
             node.marker_appended(*position, mark);
         }
         node.skips_recovered(&skipped);
-        // Only now: what a marker changed must not be judged by those that came after it.
+        // Set the commit index only after replaying the configuration, settings and skip entries,
+        // so that each is processed without regard to later ones.
         node.commit = commit;
         node.markers_recovered();
         node.install_recovered();
         node.restart_election_timer();
         if node.own_seat.may_lead() && !node.has_other_voters() {
-            // There is nobody to wait for.
+            // A sole voter need not wait for an election timeout.
             node.election.at = now;
         }
-        // Campaigning is a vote for oneself: the promise binds that one too.
+        // Campaigning means voting for oneself, so it must also wait until the node's promise not
+        // to elect another leader expires.
         node.election.at = node.election.at.max(node.bound_until().unwrap_or(now));
         Ok(node)
     }

@@ -1,9 +1,9 @@
-//! Bootstrap: founding a group on an empty disk.
+//! Bootstrapping of a new group on an empty disk (thesis §4.4).
 //!
-//! A group begins as a snapshot that nobody took: a position, the members, the settings and perhaps
-//! first data, published by one write like any other snapshot. Who does it on several disks with the
-//! same arguments founds the same group, because the cluster's identity is a digest of them. No vote is
-//! claimed for anybody: a sole member elects itself like everybody else. Thesis §4.4.
+//! A group starts from a synthetic snapshot that contains a log position, the members, the settings
+//! and optionally initial data. One write publishes it, like any other snapshot. The cluster id is
+//! a hash of the bootstrap arguments, so nodes that bootstrap with equal arguments form the same
+//! group. Bootstrapping records no vote: even a sole member wins a normal election.
 
 use crate::{
     base::identity::{mint, words_of},
@@ -19,11 +19,21 @@ use crate::{
 };
 
 impl Node {
-    /// Founds a group on this empty disk. The ticket ends, naming the index at which the log
-    /// begins, when that is durable; the node is a member from now on.
+    /// Bootstraps a new group on this node, whose disk must be empty.
+    ///
+    /// Either bootstrap one node and add the others with [`Node::change`], or bootstrap every
+    /// initial voter with identical arguments. Nodes bootstrapped with different arguments get
+    /// different cluster ids and reject each other's messages.
+    ///
+    /// The node is a member as soon as this returns. Once the initial snapshot is durable,
+    /// `Output::OperationEnded` reports the returned ticket together with the snapshot's index. The
+    /// node also emits `Output::InstallSnapshot`, even for an empty state machine, and applies
+    /// nothing until the driver has acknowledged it.
     ///
     /// # Errors
-    /// [`BootstrapError`]: definite, nothing changed.
+    /// Returns a [`BootstrapError`] if the node is not running, its disk is not empty, the
+    /// arguments are invalid, or this node is not a data voter in the configuration. The node is
+    /// unchanged.
     pub fn bootstrap(
         &mut self,
         now: Instant,
@@ -54,7 +64,7 @@ impl Node {
 
     fn leftover_state(&self) -> Option<Leftover> {
         let hard = &self.hard;
-        // A log or a snapshot comes with a configuration.
+        // There is no need to check for a log or snapshot, because either implies a configuration.
         if hard.term > Term::ZERO {
             return Some(Leftover::Term(hard.term));
         }
@@ -117,7 +127,7 @@ impl Node {
         self.publish_snapshot(stage, meta);
         self.last_label = Some(0);
         if !self.has_other_voters() {
-            // Nobody else to wait for.
+            // A sole voter need not wait for an election timeout.
             self.election.at = self.now;
         }
         Ok(())

@@ -1,7 +1,7 @@
-//! The semantic digest: equal for two nodes in the same situation, whatever their history.
+//! A hash of a node's logical state that is independent of how the state was reached.
 //!
-//! An explorer that walks all interleavings must recognise a state it has seen.
-//! Counters and ids do not matter, and deadlines only by how far away they are.
+//! A model checker that explores all interleavings uses it to recognize states that it has already
+//! visited. Counters and ids are excluded, and deadlines are hashed relative to the current time.
 
 use crate::{
     base::rng::mix,
@@ -22,12 +22,12 @@ impl Fold {
         self.word(u64::from(flag));
     }
 
-    /// A moment, by how far it is away; the past is past.
+    /// Hashes a deadline as the time remaining until it. All past deadlines hash equally.
     fn moment(&mut self, now: Instant, at: Option<Instant>) {
         self.word(at.map_or(u64::MAX, |at| at.since(now)));
     }
 
-    /// A moment in the past, by how long ago.
+    /// Hashes a past instant as the time elapsed since it.
     fn age(&mut self, now: Instant, at: Instant) {
         self.word(now.since(at));
     }
@@ -73,10 +73,14 @@ impl Fold {
 }
 
 impl Node {
-    /// A digest of everything that decides future behaviour, with deadlines and rounds relative to
-    /// the present. Options, configuration and the jitter yet to be drawn are the explorer's to
-    /// hold fixed; take it with nothing left to poll (whether a settle is due is left out: the
-    /// reason of a refusal makes one due and changes nothing else).
+    /// Returns a hash of all state that determines the node's future behaviour, so that a model
+    /// checker can detect equivalent states.
+    ///
+    /// Deadlines are hashed relative to `now`, and heartbeat rounds relative to the current round.
+    /// The options, the configuration and future random timeouts are not included, so the caller
+    /// must hold them fixed. Call this only after `poll` has returned `None`: the hash omits
+    /// whether outputs still have to be built, because a rejected input can set that flag without
+    /// changing anything else.
     #[must_use]
     pub fn semantic_digest(&self, now: Instant) -> u64 {
         let mut d = Fold(0);

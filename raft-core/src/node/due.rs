@@ -1,14 +1,16 @@
-//! The earliest deadline of a node, as it is remembered between two changes.
+//! A cache of the node's earliest deadline.
 
 use core::num::NonZeroU64;
 
 use crate::{base::cached::Cached, types::Instant};
 
-/// The earliest deadline. One word, which a host compares for each of its groups.
+/// The cached earliest deadline. Reading it takes one word, because a host checks it for each of
+/// its groups.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct NextDeadline {
     earliest: Option<NonZeroU64>,
-    /// What it was before the notice of a commit index came up, which is called off as often.
+    /// The earliest deadline without the commit notification timer. That timer is usually cancelled
+    /// again, and this value then avoids a recomputation.
     without_notice: Option<NonZeroU64>,
 }
 
@@ -22,13 +24,13 @@ impl Cached<NextDeadline> {
         Self(NextDeadline { earliest, without_notice: None })
     }
 
-    /// The deadline, if it is known.
+    /// Returns the cached deadline, or `None` if it must be recomputed.
     #[inline(always)]
     pub(crate) fn known(&self) -> Option<Instant> {
         self.0.earliest.map(|at| Instant(at.get()))
     }
 
-    /// A notice is due at `at`.
+    /// Records that a commit notification is due at `at`.
     #[inline(always)]
     pub(crate) fn on_notice(&mut self, at: Instant) {
         if let Some(due) = self.known() {
@@ -37,13 +39,14 @@ impl Cached<NextDeadline> {
         }
     }
 
-    /// The notice is not needed any more.
+    /// Records that the commit notification was cancelled.
     #[inline(always)]
     pub(crate) const fn on_notice_called_off(&mut self) {
         self.0 = NextDeadline { earliest: self.0.without_notice, without_notice: None };
     }
 
-    /// What was due at `at` is due later.
+    /// Records that a timer that was due at `at` was postponed, which invalidates the cache if it
+    /// held that time.
     pub(crate) fn on_postponed(&mut self, at: Instant) {
         let at = NonZeroU64::new(at.0);
         if self.0.earliest == at || self.0.without_notice == at {

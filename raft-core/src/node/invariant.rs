@@ -1,15 +1,17 @@
-//! What is always true inside one node; tests check it after every step.
+//! Invariants of a single node, which tests check after every step.
 //!
-//! The cheap ones stand where state moves and stay on in release. This is the whole list in one
-//! place, for tests that can afford it. Thesis Fig. 3.2 as far as one node can see it.
+//! Cheap assertions are placed where the state changes, and stay enabled in release builds. This
+//! module collects the full list, including the properties of thesis Fig. 3.2 that one node can
+//! verify alone.
 
 use crate::{node::Node, types::Role};
 
 impl Node {
-    /// Checks the node's own invariants.
+    /// Checks the node's internal invariants. Intended for tests and simulations.
     ///
     /// # Errors
-    /// Names the first that does not hold.
+    /// Returns a description of the first invariant that is violated, which indicates a bug in this
+    /// crate.
     pub fn check(&self) -> Result<(), &'static str> {
         let last = self.log.last_index();
         let holds = [

@@ -1,7 +1,7 @@
-//! What no sound peer can have said, whoever receives it.
+//! Stateless validation of incoming messages.
 //!
-//! Everything about a message is judged before anything of it is believed, its term included. These are
-//! the judgements that need nothing but the message.
+//! A message is validated completely before any part of it, including its term, takes effect. The
+//! checks in this module depend only on the message itself.
 
 use crate::{
     error::Rejected,
@@ -22,13 +22,13 @@ fn check_reply(reply: &AppendReply, term: Term) -> Result<(), Rejected> {
     if sound { Ok(()) } else { Err(Rejected::Malformed) }
 }
 
-/// Refuses what contradicts itself, whoever receives it.
+/// Rejects a message that is inconsistent with itself or with the envelope's `term`.
 pub(crate) fn check_message(message: &Message, term: Term) -> Result<(), Rejected> {
     let sound = match message {
         Message::PreVote(ask) => {
             Some(ask.campaign_term) == term.next() && is_position(ask.last) && ask.last.term <= term
         }
-        // A candidate's log is older than its campaign.
+        // A candidate's last entry must be from a term before the one that it campaigns in.
         Message::RequestVote(request) => {
             is_position(request.last)
                 && request.last.term < term
@@ -52,7 +52,7 @@ pub(crate) fn check_message(message: &Message, term: Term) -> Result<(), Rejecte
     if sound { Ok(()) } else { Err(Rejected::Malformed) }
 }
 
-/// Refuses what no leader of `term` can have sent.
+/// Rejects an append that no correct leader of `term` could have sent.
 pub(crate) fn check_append(append: &AppendEntries, term: Term) -> Result<(), Rejected> {
     let previous = append.previous;
     if !is_position(previous) || previous.term > term {
@@ -73,7 +73,8 @@ pub(crate) fn check_append(append: &AppendEntries, term: Term) -> Result<(), Rej
     Ok(())
 }
 
-/// Whether a log could end there.
+/// Returns whether `position` is valid: its index is in range, and its term is 0 exactly if its
+/// index is.
 pub(crate) const fn is_position(position: LogPosition) -> bool {
     (position.index.0 == 0) == (position.term.0 == 0) && position.index.0 <= NUMBER_MAX
 }
@@ -82,7 +83,7 @@ pub(crate) const fn is_from_leader(message: &Message) -> bool {
     matches!(message, Message::AppendEntries(_) | Message::InstallMeta(_))
 }
 
-/// Whether this version can act on the entry.
+/// Returns whether a node that uses protocol version `level` can decode and act on `entry`.
 pub(crate) fn is_supported(entry: &EntryRef<'_>, level: u8) -> bool {
     let payload = || entry.entry.payload.clone();
     match entry.entry.kind {

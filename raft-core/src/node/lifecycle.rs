@@ -1,8 +1,9 @@
-//! Lifecycle: whether a node takes part at all, and how it is taken out of service and put back.
+//! The node's lifecycle: running, disabled, quarantined or halted.
 //!
-//! A node that must not speak says nothing at all: it drops what it hears before believing any of
-//! it, its term included, so no promise can come from it. Taking it out works at once. Putting it
-//! back waits for the disk, or a crash could let it speak and then forget that it may. Thesis §3.8.
+//! A disabled or quarantined node sends no messages. It drops incoming messages before processing
+//! any part of them, including the term, so it makes no promises. Disabling takes effect
+//! immediately. Enabling takes effect only once it is durable, because otherwise the node could
+//! send messages and then come back from a crash as disabled (thesis §3.8).
 
 use crate::{
     error::{ReadFailure, Rejected},
@@ -18,8 +19,8 @@ use crate::{
 };
 
 impl Node {
-    /// Whether this node takes part. Taken out of service it is at once, put back once that is
-    /// durable.
+    /// Returns whether this node is running, disabled, quarantined or halted. Disabling shows here
+    /// immediately, and enabling only once it is durable.
     #[must_use]
     pub fn lifecycle(&self) -> Lifecycle {
         if self.halted.is_some() {
@@ -29,33 +30,38 @@ impl Node {
             Some(DisableReason::MustRejoin) => Lifecycle::Quarantined,
             Some(_) => Lifecycle::Disabled,
             None if self.is_unknown_disk() => Lifecycle::Quarantined,
-            // Who was removed waits for no data any more.
+            // A removed node no longer waits for missing data.
             None if self.wants_data() && !self.changes.told_removed => Lifecycle::Quarantined,
             None => Lifecycle::Running,
         }
     }
 
-    /// Whether what this disk says, or its silence, may belie one that spoke for this member before.
+    /// Returns whether this disk may contradict votes or acknowledgements given earlier under this
+    /// node's id, because it lost data or replaces another incarnation.
     fn is_unknown_disk(&self) -> bool {
         self.quarantined || self.changes.other_incarnation || self.changes.unannounced
     }
 
-    /// Whether this node could give its vote. A disk that has just joined could not: a leader has to
-    /// bring it level first, and until then the others must be a quorum without it.
+    /// Returns whether this node is able to vote.
+    ///
+    /// A node that has just joined cannot vote until it has caught up with a leader once. Until
+    /// then, the other voters must form a quorum without it. A halted or disabled node, or one
+    /// whose disk cannot be trusted, cannot vote either.
     #[must_use]
     pub fn can_vote(&self) -> bool {
-        // Stubs do not stand in the way: a witness has nothing else.
+        // Missing payloads do not prevent voting, because witnesses vote without them.
         let in_service = self.halted.is_none() && self.disabled().is_none();
         in_service && !self.is_unknown_disk() && !self.hard.newcomer
     }
 
-    /// Why this node is out of service, durably or about to be.
+    /// Returns the reason why this node is disabled, whether or not that is durable yet, or `None`
+    /// if it is not disabled.
     #[must_use]
     pub fn disabled(&self) -> Option<DisableReason> {
         self.hard.disabled.or_else(|| self.writes.disabled(&self.hard))
     }
 
-    /// The refusal of a node that is out of service.
+    /// Returns the matching rejection if this node is disabled or its disk lost data.
     pub(crate) fn check_in_service(&self) -> Result<(), Rejected> {
         match self.disabled() {
             Some(DisableReason::MustRejoin) => Err(Rejected::Quarantined),
@@ -65,12 +71,13 @@ impl Node {
         }
     }
 
-    /// Whether this node may say anything, or act on what is committed.
+    /// Returns whether this node may send messages and act on committed entries.
     pub(crate) fn speaks(&self) -> bool {
         self.disabled().is_none() && !self.quarantined
     }
 
-    /// What is always true of nodes that take part in less than everything.
+    /// Checks the invariants for a node that is disabled, is quarantined after losing durable data,
+    /// has no configuration yet, or has a failed state machine.
     pub(crate) fn check_lifecycle(&self) -> Result<(), &'static str> {
         self.requests.deferred.check(u64::from(self.options.deferred_max))?;
         let (silent, follows) = (!self.speaks(), self.role() == Role::Follower);
@@ -94,8 +101,9 @@ impl Node {
         holds.iter().find(|(held, _)| !held).map_or(Ok(()), |(_, what)| Err(what))
     }
 
-    /// Whether this node listens to such a message at all. A disk that knows no configuration
-    /// listens to leaders only: it has neither a vote nor anything to answer with.
+    /// Checks whether this node may process `message` in its current state. A node without a
+    /// configuration accepts messages only from leaders, because it has no vote and no log to
+    /// respond with.
     pub(crate) fn check_listening(&self, message: &Message) -> Result<(), Rejected> {
         self.check_in_service()?;
         if self.configuration.is_blank() && !is_from_leader(message) {
@@ -104,8 +112,9 @@ impl Node {
         Ok(())
     }
 
-    /// Whether this disk is so empty that it takes over the identity of the first leader it hears:
-    /// it knows no configuration, and neither cluster nor recovery were stated to it.
+    /// Returns whether this node may adopt the cluster id and the recovery epoch, respectively,
+    /// from `envelope`. Each requires a leader's message, a node without a configuration, and that
+    /// the value is still unset.
     pub(crate) fn may_adopt(&self, envelope: &Envelope) -> (bool, bool) {
         let open = self.configuration.is_blank() && is_from_leader(&envelope.message);
         (
@@ -114,8 +123,8 @@ impl Node {
         )
     }
 
-    /// Takes over cluster and epoch of a leader's message that was accepted. The answer waits for
-    /// its term to be durable, and is written together with this.
+    /// Adopts the cluster id and recovery epoch of an accepted leader message, where they are
+    /// unset. They are persisted together with the term, for which the reply waits.
     pub(crate) fn adopt_identity(&mut self, cluster: ClusterId, epoch: RecoveryEpoch) {
         if self.hard.cluster == ClusterId(0) {
             self.hard.change(&mut self.writes).cluster = cluster;
@@ -125,7 +134,8 @@ impl Node {
         }
     }
 
-    /// The timestamp and label of the last entry, if the log is empty or ends at the newest snapshot.
+    /// Returns the replicated timestamp and application-defined label of the last entry, if the log
+    /// is empty or ends at the newest snapshot.
     pub(crate) fn log_end_in_snapshot(&self) -> Option<(u64, u64)> {
         let last = self.log.last_index();
         match &self.snapshots.newest {
@@ -141,11 +151,15 @@ impl Node {
         self.last_label = end.map(|(_, label)| label);
     }
 
-    /// Takes this node out of service. It stops speaking at once; the ticket ends when the reason
-    /// is durable, and survives restarts from then on.
+    /// Disables this node, so that it stops sending and accepting messages immediately.
+    ///
+    /// `operator` is an application-defined number that is stored as the reason.
+    /// `Output::OperationEnded` reports the returned ticket once the decision is durable. From then
+    /// on it survives restarts, until [`Node::enable`] is called.
     ///
     /// # Errors
-    /// [`LifecycleError`]: definite, nothing changed.
+    /// Returns a [`LifecycleError`] if the node is halted or already disabled, or if too many
+    /// operations are pending. The node is unchanged.
     pub fn disable(
         &mut self,
         now: Instant,
@@ -157,15 +171,19 @@ impl Node {
         operation(result).ok_or(LifecycleError::Halted)
     }
 
-    /// Puts this node back into service once that is durable, which is when the ticket ends.
+    /// Re-enables a disabled node. This takes effect once it is durable, at which point
+    /// `Output::OperationEnded` reports the returned ticket.
     ///
-    /// - Disabled by an operator: it follows again.
-    /// - By an entry it did not understand: it follows again if this version understands it.
-    /// - By a skip after the entry was applied: it follows again if its machine was made anew from
-    ///   a snapshot below the entry; otherwise it is quarantined for good.
+    /// The result depends on why the node was disabled:
+    ///
+    /// - By an operator: the node resumes as a follower.
+    /// - By an entry that it did not understand: the node resumes if it now understands the entry.
+    /// - By a skip of an entry that it had already applied: the node resumes if its state machine
+    ///   was rebuilt from a snapshot before that entry. Otherwise it is quarantined permanently.
     ///
     /// # Errors
-    /// [`LifecycleError`]: definite, nothing changed.
+    /// Returns a [`LifecycleError`] if the node is halted, not disabled or must rejoin, if the
+    /// entry is still unsupported, or if too many operations are pending. The node is unchanged.
     pub fn enable(&mut self, now: Instant) -> Result<OperationTicket, LifecycleError> {
         self.check_enable()?;
         let result = self.step(now, Input::Enable);
@@ -176,7 +194,8 @@ impl Node {
         if self.halted.is_some() {
             return Err(LifecycleError::Halted);
         }
-        // One that is being put back may be taken out again.
+        // Check only the in-memory state, so that a node that is being enabled can be disabled
+        // again.
         if let Some(reason) = self.hard.disabled {
             return Err(LifecycleError::AlreadyDisabled { reason });
         }
@@ -186,7 +205,8 @@ impl Node {
         if self.requests.operations.is_full() { Err(LifecycleError::Busy) } else { Ok(()) }
     }
 
-    /// What the record is to say after it is enabled.
+    /// Checks whether the node can be enabled, and returns the value that the hard state's
+    /// `disabled` field should have afterwards.
     fn check_enable(&self) -> Result<Option<DisableReason>, LifecycleError> {
         if self.halted.is_some() {
             return Err(LifecycleError::Halted);
@@ -225,8 +245,8 @@ impl Node {
         Ok(())
     }
 
-    /// Falls silent at once, and for good until enabled. The first reason stands: what an answer
-    /// that comes late would say must not hide that this disk is not to be trusted.
+    /// Disables the node immediately, until it is explicitly enabled. An existing reason is kept,
+    /// so that a later one cannot hide that the disk is untrustworthy.
     pub(crate) fn disable_for(&mut self, reason: DisableReason) {
         self.become_follower(self.hard.term, None);
         if let Some(reads) = self.requests.reads.made() {
@@ -240,7 +260,7 @@ impl Node {
         self.changed(Changed::LIFECYCLE);
     }
 
-    /// Tells the driver once it is durable that this node is in or out of service.
+    /// Emits `LifecycleChanged` once a change of the disabled state is durable.
     pub(crate) fn announce_lifecycle(&mut self) {
         let durable = self.writes.durable_hard(&self.hard).disabled;
         if durable != *self.told_disabled {
@@ -251,7 +271,7 @@ impl Node {
     }
 }
 
-/// The ticket of an operation that was accepted.
+/// Returns the handle of the operation that a step started, if it started one.
 pub(crate) fn operation(result: Result<Accepted, Rejected>) -> Option<OperationTicket> {
     match result.ok()?.issued {
         Issued::Operation(ticket) => Some(ticket),

@@ -1,9 +1,9 @@
-//! The node: one input at a time, settled into outputs.
+//! The [`Node`] type, and the dispatch of inputs and outputs (thesis Fig. 3.1).
 //!
-//! `step` takes one fact and changes state; `poll` on an empty outbox *settles*, that is, derives
-//! all work due now from the state. Nothing is emitted in between, so a thousand proposals before
-//! one settle make one write and one append per peer, and whatever a slow disk holds back is
-//! recomputed, not queued. Thesis Fig. 3.1.
+//! `step` processes one input and only updates state. When `poll` finds the outbox empty, it
+//! *settles* the node, which means that it derives all pending work from the current state. As a
+//! result, a thousand proposals before one `poll` produce one write and one append per peer. Work
+//! that waits for a slow disk is recomputed later instead of being queued.
 
 pub(crate) mod boot;
 pub(crate) mod bootstrap;
@@ -64,51 +64,85 @@ use crate::{
     types::{BootId, Incarnation, Instant, LogIndex, NodeId, Role, Term},
 };
 
-/// One server of one Raft group: a value, fed by [`Node::step`] and drained by [`Node::poll`].
+/// One member of one Raft group.
+///
+/// Create a node with [`Node::boot`]. Pass it events with [`Node::step`] or with request methods
+/// such as [`Node::propose`], and then call [`Node::poll`] until it returns `None`, carrying out
+/// each [`Output`] as [the driver contract](crate#the-driver-contract) requires. Send
+/// [`Input::Tick`] when [`Node::deadline`] is reached.
+///
+/// A node is a plain value that performs no I/O. Its behaviour is fully determined by its boot
+/// arguments and the calls made on it.
+///
+/// # Examples
+///
+/// ```
+/// use raft_core::{Boot, Configuration, HardState, Input, Node, Options, Output, Role};
+/// use raft_core::{BootId, ClusterId, GroupId, Incarnation, Instant, NodeId};
+///
+/// let hard_state = HardState::new(ClusterId(7), GroupId(1), NodeId(1), Incarnation(1));
+/// let boot = Boot::new(BootId(1), 42, hard_state, Configuration::new([NodeId(1)])?);
+/// let mut node = Node::boot(Options::default(), boot, Instant(0))?;
+///
+/// // A sole voter elects itself as soon as its vote is durable.
+/// while node.role() != Role::Leader {
+///     let now = node.deadline().unwrap_or(Instant(0));
+///     node.step(now, Input::Tick)?;
+///     while let Some(output) = node.poll() {
+///         if let Output::Persist(write) = output {
+///             // A real driver writes to disk and syncs before it acknowledges.
+///             node.step(now, Input::Persisted(write.ack))?;
+///         }
+///     }
+/// }
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(from = "stored::StoredNode", into = "stored::StoredNode"))]
-// In memory as it stands here: first what a tick with nothing due reads, then what replication
-// needs. Of ten thousand idle groups every line that need not be read is time.
+// `repr(C)` keeps the fields in this order: first those that an idle tick reads, then those that
+// replication needs. With ten thousand idle groups, every cache line avoided saves time.
 #[repr(C)]
 pub struct Node {
     outbox: Outbox,
     unsettled: bool,
-    /// Nothing but replication is under way, see `fast/`.
+    /// Whether the node is in steady-state replication and may use the fast path (see `fast/`).
     fast: bool,
-    /// The newest step came with a time before an earlier one.
+    /// Whether the time passed to the latest step was earlier than a previous one.
     clock_back: bool,
     halt_told: bool,
-    /// The disk lost what it had acknowledged.
+    /// Whether boot found that the disk had lost acknowledged data.
     quarantined: bool,
-    /// Some configuration in force during this boot had this node in it.
+    /// Whether any configuration that was active during this boot included this node.
     was_member: bool,
     capacity: Capacity,
-    /// What this node is in it.
+    /// This node's role in the active configuration.
     own_seat: Seat,
     now: Instant,
-    /// When the next tick is due, if that was worked out since anything changed.
+    /// The cached time of the next deadline.
     due: Cached<NextDeadline>,
-    /// What changed since the last step that was accepted, told with the next.
+    /// The changes accumulated since the last accepted step, which the next accepted step returns.
     accepted: Accepted,
-    /// Shared between the groups of a host until one of them differs.
+    /// The options, shared copy-on-write between the groups of a host.
     options: Arc<Options>,
-    /// All other members and a few unknown senders, ascending.
+    /// The other members and a few non-members that sent requests, sorted by id.
     peers: Vec<Peer>,
     snapshots: Box<Snapshots>,
     counters: Lazy<Counters>,
-    /// The box of the newest append, in which its answer will travel. Whoever is idle has none.
+    /// The allocation of the latest append message, which is reused for the reply. An idle node has
+    /// none.
     spare: Cached<Option<Box<Envelope>>>,
     role: RoleState,
     leader: Option<NodeId>,
-    /// The last valid message from a leader: from whom, when.
+    /// The sender and arrival time of the last valid message from a leader.
     contact: Option<(NodeId, Instant)>,
     election: Election,
     answer: ReplyState,
-    /// Highest index known to equal this term's leader's log.
+    /// The highest index at which this log is known to match the current leader's.
     verified: LogIndex,
     commit: LogIndex,
-    /// What is committed elsewhere.
+    /// The commit indexes that leaders have reported, used to compute this node's lag and
+    /// staleness.
     heard: KnownCommit,
     machine: Machine,
     promise: OwnPromise,
@@ -119,48 +153,54 @@ pub struct Node {
     requests: Requests,
     /// The replicated timestamp of the last entry. It may be outdated while `last_label` is `None`.
     last_stamp: u64,
-    /// Label of the last entry; `None` if that entry left memory and nothing followed it.
+    /// The application-defined number (label) of the last entry, or `None` if it is unknown because
+    /// that entry is not in memory.
     last_label: Option<u64>,
-    /// The configuration in force: the newest of the log.
+    /// The active configuration, which is the newest one in the log.
     configuration: Configuration,
     markers: Markers,
-    /// The group's settings, as committed here.
+    /// The group's settings as of this node's commit index.
     settings: Settings,
     boot_id: BootId,
     booted_at: Instant,
     fetches: u64,
     changes: Lazy<Changes>,
     skips: Skips,
-    /// Whether disk and machine get on.
+    /// Stall detection for the disk and the state machine.
     watchdog: Lazy<Watchdog>,
-    /// Why this node is out of service, as last told to the driver.
+    /// The disable reason that was last reported to the driver.
     told_disabled: Lazy<Option<DisableReason>>,
     role_since: Instant,
     notes: Lazy<Vec<Note>>,
     announced: (Role, Term),
     halted: Lazy<Option<HaltReason>>,
-    /// Counts by reason; empty until the first refusal.
+    /// The number of rejected inputs for each reason. Empty until the first rejection.
     rejections: Lazy<Vec<u64>>,
     clock_regressions: u64,
 }
 
-/// Notes kept between two settles; more are dropped.
+/// The maximum number of notes buffered between polls. Further notes are dropped.
 const NOTES_MAX: usize = 64;
 
 impl Node {
-    /// Takes one fact at local time `now`, read after the fact existed. A `now` below an earlier
-    /// one is raised to it and counted; no input is lost for it.
+    /// Processes one input. Call [`Node::poll`] afterwards to collect the resulting work. Several
+    /// steps may precede a poll, which batches their writes and messages.
+    ///
+    /// `now` is the driver's monotonic time, and must be read after the input has arrived. If `now`
+    /// is earlier than in a previous step, the node keeps the later time, counts a clock
+    /// regression, and still processes the input.
     ///
     /// # Errors
-    /// [`Rejected`]: nothing changed but a counter.
+    /// Returns [`Rejected`] if the input is invalid or cannot be accepted in the current state. The
+    /// node is unchanged, except for its rejection counter.
     #[inline(always)]
     pub fn step(&mut self, now: Instant, input: Input) -> Result<Accepted, Rejected> {
-        // The fast path takes what plain replication consists of, and hands all else to
-        // `step_slow`.
+        // The fast path handles steady-state replication and passes everything else to the slow
+        // path.
         self.step_fast(now, input)
     }
 
-    /// Takes any input in any situation.
+    /// Processes an input on the slow path, which handles every input in every state.
     #[inline(never)]
     pub(crate) fn step_slow(&mut self, now: Instant, input: Input) -> Result<Accepted, Rejected> {
         self.clock_back = now < self.now;
@@ -176,7 +216,8 @@ impl Node {
                 if self.clock_back {
                     self.void_lease();
                 }
-                // Field by field: a copy as a whole would wait for the stores to each of them.
+                // Copy field by field, because a whole-struct copy would stall on the recent stores
+                // to its fields.
                 let Accepted { changed, log_from, issued } = self.accepted;
                 self.accepted = Accepted::default();
                 Ok(Accepted { changed, log_from, issued })
@@ -184,8 +225,8 @@ impl Node {
             Err(rejected) => {
                 self.accepted = Accepted { changed, log_from, issued: Issued::Nothing };
                 self.count_refusal(rejected);
-                // A refusal leaves nothing behind, but for the one that is about the clock itself:
-                // who was told that there is no lease must not get one by asking again.
+                // The only rejection with a side effect: after a clock regression has denied a
+                // lease read, a retry must not succeed on the same lease.
                 if self.clock_back && rejected == Rejected::LeaseUnavailable {
                     self.void_lease();
                 }
@@ -200,11 +241,11 @@ impl Node {
         if let Some(count) = self.rejections.get_mut(rejected as usize) {
             *count = count.saturating_add(1);
         }
-        // The reason of a refusal is worth a look too.
+        // A rejection may have recorded a note, which the next poll must emit.
         self.unsettled |= !self.notes.is_empty();
     }
 
-    /// Hands an input to its handler.
+    /// Dispatches an input to its handler.
     fn route(&mut self, input: Input) -> Result<(), Rejected> {
         let is_replication = fast::is_replication(&input);
         match input {
@@ -260,8 +301,12 @@ impl Node {
         Ok(())
     }
 
-    /// Hands out one piece of work. On an empty outbox it first derives all work due now; `None`
-    /// means there is none until the next step.
+    /// Returns the next piece of work for the driver, or `None` if there is none until the next
+    /// step.
+    ///
+    /// When no outputs are queued, this first builds all outputs that follow from the steps so far.
+    /// Carry them out as [the driver contract](crate#the-driver-contract) requires. Polling may
+    /// change [`Node::deadline`].
     #[inline]
     pub fn poll(&mut self) -> Option<Output> {
         if self.outbox.is_empty() && (self.unsettled || self.due.known().is_none()) {
@@ -270,9 +315,8 @@ impl Node {
         self.outbox.pop_front()
     }
 
-    /// Derives all work due now. If there is none, the next tick's time stands until something
-    /// changes.
-    // Apart from `poll`, most of whose calls only pop.
+    /// Builds all pending outputs. If there are none, caches the next deadline.
+    // Separate from `poll`, because most polls only pop an output.
     #[inline(never)]
     fn refill(&mut self) {
         if core::mem::take(&mut self.unsettled) {
@@ -281,7 +325,7 @@ impl Node {
             } else {
                 self.due = Cached::default();
                 self.settle();
-                // What a settle leaves for the next one waits for no step.
+                // A pass may leave work for a second pass, which must not wait for another step.
                 if self.outbox.is_empty() && core::mem::take(&mut self.unsettled) {
                     self.settle();
                 }
@@ -300,13 +344,14 @@ impl Node {
         Ok(())
     }
 
-    /// Gives leadership up, and lets others try first.
+    /// Steps down, and delays this node's next election so that other nodes can campaign first.
     pub(crate) fn step_down(&mut self) {
         self.become_follower(self.hard.term, None);
         self.election.at = self.election.at.max(self.now.plus(self.options.election_max_ns));
     }
 
-    /// Stops for this boot. What was not yet handed out never will be.
+    /// Halts the node until it is restarted. Work that has not been built into outputs yet is
+    /// abandoned.
     pub(crate) fn halt(&mut self, reason: HaltReason) {
         if self.halted.is_none() {
             self.halted.set(Some(reason));
@@ -315,7 +360,7 @@ impl Node {
         }
     }
 
-    /// Something changed that the answer to the next step tells.
+    /// Records a state change, to be reported in the result of the current or next accepted step.
     #[inline(always)]
     pub(crate) fn changed(&mut self, what: Changed) {
         self.accepted.changed.set(what);
@@ -337,7 +382,8 @@ impl Node {
         self.peers.iter_mut().find(|peer| peer.id == id)
     }
 
-    /// Runs `visit` for each peer with the rest of the node at hand.
+    /// Calls `visit` for each peer with mutable access to the rest of the node. The node's peer
+    /// list is empty during the call.
     pub(crate) fn with_peers(&mut self, mut visit: impl FnMut(&mut Self, &mut Peer)) {
         let mut peers = core::mem::take(&mut self.peers);
         for peer in &mut peers {
@@ -346,12 +392,14 @@ impl Node {
         self.peers = peers;
     }
 
-    /// Puts a message into the outbox. Its gate is open, and our term is durable.
+    /// Queues a message to `peer`. The current term and everything else that the message depends on
+    /// must be durable.
     pub(crate) fn send(&mut self, peer: &Peer, message: Message) {
         self.send_to(peer.address(&message), message);
     }
 
-    /// The same, to a peer and the incarnation of its disk.
+    /// Queues a message to the given node id and incarnation. The current term and everything else
+    /// that the message depends on must be durable.
     pub(crate) fn send_to(&mut self, address: (NodeId, Incarnation), message: Message) {
         debug_assert_eq!(
             self.writes.durable_hard(&self.hard).term,

@@ -1,4 +1,4 @@
-//! Operations at a node: begun by a step, ended by commit or by the disk, told at a settle.
+//! Tracking of operations that complete when an entry is committed or a write is durable.
 
 use crate::{
     error::{OperationFailure, UnknownReason},
@@ -10,7 +10,8 @@ use crate::{
 };
 
 impl Node {
-    /// A new ticket, told with the step's answer.
+    /// Allocates the handle that identifies a new operation, and records it in the result of the
+    /// current step.
     pub(crate) fn mint_operation(&mut self) -> OperationTicket {
         self.requests.operations.minted = self.requests.operations.minted.saturating_add(1);
         let ticket = OperationTicket(self.requests.operations.minted);
@@ -18,14 +19,15 @@ impl Node {
         ticket
     }
 
-    /// Begins an operation that ends when the entry at `position` is decided.
+    /// Starts an operation that ends when the commit index reaches `position`.
     pub(crate) fn begin_until_committed(&mut self, position: LogPosition) -> OperationTicket {
         self.begin(EndCondition::Committed(position), position.index)
     }
 
-    /// Begins an operation that ends, naming `index`, when all that is dirty now is durable.
+    /// Starts an operation that ends, with `index` as its result, when all current changes are
+    /// durable.
     pub(crate) fn begin_until_durable(&mut self, index: LogIndex) -> OperationTicket {
-        // The next write carries everything that no earlier one did.
+        // The next write includes every change that earlier writes did not.
         self.begin(EndCondition::Written(self.writes.issued().saturating_add(1)), index)
     }
 
@@ -41,7 +43,7 @@ impl Node {
         ticket
     }
 
-    /// The operation is over; reported at the next settle.
+    /// Ends an operation. The result is emitted when outputs are next built.
     pub(crate) fn end_operation(
         &mut self,
         ticket: OperationTicket,
@@ -50,12 +52,12 @@ impl Node {
         self.requests.operations.ended.push((ticket, result));
     }
 
-    /// Ends what is decided by now.
+    /// Ends the operations whose entry is committed or whose write is durable.
     fn decide_operations(&mut self) {
         if self.requests.operations.open.is_empty() {
             return;
         }
-        // What was taken back before any write carried it leaves nothing to wait for.
+        // A change that was undone before being written produces no write to wait for.
         let all_written =
             self.writes.open() == 0 && !self.writes.dirty(&self.hard, self.log.last_index());
         let mut open = core::mem::take(&mut self.requests.operations.open);
@@ -67,7 +69,7 @@ impl Node {
                 EndCondition::Committed(at) if at.index <= self.commit => {
                     match self.log.term_at(at.index) {
                         Some(_) => Ok(operation.index),
-                        // A snapshot covers it.
+                        // The entry was compacted, so its term can no longer be compared.
                         None => Err(OperationFailure::Unknown(UnknownReason::LeadershipLost)),
                     }
                 }
@@ -82,7 +84,8 @@ impl Node {
         self.requests.operations.open = open;
     }
 
-    /// Leadership is over: what waits for commit waits only so long.
+    /// Sets a timeout on the operations that wait for a commit, after this node has lost
+    /// leadership.
     pub(crate) fn operations_leadership_ends(&mut self) {
         let expires = self.now.plus(self.options.pending_after_loss());
         for open in self.requests.operations.made().into_iter().flat_map(|made| &mut made.open) {
@@ -109,7 +112,8 @@ impl Node {
         });
     }
 
-    /// The boot is over: whatever is open ends now.
+    /// Ends all pending operations because the node has halted. Those not yet decided end with an
+    /// unknown outcome.
     pub(crate) fn end_operations(&mut self, why: UnknownReason) {
         self.decide_operations();
         let Some(Operations { open, ended, .. }) = self.requests.operations.made() else { return };

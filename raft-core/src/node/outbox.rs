@@ -1,22 +1,22 @@
-//! The outbox: what one settle made, handed out in order.
+//! The queue of outputs that wait to be polled.
 //!
-//! It is filled only when it is empty, so it needs no ring: outputs are put into a row of places from
-//! its start, taken out in the same order, and the row begins anew once the last has left. Each is made
-//! in its place; a copy of a whole output would wait for the stores to each of its fields.
+//! The outbox is filled only when it is empty, so it is a plain vector instead of a ring buffer,
+//! and both cursors reset when the last output is taken. Outputs are constructed in place, because
+//! copying one would stall on the preceding stores to its fields.
 
 use alloc::vec::Vec;
 
 use crate::output::Output;
 
-/// Outputs in the order in which they are handed out.
+/// A FIFO queue of outputs.
 #[derive(Clone, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(from = "Vec<Output>", into = "Vec<Output>"))]
 pub(crate) struct Outbox {
-    /// Those from `first` up to `end` are filled.
+    /// The storage. The slots in `first..end` are occupied.
     places: Vec<Option<Output>>,
     first: u32,
-    /// 0 for an empty one.
+    /// The slot after the last output, or 0 if the queue is empty.
     end: u32,
 }
 
@@ -34,15 +34,16 @@ impl Outbox {
         self.emit(|| output);
     }
 
-    /// Adds what `make` makes, which should own nothing: it clones what it needs.
+    /// Appends the output that `make` constructs. For speed, `make` should capture only references
+    /// and clone what it needs.
     #[inline(always)]
     pub(crate) fn emit(&mut self, make: impl FnOnce() -> Output) {
         match self.places.get_mut(self.end as usize) {
-            // The place is empty, so there is nothing to drop.
+            // The slot is empty, so skip the drop code.
             Some(place) => core::mem::forget(place.replace(make())),
             None => self.push_growing(make()),
         }
-        // No settle makes 2^32 outputs.
+        // This cannot wrap, because one pass never builds 2^32 outputs.
         self.end = self.end.wrapping_add(1);
     }
 
@@ -62,7 +63,7 @@ impl Outbox {
         if self.first == self.end {
             (self.first, self.end) = (0, 0);
         }
-        // Last, so that it is moved once.
+        // Take the output last, so that it is moved only once.
         self.places.get_mut(at as usize)?.take()
     }
 
@@ -105,7 +106,7 @@ mod tests {
     use super::*;
     use crate::types::LogIndex;
 
-    /// Every sequence of ten additions and removals, beside a plain queue.
+    /// Compares the outbox with a `VecDeque` over every sequence of ten pushes and pops.
     #[test]
     fn it_is_a_queue() {
         for code in 0..1_u32 << 10 {

@@ -1,8 +1,8 @@
-//! Receiving: who may speak to this node, and which handler hears it.
+//! Validation of incoming envelopes and dispatch of their messages (thesis §3.3, §4.2.3).
 //!
-//! A message of a higher term is heard as a follower of that term; one of a lower term is answered
-//! with ours, or dropped if it is an answer itself. Thesis §3.3 (terms), §4.2.3 (who is bound to a
-//! leader).
+//! A message with a higher term makes the node a follower in that term, except for pre-votes and
+//! for vote requests that arrive while a leader is active. A request with a lower term gets a reply
+//! that carries the current term, and a reply with a lower term is dropped.
 
 use alloc::boxed::Box;
 
@@ -18,14 +18,15 @@ use crate::{
     types::{BootId, ClusterId, Incarnation, LogPosition, NUMBER_MAX, NodeId, Role, Term},
 };
 
-/// The answer to no question. It only shows whose disk speaks.
+/// An unsolicited pre-vote rejection. A node without a configuration sends it only so that the
+/// leader learns the id of its disk (its incarnation).
 const NOT_ASKED: PreVoteReply =
     PreVoteReply { round: RoundId { boot: BootId(0), number: 0 }, granted: false };
 
 impl Node {
-    /// The place of the peer that sent this, if [`Node::check_envelope`] has nothing against it but
-    /// perhaps what it says: all names and incarnations are those that are known, and the term is
-    /// ours.
+    /// Returns the sender's position in the peer list if the envelope is from a known member, has
+    /// the current term, and all its ids and incarnations are as expected. Such an envelope passes
+    /// [`Node::check_envelope`] unless the message itself is malformed.
     #[inline(always)]
     pub(crate) fn known_sender(&self, envelope: &Envelope) -> Option<usize> {
         let hard = &self.hard;
@@ -43,7 +44,7 @@ impl Node {
         (known && member).then_some(place)
     }
 
-    /// Takes one message, or says why not.
+    /// Validates and handles an incoming message.
     #[inline(never)]
     pub(crate) fn on_receive(&mut self, envelope: Box<Envelope>) -> Result<(), Rejected> {
         self.check_listening(&envelope.message)?;
@@ -65,7 +66,8 @@ impl Node {
             judged => judged?,
         }
         let adopts = self.may_adopt(&envelope) != (false, false);
-        // Who names none has a newer configuration than one that is still being read here.
+        // A leader that names no incarnation has a newer configuration than the one that this
+        // joining node has reached so far.
         let addressed = envelope.to_incarnation == self.hard.incarnation
             || envelope.to_incarnation == Incarnation(0) && self.hard.newcomer;
         let Envelope { cluster, epoch, from, from_incarnation, term, message, .. } = *envelope;
@@ -74,7 +76,8 @@ impl Node {
         let asks = message.may_come_from_unknown();
         let leads = is_from_leader(&message);
         let newer = self.peer(from).is_some_and(|peer| peer.is_newer_disk(from_incarnation));
-        // Strangers and new disks are rare: what they may push out comes back if they are refused.
+        // Admitting a non-member or a new incarnation modifies the peer list. Both are rare, so
+        // save a copy to restore if the message is rejected.
         let peers = (newer || self.peer(from).is_none()).then(|| self.peers.clone());
         if newer {
             self.reset_peer(from, from_incarnation);
@@ -139,10 +142,11 @@ impl Node {
         tells
     }
 
-    /// `incarnation` of the disk of `from` asked, or `leads` our term, and is to be answered.
+    /// Records that replies to `from` must be addressed to `incarnation`, which sent a request.
+    /// `leads` is whether that request came from the current term's leader.
     fn set_reply_incarnation(&mut self, from: NodeId, incarnation: Incarnation, leads: bool) {
-        // A leadership is of one incarnation: whatever else was said under its name, the leader is
-        // answered.
+        // A term's leader has a single incarnation. Keep replying to it, even if another disk sends
+        // requests under the same node id.
         if self.leader == Some(from) && !leads {
             return;
         }
@@ -154,8 +158,8 @@ impl Node {
         }
     }
 
-    /// Whether an empty disk hears what is meant for the disk that it took the place of: nobody
-    /// told the leader.
+    /// Returns whether this blank node has received a leader's message addressed to another
+    /// incarnation. That means that its disk was replaced without a matching membership change.
     fn is_unannounced(&self, envelope: &Envelope) -> bool {
         let hard = &self.hard;
         let (any_cluster, _) = self.may_adopt(envelope);
@@ -167,8 +171,8 @@ impl Node {
             && ![Incarnation(0), hard.incarnation].contains(&envelope.to_incarnation)
     }
 
-    /// Tells the leader that another disk answers here, in words that an empty one has: it refuses
-    /// a pre-vote that nobody asked for.
+    /// Tells the leader that a different incarnation now runs under this node id. The notice is an
+    /// unsolicited pre-vote rejection, because a blank node can send that without a term or a log.
     fn report_own_incarnation(&mut self, envelope: &Envelope) {
         if !self.changes.unannounced {
             self.changes.unannounced = true;
@@ -185,7 +189,8 @@ impl Node {
         self.leave_fast_path();
     }
 
-    /// Whether this leader hears a disk that took the place of a member's, and nobody announced.
+    /// Returns whether this leader has received the notice that a member's disk was replaced
+    /// without a membership change.
     fn is_from_replacement(&self, envelope: &Envelope) -> bool {
         let hard = &self.hard;
         let told = (envelope.group, envelope.to, envelope.to_incarnation);
@@ -200,7 +205,8 @@ impl Node {
             && envelope.from_incarnation != Incarnation(0)
     }
 
-    /// What was heard under this name so far came from the disk that this one replaces.
+    /// Resets the state of peer `from` for its new `incarnation`, because everything known so far
+    /// concerned the replaced disk.
     fn reset_peer(&mut self, from: NodeId, incarnation: Incarnation) {
         let last = self.log.last_index();
         self.leave_fast_path();
@@ -211,11 +217,13 @@ impl Node {
         }
     }
 
-    /// Whether a known peer may say this in another incarnation than the one that counts here. Its
-    /// sender leads or campaigns by a newer configuration, which states that incarnation, and is
-    /// heard like any other unknown sender; what it answers counts for nothing. A candidate holds that
-    /// configuration, so its log is newer than ours: a wiped disk that merely took its old place
-    /// has no such log.
+    /// Returns whether to accept a request from a known peer whose incarnation differs from the one
+    /// on record.
+    ///
+    /// The sender may be leading or campaigning under a newer configuration that lists its new
+    /// incarnation, so its requests are treated like those of a non-member. Its replies never
+    /// count. A candidate must have a more up-to-date log than this node, because that is where the
+    /// newer configuration would be. A wiped disk that merely reuses the node id has no such log.
     fn accepts_other_incarnation(&self, envelope: &Envelope) -> bool {
         let incarnation = envelope.from_incarnation;
         match &envelope.message {
@@ -223,7 +231,7 @@ impl Node {
             Message::RequestVote(ask) => ask.last > self.log.last(),
             message if !message.may_come_from_unknown() => false,
             _ if self.leader == Some(envelope.from) && envelope.term == self.hard.term => {
-                // Of a leader that is known by its snapshot alone no incarnation was heard yet.
+                // If the leader is known only from a snapshot, it has not shown an incarnation yet.
                 let heard = self.contact.is_some_and(|(leader, _)| leader == envelope.from);
                 let owed = self.peer(envelope.from).map(|peer| peer.replies.incarnation);
                 owed == Some(incarnation) || !heard && owed == Some(Incarnation(0))
@@ -233,7 +241,7 @@ impl Node {
     }
 
     fn on_message(&mut self, from: NodeId, term: Term, message: Message) -> Result<(), Rejected> {
-        // Under a leader nearly every message is one of these.
+        // While there is a leader, almost every message is one of these two.
         let message = match message {
             Message::AppendEntries(append) if term == self.hard.term => {
                 return self.on_append_entries(from, append);
@@ -255,7 +263,7 @@ impl Node {
         term: Term,
         message: Message,
     ) -> Result<(), Rejected> {
-        // Who asks for a vote says where its log ends.
+        // The position of the sender's last entry, if this is a vote or pre-vote request.
         let asks = match &message {
             Message::PreVote(ask) => Some(ask.last),
             Message::RequestVote(request) => Some(request.last),
@@ -276,7 +284,8 @@ impl Node {
                 Message::RequestVote(_) if !authorised && self.is_bound_against(from) => {
                     return self.refuse_bound(from, asks.unwrap_or(LogPosition::ZERO));
                 }
-                // A voter that would follow us into the next term may already be in it.
+                // A granted pre-vote may carry a higher term, because the voter may already be in
+                // the term of the planned election.
                 Message::PreVoteReply(reply) if reply.granted => {
                     return self.on_pre_vote_reply(from, reply);
                 }
@@ -317,15 +326,17 @@ impl Node {
             Message::ReadIndex(ask) => self.on_read_index(from, ask),
             Message::ReadIndexReply(reply) => self.on_read_index_reply(from, reply),
             Message::InstallMeta(install) => self.on_install_meta(from, install),
-            // What is committed stays so in every later term.
+            // Accept this from any term, because a committed configuration stays committed.
             Message::NotMember(told) => self.on_not_member(from, told),
             Message::PreVote(_) => Ok(()),
         };
-        // Taking over the term was a change, whatever became of the rest.
+        // Adopting the term changed the node, so the step counts as accepted even if the message
+        // was then rejected.
         if adopted { Ok(()) } else { result }
     }
 
-    /// Who may speak to us at all.
+    /// Validates the envelope's cluster, group, recovery epoch, node ids, disk ids (incarnations)
+    /// and term, and then its message.
     fn check_envelope(&self, envelope: &Envelope) -> Result<(), Rejected> {
         let hard = &self.hard;
         let (any_cluster, any_epoch) = self.may_adopt(envelope);
@@ -342,7 +353,8 @@ impl Node {
             return Err(Rejected::NotForUs);
         }
         let known = match self.peer(envelope.from) {
-            // Who has left may still answer, but its term is nobody's concern here.
+            // A peer that is being removed may still reply, but must not be able to change this
+            // node's term.
             Some(peer)
                 if !peer.seat.is_member()
                     && !envelope.message.may_come_from_unknown()
@@ -372,7 +384,7 @@ impl Node {
         {
             return Err(Rejected::Malformed);
         }
-        // Before anything of it is believed, its term included.
+        // Validate the message before any part of it, including its term, takes effect.
         check_message(&envelope.message, envelope.term)
     }
 }

@@ -1,10 +1,9 @@
-//! Unsafe recovery: going on without a majority, because an operator says so.
+//! Unsafe recovery, by which an operator restarts a group that has permanently lost its majority.
 //!
-//! When a majority is gone for good, somebody must decide that what the survivors hold is all there
-//! is. The decision is a new epoch. At the survivor with the greatest last position it becomes a
-//! *decree*: a configuration of the survivors, written in a term above all of theirs, in which
-//! every other survivor gives its vote to that node by accepting the plan. Messages of other epochs
-//! are refused for ever, so an old majority that comes back cannot mix with the new group.
+//! The recovery starts a new *epoch*. The survivor with the most up-to-date log, called the
+//! *keeper*, appends a forced configuration of the survivors in a term above all of theirs. Each
+//! other survivor, by accepting the plan, votes for the keeper in that term. Messages from other
+//! epochs are rejected permanently, so the old majority cannot interfere if it returns.
 
 use alloc::vec::Vec;
 
@@ -23,11 +22,16 @@ use crate::{
 };
 
 impl Node {
-    /// Carries a plan out at the survivor it names. **Loses what only the others held.** The
-    /// ticket ends when the configuration of the survivors is committed.
+    /// Carries out a recovery plan on the survivor that `plan.keep` names. **Entries that only the
+    /// lost nodes stored are lost, even if they were committed.**
+    ///
+    /// Call [`Node::accept_recovery`] on the other survivors first. `Output::OperationEnded`
+    /// reports the returned ticket when the configuration of the survivors is committed. See
+    /// `docs/OPERATIONS.md` for the full procedure.
     ///
     /// # Errors
-    /// [`RecoveryError`]: definite, nothing changed.
+    /// Returns a [`RecoveryError`] if `plan.data_may_be_lost` is not set or the plan does not match
+    /// this node's state. The node is unchanged.
     pub fn unsafe_recover(
         &mut self,
         now: Instant,
@@ -38,11 +42,13 @@ impl Node {
         operation(result).ok_or(RecoveryError::Busy)
     }
 
-    /// Accepts, at another survivor, the plan that is carried out at its keeper: from then on only
-    /// messages of the plan's epoch are heard. The ticket ends when that is durable.
+    /// Accepts a recovery plan on a survivor other than `plan.keep`. From then on, the node accepts
+    /// only messages of the plan's epoch. `Output::OperationEnded` reports the returned ticket when
+    /// that is durable.
     ///
     /// # Errors
-    /// [`RecoveryError`]: definite, nothing changed.
+    /// Returns a [`RecoveryError`] if `plan.data_may_be_lost` is not set or the plan does not match
+    /// this node's state. The node is unchanged.
     pub fn accept_recovery(
         &mut self,
         now: Instant,
@@ -53,20 +59,21 @@ impl Node {
         operation(result).ok_or(RecoveryError::Busy)
     }
 
-    /// The epoch in force here.
+    /// Returns the node's recovery epoch, which identifies the group's latest forced recovery from
+    /// a lost majority.
     #[must_use]
     pub const fn epoch(&self) -> RecoveryEpoch {
         self.hard.get().epoch
     }
 
-    /// Whether the log here holds the decree of the epoch in force, if there is one: without it
-    /// nobody campaigns.
+    /// Returns whether the log contains the configuration imposed by the latest forced recovery
+    /// from a lost majority, or no recovery has happened. A node may not campaign without it.
     pub(crate) fn holds_recovery_entry(&self) -> bool {
         let decreed = self.configuration.parts().recoveries.last().map(|(epoch, _)| *epoch);
         self.hard.epoch == decreed.unwrap_or_default()
     }
 
-    /// What keeper and other survivors look at alike.
+    /// Performs the checks of a recovery plan that apply to every survivor.
     fn check_plan(&self, plan: &RecoveryPlan) -> Result<(), RecoveryError> {
         if self.halted.is_some() {
             return Err(RecoveryError::WrongLifecycle(Lifecycle::Halted));
@@ -94,7 +101,7 @@ impl Node {
         if self.requests.operations.is_full() { Err(RecoveryError::Busy) } else { Ok(()) }
     }
 
-    /// The configuration of the decree.
+    /// Validates the plan on the keeper, and returns the configuration to force.
     fn check_recover(&self, plan: &RecoveryPlan) -> Result<Configuration, RecoveryError> {
         self.check_plan(plan)?;
         let lifecycle = self.lifecycle();
@@ -113,7 +120,7 @@ impl Node {
         if self.writes.durable() < plan.last.index {
             return Err(RecoveryError::NotDurable);
         }
-        // The decree's term and that of the leadership which follows it.
+        // Reserve two more terms: one for the forced configuration and one for the next leader.
         if self.log.term_runs().saturating_add(2) > self.options.room_for_terms() {
             return Err(RecoveryError::NumberRange);
         }
@@ -130,7 +137,7 @@ impl Node {
             return Err(RecoveryError::IsKeeper);
         }
         if self.log.last() > plan.last {
-            // The keeper is not the one that holds most.
+            // This survivor's log is more up-to-date than the keeper's.
             return Err(RecoveryError::LogMoved { last: self.log.last() });
         }
         Ok(())
@@ -140,7 +147,7 @@ impl Node {
         let configuration = self.check_recover(plan).map_err(|_| Rejected::RecoveryRefused)?;
         let me = self.hard.node;
         let Some(term) = self.enter_epoch(plan, me) else { return Err(Rejected::RecoveryRefused) };
-        // What it holds is all there is, however it came to hold it.
+        // The keeper's log is now authoritative, even if its disk had lost data.
         self.hard.change(&mut self.writes).disabled = None;
         self.quarantined = false;
         let entry = Entry {
@@ -154,7 +161,7 @@ impl Node {
         self.log_changed(index);
         let position = LogPosition::new(term, index);
         self.marker_appended(position, &entry);
-        // Nobody else can lead this term, so there is nobody to wait for.
+        // No other node can lead the recovered group yet, so campaign immediately.
         self.election.at = self.now;
         self.begin_until_committed(position);
         Ok(())
@@ -170,19 +177,20 @@ impl Node {
         Ok(())
     }
 
-    /// Enters the plan's epoch and, with a vote for its keeper, the term of its decree.
+    /// Adopts the recovery epoch of `plan`, which identifies this forced recovery, and enters the
+    /// term after `plan.term` with a vote for `keep`. Returns that term.
     fn enter_epoch(&mut self, plan: &RecoveryPlan, keep: NodeId) -> Option<Term> {
         let term = plan.term.next()?;
         self.become_follower(self.hard.term, None);
         let hard = self.hard.change(&mut self.writes);
-        // A survivor takes part, also one that the old group had removed or was still bringing up.
+        // Every survivor takes part, even one that had been removed or was still catching up.
         (hard.epoch, hard.removed, hard.newcomer) = (plan.epoch, LogIndex::ZERO, false);
         if let Some(changes) = self.changes.made() {
             changes.told_removed = false;
         }
         self.enter_term(term);
         self.hard.change(&mut self.writes).vote = Some(keep);
-        // The leader of the old epoch is owed nothing.
+        // Forget the leader from before the forced recovery.
         self.leader = None;
         self.contact = None;
         self.changed(Changed::LIFECYCLE);
@@ -190,9 +198,11 @@ impl Node {
     }
 }
 
-/// The survivors, each as it was, but that the keeper votes, whose record `keeper` is: with the disk
-/// that it has now, also if the group had disowned that. A learner does not vote: who gains a vote
-/// has the incarnation of its disk stated, and of the others' the keeper may have heard nothing.
+/// Builds the forced configuration of the plan's survivors. `keeper` is the keeper's hard state.
+///
+/// Each survivor keeps its role, except that the keeper becomes a voter under its current
+/// incarnation, even if `before` listed another. Other learners stay learners, because promotion
+/// requires a known incarnation and the keeper may not know theirs.
 pub(crate) fn survivors(
     before: &Configuration,
     plan: &RecoveryPlan,

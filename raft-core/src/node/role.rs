@@ -1,7 +1,7 @@
-//! Roles change here and nowhere else.
+//! Role transitions (thesis Fig. 3.3, and §9.6 for the pre-candidate).
 //!
-//! The four `become_*` functions are the arrows of the thesis's role diagram. Thesis Fig. 3.3, §9.6
-//! (pre-candidate).
+//! All role changes happen in this module. The four `become_*` functions correspond to the arrows
+//! of the thesis's state diagram.
 
 use alloc::{boxed::Box, collections::VecDeque};
 
@@ -22,8 +22,8 @@ use crate::{
 };
 
 impl Node {
-    /// The role without its data. A halted node has none any more: it is a follower from the settle
-    /// that hands out [`crate::Output::Halted`] on.
+    /// Returns the node's current role. A halted node reports `Follower` from the poll that returns
+    /// [`crate::Output::Halted`] onwards.
     #[must_use]
     pub const fn role(&self) -> Role {
         match self.role {
@@ -34,12 +34,13 @@ impl Node {
         }
     }
 
-    /// Takes over a higher term, with no vote in it yet. Everything owed in the old term is void.
+    /// Enters a higher term with no vote, and discards the replies that were pending for the old
+    /// term.
     pub(crate) fn enter_term(&mut self, term: Term) {
         assert!(term > self.hard.term, "a term never falls (inv:monotone)");
         let hard = self.hard.change(&mut self.writes);
         (hard.term, hard.vote) = (term, None);
-        // Whatever the old term's leader verified says nothing about the new leader's log.
+        // A match with the old leader's log implies nothing about the new leader's.
         self.verified = LogIndex::ZERO;
         self.answer.reset();
         self.heard.enter_term(self.machine.applied);
@@ -55,7 +56,8 @@ impl Node {
         self.changed(Changed::VOTE);
     }
 
-    /// Follower of `leader`, or of nobody yet, in `term` (its own or a higher one).
+    /// Becomes a follower in `term`, which is the current term or a higher one. `leader` is `None`
+    /// if the leader is unknown.
     pub(crate) fn become_follower(&mut self, term: Term, leader: Option<NodeId>) {
         let called = |old: &Leader| old.transfer.is_some() || !old.aborted_transfers.are_none();
         let elected_in_ns = match &self.role {
@@ -73,7 +75,7 @@ impl Node {
             self.transfer_leadership_ends();
             self.change_leadership_ends();
             self.snapshot_leadership_ends();
-            // How old the state is from now on only another leader can tell.
+            // From now on, only the next leader can tell how stale this node's state is.
             self.heard = KnownCommit::default();
         }
         if was != Role::Follower {
@@ -91,9 +93,10 @@ impl Node {
             self.changed(Changed::ROLE);
         }
         if was == Role::Leader {
-            // Only a deposed leader has no timer running; others keep theirs (§3.4).
+            // A former leader has no election timer running. Other roles keep theirs (§3.4).
             self.restart_election_timer();
-            // On slow disks its successor needs as long as it did, or the two depose each other for ever.
+            // With slow disks, give the successor as long as this node's own election took.
+            // Otherwise the two would keep deposing each other.
             self.extend_election_timeout(elected_in_ns.min(self.default_stall_timeout()) / 2);
             if self.own_seat.is_witness() {
                 self.update_contents();
@@ -112,8 +115,7 @@ impl Node {
         }
     }
 
-    /// Asks whether an election in a term of at least `min_term` would succeed; nothing durable
-    /// changes.
+    /// Starts a pre-vote for a term of at least `min_term`. The hard state does not change.
     pub(crate) fn become_pre_candidate(&mut self, min_term: Term) {
         self.election.pre_vote_rounds = self.election.pre_vote_rounds.saturating_add(1);
         self.enter_role(RoleState::PreCandidate {
@@ -128,7 +130,7 @@ impl Node {
         self.tally_pre_votes();
     }
 
-    /// Campaigns in the next term, or in `min_term` if that is higher.
+    /// Starts an election in the next term, or in `min_term` if that is higher.
     pub(crate) fn become_candidate(&mut self, min_term: Term) {
         let Some(term) = self.campaign_term() else {
             self.halt(HaltReason::NumberRange);
@@ -150,7 +152,8 @@ impl Node {
         self.changed(Changed::ROLE);
     }
 
-    /// This boot is over. Nobody is told by `RoleChanged`: nothing follows a halt.
+    /// Resets the role to follower on a halt. No `RoleChanged` is emitted, because `Halted` is the
+    /// last output.
     pub(crate) fn role_ends(&mut self) {
         if self.role() != Role::Follower {
             self.enter_role(RoleState::Follower);
@@ -178,7 +181,8 @@ impl Node {
         self.election.retry_at = self.now.plus(self.options.heartbeat_ns);
     }
 
-    /// Leads its term. Called only with a quorum of durable grants, its own included.
+    /// Becomes leader of the current term. The caller must have a quorum of durable votes,
+    /// including this node's own.
     pub(crate) fn become_leader(&mut self) {
         assert_eq!(self.role(), Role::Candidate, "only a candidate wins (thesis Fig. 3.3)");
         assert_eq!(self.hard.vote, Some(self.hard.node), "a leader voted for itself");
@@ -187,7 +191,8 @@ impl Node {
             return;
         }
         let last = self.log.last_index();
-        // Which configuration made a member what it is, earlier leaders knew: it is one of these.
+        // This leader does not know which configuration made each peer a data voter, so it
+        // conservatively assumes the newest.
         let (seated, _) = self.markers.history.newest();
         for peer in &mut self.peers {
             peer.begin_leadership(last, self.now);
@@ -227,8 +232,9 @@ impl Node {
         self.advance_commit();
     }
 
-    /// The first entry of a leadership. Settings that were never changed stand in no other entry,
-    /// and the options of each voter may differ: so the leader's are told with it.
+    /// Returns the first entry of a leader's term: a no-op, or the leader's settings if the group
+    /// has never changed them. In that case no other entry records the settings, and the voters'
+    /// own options may differ.
     fn opening_entry(&self) -> Entry {
         let alone = !self.has_other_voters();
         if alone || self.settings.version > 0 || !self.markers.settings.is_empty() {

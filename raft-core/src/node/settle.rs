@@ -1,8 +1,9 @@
-//! Settling: from state to work, all of it, in one go.
+//! Settling: deriving all pending outputs from the node's current state.
 //!
-//! Every output is a question to the present state: is something not on disk, is a peer behind, is
-//! an answer owed whose gate is open, is something committed and not applied? So a message never
-//! waits in a queue with yesterday's content.
+//! Each output results from a check of the present state, such as whether there are unwritten
+//! changes, whether a peer is behind, whether a pending reply's prerequisites are durable, or
+//! whether committed entries are unapplied. Messages are built only when they can be sent, so they
+//! never wait in a queue with outdated content.
 
 use alloc::boxed::Box;
 
@@ -16,7 +17,7 @@ use crate::{
 };
 
 impl Node {
-    /// All work due now, whatever is under way.
+    /// Builds all pending outputs on the slow path.
     #[inline(never)]
     pub(crate) fn settle(&mut self) {
         if let Some(reason) = *self.halted {
@@ -36,7 +37,7 @@ impl Node {
             self.make_persist();
         }
         if self.writes.durable_hard(&self.hard).term == self.hard.term && self.speaks() {
-            // Between elections nobody is owed anything.
+            // Outside elections, there are usually no pending requests or replies.
             let owed = self.peers.iter().any(Peer::has_pending_messages);
             if owed {
                 self.send_pending_messages();
@@ -65,15 +66,14 @@ impl Node {
         self.choose_path();
     }
 
-    /// What came to light is told, and whether anything rare is left decides how the next settle
-    /// goes.
+    /// Emits the buffered notes, and decides whether the next pass can use the fast path.
     pub(crate) fn choose_path(&mut self) {
         self.emit_notes();
         self.fast = self.may_go_fast();
         self.schedule_snapshot_check();
     }
 
-    /// Lets go of the oldest entries beyond the limits.
+    /// Evicts the oldest durable entries if the log cache exceeds its limits.
     #[inline(always)]
     pub(crate) fn trim_tail(&mut self) {
         let (entries_max, bytes_max) = (self.options.tail_entries_max, self.options.tail_bytes_max);
@@ -115,7 +115,8 @@ impl Node {
         if now == self.announced {
             return;
         }
-        // A term without a change of role is no news to a machine that serves or does not.
+        // Report a new term without a role change only for a leader, because it does not otherwise
+        // affect the state machine.
         if now.0 != self.announced.0 || now.0 == Role::Leader {
             self.outbox.push_back(Output::RoleChanged { role: now.0, term: now.1 });
         }
@@ -192,7 +193,7 @@ mod tests {
                 authorised_by: None,
             }),
         };
-        // It has something to note, and halts before anybody asked for that.
+        // Make the node record a note, and halt it before that note is polled.
         sut.step(Instant(1), Input::Receive(Box::new(ask))).unwrap();
         sut.step(Instant(1), Input::Shutdown).unwrap();
         let halts = |sut: &mut Node| {

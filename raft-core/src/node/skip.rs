@@ -1,13 +1,13 @@
-//! Skipping an entry that no machine can apply.
+//! Skipping of an entry that no state machine can apply.
 //!
-//! A command that makes the machine fail fails everywhere, so the group must agree to pass over it.
-//! A replica whose machine failed in the middle throws that machine away; one that applied the
-//! entry after all has diverged and takes itself out.
+//! A command that deterministically crashes the state machine crashes it on every node, so the
+//! group has to agree to skip it. While its state machine has failed, a node still votes, leads and
+//! replicates, but rejects reads and proposals.
 //!
-//! While its machine stands still a node goes on voting, leading and replicating, and refuses reads
-//! and proposals. When the skip is committed it halts with [`HaltReason::SkipDecided`]: the driver
-//! makes the machine anew from the newest snapshot and boots again with `Boot::applied` at that
-//! snapshot.
+//! When the skip commits, such a node halts with [`HaltReason::SkipDecided`]. The driver rebuilds
+//! the state machine from the newest snapshot and boots with `Boot::applied` at that snapshot. A
+//! node that had applied the entry does the same, unless its snapshot already includes the entry's
+//! effects. That node has diverged, and disables itself.
 
 use bytes::Bytes;
 
@@ -28,11 +28,17 @@ use crate::{
 };
 
 impl Node {
-    /// Asks the group to pass over the entry at which this leader's machine failed. `digest` is
-    /// [`Entry::digest`] of the entry the operator looked at.
+    /// Proposes that the whole group skip the entry at `index`, which this leader's state machine
+    /// failed to apply.
+    ///
+    /// `digest` is the [`Entry::digest`] of the entry that the operator inspected. When the skip is
+    /// committed, each node whose state machine failed there halts with `HaltReason::SkipDecided`.
+    /// See `docs/OPERATIONS.md` for the full procedure.
     ///
     /// # Errors
-    /// [`SkipError`]: definite, nothing was appended.
+    /// Returns a [`SkipError`] if, for example, this node is not the leader, its state machine did
+    /// not fail at `index`, the digest differs, or another member has applied the entry. Nothing
+    /// was appended.
     pub fn skip_entry(
         &mut self,
         now: Instant,
@@ -44,7 +50,7 @@ impl Node {
         operation(result).ok_or(SkipError::Busy)
     }
 
-    /// The entry at which the machine failed, if it did.
+    /// Returns the entry that the state machine failed to apply, or `None` if it has not failed.
     #[must_use]
     pub fn apply_halted(&self) -> Option<ApplyFailure> {
         *self.machine.failed
@@ -66,20 +72,21 @@ impl Node {
         match failure.digest {
             Some(actual) if actual != digest => return Err(SkipError::DigestMismatch { actual }),
             Some(_) => {}
-            // It is being read back.
+            // The entry is still being read from disk, so its digest is unknown.
             None => return Err(SkipError::Busy),
         }
         let same = |skip: &&Skip| skip.target == index && skip.digest == digest;
         if let Some(skip) = self.skips.known.iter().find(same) {
             return Err(SkipError::AlreadyAppended { at: skip.at });
         }
-        // What others have run took effect, and perhaps somebody was told so.
+        // If another member has applied the entry, a client may already have seen its effect.
         let ran = |peer: &&Peer| peer.seat.holds_data() && peer.most_applied() >= index;
         if let Some(peer) = self.peers.iter().find(ran) {
             return Err(SkipError::AppliedElsewhere { node: peer.id });
         }
-        // The target of a transfer campaigns only with a log that ends where it was told. A full
-        // store is no reason to refuse: what is skipped lets it be emptied.
+        // Append nothing during a transfer, because the target campaigns only if its log ends at
+        // the announced position. A full store does not block a skip, because the skip allows
+        // compaction.
         let leaves = self.transferring().is_some() || self.leads_as_witness();
         if self.requests.operations.is_full() || leaves {
             return Err(SkipError::Busy);
@@ -98,16 +105,18 @@ impl Node {
         Ok(())
     }
 
-    /// The machine failed while applying `index`; everything before it was applied.
+    /// Handles the report that the state machine failed at `index` after applying all earlier
+    /// entries.
     pub(crate) fn on_apply_failed(&mut self, index: LogIndex) -> Result<(), Rejected> {
-        // A snapshot may bring the data of what a witness has counted as applied.
+        // A snapshot being installed may be at an index that a former witness already counts as
+        // applied.
         let done = index <= self.machine.applied && *self.snapshots.installing != Some(index);
         if done || index > self.machine.handed {
             return Err(Rejected::AppliedTooFar);
         }
         if let Some(at) = *self.snapshots.installing {
-            // The machine that failed is about to be replaced: nothing follows from it. A snapshot
-            // that could not be installed is no entry that could be skipped: it is tried again.
+            // A snapshot is about to replace the state machine, so an entry's failure is
+            // irrelevant. If the install itself failed, retry it.
             self.snapshots.install_again |= index == at;
             return Ok(());
         }
@@ -124,7 +133,8 @@ impl Node {
         Ok(())
     }
 
-    /// The machine applies nothing more in this boot, so whoever waits for it is told now.
+    /// Ends all proposals and reads that wait for the state machine, which applies nothing more
+    /// until a restart.
     fn fail_requests_awaiting_apply(&mut self) {
         let ended = &mut self.requests.ended;
         let why = Outcome::Unknown(UnknownReason::ApplyHalted);
@@ -136,14 +146,14 @@ impl Node {
         }
     }
 
-    /// Reads back the entry at which the machine failed, if it left memory: a skip must name it by
-    /// its digest.
+    /// Reads the failed entry from disk if its digest is unknown, because a skip must specify that
+    /// digest.
     pub(crate) fn fetch_failed(&mut self) {
         let Some(ApplyFailure { index, digest: None }) = *self.machine.failed else { return };
         self.fetch_for_machine((index, index), u64::MAX);
     }
 
-    /// The entry at which the machine failed was read back.
+    /// Records the digest of the failed entry after it has been read from disk.
     pub(crate) fn on_failed_read(&mut self, entries: &Entries) {
         if let Some(failure) = self.machine.failed.made().and_then(Option::as_mut)
             && let Some(found) = entries.iter().find(|e| e.position.index == failure.index)
@@ -152,17 +162,18 @@ impl Node {
         }
     }
 
-    /// What boot found: skips that are decided and were obeyed, or that the driver says were.
+    /// Records at boot which decisions to skip an entry the state machine has already obeyed,
+    /// judging by its applied index and the driver's `skipped` list.
     pub(crate) fn skips_recovered(&mut self, skipped: &[LogIndex]) {
         let applied = self.machine.applied;
         for skip in self.skips.known.made().into_iter().flatten() {
-            // Past the skip itself nothing is applied by a machine that did not obey it.
+            // A state machine only gets past a skip entry if it obeyed that skip.
             skip.honoured = skip.at <= applied || skipped.contains(&skip.target);
         }
     }
 
-    /// Once a skip of this log is committed this node takes itself out: it must not lead until
-    /// then.
+    /// Returns whether this node, in a group with witnesses, has applied an entry that a skip in
+    /// its log targets. It will stop when that skip commits, so it must not become leader.
     pub(crate) fn applied_a_skipped_entry(&self) -> bool {
         let unseen = self.unfilled_stubs();
         let strays =
@@ -171,23 +182,25 @@ impl Node {
         witnesses && self.skips.known.iter().any(strays)
     }
 
-    /// A skip was appended at `index`.
+    /// Records a skip entry that was appended at `index`.
     pub(crate) fn skip_appended(&mut self, index: LogIndex, payload: &Bytes) {
         let Some((target, digest)) = decode_skip(payload.clone()) else {
             self.halt(HaltReason::UnreadableEntry { index });
             return;
         };
         if target >= index {
-            // It skips nothing that came before it: void everywhere.
+            // A skip must target an earlier entry. Every node ignores this one.
             return;
         }
         self.skips.known.push(Skip { at: index, target, digest, honoured: false, passed: false });
     }
 
-    /// The machine is replaced by the snapshot at `index`: whatever it stood before is behind it.
+    /// Updates the skips and clears any covered failure when the snapshot at `index` replaces the
+    /// state machine.
     pub(crate) fn skips_covered(&mut self, index: LogIndex) {
         if let Some(known) = self.skips.known.made() {
-            // A snapshot from between an entry and its skip is of a machine that applied it.
+            // Keep a skip whose target the snapshot covers but which itself follows the snapshot,
+            // because such a snapshot includes the target's effects.
             known.retain(|skip| skip.target > index || skip.at > index);
             for skip in known.iter_mut().filter(|skip| skip.target <= index) {
                 skip.honoured = false;
@@ -197,23 +210,23 @@ impl Node {
         self.machine.failed.set(failed);
     }
 
-    /// The log was cut at `from`.
+    /// Discards the skips at or above `from` after a log truncation.
     pub(crate) fn skips_truncated(&mut self, from: LogIndex) {
         if let Some(known) = self.skips.known.made() {
             known.retain(|skip| skip.at < from);
         }
     }
 
-    /// Acts on committed skips whose entry the machine has reached. Called when commit or applied
-    /// rose.
+    /// Halts or disables the node if a committed skip targets an entry that its state machine
+    /// failed at or has applied. Called when the commit or applied index advances.
     pub(crate) fn decide_skips(&mut self) {
         if self.skips.is_empty() || self.halted.is_some() || self.disabled().is_some() {
             return;
         }
         let (commit, applied, failed) = (self.commit, self.machine.applied, *self.machine.failed);
         let durable = self.writes.durable();
-        // A witness counts as applied what no machine has seen: there is nothing to go astray. If
-        // it is to hold data it gets a machine from a snapshot.
+        // Entries that a witness counted as applied were never executed, so they cannot have caused
+        // divergence. If it becomes a data member, it gets its state from a snapshot.
         let unseen = self.unfilled_stubs();
         for skip in self.skips.known.iter().filter(|skip| skip.at <= commit && !skip.honoured) {
             let same = |f: ApplyFailure| {
@@ -229,14 +242,15 @@ impl Node {
                 if index <= self.snapshots.newest_index() {
                     self.disable_for(DisableReason::SkipAfterApply { index });
                 } else if skip.at <= durable {
-                    // Decided long ago, and read of too late: made anew from the snapshot the
-                    // machine passes over it.
+                    // The node learned of the skip only after applying the entry. Rebuilding the
+                    // state machine from the snapshot undoes that.
                     self.halt(HaltReason::SkipDecided { index });
                 }
                 return;
             }
         }
-        // What is decided and behind us matters to those alone who would be sent the entry.
+        // A committed skip that the state machine has passed matters only for peers that might
+        // still be sent its target.
         let (handed, base) = (self.machine.handed, self.log.base().index);
         for skip in self.skips.known.made().into_iter().flatten() {
             let passed = skip.at <= commit && skip.target <= applied && skip.at <= handed;
@@ -246,12 +260,16 @@ impl Node {
         self.skips.known.retain(|skip| !skip.passed || skip.target > base);
     }
 
-    /// The last entry that nobody is sent any more: it is not in the log, is a stub, or is skipped.
-    /// Whoever is not past it gets a snapshot, or would run what is skipped before it hears of that.
+    /// Returns the highest index that cannot be sent to peers, because it is compacted, a stub, or
+    /// skipped.
+    ///
+    /// A peer that is not past this index gets a snapshot. Otherwise it could apply a skipped
+    /// command before it learns of the skip.
     pub(crate) fn log_floor(&self) -> LogIndex {
         let base = self.log.base().index.max(self.filled_stubs());
         let skipped = self.skips.decided(self.commit);
-        // A machine that failed again gives no snapshot: then the log must do.
+        // A failed state machine cannot produce a snapshot past the skipped entry, so fall back to
+        // sending the log.
         let supplied = self.machine.failed.is_none() || self.snapshots.newest_index() >= skipped;
         if supplied { base.max(skipped) } else { base }
     }

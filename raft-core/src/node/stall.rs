@@ -1,10 +1,12 @@
-//! Pace: whether the disk and the machine of this node get on, and what follows if they do not.
+//! Stall detection for the node's disk and state machine.
 //!
-//! Either may hang without an error. A leader then takes requests that never end while others could
-//! serve. So each node looks with every heartbeat whether anything was finished. A leader that
-//! hangs hands over after a while, but only to a member that does what it cannot do itself: on
-//! storage that is slow for all of them leadership stays where it is. Who follows and hangs stands
-//! for nothing until a piece of its work has ended.
+//! Either can hang without reporting an error. A leader in that state would keep sending heartbeats
+//! and accepting requests that never complete, while healthy followers could serve them. Each node
+//! therefore checks at every heartbeat whether pending work has progressed.
+//!
+//! A stalled leader transfers leadership, but only to a member that has made the progress that it
+//! cannot make. If the storage is slow for all members, the leader stays. A stalled follower does
+//! not campaign until a write or apply completes.
 
 use crate::{
     base::lazy::Empty,
@@ -18,23 +20,26 @@ use crate::{
     types::{Instant, LogIndex, NodeId},
 };
 
-/// Something is under way, and nothing of its kind was finished for a while.
+/// A period during which work of one kind is pending and none has completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct StallTimer {
-    /// How much was finished then.
+    /// The progress counter at the start of the period.
     done: u64,
     pub(crate) since: Instant,
-    /// For so long that it counts as hanging.
+    /// Whether the period has lasted long enough to count as a stall.
     hangs: bool,
-    /// Since when another member has finished more.
+    /// The time since which another member has been ahead of this node.
     #[cfg_attr(feature = "serde", serde(default))]
     overtaken: Option<Instant>,
 }
 
 impl StallTimer {
-    /// The same, now that `done` is finished, and more by another member if `others_get_on`; `None`
-    /// if nothing is under way.
+    /// Returns the period `before`, updated with a new observation.
+    ///
+    /// `done` is the progress counter, or `None` if no work is pending, in which case the result is
+    /// `None`. `others_get_on` is whether another member is ahead. The period counts as a stall
+    /// after `patience_ns` nanoseconds.
     fn seen(
         before: Option<Self>,
         (done, others_get_on): (Option<u64>, bool),
@@ -48,8 +53,8 @@ impl StallTimer {
         Some(Self { hangs: now.since(known.since) >= patience_ns, overtaken, ..known })
     }
 
-    /// Whether it is this node alone that stands still. On storage that all share one is always a
-    /// little faster than another.
+    /// Returns whether another member has been ahead for long enough to show that the stall is
+    /// specific to this node. On shared storage, some member is always briefly ahead.
     fn is_overtaken(&self, now: Instant, usual_ns: u64) -> bool {
         let least = (now.since(self.since) / 4).min(usual_ns);
         self.overtaken.is_some_and(|at| now.since(at) >= least)
@@ -71,7 +76,7 @@ impl Stalls {
     }
 }
 
-/// Work of one kind, counted.
+/// The counts of emitted and completed work of one kind.
 #[derive(Clone, Copy, Debug)]
 struct Work {
     done: u64,
@@ -79,42 +84,46 @@ struct Work {
 }
 
 impl Work {
-    /// How much is finished, while anything is open.
+    /// Returns the completed count if any work is pending, and otherwise `None`.
     fn open(self) -> Option<u64> {
         (self.done < self.handed).then_some(self.done)
     }
 }
 
-/// What work of one kind takes, where that is long. One piece at a time is timed, from when it was
-/// handed out until it is finished: the pieces before it count, those after it do not.
+/// A latency estimate for one kind of work, kept only while that work is slow.
+///
+/// One work item at a time is timed from emission to completion, which includes the time spent
+/// queued behind earlier items.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct LatencyEstimate {
-    /// The number of the piece that is timed; 0 for none.
+    /// The sequence number of the item being timed, or 0 for none.
     timed: u64,
-    /// From when on.
+    /// The time at which timing of that item began.
     from: Instant,
-    /// What the last piece took. Each that is faster halves it.
+    /// The latency of the last slow item, in nanoseconds. Each faster item halves it.
     last_ns: u64,
-    /// What two in a row took at least. Each that is faster halves it.
+    /// The smaller latency of two consecutive slow items, in nanoseconds. Each faster item halves
+    /// it.
     both_ns: u64,
 }
 
-/// Where a piece of work takes so large a part of the usual patience, that is long.
+/// A work item counts as slow if it takes at least the base stall timeout divided by this number.
 const LONG_PART: u64 = 4;
 
-/// What one piece alone took may have been an outage. So it makes patience no more than so many
-/// times as long as usual.
+/// The largest factor by which a single slow item can extend the stall timeout. It is capped
+/// because one slow item may have been an outage.
 const ALONE_TIMES: u64 = 10;
 
 impl LatencyEstimate {
     const NONE: Self = Self { timed: 0, from: Instant(0), last_ns: 0, both_ns: 0 };
 
-    /// Returns what the piece took that was finished meanwhile, if that is long.
+    /// Updates the estimate. Returns the latency of the timed item in nanoseconds if it has
+    /// completed and was slow, and otherwise 0.
     fn look(&mut self, work: Work, now: Instant, usual_ns: u64) -> u64 {
         if self.timed > work.done {
             if self.timed > work.handed {
-                // It is not handed out yet.
+                // The item to be timed has not been emitted yet.
                 self.from = now;
             }
             return 0;
@@ -127,7 +136,7 @@ impl LatencyEstimate {
         }
         *self = match work.open() {
             Some(_) => Self { timed: work.handed, from: now, ..*self },
-            // Whether work has become faster, the next piece tells.
+            // Time the next item, to find out whether the work has become faster.
             None if self.last_ns.max(self.both_ns) > 0 => {
                 Self { timed: work.done.saturating_add(1), from: now, ..*self }
             }
@@ -136,12 +145,12 @@ impl LatencyEstimate {
         took
     }
 
-    /// What the next piece may take.
+    /// Returns the expected latency of the next item in nanoseconds, or 0 if the work is not slow.
     fn expected_ns(&self, usual_ns: u64) -> u64 {
         self.both_ns.max(self.last_ns.min(usual_ns.saturating_mul(ALONE_TIMES / 2)))
     }
 
-    /// Since when the piece that is timed is open, if it is.
+    /// Returns since when the timed item has been pending, or `None` if it is not pending.
     fn open_since(&self, work: Work) -> Option<Instant> {
         (self.timed > work.done && self.timed <= work.handed).then_some(self.from)
     }
@@ -156,22 +165,23 @@ impl LatencyEstimate {
     }
 }
 
-/// What a node saw of its own work.
+/// The node's observations of its own disk and state machine, for stall detection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Watchdog {
     pub(crate) disk: Option<StallTimer>,
     pub(crate) machine: Option<StallTimer>,
-    /// The store takes nothing new.
+    /// The period during which the driver has reported its storage as full.
     store: Option<StallTimer>,
-    /// What the slower of disk and machine is expected to take, if that is long. Each is waited for
-    /// twice as long as it is expected to take.
+    /// The expected latency of the slower of disk and state machine in nanoseconds, or 0 if neither
+    /// is slow. The stall timeout of each is at least twice its own expected latency.
     longest_ns: u64,
-    /// From then on that is forgotten, unless something else takes long.
+    /// The time at which the latency estimates expire, unless another slow item extends it.
     #[cfg_attr(feature = "serde", serde(default))]
     longest_until: Instant,
-    /// No write is taken before the next heartbeat once so many bytes were handed out for apply: a
-    /// member is being brought up, and the log has little room left for it.
+    /// A write throttle, set while a member is catching up and the log retained for it is nearly
+    /// full. Once the total bytes emitted for applying reach this value, proposals are rejected
+    /// until the next heartbeat.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) writes_upto: Option<u64>,
     #[cfg_attr(feature = "serde", serde(default))]
@@ -193,33 +203,35 @@ impl Empty for Watchdog {
     };
 }
 
-/// After so many of the longest election timeouts without anything finished, work counts as hanging.
+/// The base stall timeout, in maximum election timeouts without any completed work.
 const PATIENCE_TIMEOUTS: u64 = 10;
 
 /// After this many stall timeouts without progress, requests no longer wait for the stalled work.
 const STUCK_STALLS: u64 = 10;
 
-/// What took long is remembered for so many times as long by a group that is idle since.
+/// How long an idle node remembers a slow item, as a multiple of that item's latency.
 const MEMORY_TIMES: u64 = 32;
 
 impl Node {
-    /// The writes of the disk and the entries of the machine.
+    /// Returns the work counts for disk writes and for applied entries.
     fn work(&self) -> [Work; 2] {
         let written = self.writes.written();
         let writes = Work { done: written, handed: written.saturating_add(self.writes.open()) };
         let machine = &self.machine;
-        // A machine that failed does not hang: it said so.
+        // A state machine that has reported a failure is not stalled.
         let handed = if machine.failed.is_some() { machine.applied } else { machine.handed };
         [writes, Work { done: machine.applied.0, handed: handed.0 }]
     }
 
-    /// What is finished of each kind of work; `None` if there is none.
+    /// Returns the progress counters of the disk, the state machine and a full store. Each is
+    /// `None` if nothing of that kind is pending.
     fn open_work(&self) -> [Option<u64>; 3] {
         let [writes, applies] = self.work().map(Work::open);
         [writes, applies, (self.capacity != Capacity::All).then_some(0)]
     }
 
-    /// A heartbeat is due or was heard, or none was for too long.
+    /// Updates stall detection. Called when a heartbeat is due or received, and at an election
+    /// timeout.
     #[inline(always)]
     pub(crate) fn watch_for_stalls(&mut self) {
         let idle = self.writes.open() == 0 && self.machine.handed <= self.machine.applied;
@@ -277,15 +289,17 @@ impl Node {
         self.default_stall_timeout().max(self.watchdog.longest_ns.saturating_mul(2))
     }
 
-    /// Since when the oldest open write and the oldest open apply are awaited; `None` also for what
-    /// no heartbeat has found open yet.
+    /// Returns since when the timed write and the timed apply have been pending. Each is `None` if
+    /// nothing is pending, or if no heartbeat has observed it yet.
     pub(crate) fn open_since(&self) -> [Option<Instant>; 2] {
         let [writes, applies] = self.work();
         let watchdog = &self.watchdog;
         [watchdog.disk_takes.open_since(writes), watchdog.machine_takes.open_since(applies)]
     }
 
-    /// Why this node is of no use as a leader now, or takes less than it could.
+    /// Returns the condition that prevents this node from serving writes at full speed as leader,
+    /// if any: a stalled disk or state machine, full storage, or throttling for a member that is
+    /// catching up.
     #[must_use]
     pub fn stall(&self) -> Option<Stall> {
         match self.stalls() {
@@ -296,19 +310,21 @@ impl Node {
         }
     }
 
-    /// Whether no write is taken before the next heartbeat, for a member that is being brought up.
+    /// Returns whether proposals are throttled until the next heartbeat so that a member can catch
+    /// up.
     fn is_throttled(&self) -> bool {
         self.watchdog.writes_upto.is_some_and(|upto| self.snapshots.handed_out.bytes >= upto)
     }
 
-    /// Whether a campaign waits for the end of a write or an apply of this node's own. Who alone
-    /// can win stands all the same: the others need its log.
+    /// Returns whether this node must postpone campaigning because its disk or state machine is
+    /// stalled. A node that may be the only possible winner campaigns anyway, because the group
+    /// needs its log.
     pub(crate) fn waits_for_own_work(&self) -> bool {
         let Stalls { disk, machine, .. } = self.stalls();
         (disk || machine) && !self.may_be_only_winner()
     }
 
-    /// What decides future behaviour.
+    /// Passes the stall detection state that affects future behaviour to the hash function `word`.
     pub(crate) fn fold_watchdog(&self, now: Instant, mut word: impl FnMut(u64)) {
         let watchdog = &*self.watchdog;
         for seen in [watchdog.disk, watchdog.machine, watchdog.store] {
@@ -328,8 +344,8 @@ impl Node {
         watchdog.machine_takes.fold(applies, now, &mut word);
     }
 
-    /// Whether disk, machine and store had been of no use for too long at the last look, and still
-    /// are.
+    /// Returns, for the disk, the state machine and the storage capacity, whether each was stalled
+    /// at the last check and has made no progress since.
     pub(crate) fn stalls(&self) -> Stalls {
         let [disk, machine, store] = self.open_work();
         let hangs = |seen: Option<StallTimer>, done: Option<u64>| {
@@ -352,8 +368,8 @@ impl Node {
         disk && long(self.watchdog.disk) || machine && long(self.watchdog.machine)
     }
 
-    /// Whether a proposal would wait for a disk or a machine that hangs, or take the room of a
-    /// member that is being brought up.
+    /// Rejects proposals while the disk or state machine is stalled, or while writes are throttled
+    /// for a member that is catching up.
     pub(crate) fn check_not_stalled(&self) -> Result<(), Rejected> {
         if !self.watchdog.is_made() {
             return Ok(());
@@ -362,12 +378,13 @@ impl Node {
             Some(Stall::Disk) => Err(Rejected::DiskHangs),
             Some(Stall::Machine) => Err(Rejected::MachineHangs),
             Some(Stall::Newcomer) => Err(Rejected::CommitStalled),
-            // That is judged where the entry is appended.
+            // Storage capacity is checked when the entry is appended.
             Some(Stall::Store) | None => Ok(()),
         }
     }
 
-    /// Whether this node could serve if it led.
+    /// Returns whether this node is healthy enough to serve as leader: nothing has failed or
+    /// stalled, and its storage has room.
     pub(crate) fn can_serve(&self) -> bool {
         let sound = self.machine.failed.is_none() && self.capacity == Capacity::All;
         sound && (!self.watchdog.is_made() || !self.stalls().any())
@@ -384,7 +401,8 @@ impl Node {
         }
         let request = TransferRequest { to: self.better_leader(), replace: false };
         let Some(Ok(to)) = request.to.map(|_| self.check_transfer(request)) else {
-            // Who did not want to lead may want to by now.
+            // No target is available. Forget earlier refusals, because those peers may accept by
+            // now.
             self.peers.iter_mut().for_each(|peer| peer.declined_transfer = false);
             return;
         };
@@ -395,8 +413,12 @@ impl Node {
         self.begin_transfer(to, None);
     }
 
-    /// Who could do what this leader cannot does not want to lead. The next is asked at once. If there is none the
-    /// lead is given up, and left alone for long: those of priority 0 take it only where nobody else does.
+    /// Handles a refused transfer that this leader started because its disk or state machine is
+    /// unhealthy.
+    ///
+    /// The leader tries the next candidate immediately. If there is none, it steps down and stays
+    /// out of elections for a long time, because nodes with priority 0 campaign only after a long
+    /// period without a leader.
     pub(crate) fn on_offer_declined(&mut self) {
         let Stalls { disk, machine, .. } = self.stalls();
         let broken = disk || machine || self.machine.failed.is_some();
@@ -424,15 +446,17 @@ impl Node {
         }
     }
 
-    /// The most caught-up member that is ready and does what hangs here.
+    /// Returns the most up-to-date member that is ready to lead and does not share this leader's
+    /// problem.
     fn better_leader(&self) -> Option<NodeId> {
         let Stalls { disk, machine, store } = self.stalls();
         let (now, usual) = (self.now, self.default_stall_timeout());
         let alone =
             |seen: Option<StallTimer>| seen.is_some_and(|seen| seen.is_overtaken(now, usual));
         let (disk_alone, machine_alone) = (alone(self.watchdog.disk), alone(self.watchdog.machine));
-        // At level 0 nobody says how far a machine is. Anybody is better than one that does nothing, but
-        // each leads for a while, or what no machine can do would pass the lead around.
+        // At protocol level 0, peers report no applied index, so any of them is worth trying. Each
+        // leader first serves for a full stall timeout, or an entry that no state machine can apply
+        // would make leadership rotate constantly.
         let tried = self.now.since(self.role_since) >= self.patience();
         let untold = |peer: &Peer| tried && peer.most_applied() == LogIndex::ZERO;
         let gets_on = |peer: &Peer| match *self.machine.failed {
@@ -468,7 +492,7 @@ mod tests {
         assert_eq!(seen(first, None, 20), None, "there is nothing left to do");
     }
 
-    /// What is expected after pieces of work that took so long, one after the other.
+    /// Returns the expected latency after consecutive work items with the latencies `took`.
     fn expected(took: &[u64]) -> u64 {
         let (mut sut, mut now) = (LatencyEstimate::NONE, 0);
         for (done, took) in (0..).zip(took) {

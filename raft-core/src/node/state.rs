@@ -1,6 +1,6 @@
-//! The fields of a node that belong together.
+//! Groups of related fields of a node.
 //!
-//! Each group is in memory as it stands here, as the node is: first what replication needs.
+//! Like the node itself, each struct is `repr(C)`, with the fields that replication needs first.
 
 use alloc::{boxed::Box, vec::Vec};
 
@@ -20,66 +20,72 @@ use crate::{
     types::{Instant, LogIndex},
 };
 
-/// When this node campaigns, and how it asks.
+/// The election timer and campaign state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[repr(C)]
 pub(crate) struct Election {
-    /// When the election timer runs out.
+    /// The time at which the election timer expires.
     pub(crate) at: Instant,
     pub(crate) jitter: Jitter,
-    /// While asking for votes: when to ask again. Of a follower: when it last gave its vote.
+    /// For a candidate, when to repeat its vote requests. For a follower, when it last granted a
+    /// vote.
     pub(crate) retry_at: Instant,
-    /// In this boot; few enough for half a word.
+    /// The number of pre-vote rounds in this boot. 32 bits are sufficient.
     pub(crate) pre_vote_rounds: u32,
-    /// It left others the time to stand first.
+    /// Whether this node has already delayed its campaign to let better candidates go first.
     pub(crate) waited: bool,
-    /// It knows of no leader, and refused a candidate for its log or was long unopposed: perhaps it
-    /// alone can win.
+    /// Whether this node may be the only one that can win. Set while no leader is known, if it
+    /// rejected a candidate with an outdated log or no other node campaigned for a long time.
     pub(crate) needed: bool,
-    /// Elections that it lost since somebody led, after its own vote had taken long to write.
+    /// The number of elections lost, since a leader was last known, in which this node's own vote
+    /// was slow to persist.
     pub(crate) slow_losses: u8,
-    /// Of priority 0: timeouts after which a quorum would have elected it, and still nobody led.
+    /// For a node with priority 0, the number of timeouts at which a quorum would have elected it
+    /// and there was still no leader.
     pub(crate) unopposed: u8,
 }
 
-/// The machine as seen from here: what it was given and how far it is.
+/// The node's view of its state machine's progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[repr(C)]
 pub(crate) struct Machine {
-    /// Highest index handed out for apply.
+    /// The highest index emitted for applying.
     pub(crate) handed: LogIndex,
     pub(crate) applied: LogIndex,
-    /// What was handed out and is not yet applied: last index and bytes of each output.
+    /// The last index and payload bytes of each emitted output that is not yet acknowledged.
     pub(crate) applying: SmallQueue<(LogIndex, u64)>,
     pub(crate) applying_bytes: u64,
-    /// Entries that are next and have left memory: the request for them, and what came back.
+    /// The pending read of entries that are no longer cached. The result is stored in `fetched`.
     pub(crate) fetch: Lazy<Fetch>,
     pub(crate) fetched: Option<Box<Entries>>,
     pub(crate) backlog: Lazy<Backlog>,
-    /// Where it failed.
+    /// The entry that the state machine failed to apply, if any.
     pub(crate) failed: Lazy<Option<ApplyFailure>>,
 }
 
-/// What this node promised to leaders: to elect nobody else for a while.
+/// This node's vote promises: commitments to a leader not to help elect another node for some time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[repr(C)]
 pub(crate) struct OwnPromise {
-    /// Until when the promises to leaders of this boot bind it.
+    /// When this node's promises not to elect another leader expire, counting only those made since
+    /// it started.
     pub(crate) until: Instant,
-    /// What it says in its answers of the newest of them.
+    /// How long this node promises, in append replies, not to elect another leader, in nanoseconds.
+    /// It is 0 if leases are off.
     pub(crate) ns: u64,
-    /// Until when one of them binds it that a leader may have built a lease on.
+    /// The expiry of this node's last promise not to vote on which a leader may have based a lease.
     pub(crate) stated_until: Instant,
-    /// The promise found on disk: no ordinary vote for this long after boot.
+    /// The duration, found on disk, of this node's promise not to elect another leader. The node
+    /// grants no regular vote for this many nanoseconds after boot.
     pub(crate) boot_ns: u64,
 }
 
-/// What was asked for and has not ended.
+/// The pending proposals, reads and operations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 pub(crate) struct Requests {
     pub(crate) tickets: Tickets,
-    /// Ranges of proposals that ended and are not yet reported.
+    /// The proposals whose outcome is decided but not yet reported, as ranges of their handles.
     pub(crate) ended: Lazy<Vec<(EndedRange, Outcome)>>,
     pub(crate) deferred: Lazy<Deferred>,
     pub(crate) operations: Lazy<Operations>,

@@ -1,4 +1,4 @@
-//! What can be seen of a node: everything at once, or one thing.
+//! Read-only accessors for a node's state.
 
 use alloc::vec::Vec;
 
@@ -17,7 +17,8 @@ use crate::{
 };
 
 impl Node {
-    /// Everything worth seeing.
+    /// Returns a copy of the node's observable state, for monitoring and debugging. This allocates,
+    /// and also works after a halt.
     #[must_use]
     pub fn status(&self) -> Status {
         let rejections = Rejected::ALL.iter().copied().zip(self.rejections.iter().copied());
@@ -78,7 +79,8 @@ impl Node {
         }
     }
 
-    /// Who granted so far.
+    /// Returns the nodes that have granted a vote or pre-vote in the current election, in ascending
+    /// order.
     fn votes(&self) -> Vec<NodeId> {
         let asking = matches!(self.role, RoleState::PreCandidate { .. } | RoleState::Candidate);
         if !asking || self.halted.is_some() {
@@ -93,7 +95,7 @@ impl Node {
         votes
     }
 
-    /// What the queues hold now.
+    /// Returns the current sizes of the node's internal queues.
     #[must_use]
     #[inline]
     pub fn queues(&self) -> Queues {
@@ -119,7 +121,8 @@ impl Node {
         }
     }
 
-    /// What is known of the entry at `index`, without waiting for anything.
+    /// Looks up the log entry at `index` without any I/O. The result contains the entry itself only
+    /// if it is cached in memory.
     #[must_use]
     pub fn get_entry(&self, index: LogIndex) -> Look {
         let base = self.log.base().index;
@@ -137,44 +140,48 @@ impl Node {
         }
     }
 
-    /// What was counted since boot.
+    /// Returns the event counters accumulated since boot.
     #[must_use]
     pub fn counters(&self) -> &Counters {
         &self.counters
     }
 
-    /// What settling has changed since the last step, for observers that look right after polling;
-    /// whoever does not ask is told with the next step.
+    /// Returns and clears the changes that `poll` has made since the last step. If this is not
+    /// called, the next accepted step reports them.
     pub fn take_settled(&mut self) -> Accepted {
         core::mem::take(&mut self.accepted)
     }
 
-    /// This node.
+    /// Returns this node's id.
     #[must_use]
     pub const fn id(&self) -> NodeId {
         self.hard.get().node
     }
 
-    /// What this node's snapshots say of their sender, and what others' must say to be taken.
+    /// Returns this node's cluster, group and recovery epoch (which identifies the latest forced
+    /// recovery from a lost majority). Snapshots that it sends carry these values, and snapshots
+    /// that it receives must match them.
     #[must_use]
     pub const fn origin(&self) -> Origin {
         self.hard.get().origin()
     }
 
-    /// Current term.
+    /// Returns the current term.
     #[must_use]
     pub const fn term(&self) -> Term {
         self.hard.get().term
     }
 
-    /// Vote in the current term.
+    /// Returns the candidate that this node voted for in the current term, if any.
     #[must_use]
     pub const fn vote(&self) -> Option<NodeId> {
         self.hard.get().vote
     }
 
-    /// Who leads, as this node believes. Advisory only; cleared when the term changes, and never
-    /// somebody outside the configuration in force, nor itself once it has halted.
+    /// Returns the current leader as far as this node knows, for redirecting clients.
+    ///
+    /// The hint may be out of date. It is cleared when the term changes. It never names a node
+    /// outside the active configuration, or this node after a halt.
     #[must_use]
     #[inline]
     pub fn leader_hint(&self) -> Option<NodeId> {
@@ -182,69 +189,73 @@ impl Node {
         self.leader.filter(|leader| self.configuration.is_member(*leader) && !over(*leader))
     }
 
-    /// Commit index.
+    /// Returns the commit index.
     #[must_use]
     pub const fn commit(&self) -> LogIndex {
         self.commit
     }
 
-    /// Highest applied index.
+    /// Returns the highest index that the state machine has applied.
     #[must_use]
     pub const fn applied(&self) -> LogIndex {
         self.machine.applied
     }
 
-    /// Highest durable index.
+    /// Returns the highest log index that is durable on this node.
     #[must_use]
     pub const fn durable(&self) -> LogIndex {
         self.writes.durable()
     }
 
-    /// Last position of the log, durable or not.
+    /// Returns the position of the last log entry, whether or not it is durable.
     #[must_use]
     #[inline]
     pub fn last(&self) -> LogPosition {
         self.log.last()
     }
 
-    /// The term of `index`; `None` above the end of the log.
+    /// Returns the term of the entry at `index`, or `None` if `index` is beyond the end of the log
+    /// or below [`Node::log_base`].
     #[must_use]
     pub fn term_at(&self, index: LogIndex) -> Option<Term> {
         self.log.term_at(index)
     }
 
-    /// Why the node halted, if it did.
+    /// Returns the reason why the node halted, or `None` if it has not.
     #[must_use]
     pub const fn halted(&self) -> Option<HaltReason> {
         self.halted.copied()
     }
 
-    /// The position before the first entry whose term is known here: 0/0, or where the log was
-    /// compacted.
+    /// Returns the position before the first entry of the log: the compaction point, or term 0 and
+    /// index 0 if the log was never compacted.
     #[must_use]
     pub const fn log_base(&self) -> LogPosition {
         self.log.base()
     }
 
-    /// The index of the entry that put the configuration in force; 0 if it came with the disk.
+    /// Returns the log index of the active configuration, or 0 if it is the disk's initial
+    /// configuration.
     #[must_use]
     pub fn configuration_index(&self) -> LogIndex {
         self.markers.history.newest().0
     }
 
-    /// The configuration in force: the newest of the log, committed or not.
+    /// Returns the active configuration, which is the newest one in the log, committed or not.
     #[must_use]
     pub const fn configuration_in_force_ref(&self) -> &Configuration {
         &self.configuration
     }
 
-    /// The tunables it runs with.
+    /// Returns the node's effective options, including the values adopted from the group's
+    /// settings.
     #[must_use]
     pub fn options(&self) -> &Options {
         &self.options
     }
 
-    /// Progress of every peer without allocating, while leading; else nothing. Ascending.
+    /// Iterates over the replication progress of each peer in ascending order of id, without
+    /// allocating. The iterator is empty unless this node is the leader.
     pub fn peers(&self) -> impl Iterator<Item = PeerStatus> + '_ {
         let leading = self.role() == Role::Leader && self.halted.is_none();
         self.peers.iter().filter(move |peer| leading && peer.is_replicated_to()).map(|peer| {
@@ -265,13 +276,14 @@ impl Node {
         })
     }
 
-    /// The entries held in memory from `from` on: all that are not durable, and some that are.
+    /// Iterates over the entries cached in memory from index `from` onwards. The cache contains all
+    /// entries that are not yet durable, and some that are.
     pub fn entries_from(&self, from: LogIndex) -> impl Iterator<Item = (LogPosition, &Entry)> + '_ {
         self.log.tail().iter_from(from)
     }
 
-    /// The configuration at `level`, the index of its entry, and whether it is committed. It is
-    /// what this node knows; other nodes may be further.
+    /// Returns the active or the committed configuration, as selected by `level`, with its log
+    /// index and whether it is committed. Other nodes may know a newer one.
     #[must_use]
     pub fn configuration(&self, level: ConfigLevel) -> (&Configuration, LogIndex, bool) {
         let history = &self.markers.history;
@@ -282,20 +294,22 @@ impl Node {
         (configuration, index, index <= self.commit)
     }
 
-    /// The group's settings as committed here.
+    /// Returns the group's settings as of this node's commit index.
     #[must_use]
     pub const fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// The newest durable snapshot, if there is one.
+    /// Returns the metadata of the newest durable snapshot, if there is one.
     #[must_use]
     pub fn snapshot(&self) -> Option<&SnapshotMeta> {
         self.snapshots.newest.as_deref()
     }
 
-    /// The label of the last entry, from which a proposer computes the next one. `None` if that
-    /// entry left memory and the driver did not tell it at boot: then read it from the store.
+    /// Returns the label of the last log entry, from which a proposer can compute the next label.
+    ///
+    /// Returns `None` if that entry is not in memory and `Boot::last_label` was not given. In that
+    /// case, read the entry from storage.
     #[must_use]
     pub const fn last_label(&self) -> Option<u64> {
         self.last_label

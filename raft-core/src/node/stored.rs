@@ -1,7 +1,8 @@
-//! The serialised form of a node: one flat record, whatever groups its fields stand in.
+//! The serde representation of a node: one flat record, independent of how the fields are grouped
+//! in memory.
 //!
-//! Names and order here are those of stored nodes and never change; a new field goes to the end
-//! with a default.
+//! Field names and order are part of the stored format and must not change. Add new fields at the
+//! end, with a default.
 
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
@@ -123,8 +124,8 @@ pub(crate) struct StoredNode {
     watchdog: Lazy<Watchdog>,
 }
 
-/// Both ways between the two: fields that stand alone, and those of each group by their stored
-/// names.
+/// Generates the conversions between a node and its flat record. Takes the fields that map
+/// directly, followed by each group's fields with their stored names.
 macro_rules! same {
     ($($field:ident)* $(; $group:ident: $Group:ident { $($inner:ident = $stored:ident),* })*) => {
         impl From<StoredNode> for Node {

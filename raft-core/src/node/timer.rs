@@ -1,8 +1,7 @@
-//! Deadlines: when the next tick matters, and what is due then.
+//! Deadlines and tick handling (thesis §3.4, §6.2).
 //!
-//! The node has no clock; it names the earliest moment at which time alone would change something.
-//! Comparing with that moment is all a host with ten thousand groups does. Thesis §3.4 (election
-//! timeout), §6.2 (check-quorum).
+//! The node has no clock. Instead it reports the earliest time at which a timer expires, so a host
+//! with thousands of groups needs to tick only those that are due.
 
 use crate::{
     base::lazy::Lazy,
@@ -20,7 +19,7 @@ fn earlier(at: &mut Instant, other: Option<Instant>) {
     }
 }
 
-/// The wait of a node whose priority is `priority` of ten.
+/// Scales an election timeout by `10 / priority`. Priority 0 is not scaled.
 pub(crate) fn stretch(wait_ns: u64, priority: u8) -> u64 {
     match u64::from(priority) {
         0 | 10.. => wait_ns,
@@ -29,7 +28,8 @@ pub(crate) fn stretch(wait_ns: u64, priority: u8) -> u64 {
 }
 
 impl Node {
-    /// When [`crate::Input::Tick`] is due at the latest; `None` once halted.
+    /// Returns the time at which the driver should next send [`crate::Input::Tick`], or `None` if
+    /// the node has halted. The deadline may change with every step and poll.
     #[must_use]
     #[inline]
     pub fn deadline(&self) -> Option<Instant> {
@@ -41,7 +41,7 @@ impl Node {
         known
     }
 
-    /// [`Node::deadline`], worked out anew.
+    /// Computes [`Node::deadline`] without using the cache.
     #[inline(never)]
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         if self.halted.is_some() {
@@ -78,7 +78,7 @@ impl Node {
         Some(at)
     }
 
-    /// Whether a follower's next tick is the election timer's, whatever that is set to.
+    /// Returns whether the election timer is the only running timer of a follower on the fast path.
     #[inline(always)]
     pub(crate) fn is_only_timer(&self) -> bool {
         self.machine.fetch.deadline().is_none()
@@ -86,8 +86,8 @@ impl Node {
             && self.snapshot_deadline().is_none()
     }
 
-    /// A new randomised wait, drawn afresh each time (hashicorp/raft #50) and stretched by a low
-    /// priority.
+    /// Restarts the election timer with a newly randomized timeout (hashicorp/raft #50), scaled by
+    /// the node's priority.
     #[inline(always)]
     pub(crate) fn restart_election_timer(&mut self) {
         let options = &self.options;
@@ -112,7 +112,7 @@ impl Node {
         }
     }
 
-    /// Whether a vote, the own or another's, is still being written.
+    /// Returns whether this node's vote, for itself or for another node, is not yet durable.
     fn is_vote_under_way(&self) -> bool {
         let durable = self.writes.durable_hard(&self.hard);
         self.hard.vote.is_some() && (durable.term, durable.vote) != (self.hard.term, self.hard.vote)
@@ -141,8 +141,9 @@ impl Node {
         match self.role() {
             Role::Leader => self.on_leader_tick(),
             _ if now >= self.election.at && self.is_vote_under_way() => {
-                // Another term would need another write, and a disk slower than the timeout would
-                // never let anybody be elected.
+                // Do not start a new term while the vote is being persisted. Each term needs
+                // another write, so with a disk slower than the election timeout no election would
+                // ever finish.
                 self.restart_election_timer();
             }
             _ if now >= self.election.at => self.on_election_timeout(),

@@ -1,4 +1,4 @@
-//! Writing: what is handed out to the disk, and what follows when it is there.
+//! Building of disk writes, and handling of their acknowledgements.
 
 use alloc::boxed::Box;
 
@@ -11,8 +11,8 @@ use crate::{
     types::{LogIndex, LogPosition, Role},
 };
 
-/// After so many more durable entries the watermark is written anew: rarely enough to cost nothing,
-/// often enough to notice a store that lost more than this many entries.
+/// The number of new durable entries after which the disk watermark in the hard state is advanced.
+/// The cost is negligible, and boot detects any storage that lost more entries than this.
 const WATERMARK_STRIDE: u64 = 1_024;
 
 impl Node {
@@ -31,7 +31,7 @@ impl Node {
                     self.own_vote_written();
                 }
                 if mute && !self.writes.is_newcomer(&self.hard) {
-                    // Its leader may have waited for nothing else.
+                    // The leader may be waiting to learn that this node can now vote.
                     self.report_match();
                 }
                 self.settle_candidacy();
@@ -52,7 +52,8 @@ impl Node {
         Ok(())
     }
 
-    /// One write with all that is not yet handed out, if the window has room.
+    /// Emits one write with all unwritten changes, unless `persist_inflight_max` writes are
+    /// pending.
     pub(crate) fn make_persist(&mut self) {
         let last = self.log.last_index();
         if self.writes.open() >= u64::from(self.options.persist_inflight_max) {
@@ -65,8 +66,8 @@ impl Node {
         self.outbox.emit(|| Output::Persist(Persist { ack, entries, extra }));
     }
 
-    /// Issues a write: its acknowledgement, what it carries beside entries, and after which index
-    /// these begin.
+    /// Registers a write of all changes up to index `last`. Returns its acknowledgement token, its
+    /// non-entry parts, and the index after which its entries start.
     fn issue_all(&mut self, last: LogIndex) -> (PersistAck, Option<Box<PersistExtra>>, LogIndex) {
         let watermark = self.watermark();
         let (ack, changed, truncate_from, from) = self.writes.issue(&self.hard, last);
@@ -84,8 +85,9 @@ impl Node {
         (ack, extra, from)
     }
 
-    /// What the hard state says of the log beside the watermark. All of it is on disk with the
-    /// write that carries it.
+    /// Updates the hard state's commit position, log growth, and positions of configuration,
+    /// settings and skip entries. Everything that they refer to is durable once the write that
+    /// carries them is.
     fn renew_record(&mut self) {
         if let Some(term) = self.log.term_at(self.commit) {
             self.hard.record().committed = LogPosition::new(term, self.commit);
@@ -102,30 +104,33 @@ impl Node {
         record.grown_bytes = self.snapshots.grown_bytes();
     }
 
-    /// Whether a restart would not know what was decided: then a write is due.
+    /// Returns whether a committed marker is above the commit position in the hard state, so that a
+    /// write is needed for a restart to know about it.
     pub(crate) fn is_decision_unwritten(&self) -> bool {
         self.markers.decided > self.hard.committed.index
     }
 
-    /// Whether the next write is to bring the hard state up to what it says of the log.
+    /// Returns whether the hard state's summary of the log is outdated and must be included in the
+    /// next write.
     pub(crate) fn is_record_behind(&self) -> bool {
         self.is_decision_unwritten()
             || self.markers.newest != self.hard.marker
             || self.has_grown_unwritten()
     }
 
-    /// A position that is known to be on disk, for the hard state.
+    /// Returns the disk watermark to record: a log position that is known to be durable.
     fn watermark(&self) -> LogPosition {
         let (durable, old) = (self.writes.durable(), self.hard.mark);
         match self.log.term_at(durable) {
             Some(term) => LogPosition::new(term, durable),
-            // A snapshot is on its way to take the place of all that is durable.
+            // A pending snapshot is about to replace the whole durable log.
             None if old.index > durable => LogPosition::ZERO,
             None => old,
         }
     }
 
-    /// Whether the watermark on disk must be lowered with a cut, or is worth raising.
+    /// Returns whether the disk watermark must be lowered after a truncation, or has fallen far
+    /// enough behind to be advanced.
     pub(crate) fn watermark_is_due(&self) -> bool {
         let (durable, old) = (self.writes.durable(), self.hard.mark.index);
         if durable >= old && durable.since(old) < WATERMARK_STRIDE {

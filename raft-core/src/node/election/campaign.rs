@@ -1,9 +1,8 @@
-//! Campaigning: what happens when the election timer runs out, who is asked, and who has won.
+//! The candidate's side of an election: timeouts, vote requests and counting (thesis §3.4, §9.6).
 //!
-//! A request for votes says two things about this node's disk: the vote for itself is there, and so
-//! is the log it boasts of. It leaves only when both are true; sent earlier, a crash could let the
-//! node win the same term twice. The own vote counts when it is durable and not before. Thesis
-//! §3.4, §9.6.
+//! A candidate sends vote requests only after its vote for itself and the log position that it
+//! advertises are durable. Otherwise it could crash, forget the term, and win the same term twice.
+//! Its own vote also counts only once it is durable.
 
 use crate::{
     error::Rejected,
@@ -13,19 +12,22 @@ use crate::{
     types::{NUMBER_MAX, NodeId, Role, Term},
 };
 
-/// So many of the longest election timeouts a node leaves to others that are fit to lead.
+/// How long a less suitable node defers to better candidates, in maximum election timeouts.
 const OTHERS_FIRST_TIMEOUTS: u64 = 4;
 
-/// So many of the longest election timeouts without a leader are a long time.
+/// The time without a leader, in maximum election timeouts, after which a node also sends its
+/// requests to learners.
 const ALONE_TIMEOUTS: u64 = 10;
 
-/// Lost elections after which candidates part no further.
+/// The number of lost elections after which the randomized backoff stops growing.
 const SLOW_LOSSES_MAX: u8 = 8;
 
 impl Node {
-    /// The election timer ran out.
+    /// Handles expiry of the election timer, starting an election unless something requires the
+    /// node to wait.
     pub(crate) fn on_election_timeout(&mut self) {
-        // Who leads goes on from it, and so does whoever is told to recover without a majority.
+        // Wait until the last entry's label (a number set by the application) has been read from
+        // disk, because entries appended by a new leader or a forced recovery inherit it.
         if self.awaits_last_label() {
             self.election.at = self.now.plus(self.options.heartbeat_ns);
             return;
@@ -53,15 +55,17 @@ impl Node {
             return;
         }
         if let Some(until) = self.bound_until() {
-            // A campaign is a vote for oneself, and this node has promised not to give one.
+            // Campaigning means voting for oneself, so wait until the node's promise not to elect
+            // another leader expires.
             self.election.at = until;
             return;
         }
         self.begin_election(Term::ZERO);
     }
 
-    /// Nobody leads, as far as is heard here. Who may not campaign is perhaps no member any more
-    /// and was away when it was told: whoever is asked for a vote says so.
+    /// Sends pre-votes only to learn whether this node is still a member. A node that cannot
+    /// campaign and has no leader may have been removed while it was offline, in which case the
+    /// recipients respond with `NotMember`.
     fn query_own_membership(&mut self) {
         let asks = self.speaks() && self.holds_recovery_entry() && !self.configuration.is_blank();
         if !asks || self.changes.told_removed {
@@ -74,23 +78,29 @@ impl Node {
         self.leave_fast_path();
     }
 
-    /// Who has heard no leader for long was perhaps removed, and the voters that it knows as well.
-    /// Its learners may be the voters of today, who can tell.
+    /// Returns whether vote requests should also go to learners, which is the case after a long
+    /// time without a leader. This node and all the voters that it knows may have been removed, and
+    /// its learners may be the current voters, which can tell it so.
     pub(crate) fn queries_learners(&self) -> bool {
         let heard = self.contact.map_or(self.booted_at, |(_, at)| at);
         let patience = self.options.election_max_ns.saturating_mul(ALONE_TIMEOUTS);
         self.now.since(heard) > patience
     }
 
-    /// The own vote is on disk. That of the others takes as long, and they wait for it: so does
-    /// this candidate, or a slow disk would let nobody be elected. Chance decides how long: timeouts
-    /// that differ by less than a write takes let two candidates stand at the same time for ever.
+    /// Extends the election timer after this candidate's own vote became durable, in proportion to
+    /// how long that write took.
+    ///
+    /// The voters probably need as long to persist their votes, so with slow disks no election
+    /// would finish within the normal timeout. The extension is random, because two candidates
+    /// whose timeouts differ by less than one write would keep splitting the vote.
     pub(crate) fn own_vote_written(&mut self) {
         self.extend_election_timeout(self.now.since(self.role_since));
     }
 
-    /// So does a voter: if this candidate loses, several would else stand again within one write. What
-    /// took longer than a timeout may have been an outage.
+    /// Extends the election timer after this node sent a granted vote, in proportion to how long
+    /// the vote took to persist. Otherwise, if the candidate loses, several voters would campaign
+    /// within one write latency of each other. The measured time is capped at the maximum election
+    /// timeout, because a longer write may have been an outage.
     pub(crate) fn vote_given(&mut self) {
         let since = core::mem::replace(&mut self.election.retry_at, self.now);
         let took = self.now.since(since);
@@ -105,9 +115,12 @@ impl Node {
         }
     }
 
-    /// Somebody refused, so there are several candidates or a better one, and the long wait that
-    /// [`own_vote_written`](Self::own_vote_written) chose may be in vain: what made the own disk slow is
-    /// perhaps over. Each time that it is not parts the candidates further, until that outgrows a write.
+    /// Shortens an extended election timer after the first rejected vote.
+    ///
+    /// A rejection means that there is a competing or better candidate, so the wait chosen by
+    /// [`own_vote_written`](Self::own_vote_written) may be wasted, and the disk may have recovered
+    /// by now. Each such loss widens the random range by a factor of 16, until it exceeds the write
+    /// latency.
     fn vote_refused(&mut self) {
         let options = &self.options;
         let usual = stretch(options.election_max_ns, options.priority);
@@ -123,8 +136,11 @@ impl Node {
         self.election.at = self.election.at.min(at);
     }
 
-    /// A worse candidate asks in a term in which this node has no part yet. A long wait that its own
-    /// candidacy of an earlier term chose is in vain, but for the time that the other's election takes.
+    /// Shortens an extended election timer when a candidate with an outdated log requests a vote in
+    /// a term in which this node has not voted.
+    ///
+    /// The extension came from this node's own candidacy in an earlier term and no longer serves a
+    /// purpose. The new timer leaves just enough time for the other candidate's election.
     pub(super) fn shorten_election_backoff(&mut self) {
         let most = self.options.election_max_ns.saturating_mul(OTHERS_FIRST_TIMEOUTS);
         let at = self.now.plus(stretch(most, self.options.priority));
@@ -136,7 +152,7 @@ impl Node {
         }
     }
 
-    /// Starts an ordinary election, in a term of at least `min_term`.
+    /// Starts a regular election, with Pre-Vote if enabled, for a term of at least `min_term`.
     pub(crate) fn begin_election(&mut self, min_term: Term) {
         self.election.waited = false;
         if self.options.pre_vote {
@@ -147,12 +163,13 @@ impl Node {
         self.settle_candidacy();
     }
 
-    /// The next term, unless numbers end there.
+    /// Returns the next term, or `None` if it would exceed the maximum.
     pub(crate) fn campaign_term(&self) -> Option<Term> {
         self.hard.term.next().filter(|term| term.0 <= NUMBER_MAX)
     }
 
-    /// Repeats the request to everybody who has not answered (thesis §3.3).
+    /// Schedules a retry of the vote or pre-vote request to each peer that has not responded
+    /// (thesis §3.3).
     pub(crate) fn repeat_vote_requests(&mut self) {
         let widely = self.queries_learners();
         for peer in &mut self.peers {
@@ -161,7 +178,8 @@ impl Node {
         self.election.retry_at = self.now.plus(self.options.heartbeat_ns);
     }
 
-    /// Sends requests whose gate is open.
+    /// Sends the scheduled vote or pre-vote requests. Vote requests wait until the node's own vote
+    /// and its log are durable.
     pub(crate) fn send_requests(&mut self) {
         let last = self.log.last();
         let durable = self.writes.durable_hard(&self.hard);
@@ -181,7 +199,7 @@ impl Node {
                 Message::RequestVote(RequestVote { last, authorised_by: self.handover.authorised })
             }
             RoleState::Follower => {
-                // A question that is answered, and no election.
+                // A follower sends a pre-vote only to check its membership, and starts no election.
                 let Some(campaign_term) = self.campaign_term() else { return };
                 let round =
                     RoundId { boot: self.boot_id, number: self.election.pre_vote_rounds.into() };
@@ -196,7 +214,8 @@ impl Node {
         });
     }
 
-    /// A pre-candidate may already have its quorum (a sole voter), a candidate its durable vote.
+    /// Counts the votes without waiting for a reply, because a sole voter already has a quorum and
+    /// a candidate's own vote may have become durable.
     pub(crate) fn settle_candidacy(&mut self) {
         if self.role() == Role::PreCandidate {
             self.tally_pre_votes();
@@ -206,7 +225,7 @@ impl Node {
         }
     }
 
-    /// Takes an answer to our request for a vote; its term is ours.
+    /// Handles a vote reply for the current term.
     pub(crate) fn on_vote_reply(&mut self, from: NodeId, reply: VoteReply) -> Result<(), Rejected> {
         if self.role() != Role::Candidate {
             return Err(Rejected::Stale);
@@ -215,14 +234,14 @@ impl Node {
             self.vote_refused();
         }
         if let Some(peer) = self.peer_mut(from) {
-            // A vote once given is never taken back: a late refusal is an older answer.
+            // A granted vote is final, so a rejection that arrives after it must be an older reply.
             peer.granted = Some(reply.granted || peer.granted == Some(true));
         }
         self.tally_votes();
         Ok(())
     }
 
-    /// Takes an answer to our pre-vote; older rounds and boots do not count.
+    /// Handles a pre-vote reply. Replies from earlier rounds or boots are rejected as stale.
     pub(crate) fn on_pre_vote_reply(
         &mut self,
         from: NodeId,
@@ -230,7 +249,7 @@ impl Node {
     ) -> Result<(), Rejected> {
         let round = match self.role {
             RoleState::PreCandidate { round, .. } => round,
-            // It only asked whether it is a member, and is one.
+            // The follower was only checking its membership, and the reply confirms it.
             RoleState::Follower => self.election.pre_vote_rounds.into(),
             RoleState::Candidate | RoleState::Leader(_) => return Err(Rejected::Stale),
         };
@@ -255,8 +274,9 @@ impl Node {
     pub(crate) fn tally_votes(&mut self) {
         let own_counts = self.own_vote_durable();
         let won = self.is_quorum(own_counts, |peer| peer.granted == Some(true));
-        // The rest of a quorum never elects without our own durable vote: what we would claim as
-        // leader must survive our crash. Nor does a leader begin before it knows the label to go on from.
+        // Even with a quorum of other votes, wait until this node's own vote is durable, because
+        // its leadership of the term must survive a crash. A new leader must also know the last
+        // entry's label, from which it continues.
         if won && own_counts && self.role() == Role::Candidate && !self.awaits_last_label() {
             self.become_leader();
         }

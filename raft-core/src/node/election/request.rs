@@ -1,10 +1,12 @@
-//! Elections on request, and who may campaign at all.
+//! Operator-requested elections, election priorities, and eligibility to campaign.
 //!
-//! An operator may make the election timer run out now, and no more: the election is an ordinary one.
-//! What this node has promised a leader who builds a lease on it is the one thing no request shortens.
-//! A low priority stretches the wait before a campaign. One of priority 0 campaigns only where others
-//! asked and had the shorter log, or a quorum has long been left without a leader, and hands over as soon as another is level.
-//! Neither changes how votes are judged, so the group stays live without its favourites.
+//! An operator can trigger an election early, but it is a regular election, and it never shortens a
+//! vote promise on which a leader's lease may depend.
+//!
+//! A low priority lengthens a node's election timeout. A node with priority 0 campaigns only if
+//! another candidate had an outdated log, or if a quorum has had no leader for a long time, and it
+//! transfers leadership as soon as another voter has caught up. Priorities do not affect how votes
+//! are granted, so the group stays available when its preferred nodes are down.
 
 use crate::{
     error::Rejected,
@@ -14,31 +16,34 @@ use crate::{
     types::{Instant, Lifecycle, NUMBER_MAX, Role, Term},
 };
 
-/// So many of its timeouts a node of priority 0 leaves to others: as long as one of priority 1 waits.
+/// The number of election timeouts for which a node with priority 0 defers to others. This equals
+/// the wait of a node with priority 1.
 const UNOPPOSED_TIMEOUTS: u8 = 10;
 
-/// The highest priority.
+/// The highest election priority.
 const PRIORITY_MAX: u8 = 10;
 
 impl Node {
-    /// Campaigns now, in a term of at least `min_term` (0 for the next one). The election is an
-    /// ordinary one and may be lost.
+    /// Starts an election immediately, for a term of at least `min_term`. Pass 0 for the next term.
+    /// This is a regular election, which the node may lose.
     ///
     /// # Errors
-    /// [`CampaignError`]: definite, nothing changed.
+    /// Returns a [`CampaignError`] if the node is halted, is not a follower, is not eligible, is
+    /// bound by a vote promise, or if `min_term` is out of range. The node is unchanged.
     pub fn campaign(&mut self, now: Instant, min_term: Term) -> Result<(), CampaignError> {
         match self.step(now, Input::Campaign { min_term }) {
             Ok(_) => Ok(()),
-            // A refused step changed nothing, so the judgement still stands.
+            // A rejected step changes nothing, so repeating the check yields the reason.
             Err(_) => Err(self.check_campaign(min_term).err().unwrap_or(CampaignError::Halted)),
         }
     }
 
-    /// Follows nobody, and votes for whoever asks with a good log, until a leader is heard again.
+    /// Forgets the current leader. Until it next receives a message from a leader, this node may
+    /// vote for any candidate with an up-to-date log without waiting for an election timeout.
     ///
     /// # Errors
-    /// [`CampaignError::WrongRole`] of a leader, [`CampaignError::LeaseHeld`] or
-    /// [`CampaignError::Halted`]: nothing changed.
+    /// Returns [`CampaignError::WrongRole`] on a leader, [`CampaignError::LeaseHeld`] while a lease
+    /// may depend on this node's vote promise, or [`CampaignError::Halted`]. The node is unchanged.
     pub fn forget_leader(&mut self, now: Instant) -> Result<(), CampaignError> {
         match self.step(now, Input::ForgetLeader) {
             Ok(_) => Ok(()),
@@ -46,14 +51,17 @@ impl Node {
         }
     }
 
-    /// While somebody may build a lease on what this node promised: until when.
+    /// Returns when this node's promise not to elect another leader expires, if a leader's lease
+    /// may depend on that promise.
     fn lease_held(&self) -> Option<Instant> {
         let until = self.bound_until()?;
-        // Before a restart leases may have been on, whatever the options say now.
+        // A promise not to vote that was made before the restart always counts, because leases may
+        // have been enabled then.
         if self.options.lease || self.promise_holds() {
             return Some(until);
         }
-        // Switched off meanwhile; somebody may switch them on again within the promise.
+        // Leases are off now, but may be re-enabled while a leader still holds this node's earlier
+        // promise not to vote.
         (self.now < self.promise.stated_until).then_some(self.promise.stated_until)
     }
 
@@ -72,7 +80,8 @@ impl Node {
         }
         let term = self.hard.term;
         let past = min_term > Term::ZERO && min_term <= term;
-        // One request must not use up the terms of the elections that come after it.
+        // Cap `min_term`, so that one request cannot use up the term range that later elections
+        // need.
         if past || min_term.0 > NUMBER_MAX / 2 || self.campaign_term().is_none() {
             return Err(CampaignError::StaleTerm { term });
         }
@@ -121,31 +130,33 @@ impl Node {
         Ok(())
     }
 
-    /// Whether nothing speaks against this node as a leader. Who is not lets others go first.
+    /// Returns whether this node is fully fit to lead. A node that is not defers to other
+    /// candidates first.
     pub(crate) fn is_preferred_leader(&self) -> bool {
         self.may_campaign() && self.options.priority > 0 && self.can_serve()
     }
 
-    /// Whether an election timeout leads to a campaign here, sooner or later.
+    /// Returns whether this node is allowed to campaign, possibly after an additional delay.
     pub(crate) fn may_campaign(&self) -> bool {
         self.is_electable()
             && self.options.can_lead
             && (self.options.priority > 0 || self.may_be_only_winner())
             && self.lifecycle() == Lifecycle::Running
             && self.has_room_for_a_term()
-            // A leader begins with an entry of its own.
+            // A new leader must be able to append an entry.
             && self.log.last_index().0 < NUMBER_MAX
             && self.holds_recovery_entry()
             && !self.applied_a_skipped_entry()
     }
 
-    /// Whether nobody else can win, as far as this node has heard.
+    /// Returns whether this node may be the only one that can win an election, as far as it knows.
     pub(crate) fn may_be_only_winner(&self) -> bool {
         self.election.needed || !self.peers.iter().any(|peer| peer.seat.may_lead())
     }
 
-    /// A timeout has passed at a node of priority 0, which asked the voters at the last one. If for long
-    /// they would have elected it and nobody leads, then nobody else stands who could win.
+    /// Evaluates, at an election timeout of a node with priority 0, the pre-votes that it requested
+    /// at the previous timeout. If a quorum would have elected it for many timeouts and no leader
+    /// has appeared, no other node can win, so this node becomes eligible to campaign.
     pub(crate) fn count_unopposed_timeouts(&mut self) {
         let lately = self.options.election_max_ns.saturating_mul(2);
         let led = self.contact.is_some_and(|(_, at)| self.now.since(at) <= lately);
@@ -153,7 +164,7 @@ impl Node {
         self.election.unopposed = match self.is_quorum(true, |peer| peer.granted == Some(true)) {
             _ if led || self.election.needed => 0,
             true => count.saturating_add(1).min(UNOPPOSED_TIMEOUTS),
-            // Answers get lost.
+            // Decrement instead of resetting, because replies may have been lost.
             false => count.saturating_sub(1),
         };
         self.peers.iter_mut().for_each(|peer| peer.granted = None);
@@ -161,7 +172,8 @@ impl Node {
         self.election.needed |= long && !self.waits_for_own_work();
     }
 
-    /// From now on this node campaigns with `priority`, if it `can_lead` at all.
+    /// Sets this node's election priority and whether it may lead. A leader or candidate that is no
+    /// longer eligible gives up its role.
     pub(crate) fn on_set_eligibility(
         &mut self,
         priority: u8,

@@ -1,9 +1,8 @@
-//! Voting: who gets this node's single vote in a term, and who would get it.
+//! The voter's side of an election (thesis §3.4, §3.6.1, §3.8, §4.2.3, §9.6).
 //!
-//! A vote is a promise kept on disk. Any two majorities share a node, and that node promises once
-//! per term, so at most one candidate can collect a majority of promises. A pre-vote is only a
-//! question: no term, no vote, no timer changes. Thesis §3.4, §3.6.1 (election restriction), §3.8,
-//! §4.2.3 (a living leader), §9.6.
+//! A node votes at most once per term and persists the vote before sending it. Any two majorities
+//! overlap, so at most one candidate wins a term. Responding to a pre-vote changes no term, vote or
+//! timer.
 
 use crate::{
     error::Rejected,
@@ -16,7 +15,7 @@ use crate::{
     types::{Instant, LogPosition, NodeId, Role},
 };
 
-/// The answer to a candidate together with its reason.
+/// The decision on a vote request, with its reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Granted,
@@ -24,21 +23,25 @@ enum Verdict {
     LogBehind { ours: LogPosition },
 }
 
-/// Judges one request of our own term and changes nothing.
+/// Decides on a vote request for the current term, without changing any state.
 fn decide_vote(own: &HardState, ours: LogPosition, from: NodeId, last: LogPosition) -> Verdict {
     match own.vote {
         Some(holder) if holder != from => Verdict::AlreadyVoted { holder },
-        // Positions compare by term, then by index: the thesis's "at least as up-to-date".
+        // Positions compare by term and then by index, which is the thesis's "at least as
+        // up-to-date".
         _ if last < ours => Verdict::LogBehind { ours },
         _ => Verdict::Granted,
     }
 }
 
 impl Node {
-    /// Whether a leader other than `asker` was heard from within the shortest election timeout, or
-    /// may have been before a restart (thesis §4.2.3). The leader itself counts as having heard
-    /// when a quorum answered it lately. A promise given lasts, also if the timeout was shortened
-    /// since.
+    /// Returns whether this node must assume that a leader other than `asker` is still active
+    /// (thesis §4.2.3).
+    ///
+    /// That is the case if it received a message from such a leader within the minimum election
+    /// timeout, or if a vote promise is still running, including one from before a restart or
+    /// before the timeout was shortened. A leader considers itself active if a quorum responded
+    /// within the minimum election timeout.
     pub(crate) fn leader_alive(&self, asker: NodeId) -> bool {
         let patience = self.options.election_min_ns;
         let heard = match &self.role {
@@ -51,19 +54,23 @@ impl Node {
         heard || self.promise_holds()
     }
 
-    /// Whether a promise given before the restart may still bind. Nothing shortens it.
+    /// Returns whether a promise not to elect another leader, made before the restart, may still be
+    /// running. Such a promise cannot be shortened.
     pub(crate) fn promise_holds(&self) -> bool {
         self.now.since(self.booted_at) < self.promise.boot_ns
     }
 
-    /// Whether this node may not help to elect `asker` now.
+    /// Returns whether this node must not vote for `asker` now, because of recent contact with a
+    /// leader or a promise to a leader from before the restart.
     pub(crate) fn is_bound_against(&self, asker: NodeId) -> bool {
         self.promise_holds() || self.options.check_quorum && self.leader_alive(asker)
     }
 
-    /// Until when this node is bound to a leader of before the restart, or to one it heard since;
-    /// `None` if it is not, or if nobody else votes. That must be committed: until then a leader
-    /// that leaves may still lead, and hold its lease by this node's word alone.
+    /// Returns when this node's vote promise expires, including a promise from before the restart.
+    ///
+    /// Returns `None` if no promise is running, or if this node is the sole voter of a committed
+    /// configuration. The configuration must be committed because, until then, a leader that is
+    /// being removed may still lead and hold a lease based on this node's promise alone.
     pub(crate) fn bound_until(&self) -> Option<Instant> {
         let boot = self.booted_at.plus(self.promise.boot_ns);
         let until = boot.max(self.promise.until);
@@ -72,9 +79,11 @@ impl Node {
         (self.now < until && !alone).then_some(until)
     }
 
-    /// Answers a request whose term is already our own. `authorised`: the leader of the term we
-    /// were in hands over to this candidate, so what we promised that leader does not bind. The
-    /// reply waits behind the write of the hard state: a promise is given after it is durable.
+    /// Handles a vote request for the current term. A granted vote is sent only after the hard
+    /// state is durable.
+    ///
+    /// `authorised` means that the previous term's leader is transferring leadership to this
+    /// candidate, which releases this node from its vote promise to that leader.
     pub(crate) fn on_request_vote(
         &mut self,
         from: NodeId,
@@ -93,15 +102,16 @@ impl Node {
                     self.election.retry_at = self.now;
                     self.changed(Changed::VOTE);
                     if self.options.check_quorum {
-                        // What is promised to a leader once it is heard is written with the vote:
-                        // on a slow disk its first heartbeats would else stay without an answer.
+                        // Persist the future vote promise together with the vote. Otherwise, on a
+                        // slow disk, replies to the new leader's first heartbeats would wait for
+                        // another write.
                         let promise = self.options.election_min_ns;
                         let hard = self.hard.change(&mut self.writes);
                         hard.promise_ns = hard.promise_ns.max(promise);
                     }
                 }
                 if self.role() == Role::PreCandidate {
-                    // Its own plans are moot: it has just given its vote of this term away.
+                    // Abandon the pre-vote, because this node has just voted for another candidate.
                     self.become_follower(self.hard.term, None);
                 }
                 self.note(Note::VoteGranted { candidate: from });
@@ -122,17 +132,19 @@ impl Node {
         Ok(())
     }
 
-    /// A candidate asks while we are bound to a leader. No answer: it asks again, and by then the
-    /// promise is over. Who is no member learns that instead (hashicorp/raft #524, LogCabin #56,
-    /// willemt/raft #58), so its message was taken.
+    /// Handles a vote request that arrives while this node is bound to a leader.
+    ///
+    /// A member gets no reply: it retries, and by then the promise may have expired. A non-member
+    /// is sent `NotMember`, so its request counts as accepted (see hashicorp/raft #524, LogCabin
+    /// #56, willemt/raft #58).
     pub(crate) fn refuse_bound(&mut self, from: NodeId, last: LogPosition) -> Result<(), Rejected> {
         self.note(Note::LeaderAlive { candidate: from });
         self.queue_not_member(from, last);
         if self.is_non_member(from) { Ok(()) } else { Err(Rejected::LeaderAlive) }
     }
 
-    /// Sends the votes and refusals whose gate is open. The election timer restarts with a grant
-    /// that leaves, not with one that waits for the disk (Ratis-980).
+    /// Sends the pending vote replies, holding back a granted vote until it is durable. The
+    /// election timer restarts when the vote is sent, not while it waits for the disk (Ratis-980).
     pub(crate) fn send_vote_replies(&mut self) {
         let durable = self.writes.durable_hard(&self.hard);
         let mut gave = false;
@@ -152,7 +164,7 @@ impl Node {
         }
     }
 
-    /// Answers an asker; its own term may be anything.
+    /// Handles a pre-vote request, whatever the sender's term.
     pub(crate) fn on_pre_vote(&mut self, from: NodeId, ask: PreVote) {
         let alive = self.leader_alive(from);
         let term_open = ask.campaign_term > self.hard.term
@@ -164,14 +176,16 @@ impl Node {
             self.note(Note::LeaderAlive { candidate: from });
         }
         if let Some(peer) = self.peer_mut(from) {
-            // Only the newest question is answered; an older round's answer would be ignored.
+            // Reply only to the newest round, because the sender would ignore a reply to an older
+            // one.
             if peer.replies.pre_vote.is_none_or(|owed| owed.round <= ask.round) {
                 peer.replies.pre_vote = Some(PreVoteReply { round: ask.round, granted });
             }
         }
     }
 
-    /// Sends the answers; the caller has checked that our term is durable.
+    /// Sends the pending pre-vote replies. The caller must have checked that the current term is
+    /// durable.
     pub(crate) fn send_pre_vote_replies(&mut self) {
         let leading = self.role() == Role::Leader;
         self.with_peers(|node, peer| {
@@ -198,7 +212,7 @@ mod tests {
             for ours in [at(0, 0), at(2, 4), at(3, 1)] {
                 for theirs in [at(0, 0), at(2, 3), at(2, 4), at(2, 9), at(3, 1), at(4, 1)] {
                     let got = decide_vote(&own, ours, NodeId(2), theirs);
-                    // The slow twin, spelled out as in §3.6.1.
+                    // Reference implementation, following thesis §3.6.1.
                     let up_to_date = theirs.term > ours.term
                         || theirs.term == ours.term && theirs.index >= ours.index;
                     let want = match vote {

@@ -1,12 +1,13 @@
-//! The fast path: what a node does while nothing but replication is under way.
+//! The fast path for steady-state log replication.
 //!
-//! Between elections, changes, reads, snapshots and transfers a settle would ask two dozen
-//! questions and hear "nothing" from each. Whether all of them would is worked out once, after a
-//! settle that asked them, and remembered as one bit. Whatever could change one of the answers
-//! clears the bit; entries, their answers, finished writes and applied indexes cannot.
+//! When building outputs, the slow path checks about two dozen conditions for elections, membership
+//! changes, reads, snapshots and transfers, all of which are false in steady state. After a
+//! slow-path pass finds that, the node sets a flag and skips the checks. Any event that could
+//! affect one of the conditions clears the flag. New entries, append replies, completed writes and
+//! applied indexes cannot affect them.
 //!
-//! Leave this folder out and a node says and does the same, only slower: `twin.rs` runs both ways
-//! side by side.
+//! The fast path is purely an optimization and produces the same outputs as the slow path. The
+//! tests in `twin.rs` compare the two.
 
 mod settle;
 mod step;
@@ -21,7 +22,7 @@ use crate::{
     types::Incarnation,
 };
 
-/// What a step or settle may not change without leaving the fast path.
+/// The state changes that force the node off the fast path.
 pub(crate) const LEAVES: Changed = Changed(
     Changed::TERM.0
         | Changed::VOTE.0
@@ -31,8 +32,8 @@ pub(crate) const LEAVES: Changed = Changed(
         | Changed::SNAPSHOT.0,
 );
 
-/// Whether plain replication consists of such inputs; whatever else happens may bring work that the
-/// fast path does not look for.
+/// Returns whether `input` is of a kind that occurs in steady-state replication. Other inputs may
+/// create work that the fast path does not check for.
 pub(crate) const fn is_replication(input: &Input) -> bool {
     matches!(
         input,
@@ -45,13 +46,13 @@ pub(crate) const fn is_replication(input: &Input) -> bool {
 }
 
 impl Node {
-    /// Something other than plain replication is under way: the next settle looks at everything.
+    /// Leaves the fast path, so that the next pass that builds outputs checks every condition.
     pub(crate) const fn leave_fast_path(&mut self) {
         self.fast = false;
     }
 
-    /// Whether all that `Node::fast` stands for holds.
-    // Cold: asked after elections and the like, and by debug builds.
+    /// Returns whether all preconditions of the fast path hold.
+    // Cold, because it runs only on the slow path and in debug assertions.
     #[cold]
     #[inline(never)]
     pub(crate) fn may_go_fast(&self) -> bool {
@@ -68,7 +69,8 @@ impl Node {
             && self.handover.is_idle()
     }
 
-    /// Nobody is elected, nobody hands over, nobody is owed an answer of an election.
+    /// Returns whether no election or leadership transfer is in progress and the current role has
+    /// been reported to the driver.
     fn is_role_settled(&self) -> bool {
         let role = match &self.role {
             RoleState::Leader(leader) => {
@@ -83,8 +85,9 @@ impl Node {
         role && self.announced == (self.role(), self.hard.term)
     }
 
-    /// One configuration counts, it is committed and told, and no peer is owed anything. One that needs
-    /// a snapshot is looked after with each round, which leaves the fast path.
+    /// Returns whether the configuration is non-joint, committed and reported to the driver, and no
+    /// peer has a pending reply. A peer that needs a snapshot is checked at each heartbeat round,
+    /// which leaves the fast path.
     fn is_membership_settled(&self) -> bool {
         let idle = |peer: &Peer| {
             !peer.has_pending_messages()
@@ -98,8 +101,8 @@ impl Node {
             && self.peers.iter().all(idle)
     }
 
-    /// This node is in service, all of its hard state is durable, and no snapshot is on its way
-    /// into the disk or the machine.
+    /// Returns whether this node is running, its hard state is durable, and no snapshot is being
+    /// persisted or installed.
     fn is_disk_settled(&self) -> bool {
         self.halted.is_none()
             && self.speaks()

@@ -1,8 +1,8 @@
-//! What follows from plain replication, derived the short way.
+//! Building of outputs on the fast path.
 //!
-//! Four questions are left of two dozen: is something not written, is a peer behind, is an answer
-//! owed, is something committed and not applied? Nearly always the answer is the newest run of the
-//! log; whatever else it is, the ordinary functions are asked.
+//! Only four conditions need checking: whether there are entries to persist, to send to a peer, to
+//! acknowledge to the leader, or to apply. In the common case the work concerns exactly the newest
+//! run of the log. All other cases fall back to the slow-path functions.
 
 use crate::{
     base::cached::Cached,
@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl Node {
-    /// Derives all work due now where nothing but replication is under way.
+    /// Builds all pending outputs during steady-state replication.
     #[inline(always)]
     pub(crate) fn settle_fast(&mut self) {
         debug_assert!(self.may_go_fast(), "nothing rare is overlooked");
@@ -35,7 +35,7 @@ impl Node {
         }
         let handed = self.machine.handed;
         self.apply_fast();
-        // On the fast path a snapshot becomes due by what is handed out alone.
+        // On the fast path, only emitting entries to apply can make a snapshot due.
         if self.machine.handed != handed && self.snapshot_may_be_due() {
             self.due = Cached::default();
             self.take_if_due();
@@ -43,7 +43,7 @@ impl Node {
         self.tidy_up();
     }
 
-    /// What is due now and then: a shorter log, a report.
+    /// Performs occasional work: log compaction, reporting of ended requests, and cache eviction.
     #[inline(always)]
     fn tidy_up(&mut self) {
         self.compact_if_due();
@@ -53,12 +53,13 @@ impl Node {
         }
         self.trim_tail();
         if !self.fast {
-            // Something rare was found on the way.
+            // One of the steps above left the fast path, so re-evaluate whether it applies.
             self.choose_path();
         }
     }
 
-    /// Hands out the newest run to be written, if it is all that is not.
+    /// Emits a write for the newest run if that is the only unwritten part of the log. Otherwise
+    /// uses the slow path.
     #[inline(always)]
     fn write_fast(&mut self, last: LogIndex) {
         let room = self.writes.open() < u64::from(self.options.persist_inflight_max);
@@ -74,8 +75,9 @@ impl Node {
         }
     }
 
-    /// Sends the newest run to every peer that has all before it, if it `is_fresh`, and a new round
-    /// to every peer that has all.
+    /// Sends the newest run, if `is_fresh`, to each peer that has been sent everything before it,
+    /// and a heartbeat for a new round to each peer that has been sent the whole log. Other cases
+    /// use the slow path.
     #[inline(always)]
     fn send_appends_fast(&mut self, last: LogIndex, is_fresh: bool) {
         let RoleState::Leader(leader) = &mut self.role else { return };
@@ -148,7 +150,7 @@ impl Node {
         }
     }
 
-    /// Tells the leader how much is durable here, if that is more than it was told.
+    /// Sends the leader the durable match index if it has advanced since the last reply.
     #[inline(always)]
     fn reply_fast(&mut self) {
         let matched = self.acknowledged();
@@ -160,7 +162,7 @@ impl Node {
             return;
         }
         let Some(peer) = self.leader.and_then(|leader| self.peer(leader)) else { return };
-        // On the fast path the incarnation that counts is the one that asks.
+        // On the fast path, the leader's incarnation is the one on record for that peer.
         let address = (peer.id, peer.incarnation);
         let round = self.answer.report_match(matched);
         let result = AppendResult::Matched { matched };
@@ -172,7 +174,8 @@ impl Node {
         self.outbox.emit(|| Output::Send(envelope));
     }
 
-    /// Hands out the newest run, or the one before it, if that is all that is next for the machine.
+    /// Emits an `Apply` directly if the entries to apply are exactly one of the two newest runs.
+    /// Otherwise uses the slow path.
     #[inline(always)]
     fn apply_fast(&mut self) {
         let ready = self.applicable();
@@ -205,7 +208,8 @@ impl Node {
                 return;
             }
         }
-        // It may ask for entries, and to be woken if they do not come.
+        // The slow path may request entries from disk and set a retry timer, so invalidate the
+        // cached deadline.
         self.due = Cached::default();
         self.emit_applies();
     }

@@ -1,8 +1,8 @@
-//! Inputs of plain replication, taken the short way.
+//! Handling of inputs on the fast path.
 //!
-//! An append that goes on where the log ends, its answer, a finished write, an applied index and a
-//! proposal each move a few numbers. What is in them is judged first; whatever is more than that is
-//! given back untouched, and goes the ordinary way.
+//! An append that extends the log, its reply, a completed write, an applied index and a proposal
+//! each update only a few numbers. Each handler first checks that the input is such a simple case.
+//! If not, the input goes to the slow path unmodified.
 
 use alloc::boxed::Box;
 
@@ -22,22 +22,22 @@ use crate::{
     types::{Instant, LogIndex, NUMBER_MAX, Role, Term},
 };
 
-/// What a step did that wrote nothing into the log.
+/// Returns the result of a step that did not modify the log.
 const fn accepted(changed: Changed) -> Accepted {
     Accepted { changed, log_from: LogIndex::ZERO, issued: Issued::Nothing }
 }
 
 impl Node {
-    /// Takes `input` the short way if nothing but replication is under way and it is a plain part of
-    /// that, else the ordinary way.
-    // Small, so that a caller who knows what it has calls the right function at once. An input is
-    // not handed back and forth: moving it costs more than what most of them do.
+    /// Handles `input` on the fast path if possible, and otherwise on the slow path.
+    // Kept small, so that after inlining a caller with a known variant calls its handler directly.
+    // The handlers take the variant's fields, because moving a whole `Input` costs more than most
+    // of them do.
     #[inline(always)]
     pub(crate) fn step_fast(&mut self, now: Instant, input: Input) -> Result<Accepted, Rejected> {
         match input {
             Input::Receive(envelope) => self.step_receive(now, envelope),
             Input::Persisted(ack) => {
-                // Nothing in it is to be dropped, so nobody need look for it.
+                // This variant owns nothing, so skip the drop code.
                 core::mem::forget(input);
                 self.step_persisted(now, ack)
             }
@@ -64,7 +64,8 @@ impl Node {
         }
     }
 
-    /// [`Input::Propose`], by the function of that name: callers who propose know that they do.
+    /// Handles a proposal like [`Input::Propose`], without constructing an `Input` on the fast
+    /// path.
     #[inline(always)]
     pub(crate) fn step_propose(
         &mut self,
@@ -92,7 +93,7 @@ impl Node {
         }
     }
 
-    /// Whether an input at `now` may go the short way.
+    /// Returns whether an input at time `now` may use the fast path.
     #[inline(always)]
     pub(crate) fn is_fast_at(&self, now: Instant) -> bool {
         self.fast && now >= self.now && self.accepted.changed == Changed::NOTHING
@@ -104,20 +105,21 @@ impl Node {
         self.clock_back = false;
     }
 
-    /// Whether a tick at `now` comes before anything is due.
+    /// Returns whether a tick at `now` is known to precede every deadline.
     #[inline(always)]
     fn is_idle_at(&self, now: Instant) -> bool {
         self.is_fast_at(now) && self.due.known().is_some_and(|due| now < due)
     }
 
-    /// [`Input::Tick`] with nothing due.
+    /// Handles an [`Input::Tick`] when no timer is due.
     #[inline(always)]
     const fn pass_time(&mut self, now: Instant) -> Accepted {
         self.set_time(now);
         accepted(Changed::NOTHING)
     }
 
-    /// [`Input::Persisted`]: nearly always of the oldest open write.
+    /// Handles [`Input::Persisted`] for the oldest pending write. Returns `None` if the slow path
+    /// is needed.
     #[inline(always)]
     fn persisted_fast(&mut self, now: Instant, ack: PersistAck) -> Option<Accepted> {
         if !self.is_fast_at(now) || !self.writes.finish_oldest(ack) {
@@ -136,7 +138,7 @@ impl Node {
         Some(accepted(changed))
     }
 
-    /// [`Input::Applied`].
+    /// Handles [`Input::Applied`]. Returns `None` if the slow path is needed.
     #[inline(always)]
     fn applied_fast(&mut self, now: Instant, upto: LogIndex) -> Option<Accepted> {
         if !self.is_fast_at(now) || upto <= self.machine.applied || upto > self.machine.handed {
@@ -150,7 +152,7 @@ impl Node {
         Some(accepted(Changed::APPLIED))
     }
 
-    /// Commits what can be committed by counting.
+    /// Advances the commit index to what a quorum has stored. Returns whether it advanced.
     #[inline(always)]
     fn commit_fast(&mut self) -> bool {
         let Some(commit) = self.committable() else { return false };
@@ -158,7 +160,7 @@ impl Node {
         true
     }
 
-    /// Whether this node leads and may append a command of `size` bytes now.
+    /// Returns whether this node is the leader and can append a command of `size` bytes now.
     #[inline(always)]
     fn admits_fast(&mut self, size: u64) -> bool {
         matches!(self.role, RoleState::Leader(_))
@@ -166,7 +168,7 @@ impl Node {
             && self.check_append_beyond(size, DeferredUsage::default()).is_ok()
     }
 
-    /// Appends a command that was admitted.
+    /// Appends a command that has passed the admission checks.
     #[inline(always)]
     fn propose_fast(&mut self, now: Instant, payload: Bytes) -> Accepted {
         self.set_time(now);
@@ -176,8 +178,8 @@ impl Node {
         Accepted { changed: Changed::LOG, log_from, issued: Issued::Proposal(ticket) }
     }
 
-    /// [`Input::Receive`]: nearly always an append or its answer, from a member whose incarnation is
-    /// known.
+    /// Handles an [`Input::Receive`] of an append or append reply from a member with a known
+    /// incarnation. Returns the envelope as the error if the slow path is needed.
     #[inline(always)]
     fn receive_fast(
         &mut self,
@@ -202,7 +204,8 @@ impl Node {
         }
     }
 
-    /// Takes an append of our leader that goes on exactly where the log ends, in the same term.
+    /// Handles an append from the current leader that starts exactly at the end of the log and
+    /// continues its last term. Returns the envelope as the error otherwise.
     #[inline(always)]
     fn follow_fast(
         &mut self,
@@ -260,7 +263,8 @@ impl Node {
         Ok(accepted)
     }
 
-    /// Takes the answer of the peer at `at` that it holds more, or as much as before.
+    /// Handles a successful append reply from the peer at position `at` of the peer list. Returns
+    /// `None` if the slow path is needed.
     #[inline(always)]
     fn count_fast(&mut self, now: Instant, at: usize, reply: &AppendReply) -> Option<Accepted> {
         let RoleState::Leader(leader) = &self.role else { return None };
@@ -281,7 +285,7 @@ impl Node {
         let from = peer.id;
         let contact_until = leader.silent_at(self.options.quorum_period());
         self.set_time(now);
-        // Who holds no more than before needs nothing.
+        // An unchanged match index creates no new work.
         self.unsettled |= news;
         self.counters.received(Message::APPEND_REPLY);
         if self.options.lease {
@@ -301,8 +305,8 @@ impl Node {
         Some(accepted)
     }
 
-    /// Whether nothing follows from a finished write that raised no commit index: at a leader with
-    /// nothing more to write, to apply, to send to witnesses or to let go of.
+    /// Returns whether a completed write that did not advance the commit index creates no work.
+    /// That holds for a leader with nothing to write, apply or evict, in a group without witnesses.
     fn needs_no_settle_after_write(&self) -> bool {
         let tail = self.log.tail();
         self.fast
@@ -313,8 +317,8 @@ impl Node {
             && self.configuration.parts().witnesses.is_empty()
     }
 
-    /// Whether nothing follows from an applied index: there is nothing more to apply, and no
-    /// snapshot behind which the log could be cut.
+    /// Returns whether an applied index creates no work: there is nothing more to apply, and no
+    /// snapshot that could allow compaction.
     fn needs_no_settle_after_apply(&self) -> bool {
         self.fast && self.machine.handed >= self.applicable() && self.snapshots.newest.is_none()
     }

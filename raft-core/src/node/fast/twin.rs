@@ -1,8 +1,8 @@
-//! The fast path and the ordinary way, side by side.
+//! Differential tests of the fast path against the slow path.
 //!
-//! Each server is two nodes that hear the same. One goes the way it likes, the other is taken off the
-//! fast path before every call. Whatever a run of proposals, lost messages, late writes and elections
-//! brings: both say the same, and both are the same.
+//! Each test server consists of two nodes that receive the same inputs. One uses the fast path when
+//! it can, and the other is forced onto the slow path before every call. Their outputs and states
+//! must stay equal through proposals, message loss, delayed writes and elections.
 
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 
@@ -33,9 +33,9 @@ struct Server {
     writes: Vec<PersistAck>,
     applied: Option<LogIndex>,
     inbox: VecDeque<Box<Envelope>>,
-    /// Steps that found the free node on the fast path.
+    /// The number of steps at which the unrestricted node was on the fast path.
     fast: u32,
-    /// Requests for entries so far.
+    /// The number of `ReadEntries` requests so far.
     asked: u32,
 }
 
@@ -65,7 +65,8 @@ impl Server {
         assert_eq!(one, other, "{shown}");
     }
 
-    /// Settles both and does what they ask for, but for what takes time.
+    /// Polls both nodes, compares their outputs, and returns the messages sent. Writes and applies
+    /// are recorded but not yet acknowledged.
     fn drain(&mut self, now: Instant) -> VecDeque<Box<Envelope>> {
         let mut sent = VecDeque::new();
         loop {
@@ -92,7 +93,7 @@ impl Server {
                 Some(Output::ReadEntries(ask)) => {
                     self.asked += 1;
                     if self.asked.is_multiple_of(4) {
-                        // This one is lost, and asked for again in time.
+                        // Drop this request, so that the node has to retry it.
                         continue;
                     }
                     let wanted = |at: &LogPosition| at.index >= ask.first && at.index <= ask.last;
@@ -112,8 +113,8 @@ impl Server {
     }
 }
 
-/// One run of `steps` calls under the troubles of `seed`. Returns how many found a node on the fast path, and
-/// what was committed.
+/// Runs `steps` random actions and faults generated from `seed`. Returns the number of fast-path
+/// steps and the highest commit index.
 fn run(seed: u64, steps: u64) -> (u32, LogIndex) {
     let small = seed.is_multiple_of(3);
     let options = Options {
@@ -142,7 +143,7 @@ fn run(seed: u64, steps: u64) -> (u32, LogIndex) {
             }
             0..=8 => {
                 for _ in 0..=draw(4, 3) {
-                    // Now and then one is lost, or comes again later.
+                    // Occasionally drop or duplicate a message.
                     let Some(envelope) = server.inbox.pop_front() else { break };
                     match draw(5, 40) {
                         0 => continue,
@@ -179,7 +180,7 @@ fn run(seed: u64, steps: u64) -> (u32, LogIndex) {
     (servers.iter().map(|server| server.fast).sum(), committed.unwrap_or_default())
 }
 
-/// Three servers whose messages arrive at once; those that are down hear nothing.
+/// Three servers with instant message delivery. Messages to servers that are down are dropped.
 struct Group {
     servers: Vec<Server>,
     down: Vec<usize>,
@@ -187,7 +188,7 @@ struct Group {
 }
 
 impl Group {
-    /// The first of them leads.
+    /// Creates a group in which the first server is the leader.
     fn led(options: &Options) -> Self {
         let servers = (1..=3).map(|id| Server::new(id, options)).collect();
         let mut group = Self { servers, down: Vec::new(), now: Instant(0) };
@@ -198,7 +199,7 @@ impl Group {
         group
     }
 
-    /// One input, and all that follows from it anywhere.
+    /// Passes `input` to server `at`, and runs the group until all resulting work is done.
     fn tell(&mut self, at: usize, input: Input) {
         let mut inputs = VecDeque::from([(at, input)]);
         while let Some((at, input)) = inputs.pop_front() {
@@ -215,8 +216,8 @@ impl Group {
         }
     }
 
-    /// Lets `time` pass, with a proposal each 5 ms. Returns how many steps of the leader found it off
-    /// the fast path, and how many there were.
+    /// Advances the clock by `time` nanoseconds, proposing every 5 ms. Returns the number of
+    /// proposals that missed the fast path, and the total number.
     fn write_for(&mut self, time: u64) -> (u32, u32) {
         let (end, mut slow, mut all) = (self.now.plus(time), 0, 0);
         while self.now < end {

@@ -1,8 +1,9 @@
-//! Taking a change of membership or settings: judged as a whole before anything is appended.
+//! Validation and start of membership and settings changes (thesis §4.1, §4.3).
 //!
-//! A refusal is definite and says what stood in the way. What is wanted and already so is no
-//! refusal: a retry whose first answer was lost is told that nothing had to change. Thesis §4.1
-//! (one at a time, after an entry of the own term), §4.3.
+//! A change is validated completely before anything is appended, so a rejected change has no
+//! effect. The leader accepts one change at a time, and only after committing an entry of its own
+//! term. A change that is already in effect succeeds without appending anything, which makes
+//! retries safe.
 
 use alloc::boxed::Box;
 
@@ -25,10 +26,15 @@ use crate::{
 };
 
 impl Node {
-    /// Changes the configuration or the settings.
+    /// Requests a change of the group's membership or settings. Call this on the leader.
+    ///
+    /// Returns [`Change::Unchanged`] if the change is already in effect, so retrying is safe.
+    /// Otherwise returns [`Change::Begun`] with a ticket that `Output::OperationEnded` reports when
+    /// the change has been committed or has failed.
     ///
     /// # Errors
-    /// [`ChangeError`]: definite, nothing was appended.
+    /// Returns a [`ChangeError`] if, for example, this node is not the leader, another change is in
+    /// progress, or the change would endanger the quorum. Nothing was appended.
     pub fn change(&mut self, now: Instant, change: ConfigChange) -> Result<Change, ChangeError> {
         let asked = Box::new(change);
         let refused = match self.step(now, Input::ChangeConfig(asked.clone())) {
@@ -41,7 +47,7 @@ impl Node {
             Ok(_) => return Err(ChangeError::Halted),
             Err(refused) => refused,
         };
-        // A refused step changed nothing: the same judgement says why.
+        // A rejected step changes nothing, so repeating the check yields the reason.
         match (refused, self.check_change(&asked)) {
             (Rejected::Halted, _) => Err(ChangeError::Halted),
             (_, Err(error)) => Err(error),
@@ -49,7 +55,8 @@ impl Node {
         }
     }
 
-    /// Takes a wanted change at a leader.
+    /// Validates a membership or settings change, appends its first entry, and issues the handle
+    /// with which its result will be reported.
     pub(crate) fn on_change_config(&mut self, change: Box<ConfigChange>) -> Result<(), Rejected> {
         let next = self.check_change(&change).map_err(|error| match error {
             ChangeError::NotLeader { .. } => Rejected::NotLeader,
@@ -100,14 +107,14 @@ impl Node {
         Ok(())
     }
 
-    /// Judges a change and changes nothing: what is to be appended next.
+    /// Validates a change without modifying the node, and returns what to append.
     pub(crate) fn check_change(&self, change: &ConfigChange) -> Result<NextStep, ChangeError> {
         self.check_role()?;
         let (index, current) = self.markers.history.newest();
         let leaves = match &change.action {
             ConfigAction::LeaveJoint => true,
-            // Back to the old half is as safe as on to the new one, for the same reasons: both
-            // halves have committed the joint configuration, and an entry of this leadership.
+            // Reverting to the old voters is as safe as advancing to the new ones, because both
+            // halves have committed the joint configuration and an entry of this leader's term.
             ConfigAction::ReplaceVoters { voters, .. } => current.outgoing() == &voters[..],
             _ => false,
         };
@@ -169,7 +176,7 @@ impl Node {
         }
     }
 
-    /// Whether this node may begin a change at all.
+    /// Checks that this node is a leader that may start a change now.
     fn check_role(&self) -> Result<(), ChangeError> {
         match self.lifecycle() {
             Lifecycle::Halted => return Err(ChangeError::Halted),
@@ -199,7 +206,8 @@ impl Node {
         Ok(())
     }
 
-    /// What `action` makes of `current`.
+    /// Computes what to append in order to apply `action` to the `current` configuration or to the
+    /// settings.
     fn plan_action(
         &self,
         current: &Configuration,
@@ -217,7 +225,7 @@ impl Node {
         Ok(NextStep::Settings(Settings { version: version.saturating_add(1), ..settings }))
     }
 
-    /// Appends a configuration as leader; in force at once.
+    /// Appends a configuration entry to the leader's log, where it takes effect immediately.
     pub(crate) fn append_configuration(
         &mut self,
         configuration: &Configuration,

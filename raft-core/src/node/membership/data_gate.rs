@@ -1,8 +1,14 @@
-//! Letting go of data: what must hold before it is decided, and what is done if it never will.
+//! The data gate, which delays committing a change that removes a copy of the data.
 //!
-//! A data voter becomes a witness, or leaves beside one, only once every quorum that would be left
-//! has a data voter that holds the log up to that change. Until then nothing from the change on is
-//! committed. If a disk that was to hold the data is lost meanwhile, that would be for ever.
+//! In a group with witnesses, an entry may be committed with only one data voter storing it.
+//! Suppose that n1 and n2 are data voters, n3 is a witness, and n2 lags. If n1 dropped its data,
+//! entries would be lost. A change that turns a data voter into a witness, or removes one while
+//! witnesses remain, therefore commits only when every remaining quorum has a data voter that
+//! stores the log up to that change.
+//!
+//! No later entry can commit in the meantime, so losing a disk that was to hold the data would
+//! block the group forever. After a timeout, the leader therefore reverts the change or proceeds
+//! without that copy.
 
 use crate::{
     membership::{
@@ -15,12 +21,13 @@ use crate::{
     types::LogIndex,
 };
 
-/// So many of the longest election timeouts a change that lets go of data may keep the group from
-/// committing anything.
+/// How long a change that removes a copy of the data may block commits while other voters catch up,
+/// in maximum election timeouts.
 const PATIENCE_TIMEOUTS: u64 = 4;
 
 impl Node {
-    /// The newest configuration that lets go of data and is not decided.
+    /// Returns the index of the uncommitted configuration that removes a copy of the data, if there
+    /// is one. This includes a change that has been reverted by an entry that is also uncommitted.
     pub(crate) fn data_gate(&self) -> Option<LogIndex> {
         let (index, newest) = self.markers.history.newest();
         if index <= self.commit {
@@ -33,28 +40,33 @@ impl Node {
         (at > self.commit && takes_back(before, newest)).then_some(at)
     }
 
-    /// Whether everything up to `reached`, which a quorum holds, may be committed, although that
-    /// decides the configuration at `gate`. Leaders only.
+    /// Returns whether the leader may commit up to `reached`, which a quorum has stored, although
+    /// that commits the configuration at `gate`, which removes a copy of the data.
     pub(crate) fn is_gate_open(&self, gate: LogIndex, reached: LogIndex) -> bool {
         let (index, _) = self.markers.history.newest();
         if index > gate {
-            // It was taken back. Who hears that it is decided must hear that as well.
+            // The change was reverted. Commit both entries together, so that no node sees the
+            // change as committed without the revert.
             return reached >= index;
         }
-        // An earlier leader may have decided it, and who knows that has let go already.
+        // An earlier leader may have committed the change. A peer that has applied it proves so,
+        // and may have dropped its data already.
         let knows = |peer: &Peer| peer.most_applied() >= gate && peer.progress.matched >= gate;
         self.data_quorums_hold(gate)
             || self.peers.iter().any(knows)
             || self.may_commit_without_copies(gate)
     }
 
-    /// What a follower takes of a leader's commit index. While it lacks some of what is committed, that
-    /// may say that the change was taken back: until then whose data it is, and who asked for the
-    /// change, must not take it for decided.
+    /// Limits the leader's commit index, at a follower, to just below a gated configuration while
+    /// the follower lacks committed entries.
+    ///
+    /// The missing entries may revert the change. Until they arrive, neither the node that is to
+    /// drop its data nor the node that requested the change may treat it as committed.
     pub(crate) fn commit_before_data_gate(&self, commit: LogIndex) -> LogIndex {
         let concerned = self.own_seat.is_witness() || !self.changes.open.is_empty();
         match self.changes.data_gate {
-            // Without room for markers nothing more would ever come.
+            // If the limit on uncommitted configuration and settings entries is reached, holding
+            // the commit index back would block all further appends.
             Some(gate) if concerned && commit > self.verified && self.markers.room() > 0 => {
                 commit.min(gate.prev())
             }
@@ -62,8 +74,8 @@ impl Node {
         }
     }
 
-    /// Takes the change back that lets go of data, or goes on all the same, if it has kept the group
-    /// waiting for too long.
+    /// Re-evaluates the data gate at a leader. If it has blocked commits for too long, the leader
+    /// either commits without the missing copy or reverts the change.
     pub(crate) fn settle_data_gate(&mut self) {
         let Some(gate) = self.changes.data_gate else { return };
         self.advance_commit();
@@ -78,34 +90,36 @@ impl Node {
                 .peers_becoming_witnesses(&before)
                 .all(|peer| self.has_not_seen_commit(peer, gate))
         {
-            // Without room now there will be some at a later settle.
+            // If the log has no room now, a later pass retries.
             let _no_room = self.append_configuration(&before);
         }
     }
 
-    /// The configuration before the newest, if a leader may go back to it. Both have the same voters,
-    /// so whoever decides by the one meets whoever decides by the other.
+    /// Returns the previous configuration if the newest one only turned voters into witnesses.
+    /// Reverting to it is safe because both have the same voters, so their quorums overlap.
     fn config_before_data_drop(&self) -> Option<Configuration> {
         let (index, newest) = self.markers.history.newest();
         let (_, before) = self.markers.history.at(index.prev());
         takes_back(newest, before).then(|| before.clone())
     }
 
-    /// The others that held data in `before` and are to be witnesses.
+    /// Iterates over the peers that are witnesses now but were not in `before`.
     fn peers_becoming_witnesses(&self, before: &Configuration) -> impl Iterator<Item = &Peer> {
         self.peers.iter().filter(|peer| peer.seat.is_witness() && !before.is_witness(peer.id))
     }
 
-    /// Whether a peer that is to let go says that it has not heard that this is decided. Nobody else
-    /// will tell it: it still holds its data. Level 0 has no word for how far a machine is.
+    /// Returns whether a peer that is to become a witness provably still has its data, because it
+    /// recently reported an applied index below `gate` and only this leader could advance it. Peers
+    /// at protocol level 0 report no applied index, so they never qualify.
     fn has_not_seen_commit(&self, peer: &Peer, gate: LogIndex) -> bool {
         self.replied_recently(peer)
             && peer.most_applied() > LogIndex::ZERO
             && peer.most_applied() < gate
     }
 
-    /// Whether those that hold no copy of the data up to `gate` have been silent for so long that
-    /// the group goes on without theirs, as it does with every entry while they are away.
+    /// Returns whether the leader may commit the gated change because all data voters that lack the
+    /// log up to `gate` have been unresponsive for the gate timeout. Ordinary entries are also
+    /// committed without such voters.
     fn may_commit_without_copies(&self, gate: LogIndex) -> bool {
         let patience = self.gate_timeout();
         let holds = |peer: &Peer| peer.counted_match() >= gate;
@@ -119,13 +133,15 @@ impl Node {
             && (!own || self.writes.durable() >= gate)
             && data.all(|peer| holds(peer) || gone(peer))
             && self.config_before_data_drop().is_none_or(|before| {
-                // Perhaps it has let go already: then it could not vote before it has data again.
+                // Do not revert if the future witness may have dropped its data already, because as
+                // a data voter it could not vote until it had the data again.
                 self.peers_becoming_witnesses(&before)
                     .any(|peer| gone(peer) || peer.most_applied() == LogIndex::ZERO)
             })
     }
 
-    /// On slow disks a decision takes long, and this leader's own election did too.
+    /// Returns how long a change that removes a copy of the data may block commits, in nanoseconds.
+    /// It grows with the duration of this leader's election, which reflects how slow the disks are.
     fn gate_timeout(&self) -> u64 {
         let elected_in_ns = match &self.role {
             RoleState::Leader(leader) => leader.elected_in_ns,

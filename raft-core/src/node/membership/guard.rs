@@ -1,8 +1,9 @@
-//! Who answers, who is caught up, and whether enough would be left.
+//! The leader's checks that members are responsive and caught up before a membership change (thesis
+//! §4.2.1).
 //!
-//! A group that votes a living member out, or a dead one in, may find itself without a majority and
-//! unable even to undo it. So before a configuration is appended, the voters that answered lately
-//! are counted against it. Thesis §4.2.1.
+//! Removing a healthy voter or adding a dead one can leave the group without a majority, and
+//! therefore unable to undo the change. Before appending a configuration, the leader checks that
+//! the recently responsive voters form a quorum of it.
 
 use crate::{
     membership::{
@@ -18,14 +19,16 @@ use crate::{
 };
 
 impl Node {
-    /// Whether the peer answered this leader within `check_quorum_ns`.
+    /// Returns whether `peer` has responded to this leader within `check_quorum_ns`.
     pub(crate) fn replied_recently(&self, peer: &Peer) -> bool {
         peer.heard_at.get().is_some_and(|at| self.now.since(at) < self.options.quorum_period())
     }
 
-    /// Whether a peer may vote as soon as it is asked. One that was brought a snapshot says that it
-    /// has run nothing until it is level, and knows so from an entry of this term. So does each that
-    /// speaks level 0: it is believed when it holds such an entry above any snapshot.
+    /// Returns whether `peer` would be able to vote immediately if it were promoted.
+    ///
+    /// A node that joined by snapshot reports an applied index of 0 until it has caught up, which
+    /// it learns from an entry of the current term. Nodes at protocol level 0 always report 0, so
+    /// they qualify once they store such an entry beyond any snapshot that they were sent.
     fn can_peer_vote(&self, peer: &Peer) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
         let (matched, supply) = (peer.progress.matched, &peer.progress.supply);
@@ -54,18 +57,21 @@ impl Node {
         }
     }
 
-    /// Whether a peer holds all there is and cannot show that it may vote: an idle group has no entry above
-    /// the snapshot that it was brought, and level 0 has no other word for it.
+    /// Returns whether the leader should append a no-op so that `peer` can show that it is able to
+    /// vote. In an idle group no entry follows the snapshot that the peer received, and at protocol
+    /// level 0 acknowledging such an entry is the only evidence.
     pub(crate) fn needs_an_entry(&self, peer: &Peer) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
         let last = self.log.last_index();
-        // Others say it as soon as their machines have done anything.
+        // Wait first, because a peer that uses a newer protocol version will soon report an applied
+        // index.
         let long = self.now.since(leader.in_force_since) > self.default_stall_timeout();
         let idle = self.commit == last && peer.progress.matched == last && last.0 < NUMBER_MAX;
         long && idle && !self.can_peer_vote(peer) && self.replied_recently(peer)
     }
 
-    /// How close to this leader a peer is.
+    /// Returns whether `peer` is responsive and caught up enough to be promoted or to take over
+    /// leadership.
     pub(crate) fn readiness(&self, peer: &Peer) -> Readiness {
         let supply = &peer.progress.supply;
         if supply.emptied && supply.held == peer.incarnation {
@@ -74,18 +80,19 @@ impl Node {
         if !self.replied_recently(peer) || peer.silence.is_silent() {
             return Readiness::Unheard;
         }
-        // Measured by what those that vote already have done: over a long way a busy group has more
-        // than the limit on its way to all of them.
+        // Measure the lag against the voters' progress instead of the leader's last index. On
+        // high-latency links, a busy group has more than `ready_lag_max` entries in flight to every
+        // peer.
         let short_of = |done: u64| LogIndex(done.saturating_sub(self.options.ready_lag_max));
         let needed = short_of(self.commit.0);
         let (matched, applied) = (peer.progress.matched, peer.applied);
-        // Level 0 has no word for how far a machine is.
+        // Protocol version 0 does not report applied indexes.
         let needs_applied = match self.options.level {
             0 => LogIndex::ZERO,
             _ => short_of(self.reached(self.machine.applied.0, |voter| voter.most_applied().0)),
         };
-        // Only by the configuration that made it a member does it know whether what it holds is
-        // data, or stubs of a time as a witness.
+        // The peer must have the newest configuration, because only that tells it whether it needs
+        // real data in place of stubs from its time as a witness.
         let (seated, _) = self.markers.history.newest();
         if matched >= needed.max(seated) && applied >= needs_applied && self.can_peer_vote(peer) {
             Readiness::Ready
@@ -94,26 +101,28 @@ impl Node {
         }
     }
 
-    /// How close to this leader the member `peer` is; `None` if this node does not lead or knows no
-    /// such member.
+    /// Returns whether the member `peer` is ready to be promoted or to take over leadership.
+    /// Returns `None` if this node is not the leader or `peer` is not another member.
     #[must_use]
     pub fn peer_readiness(&self, peer: NodeId) -> Option<Readiness> {
         let peer = self.peer(peer).filter(|peer| peer.seat.is_member())?;
         (self.role() == Role::Leader).then(|| self.readiness(peer))
     }
 
-    /// Whether enough voters of `after` answer. Taking away the vote of one that does not is always
-    /// right: it makes a quorum easier to find.
+    /// Checks that enough voters of `after` are responsive to form a quorum and to keep the data.
+    /// Removing one unresponsive voter without losing a data copy is always allowed, because it
+    /// makes a quorum easier to reach.
     pub(crate) fn check_quorum_after(
         &self,
         before: &Configuration,
         after: &Configuration,
     ) -> Result<(), ChangeError> {
-        // Who is to vote with data, and did not, counts as answering only if it is a member that
-        // has acknowledged its seat. A disk with stubs never does: it needs a snapshot first,
-        // perhaps of what could not be committed without it.
+        // A node that becomes a data voter counts as responsive only if it is already a member and
+        // has acknowledged the newest configuration. A disk with stubs never acknowledges it: it
+        // first needs a snapshot, possibly of entries that cannot be committed without it.
         let held = |node| {
-            // Who only came with the new half of a joint configuration is still to show it.
+            // A voter that is only in the new half of a joint configuration has not proved itself
+            // yet.
             let voted = match before.outgoing() {
                 [] => before.is_voter(node),
                 old => has(old, node),
@@ -125,8 +134,7 @@ impl Node {
             let gains = after.is_voter(*node) && !after.is_witness(*node) && !held(*node);
             let fit = |peer: &Peer| {
                 let knows = before.is_member(*node) && !before.is_witness(*node);
-                // Who has the vote already, but got it in this leadership, may still be without
-                // data.
+                // A voter that became a data member under this leader may still lack the data.
                 let counts = after.is_witness(*node) || peer.progress.matched >= peer.counts_from;
                 counts
                     && self.can_peer_vote(peer)
@@ -135,8 +143,8 @@ impl Node {
             let heard = |peer: &Peer| self.replied_recently(peer) && fit(peer);
             *node == self.hard.node || self.peer(*node).is_some_and(heard)
         };
-        // Witnesses that wait for another copy of the data get nothing, and so are no help, while
-        // nobody can hold one.
+        // With `witness_after_data_copy`, witnesses receive no entries while no second data voter
+        // is available, so they do not help to form a quorum.
         let halves = [after.voters(), after.outgoing()];
         let copies = |node: &&NodeId| !after.is_witness(**node) && **node != self.hard.node;
         let mut others = halves.into_iter().flatten().filter(copies).peekable();
@@ -146,7 +154,7 @@ impl Node {
         let mute = |node: &NodeId| self.peer(*node).is_some_and(doubtful);
         let helps =
             |node: &NodeId| answers(node) && !mute(node) && !(starved && after.is_witness(*node));
-        // A joint configuration keeps all data; what it is left for may not.
+        // A joint configuration keeps all data copies, so check the configuration that follows it.
         let last = leave(after);
         let drops = drops_data(before, last.as_ref().unwrap_or(after));
         if !after.is_joint() && !drops {
@@ -166,11 +174,11 @@ impl Node {
             }
         }
         if drops {
-            // Who is to drop its data does so when enough of the others hold it.
+            // The change can commit only when enough of the remaining data voters store the log.
             let holds = |node: &&NodeId| !after.is_witness(**node);
             let data = after.voters().iter().filter(holds).count();
-            // One that has not acknowledged its seat may lack data, and the snapshot it needs could
-            // be of what is not committed without it.
+            // A voter that has not acknowledged the newest configuration may lack data, and the
+            // snapshot that it needs could cover entries that cannot be committed without it.
             let sits = |node: &&NodeId| {
                 let peer = self.peer(**node);
                 answers(node) && peer.is_none_or(|peer| peer.progress.matched >= seated)
@@ -184,8 +192,8 @@ impl Node {
         Ok(())
     }
 
-    /// Whether each quorum of the configuration in force has a data voter that holds `index`
-    /// durably. Leaders only.
+    /// Returns whether every quorum of the active configuration includes a data voter that has
+    /// durably stored `index`. Valid only on a leader.
     pub(crate) fn data_quorums_hold(&self, index: LogIndex) -> bool {
         let configuration = &self.configuration;
         let holds = |node: &NodeId| {

@@ -1,5 +1,5 @@
-//! Log markers at a node: noticed where they are appended, forgotten where they are cut off,
-//! settled where they are committed. Thesis §4.1.
+//! Updates the node when configuration, settings and skip entries (log markers) are appended,
+//! truncated or committed (thesis §4.1).
 
 use crate::{
     error::HaltReason,
@@ -14,7 +14,8 @@ use crate::{
 };
 
 impl Node {
-    /// What boot found: settles what the machine already holds. It needs no telling.
+    /// Finishes processing the configuration, settings and skip entries found at boot. The
+    /// configuration is recorded as already reported, because the driver supplied it.
     pub(crate) fn markers_recovered(&mut self) {
         let base = self.configuration.clone();
         self.update_own_membership(&base, None);
@@ -25,13 +26,15 @@ impl Node {
         self.markers.announced = (index, index <= self.commit);
         let known = self.hard.marker;
         if known.index <= self.snapshots.newest_index() {
-            // What a snapshot covers is settled: nothing about it need be written anew.
+            // The snapshot covers the configuration, settings or skip entry that the hard state
+            // names. Keep it as the newest one, so that the hard state need not be rewritten.
             self.markers.newest = self.markers.newest.max(known);
         }
         self.markers.decided = self.hard.committed.index;
     }
 
-    /// How many entries of `run` may be appended without holding too many markers.
+    /// Returns how many leading entries of `run` can be appended without exceeding the limit on
+    /// uncommitted configuration and settings entries.
     pub(crate) fn markers_fit(&self, run: &Run) -> u64 {
         let mut room = self.markers.room();
         if run.len() <= room as u64 {
@@ -46,14 +49,16 @@ impl Node {
         fits.count() as u64
     }
 
-    /// Takes note of what the core itself acts on among entries just appended.
+    /// Processes the non-command entries of a run that was just appended.
     pub(crate) fn markers_appended(&mut self, run: &Run) {
         for entry in run.iter().filter(|e| e.entry.kind != EntryKind::COMMAND) {
             self.marker_appended(entry.position, entry.entry);
         }
     }
 
-    /// Takes note of one entry just appended.
+    /// Updates the node for a newly appended entry that is a configuration, a settings change, a
+    /// decision to skip an entry, or a witness's entry without payload. Halts the node if the entry
+    /// cannot be decoded.
     pub(crate) fn marker_appended(&mut self, position: LogPosition, entry: &Entry) {
         self.leave_fast_path();
         let index = position.index;
@@ -79,9 +84,12 @@ impl Node {
         }
     }
 
-    /// Entries were read back. Halts if boot should have told of one of them and did not: of a log
-    /// marker, without which this node counts by an older configuration, promises by older settings
-    /// or runs what is skipped, or of a stub where data is wanted.
+    /// Checks entries read back from disk, and halts if one of them should have been declared in
+    /// `Boot` but was not.
+    ///
+    /// An undeclared marker means that the node has been using an outdated configuration or
+    /// outdated settings, or could apply a skipped command. An undeclared stub means that a data
+    /// member lacks a payload.
     pub(crate) fn check_fetched(&mut self, entries: &Entries) {
         let wants_data = !self.own_seat.is_witness() && !self.lacks_data();
         let rare = entries.runs().iter().filter(|run| !run.is_plain()).flat_map(Run::iter);
@@ -101,7 +109,8 @@ impl Node {
         }
     }
 
-    /// The log was cut at `from`.
+    /// Forgets the configuration, settings and skip entries at or above `from` after a log
+    /// truncation, and reverts the configuration if necessary.
     pub(crate) fn markers_truncated(&mut self, from: LogIndex) {
         if let Some(settings) = self.markers.settings.made() {
             settings.retain(|(index, _)| *index < from);
@@ -113,12 +122,14 @@ impl Node {
         self.changes.stubs = self.changes.stubs.min(from.prev());
         let other = self.markers.history.truncate_from(from);
         if self.markers.newest.index >= from {
-            // What the disk was last told of stands, if it stands below the cut.
+            // The configuration, settings or skip entry that the hard state names still exists if
+            // it is below the truncation point.
             let known = Some(self.hard.marker.index).filter(|index| *index < from);
             let skip = self.skips.known.last().map(|skip| skip.at);
             let chosen = self.markers.settings.iter().filter(|(_, told)| told.version > 0);
             let settings = { chosen }.next_back().map(|(index, _)| *index);
-            // Settings that were committed are no longer among those that wait for it.
+            // Committed settings are no longer in the pending list, so also consult the recorded
+            // indexes of configuration, settings and skip entries.
             let placed = self.markers.places.newest();
             let newest = [known, skip, settings, placed].into_iter().flatten().max();
             let index = self.markers.history.newest().0.max(newest.unwrap_or(LogIndex::ZERO));
@@ -131,7 +142,8 @@ impl Node {
         }
     }
 
-    /// Commit rose from `before`.
+    /// Processes the configuration, settings and skip entries that became committed when the commit
+    /// index advanced from `before`.
     pub(crate) fn markers_committed(&mut self, before: LogIndex) {
         self.settle_settings();
         let (index, _) = self.markers.history.at(self.commit);
@@ -149,14 +161,15 @@ impl Node {
         self.markers_applied();
     }
 
-    /// The machine got further: a snapshot will never be asked for below it.
+    /// Discards configuration history below the applied index, because no snapshot will be taken
+    /// there any more.
     pub(crate) fn markers_applied(&mut self) {
         if self.markers.history.len() > 0 {
             self.markers.history.settle_upto(self.machine.applied.min(self.commit));
         }
     }
 
-    /// Settings take effect where they are committed; at boot, where that is known.
+    /// Activates the pending settings entries that are at or below the commit index.
     fn settle_settings(&mut self) {
         while let Some((index, settings)) = self.markers.settings.first().copied() {
             if index > self.commit {
@@ -167,7 +180,7 @@ impl Node {
             self.markers.decided = self.markers.decided.max(index);
             let before = core::mem::replace(&mut self.settings, settings);
             if before == settings {
-                // A new leader has repeated them.
+                // The settings are unchanged, as when a new leader appends them again.
                 continue;
             }
             Options::adopt_in(&mut self.options, &settings);
@@ -175,9 +188,11 @@ impl Node {
                 self.snapshots.settings_committed(before, index, settings);
             }
             if let RoleState::Leader(leader) = &mut self.role {
-                // Those who wait for shorter timeouts from now on need to hear from us in time.
+                // Followers may now use shorter election timeouts, so bring the next heartbeat
+                // forward.
                 leader.heartbeat_at = leader.heartbeat_at.min(self.now.plus(settings.heartbeat_ns));
-                // What was heard so far was asked for at the old pace.
+                // Restart the check-quorum period, because earlier responses followed the old
+                // heartbeat interval.
                 leader.judged_from = self.now;
             }
             self.retime_election();

@@ -1,4 +1,4 @@
-//! Membership at a node: what follows from the configurations of its log.
+//! The node's handling of membership: configuration changes, peers, quorums, removal and witnesses.
 
 pub(crate) mod change;
 pub(crate) mod data_gate;

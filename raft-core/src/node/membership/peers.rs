@@ -1,5 +1,7 @@
-//! Whom a node speaks to: the members of the configuration in force, a few unknown senders that
-//! spoke first, and at a leader those that are on their way out.
+//! Maintenance of the peer list.
+//!
+//! The list contains the other members of the active configuration, a few non-members that sent
+//! requests, and, on a leader, removed members that are still being told of their removal.
 
 use alloc::vec::Vec;
 
@@ -13,18 +15,19 @@ use crate::{
     types::{Incarnation, LogIndex, NodeId, Role},
 };
 
-/// Whether any disk of a member may answer: it has no vote, and `pinned` states no incarnation.
+/// Returns whether any incarnation is accepted for a member, which is the case for a learner whose
+/// recorded incarnation `pinned` is 0.
 fn is_unstated(seat: Seat, pinned: Incarnation) -> bool {
     seat.is_member() && !seat.is_voter() && pinned == Incarnation(0)
 }
 
-/// Senders that are no members and are remembered nevertheless.
+/// The maximum number of non-members kept in the peer list.
 const UNKNOWN_MAX: usize = 8;
 
 impl Node {
-    /// The newest configuration of the log is another one, because an entry was appended or because
-    /// newer ones were cut off or replaced by a snapshot's: seats and peers follow it, and what
-    /// counts them counts anew.
+    /// Activates the newest configuration of the log, updates the peers, and re-evaluates all
+    /// quorums. `appended` is the index of the new entry, or `None` after a truncation or a
+    /// snapshot.
     pub(crate) fn activate_configuration(&mut self, appended: Option<LogIndex>) {
         let newest = self.markers.history.newest().1.clone();
         let before = core::mem::replace(&mut self.configuration, newest);
@@ -36,7 +39,7 @@ impl Node {
         self.on_configuration_activated(&before, appended);
     }
 
-    /// Brings seats and peers in line with the configuration in force.
+    /// Updates this node's own role and the peer list to match the active configuration.
     pub(crate) fn sync_peers(&mut self) {
         let own = self.hard.node;
         self.own_seat = self.configuration.seat(own);
@@ -61,7 +64,8 @@ impl Node {
                 let speaks_as = if owed == Incarnation(0) { heard } else { owed };
                 peer.reset_for_incarnation(pinned, start());
                 if self.leader == Some(peer.id) && ![Incarnation(0), speaks_as].contains(&pinned) {
-                    // It leads by a newer configuration, and goes on being heard.
+                    // The leader's incarnation differs from the recorded one because it has a newer
+                    // configuration. Keep responding to it.
                     peer.replies.incarnation = speaks_as;
                 }
             } else if now.is_member() && pinned != Incarnation(0) {
@@ -76,13 +80,14 @@ impl Node {
                     peer.progress.supply.held = Incarnation(0);
                 }
                 peer.counts_from = index;
-                // What a witness has applied no machine of its own has seen.
+                // Reset the applied index, because a witness reports entries as applied without
+                // executing them.
                 peer.forget_applied();
             }
         }
         let unmet = |node: &NodeId| *node != own && self.peer(*node).is_none();
         let unmet: Vec<NodeId> = configuration.members().into_iter().filter(unmet).collect();
-        // A host has many groups and each few peers: no room for more of them than there are.
+        // Reserve exactly, because a host may run many groups with few peers each.
         self.peers.reserve_exact(unmet.len());
         for node in unmet {
             let mut peer = Peer::new(node, configuration.seat(node));
@@ -100,16 +105,16 @@ impl Node {
         debug_assert!(self.peer(own).is_none(), "a node is not its own peer");
     }
 
-    /// The incarnation of a peer's disk, as it shows it or the configuration states it; 0 if
-    /// neither. Of one that is no member and has not answered this leader, all that is known may be of
-    /// a disk long gone.
+    /// Returns the incarnation that a peer reported or that the configuration records, or 0 if
+    /// unknown. For a non-member that has not responded to this leader the result is 0, because the
+    /// stored value may describe a disk that no longer exists.
     pub(crate) fn known_incarnation(&self, node: NodeId) -> Incarnation {
         let known = |peer: &&Peer| peer.seat.is_member() || peer.heard_at.get().is_some();
         self.peer(node).filter(known).map_or(Incarnation(0), |peer| peer.incarnation)
     }
 
-    /// Forgets the lowest unknown sender if there are more than `max`; never the leader, who may be
-    /// leading while it leaves. Returns whether one was forgotten.
+    /// Removes the non-member with the lowest id if there are more than `max`, and returns whether
+    /// it did. The current leader is exempt, because it may still lead while being removed.
     fn forget_unknown(&mut self, max: usize) -> bool {
         let leader = self.leader;
         let unknown = |peer: &&Peer| !peer.is_replicated_to() && Some(peer.id) != leader;
@@ -120,8 +125,8 @@ impl Node {
         lowest.map(|at| self.peers.remove(at)).is_some()
     }
 
-    /// Makes room for a sender that is no member here, so that it can be answered. Of more
-    /// of them than there is room for, the lowest goes.
+    /// Adds a non-member to the peer list so that it can be sent a reply, evicting the non-member
+    /// with the lowest id if the list is full.
     pub(crate) fn admit_unknown(&mut self, from: NodeId) {
         if self.peer(from).is_some() {
             return;
@@ -131,7 +136,8 @@ impl Node {
         self.peers.insert(at, Peer::new(from, Seat::default()));
     }
 
-    /// Tells the driver which configuration is in force.
+    /// Emits `ConfigChanged` if the active configuration, or whether it is committed, has changed
+    /// since the last report.
     pub(crate) fn announce_configuration(&mut self) {
         let (index, configuration) = self.markers.history.newest();
         let now = (index, index <= self.commit);

@@ -1,8 +1,8 @@
-//! Carrying a change on: a learner is promoted when it is ready, a joint configuration is left, and
-//! the change ends when its last entry is committed.
+//! Completion of multi-step membership changes (thesis §4.2.1, §4.3).
 //!
-//! What a change still needs is read off the log at each settle, so a new leader goes on with a
-//! joint configuration that it finds there, and nobody has to tell it. Thesis §4.2.1, §4.3.
+//! The leader promotes a learner once it has caught up, leaves a joint configuration once that is
+//! committed, and reports a change as finished when its last entry is committed. The need to leave
+//! a joint configuration is derived from the log, so a new leader continues one that it inherits.
 
 use crate::{
     error::{HaltReason, OperationFailure, UnknownReason},
@@ -20,14 +20,16 @@ use crate::{
 };
 
 impl Node {
-    /// Goes on with what is due: leaving a joint configuration, promoting who is caught up.
+    /// Performs the next step of any membership change: leaving a joint configuration, or promoting
+    /// a learner that has caught up.
     pub(crate) fn settle_changes(&mut self) {
         self.settle_data_gate();
         if self.changes.open.is_empty() && !self.configuration.is_joint() {
             return;
         }
         let RoleState::Leader(leader) = &self.role else { return };
-        // An election may be about to begin by our own wish: it gets a log that stands still.
+        // Append nothing during a leadership transfer, because the target needs the log to stay
+        // unchanged.
         if leader.transfer.is_some() || self.commit < leader.opening || self.leads_as_witness() {
             return;
         }
@@ -41,9 +43,11 @@ impl Node {
         }
     }
 
-    /// Leaves a committed joint configuration, unless that waits for a request. What is appended is
-    /// not joint, so this happens once (etcd #12582). Not before those that stay can commit it:
-    /// until then both halves do, and a voter that lacks data can be given what they commit.
+    /// Leaves a committed joint configuration, unless it waits for an explicit `LeaveJoint`.
+    ///
+    /// The appended configuration is not joint, so this happens only once (etcd #12582). The leader
+    /// waits until the new voters can commit on their own. Until then both halves commit, and a new
+    /// voter that lacks data can be sent what they have committed.
     fn leave_joint(&mut self) {
         if self.configuration.parts().explicit_leave {
             return;
@@ -51,13 +55,14 @@ impl Node {
         if let Some(left) = leave(&self.configuration)
             && self.check_quorum_after(&self.configuration, &left).is_ok()
         {
-            // Without room now there will be some at a later settle.
+            // If the log has no room now, a later pass retries.
             let _no_room = self.append_configuration(&left);
         }
     }
 
-    /// Promotes the first learner that is to be promoted and is ready. One at a time: its
-    /// configuration must be committed before the next (Redpanda #17675).
+    /// Promotes the first learner that is waiting for promotion and has caught up. Only one is
+    /// promoted, because its configuration must be committed before the next change (Redpanda
+    /// #17675).
     fn promote_ready(&mut self) {
         let mut at = 0_usize;
         while let Some(open) = self.changes.open.get(at) {
@@ -70,12 +75,12 @@ impl Node {
                 self.known_incarnation(node)
             }) {
                 Ok(NextStep::Once(after)) => after,
-                // Somebody else has promoted it already.
+                // Another change has already promoted this node.
                 Ok(_) => {
                     self.end_change(at, Ok(self.markers.history.newest().0));
                     continue;
                 }
-                // It has not answered yet.
+                // The learner has not responded yet, so its incarnation is unknown.
                 Err(ChangeError::LifeUnknown(_)) => {
                     at = at.saturating_add(1);
                     continue;
@@ -105,7 +110,7 @@ impl Node {
         }
     }
 
-    /// Commit rose: ends what it decided.
+    /// Ends the pending changes whose outcome the new commit index decides.
     pub(crate) fn changes_committed(&mut self) {
         let mut at = 0_usize;
         while let Some(open) = self.changes.open.get(at) {
@@ -119,11 +124,13 @@ impl Node {
                 continue;
             }
             let held = self.log.term_at(entry.index);
-            // What this leadership began and has compacted since was its own.
+            // If the entry was compacted while this node has led without interruption, it must have
+            // been this node's entry.
             let kept = held == Some(entry.term) || held.is_none() && open.expires.is_none();
             let ended = match open.stage {
                 _ if !kept && held.is_none() => {
-                    // A snapshot took the place of the entry: whose it was is no longer known.
+                    // A snapshot replaced the entry, so the node cannot tell which entry was
+                    // committed there.
                     Some(Err(OperationFailure::Unknown(UnknownReason::LeadershipLost)))
                 }
                 _ if !kept => Some(Err(OperationFailure::Superseded)),
@@ -147,16 +154,18 @@ impl Node {
         }
     }
 
-    /// Whether the configuration at `next` has the voters that the joint one at `joint` was to
-    /// bring, and not those that it was taken back to.
+    /// Returns whether the configuration at `next` completed the joint configuration at `joint`, as
+    /// opposed to reverting it.
     fn joint_change_completed(&self, joint: LogIndex, next: LogIndex) -> bool {
         let history = &self.markers.history;
         let (found, wanted) = history.at(joint);
-        // One that is no longer known was settled with what followed it.
+        // If the joint configuration has already been dropped from the history, treat it as
+        // completed.
         found != joint || history.at(next).1.voters() == wanted.voters()
     }
 
-    /// Whether the configuration at `index` was taken back by the next, decided together with it.
+    /// Returns whether the configuration at `index` was reverted by the next one, which is also
+    /// committed.
     fn was_reverted(&self, index: LogIndex) -> bool {
         let history = &self.markers.history;
         let (found, changed) = history.at(index);
@@ -193,7 +202,8 @@ impl Node {
         }
     }
 
-    /// When a change of a lost leadership is given up, or a peer that left is.
+    /// Returns the earliest time at which a change from a lost leadership expires, or at which the
+    /// leader stops sending to a removed peer.
     pub(crate) fn change_deadline(&self) -> Option<Instant> {
         let changes = self.changes.open.iter().filter_map(|open| open.expires).min();
         if self.role() != Role::Leader {
@@ -221,9 +231,11 @@ impl Node {
         }
     }
 
-    /// Leadership is over, or the node has halted. What is in the log may still be committed by
-    /// others, so only time or commit ends it; a learner that waits to be promoted has nobody left
-    /// who would do it.
+    /// Updates the pending changes when this node loses leadership or halts.
+    ///
+    /// A change whose entry is in the log may still be committed by another leader, so it stays
+    /// pending until then or until a timeout. A pending promotion ends immediately, because no
+    /// other leader knows about it. On a halt, all changes end.
     pub(crate) fn change_leadership_ends(&mut self) {
         for peer in &mut self.peers {
             peer.departing.clear();
@@ -250,9 +262,9 @@ impl Node {
         }
     }
 
-    /// Another configuration is in force, because the entry at `appended` was appended, or because
-    /// newer ones were cut off; the peers follow already. Everything that counts members counts
-    /// anew.
+    /// Re-evaluates this node's membership, the commit index and any election after the active
+    /// configuration changed. The peer list must already be updated. `appended` is the index of the
+    /// new entry, or `None` after a truncation or a snapshot.
     pub(crate) fn on_configuration_activated(
         &mut self,
         before: &Configuration,
@@ -278,7 +290,7 @@ impl Node {
         }
     }
 
-    /// The configuration of `index` became committed.
+    /// Handles the commit of the configuration at `index`.
     pub(crate) fn on_configuration_committed(&mut self, index: LogIndex) {
         if self.changes.data_gate.is_some_and(|gate| gate <= index) {
             self.changes.data_gate = None;
@@ -291,7 +303,8 @@ impl Node {
         }
         let leaves = self.must_leave();
         let RoleState::Leader(leader) = &mut self.role else { return };
-        // Who leaves must still say that it is decided (CCF #5973, qdrant #10691, openraft #598).
+        // A leader that removed itself must send the new commit index before stepping down (CCF
+        // #5973, qdrant #10691, openraft #598).
         leader.notice_due |= leaves;
         let round = leader.round;
         for peer in &mut self.peers {

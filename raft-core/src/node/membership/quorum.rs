@@ -1,4 +1,4 @@
-//! Counting voters of the configuration in force: this node and its peers.
+//! Quorum calculations over this node and its peers, using the active configuration.
 
 use crate::{
     membership::{quorum::Half, seat::Seat},
@@ -12,8 +12,8 @@ impl Node {
         self.peers.iter().any(|peer| peer.seat.is_voter())
     }
 
-    /// The highest value that a quorum of the configuration in force has reached, where this node
-    /// reached `own` and its peers `value`. 0 without voters.
+    /// Returns the highest value that a quorum of the active configuration has reached, or 0 if
+    /// there are no voters. `own` is this node's value, and `value` returns a peer's.
     pub(crate) fn reached(&self, own: u64, value: impl Fn(&Peer) -> u64) -> u64 {
         let mut incoming = Half::new();
         let mut outgoing = Half::new();
@@ -35,8 +35,8 @@ impl Node {
         if outgoing.count == 0 { new } else { new.min(outgoing.reached()) }
     }
 
-    /// [`Node::reached`] if it is above `floor`. Nearly always at most a bare majority is, and then
-    /// counting it is enough.
+    /// Returns the result of [`Node::reached`] if it is above `floor`. Usually at most a bare
+    /// majority is above `floor`, and then no sort is needed.
     #[inline(always)]
     pub(crate) fn reached_above(
         &self,
@@ -68,8 +68,8 @@ impl Node {
         Some(self.reached(own, value)).filter(|reached| *reached > floor)
     }
 
-    /// Whether those for which `holds` is true, and this node if `own`, are a quorum of the
-    /// configuration in force.
+    /// Returns whether the peers that satisfy `holds`, together with this node if `own` is true,
+    /// form a quorum of the active configuration.
     pub(crate) fn is_quorum(&self, own: bool, holds: impl Fn(&Peer) -> bool) -> bool {
         self.reached(u64::from(own), |peer| u64::from(holds(peer))) > 0
     }

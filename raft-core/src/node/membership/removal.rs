@@ -1,9 +1,9 @@
-//! Removal: how a node learns that it is no member any more, and what it still does.
+//! How a node learns that it was removed, and how it behaves afterwards (thesis §4.2.2, §4.2.3).
 //!
-//! It never guesses. It knows from its own log, where the leader goes on sending until the removal
-//! is committed and told, or from a member that answers its request for votes. It never campaigns
-//! again, yet it still answers requests for votes: the configuration that counts is the
-//! candidate's. Thesis §4.2.2, §4.2.3.
+//! A node considers itself removed only on evidence. Either the removal is committed in its own
+//! log, for which the leader keeps replicating to it, or a member responds to its vote request with
+//! `NotMember`. A removed node never campaigns. It still responds to vote requests, because the
+//! candidate's configuration determines whose votes count.
 
 use crate::{
     error::Rejected,
@@ -16,19 +16,19 @@ use crate::{
     types::{Incarnation, LogIndex, LogPosition, Membership, NodeId, Role},
 };
 
-/// Longest election timeouts for which a leader goes on sending to a peer that left and does not
-/// answer. What it has not learnt by then a member tells it when it campaigns.
+/// How long a leader keeps sending to an unresponsive removed peer, in maximum election timeouts.
+/// After that, the peer learns of its removal when it requests votes.
 const DEPARTURE_TIMEOUTS: u64 = 10;
 
 impl Node {
-    /// A peer leaves by the configuration at `index`.
+    /// Creates the tracking state for a peer that the configuration at `index` removes.
     pub(crate) fn departure(&self, index: LogIndex) -> Departure {
         let patience = self.options.election_max_ns.saturating_mul(DEPARTURE_TIMEOUTS);
         Departure { index, decided_round: u64::MAX, until: self.now.plus(patience) }
     }
 
-    /// What this node is to its group, by the configuration in force here. While one that leaves it
-    /// out is not committed it is still what it was.
+    /// Returns this node's role in the group according to its active configuration. While a
+    /// configuration that removes the node is uncommitted, this returns the node's previous role.
     #[must_use]
     pub fn membership(&self) -> Membership {
         let own = self.hard.node;
@@ -49,28 +49,30 @@ impl Node {
             {
                 now
             }
-            // It was never in, as far as is known here: it is being brought up.
+            // As far as this node knows, it has never been a member, so it is still joining.
             Membership::Removed | Membership::Blank => Membership::Learner,
             was => was,
         }
     }
 
-    /// Whether this node is a member as far as it knows: by the configuration in force, or by the
-    /// committed one while the newer is not.
+    /// Returns whether this node is a member of the active or the committed configuration, and has
+    /// not been told that it was removed.
     pub(crate) fn belongs(&self) -> bool {
         let committed = self.markers.history.at(self.commit).1;
         !self.changes.told_removed
             && (self.own_seat.is_member() || committed.is_member(self.hard.node))
     }
 
-    /// Whether this node may stand for election as far as membership goes: a data voter of the
-    /// configuration in force, or of the committed one while the newer is not (thesis §4.2.2), that
-    /// holds all its data and knows that this is its place.
+    /// Returns whether this node's membership allows it to campaign.
+    ///
+    /// It must be a data voter in the active configuration or, while that is uncommitted, in the
+    /// previous one (thesis §4.2.2). It must also have all its data, have caught up since joining,
+    /// and not have been told that it was removed.
     pub(crate) fn is_electable(&self) -> bool {
         let in_force = self.own_seat.may_lead();
         let standing = in_force || {
-            // Only the newest configuration of a log can be undecided, so the one before it is
-            // committed, known here or not.
+            // Only the newest configuration in a log can be uncommitted, so the previous one is
+            // committed even if this node's commit index does not show that.
             let (index, _) = self.markers.history.newest();
             let before = self.markers.history.at(index.prev()).1;
             index > self.commit && before.seat(self.hard.node).may_lead()
@@ -78,22 +80,26 @@ impl Node {
         standing && !self.changes.told_removed && !self.hard.newcomer && !self.lacks_data()
     }
 
-    /// A leader that is no data voter of the committed configuration.
+    /// Returns whether this node is a leader that must step down, because it is not a data voter in
+    /// the newest configuration and that configuration is committed.
     pub(crate) fn must_leave(&self) -> bool {
         self.role() == Role::Leader
             && !self.own_seat.may_lead()
             && self.markers.history.newest().0 <= self.commit
     }
 
-    /// Whether this leader is a witness, or is about to be. It lets its log stand still: cut off with more
-    /// than the voters with data have, it would refuse its vote to all who can lead.
+    /// Returns whether this leader is a witness in the active configuration. Such a leader appends
+    /// nothing. If it were partitioned with a longer log than every data voter, it would deny its
+    /// vote to every node that can lead.
     pub(crate) fn leads_as_witness(&self) -> bool {
         self.own_seat.is_witness()
     }
 
-    /// Steps down, in the same term, once the configuration without this leader is committed and
-    /// its commit was sent. Who stays as a witness first brings a data voter level: with a longer
-    /// log than they all have it would refuse its vote to everybody who can lead.
+    /// Steps down, within the same term, once the configuration that ends this node's leadership is
+    /// committed and the commit index has been sent.
+    ///
+    /// A leader that remains as a witness first waits until a data voter has its whole log.
+    /// Otherwise it would deny its vote to every node that can lead.
     pub(crate) fn settle_removal(&mut self) {
         if !self.must_leave() {
             return;
@@ -105,7 +111,7 @@ impl Node {
         }
     }
 
-    /// Derives anew what this node may do from the configuration in force.
+    /// Recomputes this node's own membership flags after the configuration changed from `before`.
     pub(crate) fn update_own_membership(
         &mut self,
         before: &Configuration,
@@ -119,7 +125,8 @@ impl Node {
         self.changes.told_removed = self.hard.removed > LogIndex::ZERO;
 
         let is_data = self.own_seat.holds_data();
-        // Stubs that were there before this node was to hold data can stand for no data.
+        // Entries that this node stored without payloads, as a witness, must be replaced now that
+        // it has to hold the data.
         let became = is_data
             && !before.seat(own).holds_data()
             && appended.is_some_and(|index| self.changes.stubs < index)
@@ -134,17 +141,17 @@ impl Node {
         self.changes.tidy();
     }
 
-    /// Whether the configuration states another incarnation than this disk's, to which the leader
-    /// speaks.
+    /// Returns whether the active configuration records an explicit incarnation for this node that
+    /// differs from its disk's.
     pub(crate) fn config_names_other_incarnation(&self) -> bool {
         self.changes.other_incarnation
             && self.configuration.incarnation(self.hard.node) != Incarnation(0)
     }
 
-    /// A member says that this node is none.
+    /// Handles a `NotMember` message, which reports that this node was removed.
     pub(crate) fn on_not_member(&mut self, _from: NodeId, told: NotMember) -> Result<(), Rejected> {
         let (index, _) = self.markers.history.newest();
-        // Evidence below our newest configuration is older than what we know.
+        // Ignore a report that is older than this node's newest configuration or commit index.
         if self.configuration.is_blank()
             || self.role() == Role::Leader
             || told.commit < index
@@ -153,7 +160,7 @@ impl Node {
             return Err(Rejected::Stale);
         }
         if !self.changes.told_removed {
-            // On disk: a restart does not make it a member again.
+            // Persist the removal, so that the node does not act as a member after a restart.
             self.hard.change(&mut self.writes).removed = told.commit;
             self.changes.told_removed = true;
             self.changed(Changed::CONFIGURATION);
@@ -164,16 +171,16 @@ impl Node {
         Ok(())
     }
 
-    /// Whether `node` is no member of the configuration that is committed here. What is committed
-    /// is so for everybody, so one that was removed itself can tell it: it may be the only one
-    /// asked.
+    /// Returns whether `node` is absent from this node's committed configuration. Committed state
+    /// is the same everywhere, so even a removed node may report this, which matters because it may
+    /// be the only node asked.
     pub(crate) fn is_non_member(&self, node: NodeId) -> bool {
         let (_, committed) = self.markers.history.at(self.commit);
         !committed.is_blank() && !committed.is_member(node)
     }
 
-    /// `from`, whose log ends at `last`, asked for a vote: one that is no member is told so, whatever
-    /// else it is answered.
+    /// Schedules a `NotMember` reply, in addition to any other, if the vote requester `from` is not
+    /// a member. `last` is the position of the requester's last entry.
     pub(crate) fn queue_not_member(&mut self, from: NodeId, last: LogPosition) {
         if !self.is_non_member(from) {
             return;
@@ -186,26 +193,32 @@ impl Node {
         }
     }
 
-    /// What made `from` a member may stand in its log alone, above all that is committed: there it
-    /// believes nobody that it is none. A leader sends to it as to one that leaves, until it holds
-    /// what was decided instead.
+    /// Makes the leader replicate temporarily to the non-member `from`, as it does to a peer that
+    /// is being removed.
+    ///
+    /// The requester's log may contain an uncommitted configuration that added it, at an index
+    /// above the group's commit index. It would then ignore `NotMember` as stale. Replication
+    /// replaces that entry with what was really committed.
     fn replicate_to_non_member(&mut self, from: NodeId) {
         let RoleState::Leader(leader) = &self.role else { return };
-        // One at a time: anybody may ask.
+        // Serve one non-member at a time, because any node can send a vote request.
         let other =
             |peer: &Peer| peer.id != from && peer.is_replicated_to() && !peer.seat.is_member();
         if self.commit < leader.opening || self.peers.iter().any(other) {
             return;
         }
-        // Who holds that has cut off all that an earlier leader left undecided.
+        // Once the peer has the log up to the commit index, it has truncated all uncommitted
+        // entries of earlier leaders.
         let departing = Departure { decided_round: leader.round, ..self.departure(self.commit) };
         let (now, last) = (self.now, self.log.last_index());
         if let Some(peer) = self.peer_mut(from).filter(|peer| !peer.is_replicated_to()) {
-            // It may have been to wait for a decision that never came.
+            // Replication to this peer may have been paused for a configuration that never
+            // committed.
             peer.content = Content::Full;
             let matched = peer.progress.matched;
             peer.progress = Progress::start(last);
-            // What it acknowledged to this leader before it left, it still holds.
+            // The peer still has the entries that it acknowledged to this leader before its
+            // removal.
             peer.progress.on_matched(matched);
             peer.silence = Silence::start(now);
             peer.departing.set(Some(departing));
@@ -221,7 +234,8 @@ impl Node {
         self.with_peers(|node, peer| {
             let owed = peer.replies.made();
             let asked = owed.is_some_and(|owed| core::mem::take(&mut owed.not_member));
-            // What is told is what is committed now, and that may have taken it in again.
+            // Check again, because a configuration committed since the request may have added the
+            // peer back.
             if asked && node.is_non_member(peer.id) {
                 node.send(peer, Message::NotMember(told));
             }
@@ -239,7 +253,8 @@ mod tests {
         types::{BootId, ClusterId, GroupId, Instant, Lifecycle},
     };
 
-    /// A disk in its second incarnation, in a group that states the incarnation `pinned` of it.
+    /// Returns a node with incarnation 2 whose configuration records the incarnation `pinned` for
+    /// it.
     fn stated(pinned: u64) -> Node {
         let configuration = Configuration::from_parts(ConfigurationParts {
             voters: [1, 2, 3].map(NodeId).to_vec(),

@@ -1,7 +1,8 @@
-//! Witnesses: members that vote and acknowledge, and keep no data.
+//! Witnesses, which are members that vote and acknowledge entries but store no commands.
 //!
-//! A witness makes a third vote cheap. It never leads and applies nothing. Its copy cannot bring
-//! data back, so who is to become one keeps its data until that is [decided](super::data_gate).
+//! A witness provides a third vote without a third copy of the data. It never starts an election
+//! and applies nothing. Its log cannot restore lost data, so a voter that is becoming a witness
+//! keeps its data until that change is [committed](super::data_gate).
 
 use crate::{
     error::ReadFailure,
@@ -44,12 +45,13 @@ impl Node {
         }
     }
 
-    /// Whether data of some index may be missing on this disk.
+    /// Returns whether this disk may lack a payload that no snapshot with data covers.
     pub(crate) fn lacks_data(&self) -> bool {
         matches!(self.data_state(), DataState::Witness | DataState::Missing)
     }
 
-    /// The last stub that a snapshot has brought the data of. The log may keep it, but has nothing to give.
+    /// Returns the index of the last stub if a snapshot with data covers it, and otherwise 0.
+    /// Entries up to that index may remain in the log, but cannot be sent to peers.
     pub(crate) fn filled_stubs(&self) -> LogIndex {
         if self.lacks_data() { LogIndex::ZERO } else { self.changes.stubs }
     }
@@ -59,25 +61,27 @@ impl Node {
         if self.lacks_data() { self.changes.stubs } else { LogIndex::ZERO }
     }
 
-    /// Whether this node is to hold data and stands on stubs: it asks for a full snapshot, and does
-    /// not acknowledge before it has one.
+    /// Returns whether this node must hold the data but still depends on entries that it stored
+    /// without payloads, as a witness. It then requests a full snapshot, and acknowledges nothing
+    /// until it has one.
     pub(crate) fn wants_data(&self) -> bool {
         self.changes.needs_data && self.lacks_data()
     }
 
-    /// What a snapshot must be above to be of use to this node: all that is committed, or less on a disk
-    /// that is to hold data and lacks some.
+    /// Returns the index that an incoming snapshot must exceed to be useful to this node. This is
+    /// normally the commit index, but may be lower for a former witness that needs the data.
     #[must_use]
     pub fn snapshot_above(&self) -> LogIndex {
         if !self.wants_data() {
             return self.commit;
         }
-        // The last stub needs its data, and what follows it is there.
+        // The snapshot must cover the last entry that is stored without its payload.
         let least = self.changes.stubs.max(self.machine.handed);
         least.max(self.snapshots.newest_index().next()).prev()
     }
 
-    /// Whether a snapshot of what is committed here already brings the data that this disk wants.
+    /// Returns whether a snapshot at `at`, although already committed here, supplies data that this
+    /// former witness lacks.
     pub(crate) fn fills_stubs(&self, at: LogPosition) -> bool {
         self.wants_data()
             && at.index > self.snapshot_above()
@@ -86,18 +90,20 @@ impl Node {
             && self.writes.carries(at.index)
     }
 
-    /// A stub stands at `index` of the log.
+    /// Records that the log entry at `index` holds a digest in place of its payload.
     pub(crate) fn stub_appended(&mut self, index: LogIndex) {
         self.changes.stubs = self.changes.stubs.max(index);
     }
 
-    /// What each witness among the peers is to be sent, and whether this node is one for good.
+    /// Recomputes whether each peer is sent full entries, entries without payloads or nothing, and
+    /// whether a committed configuration makes this node a witness (a voter that stores no
+    /// commands).
     pub(crate) fn update_contents(&mut self) {
         let (index, _) = self.markers.history.newest();
         let decided = index <= self.commit;
-        // Only the newest configuration of a log can be undecided: no leader appends one before
-        // that, but to take back whose data is let go of. So of who was a witness before it that is
-        // committed, known here or not.
+        // Only the newest configuration can be uncommitted, because a leader appends a second one
+        // only to revert a `ToWitness` change. A peer that was a witness in the previous
+        // configuration is therefore a committed witness.
         let sure = self.markers.history.at(index.prev()).1.clone();
         for peer in self.peers.iter_mut().filter(|peer| peer.seat.is_member()) {
             peer.content = if !peer.seat.is_witness() {
@@ -105,35 +111,38 @@ impl Node {
             } else if decided || sure.is_witness(peer.id) {
                 Content::Stubs
             } else if sure.is_member(peer.id) {
-                // It may have to stay what it is.
+                // Keep sending data, because the change that makes this peer a witness may be
+                // reverted.
                 Content::FullUptoStubs
             } else {
                 Content::Nothing
             };
         }
         let (since, committed) = self.markers.history.at(self.commit);
-        // A leader keeps its data while it brings others level with it.
+        // A leader that is becoming a witness keeps its data while it catches up the other voters.
         let follows = self.role() != Role::Leader;
         let is_one = follows && self.own_seat.is_witness() && committed.is_witness(self.hard.node);
         self.changes.witness_from =
             is_one.then(|| self.changes.witness_from.map_or(since, |from| from.min(since)));
         self.changes.tidy();
         if is_one && let Some(reads) = self.requests.reads.made() {
-            // From here on the machine is handed nothing.
+            // The state machine receives no more entries, so waiting reads can never complete.
             reads.fail_waiting(ReadFailure::ApplyHalted);
         }
         self.advance_witness();
     }
 
-    /// Only a leader that wants this node to hold data sends some to a witness. Its machine goes on from
-    /// there, and it will come to the configuration that says so.
+    /// Returns whether this witness has received a snapshot with data. A leader sends one only if
+    /// it has made the node a data member, so the state machine resumes from that snapshot and will
+    /// reach that configuration.
     pub(crate) fn received_data_snapshot(&self) -> bool {
         let newest = self.snapshots.newest.as_ref().filter(|meta| !meta.lacks_data());
         newest.is_some_and(|meta| meta.configuration.is_witness(self.hard.node))
             && !self.lacks_data()
     }
 
-    /// A witness has nothing to apply: what is committed and durable is done.
+    /// Advances a witness's applied index to cover everything that is committed and durable,
+    /// without emitting `Apply`.
     pub(crate) fn advance_witness(&mut self) {
         let Some(from) = self.changes.witness_from else { return };
         if self.received_data_snapshot() {
@@ -155,18 +164,20 @@ impl Node {
         self.machine.handed = self.machine.handed.max(ready);
         self.machine.applied = ready;
         self.snapshots.install_overtaken(ready);
-        // The machine has not seen it: from here on this disk stands for no data.
+        // The state machine has not executed these entries, so they count as missing data.
         self.changes.stubs = self.changes.stubs.max(ready);
         self.changes.needs_install = true;
-        // Nor does it matter where the machine failed that it had.
+        // An earlier state machine failure no longer matters to a witness.
         self.machine.failed.clear();
         self.changed(Changed::APPLIED);
     }
 
-    /// Highest index that may be sent to witnesses now: what some data voter holds durably, or two if
-    /// the settings want that and there are two. A witness further than every data disk would refuse
-    /// its vote to all who can lead, for ever, once this leader's memory is gone. So a leader that is
-    /// voted out does not count: its disk goes with it.
+    /// Returns the highest index that may be sent to witnesses: the highest that one data voter has
+    /// stored durably, or two if `witness_after_data_copy` is set and two exist.
+    ///
+    /// If a witness got ahead of every data disk and the leader then crashed, the witness would
+    /// forever deny its vote to every node that can lead. A leader that is being removed does not
+    /// count as a copy, because its disk leaves with it.
     pub(crate) fn witness_limit(&self) -> LogIndex {
         // A copy counts only if its holder could campaign with it. For example, a learner that lacks
         // the entry that promotes it stays a learner if this leader loses that entry in a crash.
@@ -183,7 +194,7 @@ impl Node {
             most = most.max(Some(copy));
         }
         let wanted = if self.options.witness_after_data_copy { second.or(most) } else { most };
-        // With no other data voter there is nothing else to wait for.
+        // Without any known data voter, fall back to this node's own durable index.
         wanted.unwrap_or_else(|| self.writes.durable())
     }
 }

@@ -1,9 +1,9 @@
-//! Reads at a follower: ask the leader which index to wait for.
+//! Linearizable reads at a follower, using `ReadIndex` requests (thesis §6.4).
 //!
-//! The leader does what it does for reads of its own (an index, then a round) and tells the index; the
-//! follower waits until its own machine is there. One question is under way at a time and stands for
-//! all reads that arrived before it was sent. The answer says nothing about the follower's log and
-//! commits nothing there. Thesis §6.4.
+//! The leader notes its commit index, confirms its leadership with a heartbeat round, and returns
+//! the index. The follower then waits until it has applied that index. One request is in flight at
+//! a time, and it covers all reads that arrived before it was sent. The reply does not advance the
+//! follower's commit index, because it does not show that the follower's log matches.
 
 use crate::{
     error::{ReadFailure, Rejected},
@@ -15,7 +15,8 @@ use crate::{
 };
 
 impl Node {
-    /// Whether a linearizable read can be confirmed by us or by our leader.
+    /// Checks that a linearizable read can be confirmed, which requires this node to be the leader
+    /// or to know the leader.
     pub(super) fn check_can_confirm_read(&self) -> Result<(), Rejected> {
         match self.role() {
             Role::Leader => Ok(()),
@@ -24,7 +25,7 @@ impl Node {
         }
     }
 
-    /// A follower asks which index its reads must wait for.
+    /// Handles a follower's `ReadIndex` request at the leader.
     pub(crate) fn on_read_index(&mut self, from: NodeId, ask: ReadIndex) -> Result<(), Rejected> {
         let RoleState::Leader(leader) = &self.role else { return Err(Rejected::NotLeader) };
         if !self.peer(from).is_some_and(|peer| peer.seat.is_member()) {
@@ -38,8 +39,8 @@ impl Node {
             return Ok(());
         }
         match reads.asked.iter_mut().find(|asked| asked.from == from) {
-            // A repetition must not start the wait anew: a round may take longer than its sender's
-            // patience.
+            // A retransmission must not restart the wait, because a round may take longer than the
+            // follower's retry interval.
             Some(asked) if asked.context == context => {}
             Some(asked) => *asked = RemoteRead { from, context, index, round: 0 },
             None => reads.asked.push(RemoteRead { from, context, index, round: 0 }),
@@ -47,7 +48,7 @@ impl Node {
         Ok(())
     }
 
-    /// The leader answers.
+    /// Handles the leader's reply to this follower's `ReadIndex` request.
     pub(crate) fn on_read_index_reply(
         &mut self,
         from: NodeId,
@@ -69,7 +70,8 @@ impl Node {
                 reads.failed.push((read.ticket, ReadFailure::NotConfirmed));
                 continue;
             };
-            // Confirmed for good: whoever leads when the machine gets there, it holds the index.
+            // The index is committed, so the read stays valid even if the leader changes before the
+            // index is applied.
             reads.confirmed(Waiting {
                 index: index.max(read.min_index),
                 ticket: read.ticket,
@@ -82,7 +84,8 @@ impl Node {
         Ok(())
     }
 
-    /// Sends questions and answers; the caller has checked that our term is durable.
+    /// Sends pending `ReadIndex` requests and replies. The caller must have checked that the
+    /// current term is durable.
     pub(crate) fn send_read_index(&mut self) {
         if self.requests.reads.follower.is_none() {
             return;
@@ -110,7 +113,8 @@ impl Node {
         });
     }
 
-    /// Answers the questions whose round was answered, and those that cannot be confirmed.
+    /// Replies to the `ReadIndex` requests whose heartbeat round a quorum has acknowledged, and to
+    /// those that cannot be confirmed.
     fn reply_to_follower_reads(&mut self) {
         let Some(reads) = &mut self.requests.reads.follower else { return };
         if reads.asked.is_empty() && reads.replies.is_empty() {
@@ -135,7 +139,8 @@ impl Node {
         });
     }
 
-    /// Our leader is not ours any more: it will not answer.
+    /// Fails the reads that wait for a `ReadIndex` reply, because this follower has lost its
+    /// leader.
     pub(crate) fn leave_leader(&mut self) {
         let Some(reads) = self.requests.reads.made() else { return };
         if let Some(follower) = &mut reads.follower {

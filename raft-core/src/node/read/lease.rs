@@ -1,9 +1,9 @@
-//! Leases: reading without asking, for as long as the voters' promises surely last.
+//! Leader leases, which allow linearizable reads without a heartbeat round (thesis §6.4.1).
 //!
-//! Whoever answers a leader promises to elect nobody else for a while, counted from *hearing* it.
-//! The leader knows when it *spoke*, which is earlier, so the promise lasts at least that long after,
-//! shortened by what two clocks can differ. While a quorum is bound nobody else can lead, so nobody
-//! else has written. Thesis §6.4.1.
+//! A voter that responds to a leader promises not to help elect another node for a fixed time after
+//! it *received* the leader's message. The leader counts that time from when it *sent* the message,
+//! which is earlier, and shortens it to allow for clock drift. While a quorum of these vote
+//! promises is valid, no other leader can exist, so no other node can have committed a write.
 
 use crate::{
     error::NoLease,
@@ -13,8 +13,9 @@ use crate::{
     types::{Instant, NodeId},
 };
 
-/// What is left of a promise for the leader: the voter's clock may run fast and the leader's slow,
-/// each by at most `error_ppm` millionths.
+/// Returns how long the leader may rely on a vote promise of `promise_ns` nanoseconds:
+/// `promise_ns * (1 - e) / (1 + e)`, where `e` is `error_ppm` millionths. This assumes that the
+/// voter's clock runs fast and the leader's runs slow.
 pub(crate) fn lease_ns(promise_ns: u64, error_ppm: u32) -> u64 {
     const MILLION: u128 = 1_000_000;
     let error = u128::from(error_ppm);
@@ -24,11 +25,12 @@ pub(crate) fn lease_ns(promise_ns: u64, error_ppm: u32) -> u64 {
 }
 
 impl Node {
-    /// Until when this leader may answer reads without asking anybody, by its own clock; judged
-    /// for the time of the newest step, under the configuration in force.
+    /// Returns the time, on this node's clock, until which this leader may serve reads without
+    /// contacting a quorum. The lease is evaluated at the time of the latest step, using the active
+    /// configuration.
     ///
     /// # Errors
-    /// [`NoLease`] says why it may not.
+    /// Returns [`NoLease`] with the reason if the node holds no valid lease.
     pub fn lease(&self) -> Result<Instant, NoLease> {
         let RoleState::Leader(leader) = &self.role else { return Err(NoLease::NotLeader) };
         if self.halted.is_some() {
@@ -49,7 +51,8 @@ impl Node {
         if self.clock_back {
             return Err(NoLease::ClockWentBack);
         }
-        // This node elects nobody else for as long as it leads.
+        // The leader supports its own lease without a time limit, because it votes for no other
+        // node while it leads.
         let until = Instant(self.reached(u64::MAX, |peer| {
             let lease = lease_ns(peer.promise.ns, self.options.clock_error_ppm);
             peer.promise.at.map_or(0, |at| at.plus(lease).0)
@@ -61,7 +64,8 @@ impl Node {
         }
     }
 
-    /// A voter answered a round and stated its promise.
+    /// Records the promise not to elect another leader that a peer's append reply carries. The
+    /// promise counts from the start of the acknowledged heartbeat round.
     pub(crate) fn on_promise(&mut self, from: NodeId, reply: &AppendReply) {
         if !self.options.lease || reply.promise_ns == 0 {
             return;
@@ -73,14 +77,16 @@ impl Node {
         let Some(began) = leader.began(reply.round) else { return };
         let Some(peer) = self.peer_mut(from) else { return };
         let known = peer.promise.at.map(|at| at.plus(peer.promise.ns));
-        // Both promises were given; the one that lasts longer says more.
+        // The peer's earlier and new promises not to vote are both valid, so keep the one that
+        // expires later.
         if known.is_none_or(|known| began.plus(reply.promise_ns) >= known) {
             peer.promise.at = Some(began);
             peer.promise.ns = reply.promise_ns;
         }
     }
 
-    /// The clock went back: what was measured with it says nothing about what comes.
+    /// Invalidates the lease after the clock went backwards, by discarding the peers' promises not
+    /// to elect another leader. Their start times are no longer reliable.
     pub(crate) fn void_lease(&mut self) {
         let RoleState::Leader(leader) = &mut self.role else { return };
         leader.lease_from = leader.round;
@@ -89,21 +95,23 @@ impl Node {
         }
     }
 
-    /// Whether what hearing from a leader promises is on record.
+    /// Returns whether the hard state already records the right duration for this node's promise
+    /// not to elect another leader, so that a leader's message requires no update to it.
     pub(crate) fn has_promised(&self) -> bool {
         !self.options.check_quorum
             || self.hard.promise_ns == self.options.election_min_ns
             || self.hard.promise_ns > self.options.election_min_ns && !self.is_promise_over()
     }
 
-    /// Whether nothing binds this node for longer than what it promises now.
+    /// Returns whether this node's earlier promises not to elect another leader all expire no later
+    /// than one made now.
     fn is_promise_over(&self) -> bool {
         let promise = self.options.election_min_ns;
         self.promise.until <= self.now.plus(promise) && !self.promise_holds()
     }
 
-    /// Brings the record in line with what binds this node. A longer promise of earlier settings
-    /// stays on it until it is over: else each restart would wait for it anew.
+    /// Lowers the promise duration in the hard state to the current setting once any longer promise
+    /// has expired. Otherwise every restart would wait for the old, longer duration.
     pub(crate) fn settle_promise(&mut self) {
         let promise = self.options.election_min_ns;
         let recorded = self.hard.promise_ns;
@@ -113,8 +121,9 @@ impl Node {
         }
     }
 
-    /// Hearing from a leader is a promise to elect nobody else for a while, also after a restart.
-    /// With leases on it is stated in the answer, and nothing shortens it.
+    /// Makes a vote promise on receiving a leader's message: this node will not help elect another
+    /// node for `election_min_ns`, even across a restart. With leases enabled, the promise is
+    /// included in the reply and cannot be shortened.
     #[inline(always)]
     pub(crate) fn give_promise(&mut self) {
         if !self.options.check_quorum {
@@ -129,8 +138,8 @@ impl Node {
                 self.leave_fast_path();
             }
         }
-        // While leases are off an operator may break it (`ForgetLeader`), so nobody may build on
-        // it; the leader may know of newer settings than we do.
+        // With leases off, report no promise, because `ForgetLeader` may break it. The leader may
+        // already have newer settings that enable leases, and must not rely on it.
         self.promise.ns = if self.options.lease { promise } else { 0 };
         if self.options.lease {
             self.promise.stated_until = self.promise.until;
@@ -149,8 +158,8 @@ mod tests {
         for promise in [0, 1, 2, 999, 150_000_000, 1 << 62] {
             for ppm in [0, 1, 1_000, 50_000, 499_999] {
                 let lease = lease_ns(promise, ppm);
-                // The voter's clock shows the promise after at least promise / (1 + ρ) of true
-                // time; the leader's shows at least (1 - ρ) of that. In whole numbers:
+                // The voter's promise expires after at least `promise / (1 + ρ)` of real time, and
+                // the leader's clock measures at least `1 - ρ` of that. In integer arithmetic:
                 let (million, error) = (1_000_000_u128, u128::from(ppm));
                 let bound = |ns: u64| {
                     u128::from(ns) * (million + error) <= u128::from(promise) * (million - error)

@@ -1,9 +1,10 @@
-//! Reads at a node: confirmed by a round, released when the machine is there.
+//! Confirmation and release of reads (thesis §6.4).
 //!
-//! A leader may have been deposed without knowing. So a read notes the commit index when it arrives,
-//! then waits until a round of heartbeats *begun after it* is answered by a quorum in this term, and
-//! until the machine has applied that index. Any number of reads share a round. Other levels replace
-//! the round by something else; the wait for the machine stays. Thesis §6.4.
+//! A leader may have been deposed without knowing it. A linearizable read therefore records the
+//! commit index on arrival, and waits for two things: a quorum must acknowledge a heartbeat round
+//! that *started after the read arrived*, and the state machine must apply the recorded index. Any
+//! number of reads can share one round. The other read levels replace or omit the round, but still
+//! wait for the state machine.
 
 pub(crate) mod follower;
 pub(crate) mod lease;
@@ -22,7 +23,7 @@ use crate::{
 };
 
 impl Node {
-    /// Begins the round that confirms all reads which arrived since the last one.
+    /// Starts one heartbeat round to confirm all reads that arrived since the previous round.
     pub(crate) fn begin_read_round(&mut self) {
         if self.role() == Role::Leader
             && self.requests.reads.wants_round()
@@ -32,7 +33,7 @@ impl Node {
         }
     }
 
-    /// Leadership is over: what this node was to confirm, or has confirmed and not released, fails.
+    /// Fails all unreleased reads that depend on this node's leadership, which has ended.
     pub(crate) fn fail_led_reads(&mut self, reason: ReadFailure) {
         let Some(reads) = self.requests.reads.made() else { return };
         reads.fail_led(reason, |_| true);
@@ -41,7 +42,8 @@ impl Node {
         }
     }
 
-    /// Leadership is being handed over. Reads through the log are on their way like writes.
+    /// Fails the reads that depend on this node's leadership when a transfer starts. Reads through
+    /// the log are kept, because they complete like writes.
     pub(crate) fn fail_confirmed_reads(&mut self, reason: ReadFailure) {
         let Some(reads) = self.requests.reads.made() else { return };
         reads.fail_led(reason, |level| level != ReadLevel::ThroughLog);
@@ -50,7 +52,7 @@ impl Node {
         }
     }
 
-    /// Reports reads that ended without an answer.
+    /// Emits `ReadFailed` for each read that has failed.
     pub(crate) fn release_failed_reads(&mut self) {
         let Some(reads) = self.requests.reads.made() else { return };
         for (ticket, reason) in reads.failed.drain(..) {
@@ -58,7 +60,8 @@ impl Node {
         }
     }
 
-    /// Hands out the reads that are confirmed and applied, and reports the failed ones.
+    /// Emits `ReadReady` for each read that is confirmed and whose index is applied, and
+    /// `ReadFailed` for each failed read.
     pub(crate) fn release_reads(&mut self) {
         if self.requests.reads.len() == 0 {
             return;

@@ -1,8 +1,9 @@
-//! Taking a read: who is admitted, and how its level says that the state is fresh enough.
+//! Admission of read requests (thesis §6.4).
 //!
-//! By a round, by the leader's lease, by a place in the log, or not at all. What all levels share is
-//! the wait for an index, which is bounded: an index far above everything known here, or a deadline,
-//! ends it with a definite error. Thesis §6.4.
+//! The read level determines how freshness is established: by a heartbeat round, by the leader's
+//! lease, by a log entry, or not at all. Every level then waits until an index is applied. To bound
+//! that wait, a read is rejected if its minimum index is far beyond the log, and fails when its
+//! deadline passes.
 
 use crate::{
     error::{NoLease, ReadError, Rejected},
@@ -18,18 +19,28 @@ use crate::{
 };
 
 impl Node {
-    /// Asks for a linearizable read at the leader.
+    /// Requests a linearizable read. Call this on the leader; use [`Node::read_with`] on a
+    /// follower.
+    ///
+    /// The returned ticket later appears in either `Output::ReadReady`, after which the driver may
+    /// serve the read from its state machine, or `Output::ReadFailed`.
     ///
     /// # Errors
-    /// [`ReadError`]: definite, as all errors of reads are.
+    /// Returns a [`ReadError`] if, for example, this node is not the leader or too many reads are
+    /// pending.
     pub fn read(&mut self, now: Instant) -> Result<ReadTicket, ReadError> {
         self.ask_to_read(now, Input::Read)
     }
 
-    /// Asks for a read at a chosen level.
+    /// Requests a read with the read level, minimum index and deadline in `request`.
+    ///
+    /// Linearizable reads are accepted by the leader and by followers that know the leader, and
+    /// local reads by any member with data. The returned ticket later appears in either
+    /// `Output::ReadReady` or `Output::ReadFailed`.
     ///
     /// # Errors
-    /// [`ReadError`]: definite.
+    /// Returns a [`ReadError`] if this node cannot serve the requested level now, or if the
+    /// request's limits cannot be met.
     pub fn read_with(
         &mut self,
         now: Instant,
@@ -73,7 +84,7 @@ impl Node {
         })
     }
 
-    /// Takes a linearizable read at a leader; nobody else takes this one.
+    /// Handles `Input::Read`, a linearizable read that only the leader accepts.
     pub(crate) fn on_read(&mut self) -> Result<(), Rejected> {
         if self.role() != Role::Leader {
             return Err(self.not_leader());
@@ -103,7 +114,7 @@ impl Node {
         if self.requests.reads.len() >= u64::from(self.options.reads_max) {
             return Err(Rejected::ReadQueueFull);
         }
-        // A machine that is far behind would only gather reads.
+        // Reject reads that would only pile up behind a failed or lagging state machine.
         if level != ReadLevel::Local || min_index > self.machine.applied {
             self.check_state_machine()?;
         }
@@ -115,7 +126,7 @@ impl Node {
         Ok(())
     }
 
-    /// Takes a read that was judged.
+    /// Queues a validated read, and returns the handle with which its result will be reported.
     fn take_read(
         &mut self,
         level: ReadLevel,
@@ -124,7 +135,8 @@ impl Node {
     ) -> ReadTicket {
         let ticket = self.requests.reads.mint();
         let patience = self.now.plus(self.options.pending_after_loss());
-        // What is not committed may never be, here.
+        // An uncommitted index may never be committed on this node, so such a read gets a default
+        // deadline.
         let uncommitted = level == ReadLevel::Local && min_index > self.commit;
         let unbounded = uncommitted || min_index > self.log.last_index();
         let deadline = deadline.or(unbounded.then_some(patience));
@@ -136,8 +148,8 @@ impl Node {
             }
             return ticket;
         };
-        // Before the own-term no-op is committed, commit may lag behind what earlier leaders
-        // acknowledged; the no-op's index covers all of that.
+        // Until the leader's first entry is committed, its commit index may be below what earlier
+        // leaders committed. The index of that first entry covers all of it.
         let index = self.commit.max(leader.opening).max(min_index);
         match level {
             ReadLevel::Linearizable => {
@@ -160,7 +172,7 @@ impl Node {
         ticket
     }
 
-    /// A read that only the machine can keep waiting.
+    /// Queues a read that needs no further confirmation and waits only for `index` to be applied.
     fn take_confirmed(
         &mut self,
         ticket: ReadTicket,
@@ -176,7 +188,7 @@ impl Node {
         }
     }
 
-    /// Whether this node has anything to read.
+    /// Checks that this node is running, is a member, and has state machine data to read.
     fn check_reader(&self) -> Result<(), Rejected> {
         match self.lifecycle() {
             Lifecycle::Disabled => return Err(Rejected::Disabled),
@@ -186,14 +198,14 @@ impl Node {
         }
         match self.membership() {
             Membership::Blank | Membership::Witness => Err(Rejected::NoData),
-            // A leader outside its own configuration leads until that is committed.
+            // A leader that is being removed keeps serving until the removal is committed.
             _ if !self.belongs() && self.role() != Role::Leader => Err(Rejected::NotInGroup),
             _ if self.data_state() != DataState::Complete => Err(Rejected::NoData),
             Membership::Removed | Membership::Learner | Membership::Voter => Ok(()),
         }
     }
 
-    /// Whether an entry that stands for a read may be appended.
+    /// Checks that the log has room for the entry of a read through the log.
     fn check_query_entry(&mut self) -> Result<(), Rejected> {
         if self.requests.tickets.open_count() >= self.options.proposals_max {
             return Err(Rejected::QueueFull);

@@ -1,8 +1,8 @@
-//! Apply: committed entries on their way to the machine.
+//! Delivery of committed entries to the state machine (thesis §3.5, §3.8).
 //!
-//! An entry is handed out once it is committed *and durable here*, so the machine can never be
-//! ahead of its own log. At most a window is under way; older entries are read back first. Applying
-//! is also where proposals end. Thesis §3.5, §3.8.
+//! An entry is emitted once it is both committed and durable on this node, so the state machine is
+//! never ahead of the local log. The amount in flight is bounded, and entries that are no longer
+//! cached are first read back from disk. Emitting an entry also completes its proposal.
 
 use alloc::boxed::Box;
 
@@ -17,7 +17,7 @@ use crate::{
 };
 
 impl Node {
-    /// The machine has applied everything up to `upto`.
+    /// Handles the report that the state machine has applied everything up to `upto`.
     pub(crate) fn on_applied(&mut self, upto: LogIndex) -> Result<(), Rejected> {
         if upto > self.machine.handed || self.machine.failed.is_some_and(|at| upto >= at.index) {
             return Err(Rejected::AppliedTooFar);
@@ -34,7 +34,8 @@ impl Node {
         Ok(())
     }
 
-    /// What was handed out up to `upto` is under way no longer.
+    /// Sets the applied index to `upto`, and releases the in-flight budget of the completed
+    /// outputs.
     #[inline(always)]
     pub(crate) fn advance_applied(&mut self, upto: LogIndex) {
         debug_assert!(upto > self.machine.applied, "the applied index only rises");
@@ -49,8 +50,9 @@ impl Node {
         }
     }
 
-    /// Entries read back for apply; handed out at the next settle if they are still next. What was
-    /// read for something else may not be committed yet, and another entry take its place.
+    /// Handles entries that were read back for the state machine. They are kept for applying only
+    /// if they are next and already committed, because entries read for another purpose may still
+    /// be truncated.
     pub(crate) fn on_entries_for_apply(&mut self, entries: Entries) {
         if self.machine.failed.is_some() {
             self.on_failed_read(&entries);
@@ -62,13 +64,14 @@ impl Node {
         }
     }
 
-    /// Up to where entries may be applied: committed, and durable here.
+    /// Returns the highest index that may be applied, which is both committed and durable on this
+    /// node.
     #[inline(always)]
     pub(crate) fn applicable(&self) -> LogIndex {
         self.commit.min(self.writes.durable())
     }
 
-    /// Hands out what is committed, durable here, next, and within the window.
+    /// Emits `Apply` for the next committed and durable entries, up to the in-flight limits.
     #[inline]
     pub(crate) fn emit_applies(&mut self) {
         let more = self.machine.handed < self.applicable();
@@ -80,7 +83,7 @@ impl Node {
     #[inline(never)]
     fn emit_more_applies(&mut self) {
         if self.apply_is_held() {
-            // Nor is anything asked for that the snapshot has taken the place of.
+            // Do not read entries either, because the snapshot may have replaced them.
             return;
         }
         if self.machine.failed.is_some() {
@@ -124,7 +127,7 @@ impl Node {
         }
     }
 
-    /// Hands out the next entry as one to be passed over, if it is the one that was meant.
+    /// Emits the next entry as skipped, provided that it has the `digest` that the skip names.
     fn emit_skipped(&mut self, entries: Entries, digest: u64) {
         let index = self.machine.handed.next();
         let Some(entry) = entries.iter().next().filter(|e| e.position.index == index) else {
@@ -132,7 +135,8 @@ impl Node {
         };
         let actual = entry.entry.digest();
         if actual != digest {
-            // The same entry and the same skip everywhere, so this is judged alike everywhere.
+            // The skip names a different entry. Every node compares the same two values, so all
+            // discard it.
             self.skips.void(index, actual);
             return;
         }
@@ -146,7 +150,7 @@ impl Node {
         }
     }
 
-    /// Hands out the next entries, up to `upto`.
+    /// Emits `entries` for applying, up to index `upto`.
     fn emit_entries(&mut self, entries: Entries, upto: LogIndex) {
         match entries.into_only() {
             Ok(run) if run.last() <= upto => self.emit_run(run),
@@ -162,7 +166,8 @@ impl Node {
         }
     }
 
-    /// One output per term: within one, tickets are a range.
+    /// Emits consecutive entries of one term for the state machine to apply. An `Apply` never spans
+    /// terms, because proposal handles (tickets) are consecutive only within a term.
     fn emit_run(&mut self, run: Run) {
         let (term, first, last) = (run.term(), run.first(), run.last());
         let ready = self.applicable();
@@ -170,7 +175,7 @@ impl Node {
         assert!(last <= ready, "only what is committed and durable here is applied");
         self.machine.handed = last;
         if self.requests.tickets.are_none() {
-            // Nothing was ever proposed here: a follower.
+            // No proposals are pending on this node, as is usual for a follower.
             self.note_emitted(&run);
             self.emit_apply(run, None);
             return;
@@ -186,8 +191,9 @@ impl Node {
         self.requests.tickets.forget();
     }
 
-    /// Hands out a run. What a leadership of ours appended for itself (its opening no-op, a read's
-    /// place; the first of them at `core`) was proposed by nobody: it goes alone, without a ticket.
+    /// Emits a run that contains entries that this leader appended internally, such as its initial
+    /// no-op or a read entry. `core` is the index of the first. Each gets its own `Apply` without a
+    /// ticket, because no caller proposed it.
     #[cold]
     fn emit_around_internal_entries(&mut self, run: Run, core: LogIndex) {
         let (mut rest, mut core) = (Some(run), Some(core));
@@ -217,8 +223,8 @@ impl Node {
         });
     }
 
-    /// Asks for what is next and has left memory, in pieces worth a read of the disk: while the machine
-    /// has work, half a window is waited for, however often it tells how far it is.
+    /// Requests the next entries to apply from disk. To avoid small reads, this waits until half of
+    /// the in-flight budget is free, unless the state machine is idle.
     fn fetch_for_apply(&mut self, first: LogIndex, ready: LogIndex, room: u64, bytes_max: u64) {
         let halves = [
             (room, self.options.apply_inflight_entries_max),
@@ -233,18 +239,19 @@ impl Node {
         self.fetch_for_machine((first, last), bytes_max);
     }
 
-    /// Reads back entries that have left memory, for the machine or what is said of it.
+    /// Requests the index range `wanted` from disk, either to apply it or to look up an entry's
+    /// digest, timestamp or label.
     pub(crate) fn fetch_for_machine(&mut self, wanted: (LogIndex, LogIndex), bytes_max: u64) {
         let mut fetch = core::mem::take(&mut self.machine.fetch);
         self.ask(&mut fetch, wanted, bytes_max, FetchPurpose::Apply);
         self.machine.fetch = fetch;
     }
 
-    /// Asks for the last entry, if nobody told its label: a leader goes on from there. Returns
-    /// whether it is awaited.
+    /// Requests the last entry from disk if its label (a number set by the application) is unknown,
+    /// because a new leader's entries inherit it. Returns whether the read is pending.
     pub(crate) fn awaits_last_label(&mut self) -> bool {
         if self.last_label.is_none() {
-            // The entry itself may be gone, but its snapshot tells.
+            // The entry may have been compacted, in which case the snapshot metadata has its label.
             self.set_log_end(self.log_end_in_snapshot());
         }
         let last = self.log.last_index();
@@ -255,7 +262,7 @@ impl Node {
         !known
     }
 
-    /// Asks the driver for entries, unless a request is open or was refused just now.
+    /// Emits `ReadEntries`, unless `fetch` has a request pending or is waiting to retry.
     pub(crate) fn ask(
         &mut self,
         fetch: &mut Fetch,

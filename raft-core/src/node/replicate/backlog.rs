@@ -1,39 +1,43 @@
-//! What the store and the machine behind this node can still take.
+//! Backpressure from the storage and the state machine.
 //!
-//! Once an entry is appended its write must succeed, so a store that is nearly full says so
-//! beforehand and new requests are refused. So are they when too much is committed and not applied.
+//! The write of an appended entry must not fail, so the driver reports a nearly full store in
+//! advance, and the leader then rejects new requests. The leader also rejects them while too many
+//! committed entries are waiting to be applied.
 
 use crate::{input::Capacity, node::Node, requests::deferred::DeferredUsage};
 
 impl Node {
-    /// A store that is nearly full gets room by a snapshot, behind which nothing is kept.
+    /// Records the storage capacity. If the store is nearly full, requests a snapshot so that the
+    /// log can be compacted.
     pub(crate) fn on_capacity(&mut self, capacity: Capacity) {
         self.capacity = capacity;
         self.snapshots.wanted |= capacity != Capacity::All && self.machine.failed.is_none();
     }
 
-    /// Whether a leader may append a change of configuration or settings now.
+    /// Returns whether the reported storage capacity allows a configuration or settings change,
+    /// which is the case unless it is `Capacity::None`.
     #[must_use]
     pub const fn admits_changes(&self) -> bool {
         !matches!(self.capacity, Capacity::None)
     }
 
-    /// Whether too much is committed and not applied, beyond what `spared` holds of it.
+    /// Returns whether the committed but unapplied entries, not counting `spared`, have reached the
+    /// apply queue limits.
     pub(crate) fn apply_queue_full(&self, spared: &DeferredUsage) -> bool {
         let (entries, bytes) = self.apply_backlog();
         entries.saturating_sub(spared.entries) >= self.options.apply_queue_entries_max
             || bytes.saturating_sub(spared.bytes) >= self.options.apply_queue_bytes_max
     }
 
-    /// Entries and payload bytes committed and not applied. Bytes that left memory before they
-    /// were handed out count once they are read back.
+    /// Returns the number and payload bytes of entries that are committed but not applied. Entries
+    /// that were evicted from memory add to the bytes only once they are read back.
     pub(crate) fn apply_backlog(&self) -> (u64, u64) {
         let bytes = self.machine.applying_bytes.saturating_add(self.machine.backlog.bytes);
         (self.commit.since(self.machine.applied), bytes)
     }
 
-    /// Counts what is committed and cannot be handed out yet; nothing to do while the machine
-    /// keeps up.
+    /// Updates the byte count of committed entries that have not been emitted yet. Does nothing
+    /// while the state machine keeps up.
     #[inline]
     pub(crate) fn count_backlog(&mut self) {
         if self.machine.handed < self.commit || !self.machine.backlog.counted.is_empty() {

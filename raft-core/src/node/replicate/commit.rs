@@ -1,8 +1,8 @@
-//! The commit rule: what a majority holds durably, in the leader's own term.
+//! The commit rule (thesis §3.5, §3.6.2, §10.2.1).
 //!
-//! An entry of an earlier term on a majority may still be overwritten (thesis Fig. 3.7). So only an
-//! entry of the own term is committed by counting, and everything before it with it. The leader
-//! counts itself only as far as its own disk is. Thesis §3.5, §3.6.2, §10.2.1.
+//! An entry from an earlier term may be overwritten even after a majority has stored it (Fig. 3.7).
+//! The leader therefore commits by counting replicas only for entries of its own term, which
+//! commits all earlier entries too. The leader counts its own copy only once that is durable.
 
 use crate::{
     input::Changed,
@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl Node {
-    /// Commits what can be committed by counting. Leaders only; followers learn it.
+    /// Advances a leader's commit index to what a quorum has stored. Does nothing on other nodes.
     pub(crate) fn advance_commit(&mut self) {
         if self.role() == Role::Leader
             && let Some(commit) = self.committable()
@@ -21,7 +21,8 @@ impl Node {
         }
     }
 
-    /// The highest index above the commit index that may be committed by counting.
+    /// Returns the highest index that the leader may commit, if that is above the current commit
+    /// index.
     #[inline(always)]
     pub(crate) fn committable(&self) -> Option<LogIndex> {
         let (durable, commit) = (self.writes.durable(), self.commit);
@@ -37,7 +38,8 @@ impl Node {
         counts.then_some(reached)
     }
 
-    /// Raises the commit index, and does what follows for the log's markers.
+    /// Raises the commit index, and processes the configuration, settings and skip entries that
+    /// this commits.
     pub(crate) fn set_commit(&mut self, commit: LogIndex) {
         let before = self.commit;
         self.raise_commit(commit);
@@ -49,7 +51,8 @@ impl Node {
         self.decide_skips();
     }
 
-    /// Raises the commit index.
+    /// Raises the commit index without processing newly committed configuration, settings or skip
+    /// entries.
     #[inline(always)]
     pub(crate) fn raise_commit(&mut self, commit: LogIndex) {
         assert!(commit > self.commit, "commit only rises (inv:monotone)");
@@ -81,7 +84,7 @@ mod tests {
         types::{BootId, ClusterId, GroupId, Incarnation, Instant, NodeId, RecoveryEpoch, Term},
     };
 
-    /// Acknowledges all writes until there is no work.
+    /// Polls the node and acknowledges its writes until it emits no more.
     fn settle(sut: &mut Node) {
         loop {
             let work: Vec<Output> = core::iter::from_fn(|| sut.poll()).collect();
@@ -115,7 +118,8 @@ mod tests {
         settle(sut);
     }
 
-    /// n1 leads three in term 1; its no-op is on its disk alone.
+    /// Returns n1 as leader of three voters in term 1, with its first entry stored only on its own
+    /// disk.
     fn leader() -> Node {
         let hard = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(1));
         let voters = Configuration::new((1..=3).map(NodeId)).expect("three");

@@ -1,8 +1,8 @@
-//! Deferred proposals at a node: accepted, and appended at a later settle.
+//! Deferred proposals, which are accepted immediately but appended later.
 //!
-//! One of low priority waits so that every high one of the batch stands before it, and may wait a
-//! little longer so that many share one write. A candidate may keep what arrives until its election
-//! is decided.
+//! A low-priority proposal is deferred so that the high-priority proposals of the same batch
+//! precede it, and optionally for longer so that many share one write. A candidate may also defer
+//! proposals until its election is decided.
 
 use alloc::vec::Vec;
 
@@ -20,7 +20,7 @@ use crate::{
 };
 
 impl Node {
-    /// Keeps a proposal for later.
+    /// Queues a proposal to be appended later, or rejects it if a limit is reached.
     pub(super) fn defer(&mut self, proposal: Proposal) -> Result<(), Rejected> {
         let size = proposal.payload.len() as u64;
         let held = self.requests.deferred.outstanding(self.machine.handed, self.machine.applied);
@@ -67,7 +67,7 @@ impl Node {
         Ok(())
     }
 
-    /// Appends what has waited long enough.
+    /// Appends the deferred proposals that are due and fit, high priority first.
     pub(crate) fn settle_deferred(&mut self) {
         if !self.requests.deferred.appended.is_empty() {
             self.forget_applied_low();
@@ -107,8 +107,11 @@ impl Node {
         }
     }
 
-    /// Appends what has waited, unless its label follows on one that is not the last any more: then
-    /// numbers would be given twice, and the log end with an older one than it holds.
+    /// Appends a deferred proposal and returns its index.
+    ///
+    /// A labelled proposal is refused instead if the log's last label has changed since it was
+    /// accepted. Its label was computed from the old one, so appending it could repeat a label or
+    /// make labels go backwards.
     fn admit(&mut self, waiting: Waiting) -> Option<LogIndex> {
         if waiting.label != 0 && waiting.label_before != self.last_label {
             self.end_deferred(&[waiting.ticket], DeferredRefusal::LabelOutdated);
@@ -119,7 +122,8 @@ impl Node {
         Some(index)
     }
 
-    /// Low entries that were applied, or whose leadership nobody waits for any more, hold nothing.
+    /// Stops counting low-priority entries against their limits once they are applied, or once
+    /// their proposals have ended after a lost leadership.
     fn forget_applied_low(&mut self) {
         let (handed, applied, tickets) =
             (self.machine.handed, self.machine.applied, &self.requests.tickets);
@@ -128,7 +132,7 @@ impl Node {
         });
     }
 
-    /// When a deferred proposal is due or too late.
+    /// Returns the earliest time at which a deferred batch is due or a deferred proposal expires.
     pub(crate) fn deferred_deadline(&self) -> Option<Instant> {
         let ripe_at = self.requests.deferred.ripe_at.filter(|_| !self.requests.deferred.ripe);
         [ripe_at, self.requests.deferred.deadline].into_iter().flatten().min()
@@ -142,7 +146,7 @@ impl Node {
         self.drop_overdue();
     }
 
-    /// Ends what waited past its deadline.
+    /// Refuses the deferred proposals whose deadline has passed.
     fn drop_overdue(&mut self) {
         let now = self.now;
         if self.requests.deferred.deadline.is_none_or(|at| now < at) {
@@ -169,7 +173,8 @@ impl Node {
         self.end_deferred(&overdue, DeferredRefusal::DeadlinePassed);
     }
 
-    /// The leadership or candidacy is over: what was not appended never will be.
+    /// Refuses all deferred proposals with the reason `why`, for example after losing leadership or
+    /// an election.
     pub(crate) fn refuse_deferred(&mut self, why: DeferredRefusal) {
         if self.requests.deferred.is_empty() {
             return;

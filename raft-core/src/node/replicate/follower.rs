@@ -1,9 +1,10 @@
-//! Following: accepting or refusing what the leader sends.
+//! The follower's side of log replication (thesis §3.5).
 //!
-//! If we hold the position before the entries, our logs are equal up to there. Entries we have are
-//! skipped, the first that differs removes itself and all after it, and what remains is appended.
-//! What we verified against *this* leader is one number. It bounds what we acknowledge and what we
-//! believe committed, however long our own tail is. Thesis §3.5.
+//! If the follower's log contains the position that precedes the leader's entries, the two logs are
+//! equal up to there. The follower then skips the entries that it already has, truncates its log at
+//! the first conflict, and appends the rest. It tracks the highest index that it has *verified*
+//! against the current leader, and never acknowledges or commits beyond it, however long its log
+//! is.
 
 use alloc::boxed::Box;
 use core::mem::take;
@@ -21,18 +22,18 @@ use crate::{
 };
 
 impl Node {
-    /// Takes an append of our own term.
+    /// Handles an `AppendEntries` message of the current term.
     pub(crate) fn on_append_entries(
         &mut self,
         from: NodeId,
         append: AppendEntries,
     ) -> Result<(), Rejected> {
         if self.role() == Role::Leader || self.leader.is_some_and(|leader| leader != from) {
-            // Two leaders in one term cannot be; the sender is mistaken.
+            // A term has at most one leader, so this message is invalid.
             return Err(Rejected::Malformed);
         }
         if self.configuration.is_blank() {
-            // Entries mean nothing without the configuration they are agreed on in.
+            // A node without a configuration cannot use entries, so request a snapshot.
             self.become_follower(self.hard.term, Some(from));
             self.heard.commit = self.heard.commit.max(append.commit);
             if let Some(peer) = self.peer_mut(from) {
@@ -62,7 +63,8 @@ impl Node {
         Ok(())
     }
 
-    /// The log holds the position before the entries: takes them, and the commit index.
+    /// Appends the entries and adopts the commit index of an append that has passed the consistency
+    /// check.
     fn take_matching(&mut self, append: AppendEntries) {
         self.answer.found |= take(&mut self.answer.told_refusal);
         let verified = self.take_entries(append.previous.index, append.entries);
@@ -79,11 +81,15 @@ impl Node {
         }
     }
 
-    /// A disk that a leader brought up is level once it holds what was committed when the leader
-    /// wrote, and an entry of the leader's own term. The configuration it joined in is the newest
-    /// of all before that: whatever it was in the past, from now on it knows its place. That is on
-    /// disk before the leader hears that the entries are. A log that names another disk in its place
-    /// is of the past all the same: it came by messages that were meant for that one.
+    /// Updates whether this node is still a newcomer, which may not vote.
+    ///
+    /// A joining node has caught up once it has verified the leader's commit index `committed` and
+    /// an entry of the leader's term. It then has the configuration that added it, and cannot
+    /// confuse that with an earlier membership under the same id. The change is persisted before
+    /// the entries are acknowledged.
+    ///
+    /// If the active configuration lists another incarnation, the node stays a newcomer, because
+    /// its log came from messages that were meant for the old disk.
     fn update_newcomer(&mut self, committed: LogIndex) {
         let own_term = self.log.term_at(self.verified) == Some(self.hard.term);
         let level = own_term && self.verified >= committed;
@@ -98,21 +104,23 @@ impl Node {
         }
     }
 
-    /// What the leader's commit index commits here that was not: never more than is known to equal
-    /// its log.
+    /// Returns the new commit index implied by the leader's `commit`, capped at the verified index,
+    /// or `None` if it would not advance.
     #[inline(always)]
     pub(crate) fn learnt_commit(&self, commit: LogIndex) -> Option<LogIndex> {
         let commit = commit.min(self.verified);
         (commit > self.commit).then_some(commit)
     }
 
-    /// What may be acknowledged: equal to the leader's log, and durable here.
+    /// Returns the highest index that this follower may acknowledge, which is both verified against
+    /// the leader and durable.
     #[inline(always)]
     pub(crate) fn acknowledged(&self) -> LogIndex {
         self.verified.min(self.writes.durable())
     }
 
-    /// A message of our own term's leader came: it is followed, and the timer starts anew.
+    /// Records a message from the current term's leader: follows it, restarts the election timer,
+    /// and renews the promise not to elect another leader.
     #[inline(always)]
     pub(crate) fn on_leader_contact(&mut self, from: NodeId, round: u64, commit: LogIndex) {
         if self.role() != Role::Follower || self.leader != Some(from) {
@@ -121,10 +129,11 @@ impl Node {
         self.contact = Some((from, self.now));
         self.restart_election_timer();
         self.heard.commit = self.heard.commit.max(commit);
-        // Before it has committed an entry of its own term a leader may not know of all that is, and
-        // what comes late tells what was.
+        // Use the commit index for staleness only if it is current. A leader's commit index may be
+        // too low until it commits an entry of its own term, and a message from an old round is
+        // outdated.
         if round >= self.answer.round && self.log.is_of_last_term(self.hard.term, commit) {
-            // Messages overtake each other: what a newer one said holds.
+            // Messages can be reordered, so use the highest commit index received.
             self.heard.knows(self.now, self.heard.commit, self.machine.applied);
         }
         self.give_promise();
@@ -135,16 +144,18 @@ impl Node {
         self.answer.refused = None;
     }
 
-    /// What the leader is to hear next is the match, even if it is no higher than before.
+    /// Forces the next reply to report the match index, even if it has not advanced.
     pub(crate) fn report_match(&mut self) {
         self.answer.found = true;
         self.answer.told_refusal = false;
         self.answer.refused = None;
     }
 
-    /// What is compacted here is committed, and every leader holds it: of an append that begins
-    /// below the base only what is above counts, as if it began there (WRaft #118, RedisLabs/raft
-    /// #49, openraft 71a290cd, 44381b0c). The error is where the leader's log contradicts that.
+    /// Trims an append that starts below the log's compacted base, so that it starts at the base.
+    ///
+    /// Compacted entries are committed, so every leader has them and they need no check (WRaft
+    /// #118, RedisLabs/raft #49, openraft 71a290cd, 44381b0c). Returns the base index as the error
+    /// if the append contradicts the base.
     fn above_base(&self, append: AppendEntries) -> Result<AppendEntries, LogIndex> {
         let base = self.log.base();
         if append.previous.index >= base.index {
@@ -163,9 +174,9 @@ impl Node {
         Ok(AppendEntries { previous: base, entries, ..append })
     }
 
-    /// Whether the append contradicts what this term's leader said before: a leader never changes
-    /// its log, so the sender is mistaken. A conflict with what is committed is graver and judged
-    /// later.
+    /// Returns whether the append conflicts with uncommitted entries that were already verified
+    /// against this leader. A leader never rewrites its log, so such a message is invalid. A
+    /// conflict with committed entries is handled separately and halts the node.
     fn takes_back(&self, append: &AppendEntries) -> bool {
         if append.previous.index >= self.verified {
             return append.previous.index == self.verified
@@ -184,20 +195,20 @@ impl Node {
 
     fn refuse(&mut self, previous: LogPosition) {
         if previous.index <= self.commit {
-            // What is committed is in the log of every leader; this one's differs.
+            // Every leader must have all committed entries, so this mismatch indicates corruption.
             self.halt(HaltReason::CommittedConflict { index: previous.index });
             return;
         }
         let hint = self.log.last_at_or_below(previous.index, previous.term);
         let committed = self.committed_position();
-        // The leader holds everything committed, so the search need never go below it.
+        // The leader has all committed entries, so it never needs to search below the commit index.
         let hint = if hint.index < committed.index { committed } else { hint };
         self.note(Note::AppendRefused { previous, hint });
         self.answer.refused = Some(Box::new((previous.index, hint)));
     }
 
-    /// Brings the log in line with `entries`, which follow `before`. Returns the last index that
-    /// now equals the leader's.
+    /// Merges `entries`, which follow index `before`, into the log. Returns the last index that now
+    /// matches the leader's log.
     fn take_entries(&mut self, before: LogIndex, entries: Entries) -> LogIndex {
         match entries.into_only() {
             Ok(run) => self.take_run(run).0,
@@ -215,20 +226,21 @@ impl Node {
         }
     }
 
-    /// Takes one run. Returns the last index that now equals the leader's, and whether that is
-    /// the run's last.
+    /// Merges one run into the log. Returns the last index that now matches the leader's log, and
+    /// whether the whole run was accepted.
     fn take_run(&mut self, run: Run) -> (LogIndex, bool) {
         let (unknown, whole) = (self.first_unknown(&run), run.last());
-        // Usually all of it is fresh, and then it is moved.
+        // Usually the whole run is new, and can be moved without slicing.
         let fresh = if unknown == run.first() { Some(run) } else { run.suffix(unknown) };
         let Some(fresh) = fresh else { return (whole, true) };
         let first = fresh.first();
-        // Of plain entries nothing needs a look: every version knows them, none is a marker.
+        // Commands and no-ops need no inspection, because every version knows them and the node
+        // does not interpret them.
         let plain = fresh.is_plain();
         let level = self.options.level;
         let strange = || fresh.iter().find(|entry| !is_supported(entry, level));
         if let Some(strange) = if plain { None } else { strange() } {
-            // Nothing of it is believed, not even where it would cut.
+            // Accept nothing of this run, and do not truncate for it either.
             let (index, kind) = (strange.position.index, strange.entry.kind.0);
             self.disable_for(DisableReason::UnsupportedEntry { index, kind });
             return (first.prev(), false);
@@ -237,10 +249,10 @@ impl Node {
             return (first.prev(), false);
         }
         if self.log.last().term != fresh.term() {
-            // The index of terms grows.
+            // This run adds a term to the term index.
             self.leave_fast_path();
             if !self.has_room_for_a_term() {
-                // A snapshot is being asked for; until it makes room the leader has to wait.
+                // The term index is full. Accept nothing until a snapshot has made room.
                 self.note(Note::TermsFull { runs: self.log.term_runs() as u64 });
                 return (first.prev(), false);
             }
@@ -255,8 +267,9 @@ impl Node {
         };
         let extent = accepted.extent();
         if extent.last < offered {
-            // There was room for a part: the leader goes on from there, and need not find out by time.
-            // Where there is none at all it waits until our disk has gone on.
+            // Only a prefix fit. Send a rejection with a hint, so that the leader resumes from
+            // there without waiting for a timeout. If nothing fits, the leader gets no hint and
+            // waits for this node's disk to progress.
             let hint = LogPosition::new(accepted.term(), extent.last);
             self.answer.refused = Some(Box::new((offered, hint)));
         }
@@ -271,7 +284,8 @@ impl Node {
         (verified, verified == whole)
     }
 
-    /// Appends what the leader sent.
+    /// Appends consecutive entries received from the leader, and records the last one's timestamp
+    /// and application-defined label.
     #[inline(always)]
     pub(crate) fn append_run(&mut self, run: Run, extent: Extent) {
         if let Some(last) = run.newest() {
@@ -282,15 +296,16 @@ impl Node {
         self.log.append_run(run, extent);
     }
 
-    /// The first index of `run` that the log does not hold yet; behind its end if it holds all.
+    /// Returns the first index of `run` that the log does not contain with the same term, or the
+    /// index after the run if it contains all.
     fn first_unknown(&self, run: &Run) -> LogIndex {
         let last = self.log.last_index().min(run.last());
         if last < run.first() {
             return run.first();
         }
         if self.log.term_at(last) == Some(run.term()) {
-            // Terms never fall, so equal terms at both ends of a range mean equal in between
-            // once its first index is known to be of this term.
+            // Terms never decrease, so if both ends of the range have this term, so does everything
+            // between.
             if self.log.term_at(run.first()) == Some(run.term()) {
                 return last.next();
             }
@@ -302,8 +317,8 @@ impl Node {
         index
     }
 
-    /// Removes the conflicting suffix from `from` on. `false` if that would touch what is
-    /// committed: then the node halts and the log stays as it is.
+    /// Truncates the conflicting entries from index `from` onwards. If that would remove a
+    /// committed entry, halts the node instead and returns `false`.
     fn truncate_conflict(&mut self, from: LogIndex) -> bool {
         if from <= self.commit {
             self.halt(HaltReason::CommittedConflict { index: from });
@@ -326,13 +341,13 @@ impl Node {
         true
     }
 
-    /// The prefix of `run` that the bounded tail can take; at least one entry if it is empty of
-    /// anything undurable.
+    /// Returns the prefix of `run` that fits in the log cache after evicting durable entries. An
+    /// empty cache always accepts at least one entry.
     fn prefix_that_fits(&mut self, run: Run) -> Option<Run> {
         if self.tail_has_room(run.len(), run.len_bytes()) {
             return Some(run);
         }
-        // Not all of it fits: make what room there is.
+        // The whole run does not fit, so free as much room as possible.
         let entries = self.options.tail_entries_max.saturating_sub(run.len());
         let bytes = self.options.tail_bytes_max.saturating_sub(run.len_bytes());
         self.log.evict(self.writes.durable(), entries, bytes);
@@ -344,26 +359,27 @@ impl Node {
         (fits || tail.entries() == 0).then_some(part)
     }
 
-    /// Whether nothing may be answered yet, whatever there is to say.
+    /// Returns whether all append replies must be withheld for now.
     fn reply_is_held(&self) -> bool {
         self.quarantined
             || self.config_names_other_incarnation() && !self.changes.addressed
             || self.snapshots.is_founding()
-            // A new leader is answered once, with the promise. One that leads on while timeouts change
-            // is not kept waiting for a slow disk.
+            // The first reply to a new leader waits until the vote promise is durable. Later
+            // replies do not, so that a change of timeouts does not delay them behind a slow disk.
             || self.answer.told_round == 0
                 && self.writes.promise_ns(&self.hard) < self.hard.promise_ns
     }
 
-    /// Sends the answer if it says anything new and what it says is durable. Followers only.
+    /// Sends this follower's append reply if there is anything new to report. The reply reports
+    /// only what is durable.
     pub(crate) fn send_append_reply(&mut self) {
         if self.reply_is_held() {
             return;
         }
         let Some(leader) = self.leader else { return };
         let matched = self.acknowledged();
-        // A log that is still being read may state an earlier incarnation of this disk. The leader
-        // knows the present one, and what it sends next gets there.
+        // A partly received log may list an earlier incarnation of this node. The leader knows the
+        // current one, and later entries will correct it.
         let disowned = self.changes.other_incarnation && !self.config_names_other_incarnation();
         let asks = self.wants_data() || disowned;
         let news = self.answer.refused.is_some()
@@ -376,7 +392,8 @@ impl Node {
         let mut applied = self.machine.applied;
         let result = if asks {
             self.answer.refused = None;
-            // A disk that is not believed takes whatever says otherwise.
+            // A node that the configuration does not recognize accepts any snapshot that might
+            // change that.
             applied = if self.wants_data() { self.snapshot_above() } else { LogIndex::ZERO };
             AppendResult::NeedSnapshot
         } else if let Some(refused) = self.answer.refused.take() {
@@ -391,29 +408,32 @@ impl Node {
         self.answer.told_round = round;
         self.answer.found = false;
         if !asks && (self.hard.newcomer || self.writes.is_newcomer(&self.hard)) {
-            // It has no vote yet, or none after a crash, so a leader must not count on one: nothing it
-            // holds counts as run.
+            // Report an applied index of 0, which tells the leader that this node cannot vote yet,
+            // or could not after a crash.
             applied = LogIndex::ZERO;
         }
-        // No more than the disk says in any case: a longer one may still be on its way there.
+        // Promise not to elect another leader only for the duration that is already on disk,
+        // because a longer one may still be waiting to be written.
         let promise_ns = self.promise.ns.min(self.writes.promise_ns(&self.hard));
         let reply = Message::AppendReply(AppendReply { round, result, promise_ns, applied });
         let Some(to) = self.peer(leader).map(|peer| peer.address(&reply)) else { return };
         self.send_to(to, reply);
         if matched > self.answer.told_matched && !asks {
-            // A refusal says nothing of what is durable, and that may be all a commit waits for.
+            // A rejection carries no match index, and a commit may be waiting for it, so send that
+            // too.
             self.send_append_reply();
         }
     }
 
-    /// A message of an older term came from `from`: it is told ours.
+    /// Schedules a `StaleTerm` reply to `from`, which sent an append with an older term.
     pub(crate) fn queue_stale_reply(&mut self, from: NodeId) {
         if let Some(peer) = self.peer_mut(from) {
             peer.replies.stale_append = true;
         }
     }
 
-    /// Tells senders of old terms what the term is now, and leaders that this disk is empty.
+    /// Sends the pending `StaleTerm` replies and, if this node has no configuration yet, its
+    /// `NeedSnapshot` replies.
     pub(crate) fn send_stale_replies(&mut self) {
         self.with_peers(|node, peer| {
             let Some(owed) = peer.replies.made() else { return };

@@ -1,9 +1,9 @@
-//! Sending: what each peer needs next, within its window.
+//! The leader's side of log replication (thesis §3.5, §10.2.2).
 //!
-//! Every append names the position it follows. While the match is unknown one small probe is under
-//! way; once known, entries stream ahead of the answers. A round or a commit index that no entries
-//! carry goes in an empty append. Thesis §3.5, §10.2.2; entries may leave before they are durable
-//! here (§10.2.1).
+//! While a peer's match index is unknown, the leader keeps one small probe in flight. Once it is
+//! known, the leader pipelines appends up to the in-flight limits. A new heartbeat round or commit
+//! index travels with entries if there are any, and otherwise in an empty append. The leader may
+//! send entries before they are durable on its own disk (§10.2.1).
 
 use crate::{
     log::{Entries, stub::stubs},
@@ -23,13 +23,14 @@ use crate::{
 const PROBE_BYTES_MAX: u64 = 16 << 10;
 
 impl Node {
-    /// Sends every peer what it needs and its window allows.
+    /// Sends each peer the entries, heartbeat or commit index that it needs, within its in-flight
+    /// limits.
     pub(crate) fn send_appends(&mut self) {
         let RoleState::Leader(leader) = &mut self.role else { return };
         let round = leader.round;
         let notice = core::mem::take(&mut leader.notice_due);
         let tells = notice || self.options.commit_notice_ns == 0;
-        // Also one that is voted out and not yet gone: the removal may still be undone.
+        // Include witnesses that are being removed, because the removal may still be reverted.
         let waits = |content: Content| matches!(content, Content::Stubs | Content::FullUptoStubs);
         let last = self.log.last_index();
         let any = self.peers.iter().any(|peer| waits(peer.content));
@@ -44,7 +45,7 @@ impl Node {
             if node.append_due(peer, upto(peer), round, tells) {
                 node.send_append_to(peer, upto(peer), round, tells);
             }
-            // A silent peer is told with its next probe.
+            // An unresponsive peer learns the commit index from its next probe.
             behind |= peer.progress.told_commit < node.commit
                 && peer.receives_entries()
                 && !peer.silence.is_silent();
@@ -57,7 +58,8 @@ impl Node {
         }
     }
 
-    /// Whether there is anything to do about this peer, which is sent the log up to `last`.
+    /// Returns whether `peer` needs a message or a state change. `last` is the highest index that
+    /// may be sent to it.
     fn append_due(&self, peer: &Peer, last: LogIndex, round: u64, tells: bool) -> bool {
         let progress = &peer.progress;
         peer.receives_entries()
@@ -67,7 +69,8 @@ impl Node {
                 || peer.silence.is_silent())
     }
 
-    /// Whether something is to be said that no entries carry.
+    /// Returns whether the peer is due a probe, a heartbeat or a commit notification, even without
+    /// entries.
     fn empty_append_due(&self, progress: &Progress, round: u64, tells: bool) -> bool {
         let probe_due = progress.state == ProgressState::Probe && !progress.probing;
         let round_due = progress.sent_round < round;
@@ -75,17 +78,18 @@ impl Node {
         probe_due || round_due || notice_due
     }
 
-    /// Sends one peer that is kept up what it needs of the log up to `last`.
+    /// Sends `peer` the entries that it needs up to index `last`, or an empty append, or switches
+    /// it to receiving a snapshot.
     fn send_append_to(&mut self, peer: &mut Peer, last: LogIndex, round: u64, tells: bool) {
         if peer.progress.next <= self.log_floor() {
-            // Even the position before its next entry is gone.
+            // The entries that the peer needs are no longer available.
             peer.progress.become_snapshot();
             self.snapshots.supply_due = true;
             self.leave_fast_path();
             return;
         }
         if peer.silence.is_silent() {
-            // One small message at a time, until it says something.
+            // Send an unresponsive peer only occasional empty appends until it replies.
             if peer.silence.take_due() {
                 self.send_entries(peer, Entries::EMPTY, round);
             }
@@ -98,7 +102,7 @@ impl Node {
             let next = peer.progress.next;
             let probing = peer.progress.state == ProgressState::Probe;
             if next < self.log.tail().first() {
-                // An acknowledgement may have overtaken what was read for it.
+                // An acknowledgement may have advanced the next index since the read was requested.
                 let fetched = peer.progress.fetched.take();
                 let fits = fetched.filter(|e| e.first() == Some(next));
                 if let Some(entries) = fits.and_then(|entries| entries.upto(last)) {
@@ -106,7 +110,8 @@ impl Node {
                     sent = true;
                     continue;
                 }
-                // While probing, the match must be found first; an empty append finds it.
+                // While probing, an empty append is enough to find the match index, so do not read
+                // entries yet.
                 if !probing {
                     self.fetch_for(peer, next, (count, bytes));
                 }
@@ -124,7 +129,7 @@ impl Node {
         }
     }
 
-    /// Sends `entries`, which begin at the peer's next index, or none.
+    /// Sends `peer` an append with `entries`, which must be empty or start at its next index.
     pub(crate) fn send_entries(&mut self, peer: &mut Peer, entries: Entries, round: u64) {
         let before = peer.progress.next.prev();
         let Some(term) = self.log.term_at(before) else { return };
@@ -141,7 +146,7 @@ impl Node {
         self.send(peer, Message::AppendEntries(append));
     }
 
-    /// Asks the driver for entries that have left memory.
+    /// Requests entries for `peer` that are no longer cached from the driver.
     fn fetch_for(&mut self, peer: &mut Peer, first: LogIndex, (count, bytes_max): (u64, u64)) {
         let most = first.plus(count.saturating_sub(1));
         let last = self.log.tail().first().prev().min(most);

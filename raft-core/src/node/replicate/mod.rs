@@ -1,8 +1,8 @@
-//! Replication: one leader's log becomes everybody's.
+//! Log replication (thesis §3.5, §3.6.2, §10.2).
 //!
-//! The leader sends what follows a position the follower is believed to hold; the follower accepts
-//! it only if it holds that position, so equal positions mean equal logs. What a majority holds
-//! durably is committed. Thesis §3.5, §3.6.2, §10.2.
+//! The leader sends entries together with the position that precedes them. A follower accepts them
+//! only if its log contains that position, which ensures that logs with an equal position are equal
+//! up to there. An entry of the leader's term is committed once a majority has stored it durably.
 
 pub(crate) mod apply;
 pub(crate) mod backlog;

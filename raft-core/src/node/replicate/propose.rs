@@ -1,8 +1,8 @@
-//! Proposals: which of them a node takes, and how one becomes an entry of the leader's log.
+//! Admission of proposals, and appending to the leader's log (thesis §3.5).
 //!
-//! Everything is judged before anything is appended, so a refusal is definite. High priority is
-//! appended at once; low priority, and what a candidate may keep, waits for a later settle
-//! (`deferred.rs`). Thesis §3.5.
+//! All checks precede the append, so a rejected proposal never takes effect. High-priority
+//! proposals are appended immediately. Low-priority proposals, and those that a candidate buffers,
+//! are deferred (see `deferred.rs`).
 
 use bytes::Bytes;
 
@@ -18,27 +18,31 @@ use crate::{
     },
 };
 
-/// What becomes of a proposal at a node that does not refuse it.
+/// How a node handles a proposal that it accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Admission {
-    /// Appended.
+    /// Append it immediately.
     Append,
-    /// Kept until the election is decided, and what was kept before it is appended.
+    /// Defer it until the election is decided and earlier deferred proposals have been appended.
     Defer,
 }
 
 impl Node {
-    /// Proposes a command of high priority. With `Options::buffer_while_candidate` the ticket may
-    /// be a deferred one, see [`Node::propose_with`].
+    /// Proposes a command with high priority. Call this on the leader.
+    ///
+    /// The returned ticket ends exactly once: in an `Output::Apply` if the command is committed, or
+    /// otherwise in an `Output::Outcome`. With `Options::buffer_while_candidate` the ticket may be
+    /// a deferred one; see [`Node::propose_with`].
     ///
     /// # Errors
-    /// [`ProposeError`]: definite, nothing was appended.
+    /// Returns a [`ProposeError`] if this node is not the leader or a limit is reached. The command
+    /// was not appended and will never take effect.
     pub fn propose(&mut self, now: Instant, payload: Bytes) -> Result<Ticket, ProposeError> {
         let result = self.step_propose(now, payload);
         self.proposed(result, Priority::High)
     }
 
-    /// Takes a command of high priority.
+    /// Handles a high-priority proposal on the slow path.
     pub(crate) fn on_propose(&mut self, payload: Bytes) -> Result<(), Rejected> {
         let admission = self.admit_proposal()?;
         if payload.len() as u64 > self.options.entry_bytes_max {
@@ -65,14 +69,16 @@ impl Node {
         }
     }
 
-    /// Proposes a command with a priority, a deadline, a label.
+    /// Proposes a command with an explicit priority, deadline and label.
     ///
-    /// The ticket is that of the log if the proposal was appended, else one for which
-    /// [`Ticket::is_deferred`] holds: then `Output::Admitted` names the log's ticket once it is
-    /// appended, or `Outcome::Refused` says that it never will be.
+    /// If the command is appended immediately, the ticket behaves as for [`Node::propose`].
+    /// Otherwise [`Ticket::is_deferred`] is true for it. In that case, either `Output::Admitted`
+    /// later gives the command's final ticket, or `Outcome::Refused` reports that it will never be
+    /// appended.
     ///
     /// # Errors
-    /// [`ProposeError`]: definite, nothing was appended or kept.
+    /// Returns a [`ProposeError`] if this node is not the leader, a limit is reached or the
+    /// deadline has passed. The command was neither appended nor queued.
     pub fn propose_with(
         &mut self,
         now: Instant,
@@ -83,7 +89,7 @@ impl Node {
         self.proposed(result, priority)
     }
 
-    /// The answer to a proposal, spelled out.
+    /// Converts the result of a proposal step into the proposal's handle or a detailed error.
     #[inline]
     fn proposed(
         &self,
@@ -99,7 +105,7 @@ impl Node {
         }
     }
 
-    /// Why this node takes no proposal at all now.
+    /// Returns the error with which this node would currently reject any proposal, if there is one.
     #[cfg(feature = "rsm")]
     pub(crate) fn refusal(&self) -> Option<ProposeError> {
         let refused = self.admit_proposal().err()?;
@@ -132,7 +138,7 @@ impl Node {
         }
     }
 
-    /// Whether the machine is fit to answer reads that this leader takes.
+    /// Checks that the state machine has not failed and is not too far behind to serve reads.
     pub(crate) fn check_state_machine(&self) -> Result<(), Rejected> {
         if self.machine.failed.is_some() {
             return Err(Rejected::ApplyHalted);
@@ -141,7 +147,7 @@ impl Node {
         if full { Err(Rejected::ApplyQueueFull) } else { Ok(()) }
     }
 
-    /// Whether this node takes proposals at all.
+    /// Checks whether this node accepts proposals now, and returns whether to append or defer them.
     fn admit_proposal(&self) -> Result<Admission, Rejected> {
         let admission = match &self.role {
             RoleState::Leader(leader) if leader.transfer.is_some() => {
@@ -150,7 +156,7 @@ impl Node {
             RoleState::Leader(_) if self.leads_as_witness() => return Err(Rejected::Transferring),
             RoleState::Leader(_) => {
                 self.check_not_stalled()?;
-                // What came before it may not be appended yet.
+                // Keep proposals in order by deferring this one behind earlier deferred ones.
                 if self.requests.deferred.waiting().0 > 0 {
                     Admission::Defer
                 } else {
@@ -167,7 +173,7 @@ impl Node {
         if self.machine.failed.is_some() { Err(Rejected::ApplyHalted) } else { Ok(admission) }
     }
 
-    /// The refusal of a node that does not lead.
+    /// Returns the rejection for a request that only a leader accepts.
     pub(crate) fn not_leader(&self) -> Rejected {
         match self.lifecycle() {
             Lifecycle::Disabled => return Rejected::Disabled,
@@ -182,7 +188,8 @@ impl Node {
         }
     }
 
-    /// Appends a command of high priority, or says which limit it meets.
+    /// Checks the limits, appends a high-priority command, and issues the handle with which its
+    /// result will be reported.
     pub(crate) fn append_command(&mut self, payload: Bytes, label: u64) -> Result<(), Rejected> {
         self.check_append(payload.len() as u64)?;
         let (_, ticket) = self.append_proposal(payload, label);
@@ -190,14 +197,15 @@ impl Node {
         Ok(())
     }
 
-    /// Whether a command of high priority and `size` bytes may be appended now. What low ones hold
-    /// of the limits does not count against it.
+    /// Checks that a high-priority command of `size` bytes can be appended now. Pending
+    /// low-priority entries do not count against the limits.
     pub(crate) fn check_append(&mut self, size: u64) -> Result<(), Rejected> {
         let spared = self.requests.deferred.outstanding(self.machine.handed, self.machine.applied);
         self.check_append_beyond(size, spared)
     }
 
-    /// The same, where what low ones hold is `spared`.
+    /// Checks that a command of `size` bytes can be appended now, without counting `spared` against
+    /// the limits.
     #[inline(always)]
     pub(crate) fn check_append_beyond(
         &mut self,
@@ -214,7 +222,8 @@ impl Node {
         self.check_store(1, size, &spared)
     }
 
-    /// Appends a command that was admitted.
+    /// Appends a command that has passed the admission checks, and returns its index and the handle
+    /// with which its result will be reported.
     #[inline(always)]
     pub(crate) fn append_proposal(&mut self, payload: Bytes, label: u64) -> (LogIndex, Ticket) {
         let kind = EntryKind::COMMAND;
@@ -222,14 +231,16 @@ impl Node {
         (index, self.requests.tickets.mint(index))
     }
 
-    /// Whether the tail can hold this much more once what is durable has left it.
+    /// Returns whether the log cache has room for `entries` more entries with `bytes` of payload,
+    /// evicting durable entries if that makes enough room.
     #[inline(always)]
     pub(crate) fn tail_has_room(&mut self, entries: u64, bytes: u64) -> bool {
         self.tail_has_room_beyond(entries, bytes, &DeferredUsage::default(), self.writes.durable())
     }
 
-    /// Whether it can once what is at or below `settled` has left it; what `spared` holds is not
-    /// counted.
+    /// Returns whether the log cache has room for `entries` more entries with `bytes` of payload,
+    /// evicting entries up to `settled` if that makes enough room. `spared` does not count against
+    /// the limits.
     #[inline(always)]
     pub(crate) fn tail_has_room_beyond(
         &mut self,
@@ -245,11 +256,12 @@ impl Node {
         else {
             return false;
         };
-        // A refusal changes nothing, so nothing leaves unless that makes the room.
+        // A rejection must not change the node, so evict only if that makes enough room.
         self.log.evict_if_enough(settled, entries_max, bytes_max)
     }
 
-    /// Whether this node leads and its clock is behind `stamp`.
+    /// Returns whether this node is the leader and the clock from which it timestamps entries is
+    /// behind `stamp`.
     #[cfg(feature = "rsm")]
     pub(crate) fn stamps_below(&self, stamp: u64) -> bool {
         matches!(&self.role, RoleState::Leader(leader) if leader.clock.stamp() < stamp)
@@ -261,7 +273,8 @@ impl Node {
         }
     }
 
-    /// Appends an entry of the core's own in the middle of a leadership.
+    /// Appends an internal entry, such as a configuration or a read entry, after the leader's first
+    /// entry. It uses up a proposal handle (ticket) that no caller receives.
     pub(crate) fn append_for_core(&mut self, entry: Entry) -> LogIndex {
         debug_assert_eq!(self.role(), Role::Leader, "only a leader creates entries");
         let index = self.append_own(entry);
@@ -269,8 +282,9 @@ impl Node {
         index
     }
 
-    /// Appends one entry as leader, stamped.
-    // One copy of the entry on its way into the log, not three.
+    /// Appends one entry as leader and sets its timestamp. If the entry's application-defined label
+    /// is 0, it inherits the previous entry's.
+    // Inlined so that the entry is copied once instead of three times.
     #[inline(always)]
     pub(crate) fn append_own(&mut self, mut entry: Entry) -> LogIndex {
         if let RoleState::Leader(leader) = &mut self.role {
@@ -292,16 +306,19 @@ impl Node {
         index
     }
 
-    /// The log was written or cut from `from` on.
+    /// Records that the log was appended to or truncated at index `from`.
     pub(crate) fn log_changed(&mut self, from: LogIndex) {
         let old = self.accepted.log_from;
         self.accepted.log_from = if old == LogIndex::ZERO { from } else { old.min(from) };
         self.changed(Changed::LOG);
     }
 
-    /// Whether the store takes another entry of `bytes`, beyond what `spared` holds. What is not
-    /// committed stays in the tail, so its limits bound how much a group can owe: disks without a
-    /// majority would else fill up, and a new leader would have all of it to send first.
+    /// Checks that the log can take `entries` more entries with `bytes` of payload, not counting
+    /// `spared`.
+    ///
+    /// A leader keeps uncommitted entries in its cache, so the cache limits also bound the
+    /// uncommitted part of the log. Otherwise a group without a quorum would fill its disks, and a
+    /// new leader would have to replicate all of that before committing anything.
     #[inline(always)]
     pub(crate) fn check_store(
         &mut self,

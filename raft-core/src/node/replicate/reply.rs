@@ -1,8 +1,8 @@
-//! Answers to appends, as the leader takes them.
+//! The leader's handling of append replies, and of entries read back from disk (thesis §3.5).
 //!
-//! An acknowledgement is cumulative and only ever raises what is known. A refusal moves the search
-//! down past everything that cannot match, but never to or below what is already known: such a
-//! refusal is an old one. Thesis §3.5.
+//! An acknowledgement is cumulative and can only raise the match index. A rejection lowers the next
+//! index past everything that cannot match. A rejection at or below the match index is outdated and
+//! is ignored.
 
 use alloc::boxed::Box;
 
@@ -22,7 +22,7 @@ use crate::{
 };
 
 impl Node {
-    /// Takes an answer of our own term.
+    /// Handles an append reply of the current term.
     pub(crate) fn on_append_reply(
         &mut self,
         from: NodeId,
@@ -34,7 +34,7 @@ impl Node {
             AppendResult::Matched { matched } => matched <= last,
             AppendResult::Refused { previous, .. } => previous <= last,
             AppendResult::NeedSnapshot => reply.applied <= last,
-            // It answers an append of an earlier leadership of ours.
+            // This responds to an append that this node sent in an earlier term.
             AppendResult::StaleTerm => return Err(Rejected::Stale),
         };
         if !sound || reply.round > leader.round {
@@ -45,9 +45,9 @@ impl Node {
             AppendResult::Refused { previous, hint } => self.on_refused(from, previous, hint),
             AppendResult::NeedSnapshot => {
                 self.on_need_snapshot(from, reply.applied, reply.round);
-                // A disk that holds nothing, or is not believed, confirms nothing (seen in WARaft).
-                // One that only lacks data knows its term and its votes: it confirms who leads, no
-                // more.
+                // A reply from an empty or unrecognized disk must not confirm leadership (a bug
+                // seen in WARaft). A node that only lacks data still knows its term and votes, so
+                // its reply confirms the round and nothing else.
                 if reply.applied > LogIndex::ZERO {
                     self.on_round_ack(from, reply.round);
                 }
@@ -59,12 +59,14 @@ impl Node {
         let (now, retry_ns) = (self.now, self.options.snapshot_retry());
         let Some(peer) = self.peer_mut(from) else { return Ok(()) };
         if peer.progress.matched >= peer.counts_from {
-            // What it says before it knows its place may be of a time as a witness.
+            // Ignore the applied index until the peer has the configuration that made it a data
+            // member, because it may date from its time as a witness.
             peer.report_applied(reply.applied, reply.round);
         }
         peer.heard_at = Moment::at(now);
         if peer.answered(now, retry_ns) {
-            // What it needs is not to wait for the next heartbeat.
+            // The peer is responsive again, so send it any snapshot that it needs without waiting
+            // for a heartbeat.
             self.snapshots.supply_due = true;
             self.leave_fast_path();
         }
@@ -80,14 +82,16 @@ impl Node {
         let found = match peer.progress.state {
             ProgressState::Probe => true,
             ProgressState::Replicate => false,
-            // The log can go on where the peer is now, whatever became of the snapshot.
+            // Resume replication if the log reaches back to the peer's next index, regardless of
+            // the snapshot transfer.
             ProgressState::Snapshot => peer.progress.next > floor,
         };
         if found {
             let supplied = peer.progress.state == ProgressState::Snapshot;
             peer.progress.become_replicate();
             if supplied {
-                // Another one may be given its snapshot now.
+                // A snapshot transfer has ended, so the limit on concurrent transfers may now allow
+                // one to another peer.
                 self.snapshots.supply_due = true;
                 self.leave_fast_path();
             }
@@ -100,24 +104,26 @@ impl Node {
         }
     }
 
-    /// Whether an answer may raise the commit index: a match that is committed already cannot.
+    /// Returns whether a reply could advance the commit index, which requires a new match index
+    /// above it.
     #[inline(always)]
     pub(crate) fn may_commit(&self, news: bool, matched: LogIndex) -> bool {
         news && matched > self.commit
     }
 
     fn on_refused(&mut self, from: NodeId, previous: LogIndex, hint: LogPosition) {
-        // Below the hint's term in our own log nothing above can match either: skip that too.
+        // Also skip this leader's entries with a higher term than the follower's conflict hint,
+        // because they cannot match either.
         let ours = self.log.last_at_or_below(hint.index, hint.term);
         let Some(peer) = self.peer_mut(from) else { return };
         if previous <= peer.progress.matched {
             return;
         }
         let current = match peer.progress.state {
-            // A probe's refusal names the position that was probed; anything else is older.
+            // Only a rejection of the position being probed is current.
             ProgressState::Probe => previous == peer.progress.next.prev(),
             ProgressState::Replicate => previous < peer.progress.next,
-            // It cannot hold what it is not yet given.
+            // Rejections are expected until the snapshot has arrived.
             ProgressState::Snapshot => false,
         };
         if current {
@@ -127,16 +133,17 @@ impl Node {
         }
     }
 
-    /// Takes entries that were read back for a peer.
+    /// Stores entries that were read back from disk, to be sent to `peer`.
     pub(crate) fn on_entries_for_peer(&mut self, peer: NodeId, first: LogIndex, entries: Entries) {
         let Some(peer) = self.peer_mut(peer) else { return };
-        // What the peer needs may have moved on since; then the read was for nothing.
+        // Discard the entries if the peer's next index has changed since the read was requested.
         if peer.progress.next == first && peer.progress.state == ProgressState::Replicate {
             peer.progress.fetched = Some(Box::new(entries));
         }
     }
 
-    /// Checks entries that came back under `id` against the term index and hands them on.
+    /// Handles the response to the `ReadEntries` request `id`. Halts the node if the entries do not
+    /// match the request or the term index.
     pub(crate) fn on_entries_read(
         &mut self,
         id: FetchId,
@@ -147,7 +154,8 @@ impl Node {
         };
         let usual_ns = self.options.election_max_ns;
         if first < self.log.base().index {
-            // A snapshot has taken its place meanwhile: nobody knows any more what stood there.
+            // The range has been compacted since the request, so the entries can no longer be
+            // verified.
             self.close_fetch(asker, Fetch::answered(since, self.now, usual_ns));
             return Ok(());
         }
@@ -164,7 +172,7 @@ impl Node {
         }
         self.close_fetch(asker, Fetch::answered(since, self.now, usual_ns));
         if let Some(unknown) = entries.iter().find(|e| !is_supported(e, self.options.level)) {
-            // A newer version wrote it here, and this one must not go past it.
+            // A newer version wrote this entry, and this version must not proceed past it.
             let (index, kind) = (unknown.position.index, unknown.entry.kind.0);
             self.disable_for(DisableReason::UnsupportedEntry { index, kind });
             return Ok(());
@@ -180,14 +188,16 @@ impl Node {
             Some(peer) => self.on_entries_for_peer(peer, first, entries),
             None => self.on_entries_for_apply(entries),
         }
-        // Who was asked to campaign may have won before it knew the label.
+        // A candidate that skipped the election timeout may have collected its votes while it was
+        // still reading its last entry's label from disk.
         if self.role() == Role::Candidate {
             self.tally_votes();
         }
         Ok(())
     }
 
-    /// The store could not read.
+    /// Handles a failed `ReadEntries` request: retries later if the storage was busy, and otherwise
+    /// halts.
     pub(crate) fn on_entries_failed(
         &mut self,
         id: FetchId,
@@ -204,7 +214,8 @@ impl Node {
         Ok(())
     }
 
-    /// Who asked under `id` (`None`: apply), for what and since when, if that is still open.
+    /// Looks up the pending read request `id`. Returns the peer that it is for (`None` for the
+    /// state machine), its first and last index, and its start time.
     fn open_fetch(&self, id: FetchId) -> Option<(Option<NodeId>, LogIndex, LogIndex, Instant)> {
         if id.tag != self.writes.tag() {
             return None;

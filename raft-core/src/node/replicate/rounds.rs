@@ -1,9 +1,8 @@
-//! Rounds of heartbeats: who still answers, and what that proves.
+//! Heartbeat rounds and detection of unresponsive peers (thesis §3.4, §6.2, §6.4).
 //!
-//! Every append carries the newest round number. A quorum of answers to round r proves that this
-//! node still led when round r began: that confirms reads, and without it a leader steps down. A
-//! peer that does not answer is only probed. Thesis §3.4 (heartbeats), §6.2 (check-quorum), §6.4
-//! (reads).
+//! Every append carries the latest round number. When a quorum has acknowledged round `r`, this
+//! node was still the leader when `r` started. That confirms linearizable reads, and a leader that
+//! lacks such confirmation for too long steps down. A peer that stops responding is only probed.
 
 use crate::{
     error::Rejected,
@@ -15,13 +14,13 @@ use crate::{
     types::{NodeId, Role},
 };
 
-/// Rounds begun and not yet answered by a quorum whose time is remembered. Of more, the newest
-/// takes the place of the one before it: an answer to that one counts from an older time, which is
-/// safe. Every round has its own number, so a read is never kept waiting for room.
+/// The maximum number of unacknowledged rounds whose start time is stored. Beyond that, a new round
+/// replaces the newest stored one. An acknowledgement of the replaced round then counts from an
+/// earlier start time, which is safe. Round numbers are unaffected, so reads never wait for room.
 const OPEN_ROUNDS_MAX: usize = 64;
 
 impl Node {
-    /// What time alone makes a leader do.
+    /// Runs the leader's timers: check-quorum, commit notification and heartbeat.
     pub(crate) fn on_leader_tick(&mut self) {
         if self.check_quorum() {
             return;
@@ -38,7 +37,7 @@ impl Node {
             self.throttle_for_catch_up();
             self.offer_leadership();
             self.settle_promise();
-            // What was lost is sent again with the heartbeat: a probe may repeat.
+            // Allow a new probe with each heartbeat, in case the previous one was lost.
             for peer in &mut self.peers {
                 peer.progress.probing = false;
             }
@@ -47,11 +46,11 @@ impl Node {
         }
     }
 
-    /// Begins a round. `None` if this node does not lead.
+    /// Starts a heartbeat round and returns its number, or `None` if this node is not the leader.
     pub(crate) fn begin_round(&mut self) -> Option<u64> {
         let RoleState::Leader(leader) = &mut self.role else { return None };
         for peer in &mut self.peers {
-            // Who has answered everything is asked anew, and has its time from now on.
+            // A peer that has acknowledged all earlier rounds gets a fresh response timeout.
             if peer.progress.acked_round >= leader.round {
                 peer.silence.since = self.now;
             }
@@ -73,21 +72,24 @@ impl Node {
         Some(round)
     }
 
-    /// A peer answered `round`; the caller has checked that it was begun.
+    /// Records that peer `from` acknowledged `round`. The caller must have checked that the round
+    /// exists.
     pub(crate) fn on_round_ack(&mut self, from: NodeId, round: u64) {
         let Some(peer) = self.peer_mut(from) else { return };
         if round > peer.progress.acked_round {
             peer.progress.acked_round = round;
             let left = *peer.departing;
             if left.is_some_and(|l| round > l.decided_round && peer.progress.matched >= l.index) {
-                // It holds the removal and knows that it is decided.
+                // The removed peer has its removal entry and knows that it is committed, so stop
+                // sending to it.
                 peer.departing.clear();
             }
             self.update_quorum_round();
         }
     }
 
-    /// Takes over what a quorum of the configuration in force has answered by now.
+    /// Updates the latest round acknowledged by a quorum of the active configuration, and the time
+    /// of last quorum contact.
     pub(crate) fn update_quorum_round(&mut self) {
         let RoleState::Leader(leader) = &self.role else { return };
         let newest = leader.round;
@@ -109,12 +111,14 @@ impl Node {
             leader.clock.on_contact(leader.contact);
             leader.open_rounds.pop_front();
         }
-        // Nobody else has committed anything since; what earlier leaders had stands below our opening.
+        // No other leader had committed anything when that round began, and everything that earlier
+        // leaders committed precedes this leader's first entry.
         let (contact, committed) = (leader.contact, self.commit.max(leader.opening));
         self.heard.knows(contact, committed, self.machine.applied);
     }
 
-    /// Steps down if no quorum answered for too long. Returns whether it did.
+    /// Steps down if check-quorum is enabled and no quorum has responded within `check_quorum_ns`.
+    /// Returns whether it did.
     pub(crate) fn check_quorum(&mut self) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
         let silent_at = leader.silent_at(self.options.quorum_period());
@@ -126,7 +130,7 @@ impl Node {
         true
     }
 
-    /// The transport knows that a peer cannot be reached.
+    /// Handles the transport's report that `peer` is unreachable.
     pub(crate) fn on_unreachable(&mut self, peer: NodeId) -> Result<(), Rejected> {
         let leads = self.role() == Role::Leader;
         let Some(peer) = self.peer_mut(peer) else { return Err(Rejected::UnknownSender) };
@@ -137,11 +141,12 @@ impl Node {
         Ok(())
     }
 
-    /// A heartbeat is due: who has not answered for too long is only probed from now on.
+    /// At a heartbeat, marks each peer that has not responded within `request_timeout_ns` as
+    /// unresponsive, so that it is only probed.
     pub(crate) fn detect_silent_peers(&mut self) {
         let (now, patience) = (self.now, self.options.request_timeout());
-        // Who hears us and cannot be heard must not time out: one heartbeat less than the shortest
-        // election timeout is the longest distance.
+        // A peer that receives messages but whose replies are lost must not time out. Probes are
+        // therefore at most one heartbeat less than the minimum election timeout apart.
         let beats = self.options.election_min_ns.checked_div(self.options.heartbeat_ns);
         let furthest = beats.unwrap_or(1).saturating_sub(1).max(1);
         let furthest = u16::try_from(furthest).unwrap_or(u16::MAX);
@@ -149,8 +154,8 @@ impl Node {
         for peer in self.peers.iter_mut().filter(|peer| peer.seat.is_member()) {
             let asked = peer.progress.acked_round < leader.round;
             if asked && now.since(peer.silence.since) >= patience {
-                // What is on its way may still arrive, over a thin line: nothing is sent again before
-                // the peer says that it lacks something.
+                // Appends in flight may still arrive over a slow link, so resend nothing until the
+                // peer reports a gap.
                 peer.silence.fall_silent();
             }
             if peer.silence.is_silent() {
@@ -159,7 +164,7 @@ impl Node {
         }
     }
 
-    /// A peer has said something: if it was silent it is probed at once.
+    /// Schedules an immediate probe of an unresponsive peer from which a message has arrived.
     pub(crate) fn on_sign_of_life(&mut self, from: NodeId) {
         if self.role() == Role::Leader
             && let Some(peer) = self.peer_mut(from)
@@ -171,7 +176,7 @@ impl Node {
     }
 }
 
-/// The line to the peer is broken: what was on its way is lost.
+/// Marks `peer` as unreachable, treating all appends in flight as lost.
 fn give_up(peer: &mut Peer) {
     peer.silence.fall_silent();
     if peer.progress.state == ProgressState::Replicate {

@@ -1,9 +1,9 @@
-//! Compaction: how much of the log is still needed by anybody.
+//! Log compaction (thesis §5, §5.1).
 //!
-//! Everything a durable snapshot covers and the machine has applied could go at once. Some of it stays
-//! on purpose: a window below the snapshot, so that a peer slightly behind is caught up by entries, and
-//! at a leader what the slowest member still lacks, up to a bound, so that nobody's absence lets the log
-//! grow for ever. Thesis §5, §5.1.
+//! Any entry that is applied and covered by a durable snapshot may be dropped. The node
+//! nevertheless keeps a window below the snapshot, so that a slightly lagging peer can catch up
+//! from the log. A leader also keeps what its slowest member lacks, up to a limit, so that an
+//! absent member cannot make the log grow forever.
 
 use crate::{
     input::Capacity,
@@ -13,28 +13,30 @@ use crate::{
     types::{LogIndex, Role},
 };
 
-/// What bounds compaction at one moment.
+/// The inputs to a compaction decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct CompactionInputs {
-    /// The newest durable snapshot.
+    /// The index of the newest durable snapshot.
     snapshot: LogIndex,
-    /// What the machine has applied.
+    /// The applied index.
     applied: LogIndex,
-    /// End of the log.
+    /// The last index of the log.
     last: LogIndex,
-    /// The lowest match over all members, where it is known: at a leader.
+    /// The lowest match index of any member. `None` unless this node is the leader.
     trim: Option<LogIndex>,
-    /// From where on the log is kept for peers that are brought up by a snapshot.
+    /// The index after which the log is needed by peers that are catching up from a snapshot.
     transfers: Option<LogIndex>,
-    /// Above this the log below the snapshot has no more bytes than are kept for anybody.
+    /// The index after which the log up to the snapshot fits within `snapshot_keep_bytes`.
     window: LogIndex,
-    /// Above this the whole log has no more bytes than are kept for slow peers.
+    /// The index after which the whole log fits within `retained_bytes_max`.
     bound: LogIndex,
-    /// The store or the index of terms is nearly full: nothing is kept for convenience.
+    /// Whether the storage or the term index is nearly full, in which case no optional entries are
+    /// kept.
     press: bool,
 }
 
-/// The highest index that nobody needs, and the highest that could go if no peer were slow.
+/// Returns the highest index that can be compacted, and the highest that could be if no peer were
+/// lagging.
 fn compaction_limits(options: &Options, needs: CompactionInputs) -> (LogIndex, LogIndex) {
     let covered = needs.snapshot.min(needs.applied);
     if needs.press {
@@ -52,15 +54,17 @@ fn compaction_limits(options: &Options, needs: CompactionInputs) -> (LogIndex, L
 }
 
 impl Node {
-    /// Whether the index of terms can take one more. A snapshot is asked for long before it is
-    /// full; where that does not help, nothing of another term is appended.
+    /// Returns whether the term index has room for another term. A snapshot is requested well
+    /// before it fills up. If that frees nothing, entries of new terms are not appended.
     pub(crate) fn has_room_for_a_term(&self) -> bool {
         self.log.term_runs() < self.options.room_for_terms()
     }
 
-    /// Lets go of what nobody needs. Small gains wait: while a slow peer is all that holds the
-    /// rest, each step drops at least an eighth of what could go, so that not every entry the peer
-    /// takes is a step of its own, and what is kept for it is over the bound by a seventh at most.
+    /// Compacts the log as far as allowed, and emits `CompactTo`.
+    ///
+    /// While a lagging peer is what limits compaction, each step must drop at least an eighth of
+    /// the otherwise compactable entries. This avoids a compaction for every acknowledgement, and
+    /// exceeds the retention limit by at most a seventh.
     #[inline]
     pub(crate) fn compact_if_due(&mut self) {
         if self.snapshots.newest.is_some() {
@@ -91,7 +95,8 @@ impl Node {
             press: self.term_index_needs_snapshot() || self.capacity != Capacity::All,
         };
         let (target, most) = compaction_limits(&self.options, needs);
-        // What is skipped is kept for nobody: a restart behind the snapshot knows of no skip below it.
+        // Always compact skipped entries, because a node that restarts from the snapshot does not
+        // know the skips below it.
         let skipped = self.skips.decided(needs.snapshot.min(needs.applied));
         let target = target.max(skipped);
         let gain = target.since(base);
@@ -119,7 +124,7 @@ mod tests {
 
     use super::*;
 
-    /// The slow twin: try every index from the top, and ask everybody in turn.
+    /// Reference implementation: tries each index from the top against every constraint.
     fn slow(options: &Options, needs: CompactionInputs) -> LogIndex {
         let fits = |at: u64| {
             let covered = at <= needs.snapshot.0 && at <= needs.applied.0;
@@ -135,7 +140,7 @@ mod tests {
         LogIndex((0..=20).rev().find(|at| fits(*at)).unwrap_or(0))
     }
 
-    /// What may go, for every small case.
+    /// Compares the compaction point with the reference implementation for all small cases.
     #[test]
     fn only_what_nobody_needs_goes() {
         let mut cases = Vec::new();
@@ -150,7 +155,7 @@ mod tests {
                                 last: LogIndex(9),
                                 trim: trim.map(LogIndex),
                                 transfers: transfers.map(LogIndex),
-                                // No step is above the newest snapshot.
+                                // The byte-based limits never lie above the newest snapshot.
                                 window: LogIndex(window.min(snapshot)),
                                 bound: LogIndex(bound.min(snapshot)),
                                 press: false,

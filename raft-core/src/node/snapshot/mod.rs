@@ -1,4 +1,5 @@
-//! Snapshots at a node: taken, published, installed, sent, and the log cut behind them.
+//! The node's handling of snapshots: taking, sending, receiving, persisting and installing them,
+//! and compacting the log.
 
 pub(crate) mod compact;
 pub(crate) mod publish;
@@ -10,8 +11,8 @@ pub(crate) mod take;
 use crate::{log::Run, node::Node, output::Output, settings::Settings, types::Instant};
 
 impl Node {
-    /// Installs what was published and lets go of what is not wanted: before anything more is
-    /// handed out for apply.
+    /// Emits `InstallSnapshot` for a snapshot that has become durable, and `DiscardSnapshot` for
+    /// unwanted ones. Must run before further entries are emitted for applying.
     pub(crate) fn settle_snapshots(&mut self) {
         if !self.snapshots.publishing.is_empty() {
             self.install_published();
@@ -24,12 +25,12 @@ impl Node {
         }
     }
 
-    /// The group's settings as of what was handed out for apply.
+    /// Returns the group's settings as of the last entry emitted for applying.
     pub(crate) fn settings_of_emitted(&self) -> Settings {
         self.snapshots.handed_out.behind.as_ref().map_or(self.settings, |behind| behind.settings)
     }
 
-    /// `run` was handed out for apply.
+    /// Records that `run` was emitted for applying.
     #[inline]
     pub(crate) fn note_emitted(&mut self, run: &Run) {
         let last = run.last();
@@ -50,7 +51,7 @@ impl Node {
         }
     }
 
-    /// Leadership is over: what is under way to peers counts no longer.
+    /// Abandons the snapshot transfers and write throttling of a leader that has stepped down.
     pub(crate) fn snapshot_leadership_ends(&mut self) {
         for peer in &mut self.peers {
             peer.progress.sending = None;
@@ -58,7 +59,7 @@ impl Node {
         self.stop_throttling();
     }
 
-    /// What is always true of snapshots inside one node.
+    /// Checks the node's snapshot invariants.
     pub(crate) fn check_snapshots(&self) -> Result<(), &'static str> {
         let (sut, base) = (&self.snapshots, self.log.base().index);
         let newest = sut.newest_index();
@@ -76,7 +77,8 @@ impl Node {
                 "a published snapshot waits for an open write",
             ),
             (
-                // Of what a witness passed over its machine has seen nothing.
+                // A former witness may install a snapshot at its applied index, because it never
+                // executed those entries.
                 sut.installing.is_none_or(|at| {
                     let applied = self.machine.applied;
                     let ahead = at > applied || at == applied && self.changes.needs_install;

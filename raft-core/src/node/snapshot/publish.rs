@@ -1,10 +1,10 @@
-//! Publishing a snapshot: one write makes it, and the log that goes with it, the truth on disk.
+//! Publishing of a snapshot: one atomic write makes it the node's current snapshot and adjusts the
+//! log to match.
 //!
-//! In memory the change is made at once, like that of an append. Until the write is part of the
-//! complete prefix nothing new is acknowledged or applied; then the machine is replaced, in the
-//! order of what it applies. Entries after the snapshot stay exactly if the log holds the
-//! snapshot's last position: then the logs are equal up to it. Thesis §5.1, steps 6–8 of
-//! InstallSnapshot.
+//! As with an append, the in-memory state changes immediately. Nothing new is acknowledged or
+//! applied until that write and all earlier ones are durable. The state machine is then replaced,
+//! in order with the apply queue. Entries after the snapshot are kept only if the log contains the
+//! snapshot's last position (thesis §5.1, steps 6–8 of InstallSnapshot).
 
 use alloc::boxed::Box;
 
@@ -19,9 +19,11 @@ use crate::{
 };
 
 impl Node {
-    /// Stands on the snapshot `meta` from now on, and publishes it with the next write. The caller
-    /// has judged it: it is above the commit index, brings data for stubs, or this node knows no
-    /// configuration yet.
+    /// Switches the in-memory state to the snapshot `meta`, and schedules it to be published by the
+    /// next write.
+    ///
+    /// The caller must have checked that the snapshot is above the commit index, supplies data for
+    /// stubs, or is this node's first configuration.
     pub(crate) fn publish_snapshot(&mut self, stage: Option<StageId>, meta: SnapshotMeta) {
         let position = meta.position;
         let blank = self.configuration.is_blank();
@@ -33,9 +35,9 @@ impl Node {
         // Before the log is replaced, because its terms show which proposals were superseded.
         self.end_superseded(position);
         let held = self.log.matches(position);
-        // What is still to be cut on disk would be cut from under the snapshot, and what is still to
-        // be appended would come after it: there the log begins anew, and what lies above comes along
-        // in the same write.
+        // The log on disk can be kept only if no pending truncation or append falls at or below the
+        // snapshot. Otherwise it is reset, and the same write re-appends the entries after the
+        // snapshot.
         let keep_log = held && self.writes.carries(position.index);
         if keep_log {
             self.writes.on_publish(position.index);
@@ -46,7 +48,7 @@ impl Node {
             self.last_stamp = meta.stamp;
             self.last_label = Some(meta.label);
         }
-        // What was asked for is covered by the snapshot, or will be asked for again.
+        // The snapshot covers any pending read of entries, or else the read is requested again.
         self.machine.fetch.clear();
         self.machine.fetched = None;
         if meta.lacks_data() {
@@ -68,15 +70,15 @@ impl Node {
         self.snapshots.pending = Some(Box::new(publish));
     }
 
-    /// The log on disk is emptied and goes on at `position`; so does the one in memory, which keeps
-    /// what follows if it has `held` that position.
+    /// Schedules the log on disk to be emptied and to continue after `position`. The in-memory log
+    /// keeps its later entries only if it `held` that position.
     fn begin_log_at(&mut self, position: LogPosition, held: bool) {
         let first_gone = self.commit.next();
         self.writes.on_reset(self.commit, position.index);
         if held {
             self.log.compact_to(position.index);
         } else {
-            // Whatever lacked its data is gone with it.
+            // Any entries stored without payloads are discarded with the log.
             self.changes.stubs = LogIndex::ZERO;
             self.log.reset_to(position);
         }
@@ -88,7 +90,8 @@ impl Node {
         self.changed(Changed::DURABLE);
     }
 
-    /// The configuration is the snapshot's, and those of entries that stay above it.
+    /// Makes the snapshot's configuration the base of the history, keeping later configuration
+    /// entries only if the log `held` the snapshot's position.
     fn adopt_configuration(&mut self, meta: &SnapshotMeta, held: bool) {
         let upto = if held { meta.index() } else { LogIndex(u64::MAX) };
         if let Some(settings) = self.markers.settings.made() {
@@ -104,7 +107,8 @@ impl Node {
         self.activate_configuration(None);
     }
 
-    /// So are the settings, unless newer ones are committed already.
+    /// Adopts the snapshot's settings. The caller must have checked that no newer settings are
+    /// committed.
     fn adopt_settings(&mut self, meta: &SnapshotMeta) {
         let before = core::mem::replace(&mut self.settings, meta.settings);
         self.snapshots.settings_adopted(before);
@@ -114,14 +118,15 @@ impl Node {
         }
     }
 
-    /// The part of the next write that publishes, if there is one.
+    /// Takes the snapshot that the next write must publish, if any.
     pub(crate) fn take_pending_publication(&mut self) -> Option<PublishSnapshot> {
         let publish = self.snapshots.pending.take()?;
         self.snapshots.publishing.push_back(Box::new(publish.meta.clone()));
         Some(*publish)
     }
 
-    /// Gives to the machine what is durable now. Of several only the newest.
+    /// Emits `InstallSnapshot` for a published snapshot that has become durable. If there are
+    /// several, only the newest is installed.
     pub(super) fn install_published(&mut self) {
         let Some(durable) = self.writes.published() else { return };
         let mut newest = None;
@@ -132,10 +137,11 @@ impl Node {
         self.snapshots.founding = false;
         let index = meta.index();
         if index >= self.machine.handed {
-            // One of index 0 brings settings and no machine.
+            // A snapshot at index 0 carries settings but no state machine data.
             self.snapshots.handed_out.jump(index, meta.settings);
         }
-        // What a witness passed over no machine holds.
+        // A former witness needs the install even at the same index, because it never executed
+        // those entries.
         let fills = index == self.machine.handed && self.changes.needs_install;
         if index > self.machine.handed || fills {
             let out = &mut self.snapshots.handed_out;
@@ -147,11 +153,13 @@ impl Node {
             self.machine.applying.push((index, 0));
             self.snapshots.installing.set(Some(index));
             self.outbox.push_back(Output::InstallSnapshot(meta.clone()));
-            // The disk has the data now; the machine only when the install is reported.
+            // The data is on disk now, but the state machine has it only once the install is
+            // acknowledged.
             if self.snapshots.newest.as_deref().is_some_and(SnapshotMeta::lacks_data) {
                 self.changes.needs_install = true;
             }
-            // It may be of a time before this node was a witness, and empties the machine all the same.
+            // A snapshot without data empties the state machine, even if it predates this node's
+            // becoming a witness.
             if meta.lacks_data()
                 && let Some(reads) = self.requests.reads.made()
             {
@@ -163,20 +171,21 @@ impl Node {
         self.snapshots.newest = Some(meta);
     }
 
-    /// Whether nothing may be handed out for apply: a snapshot is on its way that covers it, or the
-    /// machine was not brought to one yet, whose driver may do that in the background.
+    /// Returns whether applying must pause, because a newer snapshot is being persisted or an
+    /// install has not been acknowledged yet.
     pub(crate) fn apply_is_held(&self) -> bool {
         self.snapshots.installing.is_some()
             || self.snapshots.incoming().is_some_and(|at| at > self.machine.handed)
     }
 
-    /// Whether the machine is being brought to a snapshot.
+    /// Returns whether a snapshot install has been emitted and not yet acknowledged.
     #[cfg(feature = "rsm")]
     pub(crate) fn is_installing(&self) -> bool {
         self.snapshots.installing.is_some()
     }
 
-    /// This boot begins with a machine on disk that a crash kept from becoming the snapshot.
+    /// Emits `InstallSnapshot` at boot if the state machine is behind the newest snapshot, as after
+    /// a crash during an install.
     pub(crate) fn install_recovered(&mut self) {
         let Some(meta) = self.snapshots.newest.clone() else { return };
         let index = meta.index();
@@ -185,13 +194,15 @@ impl Node {
             self.machine.applying.push((index, 0));
             self.snapshots.installing.set(Some(index));
             self.outbox.push_back(Output::InstallSnapshot(meta));
-            // Nothing tells whether the snapshot before this one had emptied it.
+            // Assume that the state machine lacks data, because an earlier snapshot without data
+            // may have emptied it.
             self.changes.needs_install = true;
         }
     }
 
-    /// The driver could not bring the machine to the snapshot, or dropped the request. Nothing was
-    /// applied since, so it can be brought there as before; a newer snapshot is handed out anyway.
+    /// Emits the pending `InstallSnapshot` again after the driver reported it as failed or lost.
+    /// This is safe because nothing has been applied since. If a newer snapshot exists, that one is
+    /// installed instead.
     pub(super) fn install_once_more(&mut self) {
         let asked = *self.snapshots.installing;
         let newest = self.snapshots.newest.as_ref().filter(|meta| Some(meta.index()) == asked);
@@ -203,7 +214,8 @@ impl Node {
         }
     }
 
-    /// Whether `Applied(upto)` tells of something older than the install under way.
+    /// Returns whether `Applied(upto)` predates the pending snapshot install. If it does not, marks
+    /// the install as complete.
     pub(crate) fn is_before_install(&mut self, upto: LogIndex) -> bool {
         match *self.snapshots.installing {
             Some(at) if upto < at => true,

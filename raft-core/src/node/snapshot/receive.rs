@@ -1,9 +1,9 @@
-//! Receiving a snapshot: is it wanted, and from whom?
+//! Handling of snapshots received from a leader (thesis §5.1).
 //!
-//! The core learns of a snapshot when it is staged, whole and durable. It is judged like an append:
-//! a stale term is told, a newer one adopted, and what is committed here already is thrown away. A
-//! report is of a past moment, so it proves no contact; only a description that travels as a
-//! message does. Thesis §5.1.
+//! The node learns of a snapshot only when the driver has staged it completely and durably. As with
+//! an append, a stale term gets a reply and a newer term is adopted. A snapshot that is already
+//! committed locally is discarded. The driver's report may come long after the leader sent the
+//! data, so unlike an `InstallMeta` message it does not count as contact with the leader.
 
 use crate::{
     error::Rejected,
@@ -14,13 +14,13 @@ use crate::{
     types::{ClusterId, LogIndex, NUMBER_MAX, NodeId, Origin, RecoveryEpoch, Role, StageId, Term},
 };
 
-/// What becomes of a snapshot of the current term.
+/// The decision on a snapshot from the current leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Publish,
-    /// All of it is committed here.
+    /// Discard it, because everything in it is already committed on this node.
     Known,
-    /// Another one waits for its write.
+    /// Discard it, because another snapshot is still waiting to be written.
     Busy,
 }
 
@@ -40,7 +40,7 @@ impl Node {
         }
         self.check_meta(&meta, term)?;
         if meta.index() == LogIndex::ZERO {
-            // Nothing was ever in it.
+            // A snapshot at index 0 has no data to store.
             return Err(Rejected::Malformed);
         }
         if term < self.hard.term {
@@ -60,8 +60,8 @@ impl Node {
         Ok(())
     }
 
-    /// Whether the sender is one of ours, as for an envelope. A disk that belongs to no group and
-    /// was told none takes over the sender's.
+    /// Checks that a snapshot comes from this node's cluster, group and recovery epoch. A node
+    /// without a configuration accepts any cluster or epoch if it has not been given one.
     fn check_origin(&self, origin: Origin) -> Result<(), Rejected> {
         let (own, blank) = (self.hard.origin(), self.configuration.is_blank());
         if origin.cluster != own.cluster && !(blank && own.cluster == ClusterId(0)) {
@@ -76,7 +76,7 @@ impl Node {
         Ok(())
     }
 
-    /// Takes a snapshot without data, in a message of our own term.
+    /// Handles an `InstallMeta` message, a snapshot without data, of the current term.
     pub(crate) fn on_install_meta(
         &mut self,
         from: NodeId,
@@ -92,14 +92,15 @@ impl Node {
         Ok(())
     }
 
-    /// Whether `from` can be the leader of our own term.
+    /// Checks that `from` can be the leader of the current term.
     fn check_leader(&self, from: NodeId) -> Result<(), Rejected> {
         let other = self.role() == Role::Leader || self.leader.is_some_and(|known| known != from);
-        // Two leaders in one term cannot be; the sender is mistaken.
+        // A term has at most one leader, so a second one is invalid.
         if other { Err(Rejected::Malformed) } else { Ok(()) }
     }
 
-    /// Refuses a description that no leader of `term` can have sent to this machine.
+    /// Rejects snapshot metadata that is for another state machine, or that no correct leader of
+    /// `term` could have sent.
     fn check_meta(&self, meta: &SnapshotMeta, term: Term) -> Result<(), Rejected> {
         if meta.machine_id != self.options.machine_id {
             return Err(Rejected::WrongMachine);
@@ -110,8 +111,8 @@ impl Node {
             && !meta.configuration.is_blank()
             && meta.settings.hold()
             && meta.size_bytes != SnapshotMeta::SIZE_UNKNOWN;
-        // What this term's leader vouched for is in its log, and so is what its snapshot covers:
-        // they cannot differ. A later leader's log may be another.
+        // Entries verified against this term's leader must agree with its snapshot. The leader of a
+        // later term may have a different log.
         let held = self.log.term_at(meta.index());
         let vouched =
             term == self.hard.term && meta.index() > self.commit && meta.index() <= self.verified;
@@ -130,17 +131,18 @@ impl Node {
         };
         self.note(Note::SnapshotJudged { index, taken: verdict == Verdict::Publish });
         if verdict == Verdict::Publish {
-            // In the same write as the configuration that it is about.
+            // Persist the newcomer flags in the same write as the node's first configuration.
             if blank {
                 let hard = self.hard.change(&mut self.writes);
                 (hard.joined, hard.newcomer) = (true, true);
             }
             self.publish_snapshot(stage, meta);
         }
-        // Every leader holds what is committed.
+        // Committed entries match every leader's log.
         self.verified = self.verified.max(self.commit);
         if verdict != Verdict::Publish || blank {
-            // Else the match rises with the write, and that is told by itself.
+            // Force a reply here. In the other case, the match index advances when the write
+            // completes, which triggers one anyway.
             self.report_match();
         }
         verdict

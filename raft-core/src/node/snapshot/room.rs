@@ -1,15 +1,15 @@
-//! Room in the log for members that are brought up by a snapshot.
+//! Retention of the log for members that catch up from a snapshot.
 //!
-//! What is written while a snapshot travels is needed when it arrives, or the next one begins at
-//! once, and the member never catches up. So the log behind it is kept whatever the number of its
-//! entries. Its bytes are bounded; close to the bound the leader takes writes more slowly, and
-//! beyond it the transfer has lost.
+//! A member needs the entries written during its snapshot transfer. If they were compacted, it
+//! would need another snapshot immediately and might never catch up. The leader therefore keeps
+//! them regardless of their number, limited only by `retained_bytes_max`. Near that limit it
+//! throttles writes, and beyond the limit it compacts anyway.
 
 use crate::{node::Node, peer::Peer, types::LogIndex};
 
 impl Node {
-    /// From where on the log is needed by peers that a snapshot is brought to, or was: those that
-    /// answer, and were not level yet at the last heartbeat.
+    /// Returns the index after which the log is needed by responsive peers that were sent a
+    /// snapshot and had not caught up by the last heartbeat.
     pub(super) fn needed_behind_transfers(&self) -> Option<LogIndex> {
         let brought = |peer: &Peer| {
             let from = peer.progress.supply.from;
@@ -19,8 +19,8 @@ impl Node {
         self.peers.iter().filter_map(brought).min()
     }
 
-    /// Keeps nothing more for transfers that are over: the peer is so close to the end that it is
-    /// kept up like any other, or what it needs next is gone.
+    /// Stops retaining the log for peers that have nearly caught up, or whose next entry has
+    /// already been compacted.
     fn forget_transfers(&mut self) {
         let (base, last) = (self.log.base().index, self.log.last_index());
         let close = self.options.retained_entries_max / 2;
@@ -34,8 +34,8 @@ impl Node {
         }
     }
 
-    /// A leader's heartbeat is due: in the last quarter of the room behind a transfer, each lets in
-    /// a small part of what is left.
+    /// Updates the write throttle at a heartbeat. In the last quarter of the retention limit, each
+    /// heartbeat interval admits only a small fraction of the remaining bytes.
     pub(crate) fn throttle_for_catch_up(&mut self) {
         self.forget_transfers();
         let max = self.options.retained_bytes_max;
@@ -53,7 +53,7 @@ impl Node {
         }
     }
 
-    /// Nobody is brought up here any more, or there is room again.
+    /// Removes the write throttle.
     pub(super) fn stop_throttling(&mut self) {
         if let Some(watchdog) = self.watchdog.made() {
             watchdog.writes_upto = None;

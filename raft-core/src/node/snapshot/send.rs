@@ -1,9 +1,9 @@
-//! Sending a snapshot to a peer that needs what the log no longer holds.
+//! Sending of snapshots to peers that need entries that the log can no longer supply (thesis §5.1).
 //!
-//! The driver is asked to carry the newest snapshot over, for as long as it takes. Heartbeats at
-//! the snapshot's own position go on meanwhile, and the first one that matches ends the state,
-//! whatever became of the report. Who cannot take one now is left alone for a while. Thesis §5.1
-//! (when).
+//! The driver transfers the newest snapshot, with no time limit. Meanwhile the leader sends
+//! heartbeats at the snapshot's position. The first one that the peer accepts ends the snapshot
+//! state, even if the driver's report is lost. After a failed transfer, the leader backs off before
+//! retrying.
 
 use alloc::boxed::Box;
 
@@ -20,21 +20,21 @@ use crate::{
     types::{Incarnation, LogIndex, LogPosition, NUMBER_MAX, NodeId},
 };
 
-/// How a peer can be given the newest snapshot.
+/// How a peer can be sent a snapshot.
 enum SnapshotDelivery {
-    /// As a message: there is no data to it, or none for this peer.
+    /// In an `InstallMeta` message, because the snapshot is empty or the peer needs no data.
     Message(Box<SnapshotMeta>),
-    /// Through the driver.
+    /// By a transfer that the driver performs.
     Driver(Box<SnapshotMeta>),
-    /// Not yet: one is to be taken.
+    /// No suitable snapshot exists, so one must be taken.
     None,
-    /// Not yet: one taken now would not help it either.
+    /// No suitable snapshot exists, and one taken now would not be suitable either.
     Wait,
 }
 
 impl Node {
-    /// A peer's disk is empty, or is not to be believed as it stands: only a snapshot helps it, one
-    /// above `above`. It says so in answer to `round`.
+    /// Handles a `NeedSnapshot` reply to `round` from a peer whose disk is empty, unrecognized or
+    /// missing data. The peer needs a snapshot with an index greater than `above`.
     pub(crate) fn on_need_snapshot(&mut self, peer: NodeId, above: LogIndex, round: u64) {
         let (now, retry_ns) = (self.now, self.options.snapshot_retry());
         let (last, commit) = (self.log.last_index(), self.commit);
@@ -46,37 +46,39 @@ impl Node {
         let Some(peer) = self.peer_mut(peer) else { return };
         let supply = &peer.progress.supply;
         let returned = supply.held > Incarnation(0) && round > supply.left_in;
-        // Older protocols say the same of a disk that stands on a witness's stubs.
+        // In a group with witnesses, this does not prove that the disk is empty, because older
+        // protocol versions send the same reply for a disk whose entries lack their payloads.
         if returned && above == LogIndex::ZERO && !witnesses {
             peer.progress.supply.emptied = true;
         }
-        // It confirms nothing, but it speaks. Were it taken for silent, each answer would be a
-        // first word, which is answered at once, and so on without end.
+        // Mark the peer as responsive. Otherwise each reply would trigger an immediate probe, which
+        // would trigger another reply, without end.
         peer.answered(now, retry_ns);
-        // A disk that acknowledged something in this incarnation is not empty: the answer is an old
-        // one. One that was made a data member since may stand on stubs, whatever it acknowledged
-        // then. An older protocol has no word for what it is to be above. There the round tells
-        // whether the answer is old, where no vote hangs on it.
+        // Ignore an outdated reply: a disk that has acknowledged entries in this incarnation is not
+        // empty. The exception is a former witness that has become a data member, which may have
+        // only stubs. Older protocol levels cannot report `above`, so for a non-voter the round
+        // decides whether the reply is outdated.
         let mute = above == LogIndex::ZERO && (stated || !peer.seat.is_voter());
         let old =
             peer.seat.is_voter() && above == LogIndex::ZERO || round <= peer.progress.acked_round;
         if peer.counted_match() > LogIndex::ZERO && above < peer.progress.matched && old {
             return;
         }
-        // What it answered before does not mean that it could acknowledge anything now.
+        // Earlier replies no longer show that the peer can acknowledge entries.
         peer.heard_at = Moment::NEVER;
         if above > LogIndex::ZERO {
-            // What it acknowledged before it came to its seat stands on stubs, whoever led then, and
-            // its machine has seen none of that.
+            // Entries that the peer acknowledged as a witness, under any leader, may lack their
+            // payloads, so its state machine may never have executed them.
             peer.counts_from = peer.counts_from.max(above.next()).max(seated);
             peer.forget_applied();
         }
-        // If the last one did not help, a newer one may, but nobody whose incarnation is not
-        // stated.
+        // If the previous snapshot did not help, try a newer one. That is pointless for a voter
+        // whose incarnation is not recorded.
         let given = peer.progress.supply.given;
         let above = match above {
             _ if mute => peer.progress.asked_again(newest),
-            // Its driver may not take what is committed there already.
+            // The peer's driver may have dropped the previous snapshot as already committed, so
+            // require a newer one.
             _ if above < given && given < commit => given,
             _ => above,
         };
@@ -87,7 +89,8 @@ impl Node {
         if began {
             peer.progress.become_snapshot();
         }
-        // An idle group has nothing newer to take a snapshot of. No more of it than of snapshots.
+        // An idle group has nothing newer to snapshot, so append a no-op, subject to the same
+        // backoff as snapshot transfers.
         let idle = last <= above && commit == last && now >= peer.progress.supply.after;
         let grows = idle && !leaves && last.0 < NUMBER_MAX;
         if grows {
@@ -103,8 +106,9 @@ impl Node {
         }
     }
 
-    /// Keeps the peers in the snapshot state supplied, where anything but entries has moved: nothing
-    /// follows from an entry for a peer that is sent none. Called with the term durable.
+    /// Starts, repeats and heartbeats the snapshot transfers to peers that need one. Runs only when
+    /// flagged as due, because new entries do not affect such peers. The current term must be
+    /// durable.
     pub(crate) fn send_snapshots(&mut self) {
         let due = core::mem::take(&mut self.snapshots.supply_due);
         let RoleState::Leader(leader) = &self.role else { return };
@@ -119,11 +123,12 @@ impl Node {
             let counts = |peer: &&Peer| peer.seat.is_voter() || !voters_only;
             self.peers.iter().filter(sent).filter(counts).count() as u64
         };
-        // Who does not vote takes no voter's place.
+        // Snapshot transfers to learners do not count against the limit on concurrent transfers to
+        // voters.
         let mut for_voters = max.saturating_sub(under_way(true));
         let mut for_others = max.saturating_sub(under_way(false));
-        // Peers that reply are served first. Otherwise a few dead ones could take turns at holding
-        // every slot until their transfers time out.
+        // Peers that reply get snapshots first. Otherwise a few dead ones could take turns at
+        // exhausting the limit on concurrent transfers until theirs time out.
         for silent in [false, true] {
             self.with_peers(|node, peer| {
                 if waits(peer) && peer.seat.is_member() && peer.silence.is_silent() == silent {
@@ -159,7 +164,8 @@ impl Node {
                     self.ask_to_send(peer, number, *meta);
                 }
                 SnapshotDelivery::Driver(_) | SnapshotDelivery::Wait => {}
-                // Taken later in this settle, or as soon as anything was applied.
+                // Request a snapshot. It is taken later in this pass, or as soon as anything has
+                // been applied.
                 SnapshotDelivery::None => self.snapshots.wanted |= self.snapshots.taking.is_none(),
             }
         }
@@ -179,7 +185,7 @@ impl Node {
         })));
     }
 
-    /// Repeated with each heartbeat, like a probe.
+    /// Sends an `InstallMeta` message, at most once per heartbeat, like a probe.
     fn send_meta(&mut self, peer: &mut Peer, meta: Box<SnapshotMeta>, round: u64) {
         if core::mem::replace(&mut peer.progress.probing, true) {
             return;
@@ -189,7 +195,8 @@ impl Node {
         self.send(peer, Message::InstallMeta(InstallMeta { meta, round }));
     }
 
-    /// An empty append at the newest position that the peer may have got to.
+    /// Sends an empty append at the snapshot's position, which the peer accepts once it has the
+    /// snapshot.
     fn send_snapshot_heartbeat(&mut self, peer: &mut Peer, round: u64) {
         let base = self.log.base();
         let sending = peer.progress.sending.as_ref().map(|sending| sending.meta.position);
@@ -220,7 +227,7 @@ impl Node {
         if !self.serves(peer, newest) {
             return self.future_delivery(peer);
         }
-        // Who is to be a witness keeps its data until that is decided.
+        // A future witness still gets the data until that change is committed.
         let bare = peer.seat.is_witness() && peer.content != Content::FullUptoStubs;
         if bare || newest.size_bytes == 0 {
             return SnapshotDelivery::Message(Box::new((**newest).clone().without_data()));
@@ -228,14 +235,15 @@ impl Node {
         SnapshotDelivery::Driver(newest.clone())
     }
 
-    /// Whether a snapshot taken now would help.
+    /// Decides, for a peer that no existing snapshot suits, whether to take a new snapshot or wait.
     fn future_delivery(&self, peer: &Peer) -> SnapshotDelivery {
         let helps = self.metadata_of_emitted().is_some_and(|meta| self.serves(peer, &meta));
         if helps { SnapshotDelivery::None } else { SnapshotDelivery::Wait }
     }
 
-    /// Whether a snapshot is of use to a peer: it is above what the peer stands on, and does not
-    /// take from it the vote that a later configuration gives to this incarnation of its disk.
+    /// Returns whether the snapshot `meta` suits `peer`. It must be above the index that the peer
+    /// requested, must not be affected by a skip, and must not list the peer as a voter under an
+    /// outdated incarnation, which would cost the peer its vote.
     fn serves(&self, peer: &Peer, meta: &SnapshotMeta) -> bool {
         let above = peer.progress.supply.above;
         let stated = self.configuration.incarnation(peer.id);
@@ -243,12 +251,14 @@ impl Node {
             && meta.configuration.is_voter(peer.id)
             && meta.configuration.incarnation(peer.id) != stated;
         let enough = meta.index() > above || above == LogIndex::ZERO;
-        // Nor is one that runs what is skipped: see `log_floor`.
+        // An older snapshot would make the peer need entries that cannot be sent, such as a skipped
+        // command.
         let passes = meta.index() >= self.log_floor();
         enough && passes && !self.skips.straddle(meta.index()) && !disowned
     }
 
-    /// What the whole log stands on, if that is only the configuration its disk was born with.
+    /// Returns an empty snapshot at index 0 with the disk's initial configuration, if the whole log
+    /// is based on only that.
     fn genesis(&self) -> Option<SnapshotMeta> {
         let (index, configuration) = self.markers.history.at(LogIndex::ZERO);
         let born = self.log.base() == LogPosition::ZERO
@@ -266,8 +276,8 @@ impl Node {
         })
     }
 
-    /// The transport has delivered it. Whether it was of use a probe finds out; if it was not, the
-    /// next one waits.
+    /// Handles the report that a snapshot was delivered. The leader probes the peer to see whether
+    /// it was used, and backs off before sending another.
     pub(crate) fn on_snapshot_sent(&mut self, id: SnapshotId) -> Result<(), Rejected> {
         let (retry_ns, now) = (self.options.snapshot_retry(), self.now);
         let peer = self.peer_being_sent(id)?;
@@ -282,7 +292,8 @@ impl Node {
         Ok(())
     }
 
-    /// It could not. The peer is left alone for a while, longer each time.
+    /// Handles the report that a snapshot transfer failed, with a backoff that grows with each
+    /// failure.
     pub(crate) fn on_snapshot_send_failed(
         &mut self,
         id: SnapshotId,

@@ -1,9 +1,8 @@
-//! Taking a snapshot of the own machine.
+//! Taking snapshots of the local state machine (thesis §5.1.1–§5.1.2).
 //!
-//! `TakeSnapshot` travels in order with what is to be applied, so when its turn comes the machine
-//! stands exactly at the index it names. Its description is complete when it is asked for:
-//! everything replicated that is not the machine's own is read off at that very index, not off the
-//! newest state. Thesis §5.1.1–§5.1.2.
+//! `TakeSnapshot` is ordered in the apply queue, so the state machine is exactly at the requested
+//! index when the driver executes it. The configuration, settings, timestamp and label in the
+//! snapshot metadata are those at that index, not the newest ones.
 
 use alloc::boxed::Box;
 
@@ -22,15 +21,15 @@ use crate::{
     types::{Instant, LogIndex, LogPosition, Role},
 };
 
-/// A snapshot smaller than this counts as this large when the log is measured against it: a group
-/// that holds next to nothing need not take one for each entry.
+/// The minimum snapshot size assumed when comparing log growth with the snapshot, so that a nearly
+/// empty state machine is not snapshotted after every entry.
 const GROWTH_FLOOR_BYTES: u64 = 64 << 10;
 
-/// What an entry takes on disk beside its payload, about.
+/// The approximate disk overhead of an entry in bytes, excluding its payload.
 const ENTRY_BYTES: u64 = 32;
 
-/// Payload bytes handed out since a snapshot of `size` bytes beyond which another is due, if they
-/// matter.
+/// Returns how many payload bytes may be applied after a snapshot of `size` bytes before the next
+/// is due, or `None` if there is no byte limit.
 fn bytes_limit(options: &Options, size: u64) -> Option<u64> {
     let growth = Some(u64::from(options.snapshot_growth)).filter(|growth| *growth > 0);
     let grown = growth.map(|growth| size.max(GROWTH_FLOOR_BYTES).saturating_mul(growth));
@@ -38,27 +37,30 @@ fn bytes_limit(options: &Options, size: u64) -> Option<u64> {
     grown.into_iter().chain(most).min()
 }
 
-/// Whether the policy asks for a snapshot when `entries` with `bytes` of payload were applied
-/// since one of `size` bytes.
+/// Returns whether the options call for a snapshot after applying `entries` entries with `bytes` of
+/// payload since a snapshot of `size` bytes.
 fn policy_wants_snapshot(options: &Options, entries: u64, bytes: u64, size: u64) -> bool {
     let by_count = options.snapshot_entries > 0 && entries >= options.snapshot_entries;
     let by_bytes = bytes_limit(options, size).is_some_and(|limit| bytes > limit);
     entries > 0 && (by_count || by_bytes)
 }
 
-/// The same at a store that is nearly full: as soon as it frees more than it takes. Small gains
-/// wait for more, if `more` can come.
+/// Returns whether a nearly full store should take a snapshot, which is when that would free more
+/// space than it uses. If `more` entries can still arrive, small gains are postponed.
 fn full_store_wants_snapshot(entries: u64, bytes: u64, size: u64, more: bool) -> bool {
     let freed = bytes.saturating_add(entries.saturating_mul(ENTRY_BYTES));
     freed > if more { size.max(GROWTH_FLOOR_BYTES) } else { size }
 }
 
 impl Node {
-    /// Asks for a snapshot now, whatever the policy says. It is taken at what has been handed out
-    /// for apply by the next settle, and told by [`Node::snapshot`] once it is durable.
+    /// Requests a snapshot now, regardless of the thresholds in `Options`.
+    ///
+    /// The snapshot covers everything emitted for applying when the node next emits
+    /// `Output::TakeSnapshot`. [`Node::snapshot`] returns its metadata once it is durable.
     ///
     /// # Errors
-    /// [`TakeSnapshotError`]: definite, nothing changed.
+    /// Returns a [`TakeSnapshotError`] if the node is halted, a snapshot is in progress, nothing
+    /// was committed since the last one, or the state machine lacks data. The node is unchanged.
     pub fn take_snapshot(&mut self, now: Instant) -> Result<(), TakeSnapshotError> {
         let judged = self.check_take_snapshot();
         match self.step(now, Input::TakeSnapshot) {
@@ -75,7 +77,7 @@ impl Node {
             return Err(TakeSnapshotError::InProgress);
         }
         let newest = self.snapshots.newest_index();
-        // What is committed will be handed out; what is not may never be.
+        // Compare with the commit index, because only committed entries are certain to be applied.
         if self.commit <= newest {
             return Err(TakeSnapshotError::NothingNew { newest });
         }
@@ -93,7 +95,8 @@ impl Node {
         Ok(())
     }
 
-    /// The index of terms is close to its bound, and a snapshot here would free some of it.
+    /// Returns whether the term index is nearly full and a snapshot taken now would free part of
+    /// it.
     pub(super) fn term_index_needs_snapshot(&self) -> bool {
         self.term_index_is_nearly_full()
             && self
@@ -102,24 +105,24 @@ impl Node {
                 .is_some_and(|term| term != self.log.base().term)
     }
 
-    /// The index of terms is close to its bound.
+    /// Returns whether the term index is at least three quarters full.
     fn term_index_is_nearly_full(&self) -> bool {
         let (runs, max) = (self.log.term_runs() as u64, u64::from(self.options.term_runs_max));
         runs.saturating_mul(4) >= max.saturating_mul(3)
     }
 
-    /// Whether it is worth while to ask [`Node::take_if_due`], on the fast path.
+    /// Returns whether the fast path needs to call [`Node::take_if_due`].
     #[inline(always)]
     pub(crate) fn snapshot_may_be_due(&self) -> bool {
         let (not_due, out) = (&self.snapshots.not_due.0, &self.snapshots.handed_out);
         self.machine.handed >= not_due.upto || out.bytes > not_due.bytes
     }
 
-    /// Whether so many bytes came since the hard state was written that a restart would count the
-    /// log as much shorter than it is.
+    /// Returns whether the hard state should be rewritten to record the log's growth, because a
+    /// restart would otherwise underestimate it significantly.
     pub(crate) fn has_grown_unwritten(&self) -> bool {
         let unwritten = self.snapshots.grown_bytes().saturating_sub(self.hard.grown_bytes);
-        // The hard state says to an eighth how much the log has grown.
+        // The recorded growth may lag by up to an eighth of the snapshot threshold.
         unwritten > 0 && self.bytes_limit().is_some_and(|limit| unwritten > limit / 8)
     }
 
@@ -128,12 +131,13 @@ impl Node {
         bytes_limit(&self.options, size)
     }
 
-    /// Works out for how long the policy asks for nothing while the fast path is kept.
+    /// Precomputes the index and byte count up to which the fast path can skip the snapshot check.
     pub(crate) fn schedule_snapshot_check(&mut self) {
         let (sut, options) = (&self.snapshots, &self.options);
         let never = SnapshotThreshold { upto: LogIndex(u64::MAX), bytes: u64::MAX };
         let not_due = if sut.taking.is_some() || sut.retry_at.is_some() {
-            // What ends either leaves the fast path.
+            // Finishing the snapshot or the retry delay leaves the fast path, which recomputes
+            // this.
             never
         } else if sut.wanted || self.term_index_is_nearly_full() || self.capacity != Capacity::All {
             SnapshotThreshold::default()
@@ -142,7 +146,7 @@ impl Node {
                 0 => never.upto,
                 entries => sut.newest_index().plus(entries),
             };
-            // The hard state is written a few times on the way there.
+            // Also stop at each point where the hard state must record the log's growth.
             let bytes = self.bytes_limit().map_or(never.bytes, |limit| {
                 let written = self.hard.grown_bytes.saturating_add(limit / 8);
                 sut.sizes.newest().saturating_add(written.min(limit))
@@ -152,7 +156,7 @@ impl Node {
         self.snapshots.not_due = Cached(not_due);
     }
 
-    /// Asks for a snapshot of the machine as it will stand after all that was handed out so far.
+    /// Requests a snapshot at the last index emitted for applying, if one is due and can be taken.
     pub(crate) fn take_if_due(&mut self) {
         if self.has_grown_unwritten() {
             self.leave_fast_path();
@@ -164,7 +168,8 @@ impl Node {
         }
         let bytes = sut.grown_bytes();
         let size = sut.newest.as_ref().map_or(0, |meta| meta.size_bytes);
-        // A leader without room takes no commands.
+        // A leader with a full store accepts no commands, so no more entries will arrive once its
+        // log is applied.
         let more = || self.role() != Role::Leader || self.machine.handed < self.log.last_index();
         let pressed = self.capacity != Capacity::All
             && full_store_wants_snapshot(entries, bytes, size, more());
@@ -183,14 +188,14 @@ impl Node {
             || self.machine.failed.is_some()
             || self.skips.straddle(self.machine.handed)
         {
-            // The machine will not stand there, or whoever starts from it could not tell whether
-            // it passed over the entry or applied it.
+            // The state machine will not reach this index, or the index lies between an entry and
+            // its skip, where a snapshot would not show whether the entry was applied.
             return;
         }
         let Some(meta) = self.metadata_of_emitted() else { return };
         self.snapshots.wanted = false;
         if self.changes.witness_from.is_some() && !self.received_data_snapshot() {
-            // It holds no data: the description is the whole snapshot.
+            // A witness has no data, so the metadata is the whole snapshot.
             let digest = SnapshotMeta::WITHOUT_DATA;
             self.publish_own(SnapshotMeta { digest, ..meta });
             return;
@@ -204,7 +209,8 @@ impl Node {
         self.outbox.push_back(Output::TakeSnapshot { id, meta });
     }
 
-    /// All that is replicated as of the last entry handed out, the machine aside.
+    /// Builds the snapshot metadata as of the last entry emitted for applying, with digest and size
+    /// set to 0.
     pub(super) fn metadata_of_emitted(&self) -> Option<SnapshotMeta> {
         let term = self.log.term_at(self.machine.handed)?;
         let (configuration_index, configuration) = self.markers.history.at(self.machine.handed);
@@ -223,8 +229,9 @@ impl Node {
         })
     }
 
-    /// Reads back the last entry of what a machine on disk held at boot: its stamp and label belong
-    /// into the description. Whatever is handed out next has them too, so this waits for nothing.
+    /// Reads from disk the last entry that the state machine had applied at boot, because the
+    /// snapshot metadata needs its timestamp and label. This is unnecessary if more entries are
+    /// about to be emitted, which supply both.
     fn fetch_last_emitted(&mut self) {
         let last = self.machine.handed;
         if last == self.applicable() && !self.apply_is_held() {
@@ -239,7 +246,7 @@ impl Node {
         self.writes.on_publish(meta.index());
         let publish = PublishSnapshot { stage: None, meta, keep_log: true };
         self.snapshots.pending = Some(Box::new(publish));
-        // It is part of the next write, which only a settle makes.
+        // Request another pass, which builds the write that publishes the snapshot.
         self.unsettled = true;
     }
 
@@ -258,7 +265,8 @@ impl Node {
         Ok(())
     }
 
-    /// The log stays as it is, and the snapshot is asked for again later.
+    /// Handles the report that a snapshot could not be taken. The log is kept, and the snapshot is
+    /// requested again after `snapshot_retry_ns`.
     pub(crate) fn on_snapshot_failed(&mut self, id: SnapshotId) -> Result<(), Rejected> {
         self.close_taking(id)?;
         self.snapshots.wanted = true;
@@ -279,7 +287,7 @@ impl Node {
 mod tests {
     use super::*;
 
-    /// Each limit on its own.
+    /// Checks each snapshot threshold separately and in combination.
     #[test]
     fn the_policy_counts_entries_and_bytes_and_never_asks_for_nothing() {
         let limits = [(0, 0, 0), (3, 0, 0), (0, 2, 0), (3, 2, 0), (0, 0, 100_000), (3, 2, 100_000)];

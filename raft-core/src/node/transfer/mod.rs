@@ -1,9 +1,8 @@
-//! Leadership transfer: what may be asked for, and how it begins and ends at the leader.
+//! Leadership transfer: validation, start and abort at the leader (thesis §3.10).
 //!
-//! The leader stops taking requests, brings one follower level with itself and tells it to campaign
-//! at once. Nothing about elections changes: the target needs the votes and the log like anybody
-//! else, and the old leader leads until it sees the higher term. If nothing comes of it, the old
-//! leader takes requests again. Thesis §3.10.
+//! The leader stops accepting requests, catches up the target, and tells it to campaign
+//! immediately. The target must win a normal vote, and the old leader remains leader until it sees
+//! the higher term. If the transfer fails, the old leader accepts requests again.
 
 pub(crate) mod send;
 pub(crate) mod target;
@@ -21,11 +20,15 @@ use crate::{
 };
 
 impl Node {
-    /// Hands leadership over. The ticket ends in `Output::OperationEnded`: with success when the
-    /// target is seen leading a higher term.
+    /// Starts transferring leadership to the voter named in `request`, or to the most up-to-date
+    /// voter if none is named. The leader rejects new requests during the transfer.
+    ///
+    /// `Output::OperationEnded` reports the returned ticket. The transfer succeeds when this node
+    /// sees the target leading a higher term.
     ///
     /// # Errors
-    /// [`TransferError`]: definite, nothing changed.
+    /// Returns a [`TransferError`] if this node is not the leader, a change or another transfer is
+    /// in progress, or the target is not ready. The node is unchanged.
     pub fn transfer(
         &mut self,
         now: Instant,
@@ -33,16 +36,17 @@ impl Node {
     ) -> Result<OperationTicket, TransferError> {
         match self.step(now, Input::TransferLeader(request)) {
             Ok(Accepted { issued: Issued::Operation(ticket), .. }) => Ok(ticket),
-            // A refused step changed nothing, so the judgement still stands.
+            // A rejected step changes nothing, so repeating the check yields the reason.
             _ => Err(self.check_transfer(request).err().unwrap_or(TransferError::Halted)),
         }
     }
 
-    /// Gives up the transfer under way, as long as its target was not told.
+    /// Cancels the leadership transfer in progress. This is possible only until `TimeoutNow` has
+    /// been sent to the target.
     ///
     /// # Errors
-    /// [`TransferError::NotLeader`], [`TransferError::NoTransfer`], [`TransferError::TooLate`] or
-    /// [`TransferError::Halted`]: nothing changed.
+    /// Returns [`TransferError::NotLeader`], [`TransferError::NoTransfer`],
+    /// [`TransferError::TooLate`] or [`TransferError::Halted`]. The node is unchanged.
     pub fn cancel_transfer(&mut self, now: Instant) -> Result<(), TransferError> {
         match self.step(now, Input::CancelTransfer) {
             Ok(_) => Ok(()),
@@ -50,7 +54,7 @@ impl Node {
         }
     }
 
-    /// To whom leadership is being handed over.
+    /// Returns the target of the leadership transfer in progress, if any.
     pub(crate) fn transferring(&self) -> Option<NodeId> {
         match &self.role {
             RoleState::Leader(leader) => leader.transfer.as_ref().map(|transfer| transfer.to),
@@ -58,7 +62,7 @@ impl Node {
         }
     }
 
-    /// The transfer under way.
+    /// Returns the state of the leadership transfer in progress, or `None` if there is none.
     #[must_use]
     pub fn transfer_status(&self) -> Option<TransferStatus> {
         let RoleState::Leader(leader) = &self.role else { return None };
@@ -66,7 +70,7 @@ impl Node {
         Some(TransferStatus { to: *to, told: told.is_some(), deadline: *deadline })
     }
 
-    /// Who would get leadership.
+    /// Validates a transfer request and returns its target.
     pub(crate) fn check_transfer(&self, request: TransferRequest) -> Result<NodeId, TransferError> {
         if self.halted.is_some() {
             return Err(TransferError::Halted);
@@ -84,7 +88,8 @@ impl Node {
             };
         }
         let (index, configuration) = self.markers.history.newest();
-        // A joint configuration may wait for its operator for long. Who is of no use does not.
+        // A joint configuration blocks transfers, unless this leader is unhealthy. It may last
+        // until an operator leaves it, which an unhealthy leader cannot wait for.
         let waits = configuration.is_joint() && self.can_serve() && self.options.can_lead;
         if index > self.commit || waits {
             return Err(TransferError::ChangeInProgress);
@@ -99,7 +104,7 @@ impl Node {
         request.to.or_else(|| self.best_target()).ok_or(TransferError::NoCandidate)
     }
 
-    /// Whether `peer` could take over soon.
+    /// Checks that `peer` is a responsive data voter that is caught up enough to take over.
     pub(crate) fn check_target(&self, peer: &Peer) -> Result<(), TransferError> {
         if peer.seat.is_witness() {
             return Err(TransferError::TargetIsWitness);
@@ -108,7 +113,7 @@ impl Node {
             return Err(TransferError::TargetIsLearner);
         }
         if !peer.seat.is_incoming() {
-            // It is leaving.
+            // The peer is only in the old half of a joint configuration.
             return Err(TransferError::NotMember);
         }
         match self.readiness(peer) {
@@ -121,7 +126,8 @@ impl Node {
         }
     }
 
-    /// The most caught-up of those that are ready; of equals the lowest. Who refused comes last.
+    /// Returns the most up-to-date ready voter, breaking ties by the lowest id. Voters that have
+    /// refused a transfer rank last.
     fn best_target(&self) -> Option<NodeId> {
         let ready = self.peers.iter().rev().filter(|peer| self.check_target(peer).is_ok());
         let rank = |peer: &&Peer| (!peer.declined_transfer, peer.progress.matched, peer.applied);
@@ -168,7 +174,8 @@ impl Node {
         Ok(())
     }
 
-    /// Stops taking requests and heads for `to`; a transfer under way ends as cancelled.
+    /// Starts a leadership transfer to `to`, cancelling any transfer in progress. `ticket` is the
+    /// handle of the caller's request, or `None` if the leader initiated the transfer itself.
     pub(crate) fn begin_transfer(&mut self, to: NodeId, ticket: Option<OperationTicket>) {
         assert_ne!(to, self.hard.node, "nobody hands over to itself");
         debug_assert!(
@@ -183,19 +190,20 @@ impl Node {
         let number = leader.transfers;
         let transfer = Transfer { ticket, to, number, deadline, told: None, due: true };
         leader.transfer = Some(alloc::boxed::Box::new(transfer));
-        // What was asked for and is not confirmed and applied would have to be confirmed by a
-        // round, and rounds begun for reads keep followers from electing the target.
+        // Fail the pending reads. They would need heartbeat rounds, which renew the followers'
+        // promises not to elect another leader and would keep them from electing the target.
         self.fail_confirmed_reads(ReadFailure::Transferring { to });
     }
 
-    /// How long a target is given. On slow disks an election takes long, this leader's own did too.
+    /// Returns the transfer timeout in nanoseconds: `transfer_timeout_ns`, or twice the duration of
+    /// this leader's election if slow disks made that longer.
     pub(crate) fn effective_transfer_timeout(&self) -> u64 {
         let RoleState::Leader(leader) = &self.role else { return self.options.transfer_timeout() };
         self.options.transfer_timeout().max(leader.elected_in_ns.saturating_mul(2))
     }
 
-    /// Ends the transfer under way, if any. If its target was told, a `TimeoutNow` may arrive at
-    /// any time from now on.
+    /// Ends the transfer in progress, if any. If `TimeoutNow` was already sent, it may still arrive
+    /// at any time, so the leader keeps tracking it.
     pub(crate) fn end_transfer(&mut self, failure: OperationFailure) {
         let told = self.abort_transfer(failure);
         self.lead_on(told);
@@ -221,8 +229,8 @@ impl Node {
     /// appends nothing, because with the longest log it would refuse its vote to every successor.
     fn lead_on(&mut self, told: Option<LogPosition>) {
         let (Some(told), RoleState::Leader(_)) = (told, &self.role) else { return };
-        // A log that goes on past what the target was told keeps it from campaigning for this
-        // transfer even after a restart, in which it forgets that it was declared void.
+        // Extend the log past the position in `TimeoutNow`. The target then ignores that message
+        // even after a restart, in which it forgets that the transfer was aborted.
         let grown = self.log.last_index() > told.index;
         if self.options.lease && !grown && told.index.0 < NUMBER_MAX {
             self.append_for_core(Entry { kind: EntryKind::NOOP, ..Entry::default() });

@@ -1,8 +1,9 @@
-//! Carrying a transfer out at the old leader: telling the target, and learning what came of it.
+//! The old leader's side of a leadership transfer: sending `TimeoutNow` and determining the result
+//! (thesis §3.10).
 //!
-//! The target is told once its log is level with ours, and told again with every heartbeat, because
-//! messages get lost and a copy does no harm. Only an append of the target in a higher term is
-//! success. Thesis §3.10.
+//! The leader sends `TimeoutNow` once the target has its whole log, and repeats it with every
+//! heartbeat in case it is lost. The transfer counts as successful only when an append from the
+//! target arrives in a higher term.
 
 use alloc::boxed::Box;
 
@@ -16,8 +17,8 @@ use crate::{
 };
 
 impl Node {
-    /// Sends `TimeoutNow`, or the refusal of one, when due; the caller has checked that our term
-    /// is durable.
+    /// Sends a due `TimeoutNow` or `TransferRefused` message. The caller must have checked that the
+    /// current term is durable.
     pub(crate) fn send_transfer(&mut self) {
         if let Some(refusal) = self.handover.made().and_then(|made| made.refused.as_mut())
             && let Some(to) = refusal.to.take()
@@ -53,7 +54,7 @@ impl Node {
         });
     }
 
-    /// The target will not campaign.
+    /// Handles the target's refusal of the transfer in progress.
     pub(crate) fn on_transfer_refused(
         &mut self,
         from: NodeId,
@@ -75,8 +76,8 @@ impl Node {
         Ok(())
     }
 
-    /// `from` does not want to lead. Once nobody who could is left to ask, the others get another turn:
-    /// they may want to by now.
+    /// Records that `from` declined to lead. Once every possible target has declined, the earlier
+    /// refusals are forgotten, because they may no longer apply.
     fn note_declined_transfer(&mut self, from: NodeId, offered: bool) {
         if let Some(peer) = self.peer_mut(from) {
             peer.declined_transfer = true;
@@ -91,7 +92,8 @@ impl Node {
         }
     }
 
-    /// When a transfer is given up, or its outcome ends as unknown.
+    /// Returns when the transfer in progress times out, or when a former leader stops waiting for
+    /// its result.
     pub(crate) fn transfer_deadline(&self) -> Option<Instant> {
         let watched = self.handover.watched.as_ref().map(|watched| watched.deadline);
         let RoleState::Leader(leader) = &self.role else { return watched };
@@ -99,7 +101,7 @@ impl Node {
         open.into_iter().chain(watched).min()
     }
 
-    /// Called before the leader's own tick moves its heartbeat on.
+    /// Runs the transfer timers. Must be called before the leader's tick reschedules the heartbeat.
     pub(crate) fn on_transfer_tick(&mut self) {
         let now = self.now;
         if self.handover.watched.as_ref().is_some_and(|watched| now >= watched.deadline) {
@@ -110,7 +112,8 @@ impl Node {
         let Some(transfer) = &mut leader.transfer else { return };
         transfer.due |= heartbeat;
         if now >= transfer.deadline {
-            // The oldest protocol level has no word for a refusal.
+            // Treat a timeout after `TimeoutNow` as a refusal, because protocol version 0 has no
+            // refusal message.
             let (to, offered) = (transfer.to, transfer.ticket.is_none());
             let told = self.abort_transfer(OperationFailure::TimedOut);
             if told.is_some() {
@@ -120,7 +123,8 @@ impl Node {
         }
     }
 
-    /// Leadership is over, or the node halts.
+    /// Updates the transfer in progress when this node loses leadership or halts. After losing
+    /// leadership, the node waits to see whether the target becomes leader.
     pub(crate) fn transfer_leadership_ends(&mut self) {
         let deadline = self.now.plus(self.effective_transfer_timeout());
         let open = match &mut self.role {
@@ -145,8 +149,8 @@ impl Node {
         self.handover.watched = Some(Box::new(WatchedTransfer { ticket, to, deadline }));
     }
 
-    /// An append of the current term's leader was taken. After a lost leadership its term is
-    /// higher.
+    /// Reports the result of this node's earlier transfer, if one is awaited, after it accepted an
+    /// append from the new `leader`.
     pub(crate) fn on_new_leader_seen(&mut self, leader: NodeId) {
         let Some(watched) = &self.handover.watched else { return };
         let result = if watched.to == leader {
@@ -165,7 +169,8 @@ impl Node {
         }
     }
 
-    /// A peer answered; perhaps it is the target of a transfer that is over.
+    /// Checks whether an append reply shows that the target of an aborted transfer can no longer
+    /// campaign for it.
     pub(crate) fn settle_alive_transfers(&mut self, from: NodeId, reply: &AppendReply) {
         let RoleState::Leader(leader) = &mut self.role else { return };
         if leader.aborted_transfers.open.is_empty() {
@@ -176,7 +181,7 @@ impl Node {
         leader.aborted_transfers.settle(from, matched, reply.round);
     }
 
-    /// Transfers of this leadership up to this number are void; said in every append.
+    /// Returns the number of the latest aborted transfer of this term, which every append carries.
     pub(crate) fn void_transfers(&self) -> u64 {
         match &self.role {
             RoleState::Leader(leader) => match &leader.transfer {

@@ -1,9 +1,10 @@
-//! A transfer at its target: campaign at once, or say why not.
+//! The target's side of a leadership transfer (thesis §3.10, §4.2.3).
 //!
-//! Pre-Vote would ask voters that still hear the old leader and be told no, so it is skipped. The old
-//! leader asked for this campaign and has given up its lease, so voters of its term need not keep their
-//! promise to it, for this one campaign. A log that does not end where the leader says means that the
-//! message is old or the transfer was given up. Thesis §3.10, §4.2.3 (the flag).
+//! The target campaigns immediately and skips Pre-Vote, which would fail because the voters still
+//! have contact with the old leader. That leader requested the election and has given up its lease,
+//! so voters in its term may disregard their vote promises for this one election. If the target's
+//! log does not end at the announced position, the message is outdated or the transfer was aborted,
+//! and the target refuses.
 
 use alloc::boxed::Box;
 
@@ -16,17 +17,17 @@ use crate::{
 };
 
 impl Node {
-    /// The leader of our term asks us to campaign.
+    /// Handles a `TimeoutNow` message of the current term.
     pub(crate) fn on_timeout_now(&mut self, from: NodeId, ask: TimeoutNow) -> Result<(), Rejected> {
         if self.role() == Role::Leader || self.leader.is_some_and(|leader| leader != from) {
-            // Two leaders in one term cannot be; the sender is mistaken.
+            // A term has at most one leader, so this message is invalid.
             return Err(Rejected::Malformed);
         }
         let transfer = ask.transfer;
         if let Some(refusal) = self.handover.made().and_then(|made| made.refused.as_mut())
             && refusal.answer.transfer == transfer
         {
-            // The refusal got lost; what was refused once stays refused.
+            // The earlier refusal may have been lost. Repeat it, because a refusal is final.
             refusal.to = Some(from);
             return Ok(());
         }
@@ -57,14 +58,15 @@ impl Node {
         }
     }
 
-    /// The leader of our term says that its transfers up to this number are void.
+    /// Records that the current leader has aborted its transfers up to number `upto`.
     pub(crate) fn on_void_transfer(&mut self, upto: u64) {
         if upto > self.handover.void {
             self.handover.void = upto;
         }
     }
 
-    /// Whether `message` of `term` asks for a vote on behalf of the leader of exactly our term.
+    /// Returns whether `message`, of term `term`, is a vote request caused by a transfer from the
+    /// leader of this node's current term.
     pub(crate) fn is_authorised(&self, message: &Message, term: Term) -> bool {
         match message {
             Message::RequestVote(request) => {
