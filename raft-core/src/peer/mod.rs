@@ -1,7 +1,7 @@
-//! One peer: what it owes us, what we owe it, and how far its log is.
+//! Per-peer state: pending replies, replication progress and responsiveness.
 //!
-//! What a slow disk or a full window holds back is one small slot per peer, filled when it is
-//! released and never a queue of messages; a change of term empties it.
+//! A reply that has to wait, for example for a disk write, is stored as a small per-peer flag
+//! instead of a queued message, and is built when it can be sent. A term change clears these flags.
 
 pub(crate) mod progress;
 pub(crate) mod silence;
@@ -23,21 +23,22 @@ use crate::{
     types::{Incarnation, Instant, LogIndex, NodeId},
 };
 
-/// Answers owed to a peer in the current term.
+/// The replies that are waiting to be sent to a peer in the current term.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct PendingReplies {
-    /// The vote, granted or not.
+    /// The pending vote reply: whether the vote is granted.
     pub(crate) vote: Option<bool>,
     pub(crate) pre_vote: Option<PreVoteReply>,
-    /// An append of an older term came from it.
+    /// Whether the peer sent an append with an older term and needs a `StaleTerm` reply.
     pub(crate) stale_append: bool,
-    /// It asked for a vote and is no member of the committed configuration.
+    /// Whether the peer requested a vote although it is not in the committed configuration.
     pub(crate) not_member: bool,
-    /// It sent an append of this round, and nothing but a snapshot helps here.
+    /// The heartbeat round of the peer's append that this node must answer with `NeedSnapshot`,
+    /// because it has no configuration yet.
     pub(crate) need_snapshot: Option<u64>,
-    /// The incarnation of its disk that last spoke to us as a leader or candidate, if it is another
-    /// than the one that counts here.
+    /// The incarnation that last sent a request as leader or candidate, if it differs from the one
+    /// on record, and otherwise 0.
     #[cfg_attr(feature = "serde", serde(rename = "life"))]
     pub(crate) incarnation: Incarnation,
 }
@@ -53,18 +54,20 @@ impl Empty for PendingReplies {
     };
 }
 
-/// What a voter promised to this leader.
+/// A voter's promise to this leader not to help elect another node for some time. The leader's
+/// lease rests on these promises.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Promise {
-    /// For how long.
+    /// How long the voter has promised not to elect another leader, in nanoseconds.
     pub(crate) ns: u64,
-    /// From when.
+    /// The time from which the voter's promise not to elect another leader counts, or `None` if
+    /// there is no valid promise.
     pub(crate) at: Option<Instant>,
 }
 
 impl Lazy<Promise> {
-    /// It is no longer known from when it counts.
+    /// Invalidates the voter's promise not to elect another leader, by forgetting its start time.
     pub(crate) fn forget(&mut self) {
         if let Some(promise) = self.made() {
             promise.at = None;
@@ -76,14 +79,14 @@ impl Empty for Promise {
     const EMPTY: &'static Self = &Self { ns: 0, at: None };
 }
 
-/// A time that may not have come yet, in one word.
+/// An optional instant packed into one word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(from = "Option<Instant>", into = "Option<Instant>"))]
 pub(crate) struct Moment(Instant);
 
 impl Moment {
-    /// No clock gets there.
+    /// The value that represents `None`. No clock reaches it.
     pub(crate) const NEVER: Self = Self(Instant(u64::MAX));
 
     pub(crate) const fn at(now: Instant) -> Self {
@@ -109,66 +112,71 @@ impl From<Moment> for Option<Instant> {
     }
 }
 
-/// Another server: a member, or an unknown sender that spoke to us.
+/// Another node: a member, or a non-member that has sent a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-// In memory as it stands here, as `Node` is.
+// `repr(C)` keeps the frequently used fields first, as in `Node`.
 #[repr(C)]
 pub(crate) struct Peer {
     pub(crate) id: NodeId,
-    /// The incarnation of its disk, learnt from its first message.
+    /// The incarnation of the peer's disk, from the configuration or its first message. 0 if
+    /// unknown.
     pub(crate) incarnation: Incarnation,
-    /// What it is in the configuration in force; nothing for an unknown sender.
+    /// The peer's role in the active configuration. Empty for a non-member.
     pub(crate) seat: Seat,
-    /// What it is sent of an entry.
+    /// The form in which the peer is sent entries.
     #[cfg_attr(feature = "serde", serde(rename = "diet"))]
     pub(crate) content: Content,
-    /// Our request for its vote or pre-vote is to be sent.
+    /// Whether a vote or pre-vote request must be sent to the peer.
     pub(crate) request_due: bool,
-    /// Its answer to that.
+    /// The peer's response to the current vote or pre-vote request.
     pub(crate) granted: Option<bool>,
-    /// It has no vote, and the configuration states no incarnation of its disk: whichever answers
-    /// is believed, and the newest counts.
+    /// Whether the peer is a learner with no recorded incarnation, so that the highest incarnation
+    /// that responds is accepted.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) unstated: bool,
-    /// It refused to lead in this leadership.
+    /// Whether the peer has refused a leadership transfer in this term.
     #[cfg_attr(feature = "serde", serde(default, rename = "unwilling"))]
     pub(crate) declined_transfer: bool,
     /// While leading: at some heartbeat the peer had acknowledged everything that was committed, so it
     /// can vote. It is not serialized, because the stored form of a node cannot gain a field.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) caught_up: Cached<bool>,
-    /// While leading.
+    /// The replication progress. Valid only on a leader.
     pub(crate) progress: Progress,
-    /// While leading: whether it answers at all.
+    /// Whether the peer is responsive. Valid only on a leader.
     #[cfg_attr(feature = "serde", serde(rename = "quiet"))]
     pub(crate) silence: Silence,
-    /// Highest index its machine has applied, as it last said.
+    /// The highest applied index that the peer has reported.
     pub(crate) applied: LogIndex,
-    /// When its last answer of this leadership came.
+    /// When the peer's last reply in this leader's term arrived.
     pub(crate) heard_at: Moment,
-    /// The box of its newest answer, in which the next append will travel.
+    /// The allocation of the peer's latest reply, which is reused for the next append.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) spare: Cached<Option<Box<Envelope>>>,
-    /// While leading: the configuration that made it a data member in this leadership. Below that
-    /// it may not know yet what its copies are to stand for, so they do not count.
+    /// On a leader, the index of the configuration that made the peer a data member. A lower match
+    /// index does not count towards quorums, because the peer may not know yet that it must store
+    /// data instead of stubs.
     pub(crate) counts_from: LogIndex,
     #[cfg_attr(feature = "serde", serde(rename = "owed"))]
     pub(crate) replies: Lazy<PendingReplies>,
-    /// The promise it last stated, and when the newest round it answered began.
+    /// The peer's latest promise not to elect another leader, counted from the start of the
+    /// heartbeat round that it acknowledged.
     pub(crate) promise: Lazy<Promise>,
-    /// It left in this leadership and is still sent to.
+    /// Set while this leader keeps replicating to the peer after removing it.
     pub(crate) departing: Lazy<Option<Departure>>,
 }
 
 impl Peer {
-    /// Whether it is sent entries: it does not wait for a snapshot.
+    /// Returns whether the leader replicates entries to this peer, as opposed to it waiting for a
+    /// snapshot or being a non-member.
     pub(crate) fn receives_entries(&self) -> bool {
         self.is_replicated_to() && self.progress.state != ProgressState::Snapshot
     }
 
-    /// Whether nothing follows from an entry for it: it waits for a snapshot, or is silent and not due
-    /// to be tried, where what it needs is above `floor`.
+    /// Returns whether new entries require no action for this peer. That holds if it is waiting for
+    /// a snapshot, or if it is unresponsive, not due for a probe, and its next index is above
+    /// `floor`.
     #[cold]
     pub(crate) fn needs_no_append(&self, floor: LogIndex) -> bool {
         let silent = self.silence.is_silent() && !self.silence.due;
@@ -198,8 +206,8 @@ impl Peer {
         }
     }
 
-    /// It answered. Returns whether it had been silent: then every pause that its silence made
-    /// longer ends here.
+    /// Records a reply from the peer. Returns whether it had been unresponsive, in which case its
+    /// snapshot backoff is cut short.
     pub(crate) fn answered(&mut self, now: Instant, retry_ns: u64) -> bool {
         let was_silent = self.silence.is_silent();
         self.silence.answered(now);
@@ -258,32 +266,36 @@ impl Peer {
         self.applied.max(self.progress.supply.applied_earlier.0)
     }
 
-    /// The disk that answers in its place while it is silent.
+    /// Returns the incarnation of a replacement disk that has responded under this peer's id, while
+    /// the peer itself is unresponsive.
     pub(crate) fn replaced_by(&self) -> Option<Incarnation> {
         let other = self.progress.supply.replaced_by;
         (self.silence.is_silent() && other != Incarnation(0)).then_some(other)
     }
 
-    /// Whether a leader sends to it.
+    /// Returns whether a leader sends to this peer, because it is a member or is still being told
+    /// of its removal.
     pub(crate) fn is_replicated_to(&self) -> bool {
         self.seat.is_member() || self.departing.is_some()
     }
 
-    /// Its match, as far as it counts.
+    /// Returns the match index that counts towards quorums, which is 0 until the peer has the
+    /// configuration that made it a data member.
     pub(crate) fn counted_match(&self) -> LogIndex {
         let matched = self.progress.matched;
         if matched >= self.counts_from { matched } else { LogIndex::ZERO }
     }
 
-    /// Whether it acknowledged as a witness and had no word for how far it is, as in level 0. Asked
-    /// for data it will say what an emptied disk says, so nothing can be told from that.
+    /// Returns whether the peer has acknowledged entries as a witness without reporting an applied
+    /// index, as at protocol level 0. When such a peer becomes a data member, its snapshot request
+    /// is indistinguishable from that of a wiped disk.
     pub(crate) fn is_level_0_witness(&self) -> bool {
         let acknowledged = self.progress.matched > LogIndex::ZERO;
         acknowledged && self.most_applied() == LogIndex::ZERO && self.content != Content::Full
     }
 
-    /// Another incarnation, or another membership, under the same id: nothing learnt of the old one
-    /// holds, but that a disk which acknowledged something is not empty.
+    /// Resets the peer for a new incarnation or a new membership under the same id. The only fact
+    /// kept is which incarnation has acknowledged entries, so that a wiped disk can be detected.
     pub(crate) fn reset_for_incarnation(&mut self, pinned: Incarnation, progress: Progress) {
         let (held, left_in) = if self.is_level_0_witness() {
             (Incarnation(0), 0)
@@ -299,29 +311,29 @@ impl Peer {
         }
     }
 
-    /// Whether `incarnation` is of a newer disk than the one heard so far, of a member whose
-    /// incarnation nobody stated: there the newest counts.
+    /// Returns whether `incarnation` supersedes the one seen so far, for a learner with no recorded
+    /// incarnation.
     pub(crate) fn is_newer_disk(&self, incarnation: Incarnation) -> bool {
         self.unstated && self.incarnation != Incarnation(0) && self.incarnation < incarnation
     }
 
-    /// The incarnation of its disk that is spoken to; 0 for whichever it is.
+    /// Returns the incarnation to address requests to, or 0 for any.
     pub(crate) const fn addressed_incarnation(&self) -> Incarnation {
         if self.unstated { Incarnation(0) } else { self.incarnation }
     }
 
-    /// Where `message` goes: an answer to the incarnation that asked, anything else to the one that
-    /// counts.
+    /// Returns the node id and incarnation to address `message` to. A reply goes to the incarnation
+    /// that sent the request, and anything else to the one on record.
     pub(crate) fn address(&self, message: &Message) -> (NodeId, Incarnation) {
         let asked = self.replies.incarnation;
         let answers = asked != Incarnation(0) && message.is_answer();
         (self.id, if answers { asked } else { self.addressed_incarnation() })
     }
 
-    /// Whether a settle may have anything to send it that is neither entries nor a snapshot: a
-    /// request for its vote, or what [`PendingReplies`] holds.
+    /// Returns whether a vote request or a reply in [`PendingReplies`] is waiting to be sent to
+    /// this peer.
     pub(crate) fn has_pending_messages(&self) -> bool {
-        // Field by field, so that one more cannot be forgotten here.
+        // Destructure exhaustively, so that a new field cannot be overlooked here.
         let PendingReplies {
             vote,
             pre_vote,
@@ -339,32 +351,33 @@ impl Peer {
     }
 }
 
-/// A peer that left and is still sent to.
+/// The state of a removed peer that the leader keeps replicating to until it knows of its removal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Departure {
-    /// The configuration without it.
+    /// The index of the configuration that removed the peer.
     pub(crate) index: LogIndex,
-    /// The round that was newest when that became committed: an answer to any later one answers a
-    /// message that said so.
+    /// The latest round when the removal was committed. Acknowledging a later round shows that the
+    /// peer has received that commit index.
     pub(crate) decided_round: u64,
-    /// When to give up.
+    /// The time at which the leader stops sending regardless.
     pub(crate) until: Instant,
 }
 
-/// What a peer is sent.
+/// The form in which a peer is sent entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) enum Content {
-    /// Entries as they are.
+    /// Complete entries.
     #[default]
     Full,
-    /// Stubs.
+    /// Entries with a digest in place of each command, for a witness (a voter that stores no
+    /// commands).
     Stubs,
-    /// No entries yet: whether it is to be a witness is not decided.
+    /// No entries, because the configuration that adds the peer as a witness is not committed yet.
     Nothing,
-    /// Entries as they are, and no further than stubs: it is to be a witness, and may know already
-    /// that it is decided.
+    /// Complete entries, but only up to the limit for witnesses. The change that makes the peer a
+    /// witness is uncommitted here, but the peer may already know it to be committed.
     #[cfg_attr(feature = "serde", serde(rename = "Copied"))]
     FullUptoStubs,
 }

@@ -1,8 +1,8 @@
-//! Progress: what a leader believes about one peer's log.
+//! The leader's record of replication progress for one peer (thesis §3.5, §10.2.2).
 //!
-//! *Probe*: the match is unknown, so at most one small message is under way. *Replicate*: it is known,
-//! so entries stream ahead of the answers, up to a window in messages and bytes. *Snapshot*: what the
-//! peer needs has left the log. Thesis §3.5 (nextIndex, matchIndex), §10.2.2 (pipelining).
+//! A peer is in one of three states. In *probe*, its match index is unknown and at most one small
+//! message is in flight. In *replicate*, the leader pipelines appends up to limits on messages and
+//! bytes. In *snapshot*, the log can no longer supply the entries that the peer needs.
 
 use alloc::boxed::Box;
 
@@ -15,71 +15,76 @@ use crate::{
     types::{Instant, LogIndex},
 };
 
-/// Whether the match point is known.
+/// The state of a leader's replication to one peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum ProgressState {
-    /// Looking for it, one message at a time.
+    /// The leader is searching for the point where the logs match, with one message in flight at a
+    /// time.
     #[default]
     Probe,
-    /// Streaming.
+    /// The match point is known, and the leader pipelines entries.
     Replicate,
-    /// It needs a snapshot; no entries go until it holds one.
+    /// The peer needs a snapshot, and is sent no entries until it has one.
     Snapshot,
 }
 
-/// Reads a window that may have been stored by more bits.
+/// Deserializes a window size that may have been stored as a wider integer, saturating at
+/// `u16::MAX`.
 #[cfg(feature = "serde")]
 fn window<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u16, D::Error> {
     let stored = <u64 as serde::Deserialize>::deserialize(from)?;
     Ok(u16::try_from(stored).unwrap_or(u16::MAX))
 }
 
-/// Progress of one peer under the current leader.
+/// The replication progress of one peer under the current leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Progress {
     pub(crate) state: ProgressState,
-    /// Next index to send.
+    /// The index of the next entry to send (`nextIndex`).
     pub(crate) next: LogIndex,
-    /// Highest index known to be durable at the peer and equal to ours.
+    /// The highest index known to be durable on the peer and to match the leader's log
+    /// (`matchIndex`).
     pub(crate) matched: LogIndex,
-    /// Newest round the peer answered.
+    /// The latest heartbeat round that the peer has acknowledged.
     pub(crate) acked_round: u64,
-    /// Newest round sent to it.
+    /// The latest heartbeat round sent to the peer.
     pub(crate) sent_round: u64,
-    /// Highest commit index told to it.
+    /// The highest commit index sent to the peer.
     pub(crate) told_commit: LogIndex,
-    /// While probing: a probe is under way.
+    /// Whether a probe is in flight.
     pub(crate) probing: bool,
-    /// Appends that may be under way at once; the options' limit bounds it too. A refusal brings
-    /// it down to one and each news of a match doubles it: a peer that drops what does not fit, or
-    /// a network that reorders, is not sent a whole window anew for each message it refused. At its
-    /// highest it bounds nothing.
+    /// A congestion window on the number of appends in flight, in addition to
+    /// `inflight_messages_max`. `u16::MAX` means no limit.
+    ///
+    /// A rejection resets it to one, and each advance of the match index doubles it. Otherwise a
+    /// peer that drops messages, or a network that reorders them, would cause a whole window to be
+    /// resent for each rejection.
     #[cfg_attr(feature = "serde", serde(deserialize_with = "window"))]
     window: u16,
-    /// Entries that may be ahead of the match; 0 for as many as the options allow. A peer that again
-    /// takes less than it was sent has less room than we would have: this is halved then, and grows
-    /// with each news of a match.
+    /// An estimate of how many unacknowledged entries the peer can buffer, or 0 for no limit beyond
+    /// the options. Repeated rejections suggest that the peer has a smaller cache than the leader,
+    /// and halve it. Each advance of the match index increases it.
     #[cfg_attr(feature = "serde", serde(default))]
     room: u16,
-    /// Refusals since it took an append as a whole.
+    /// The number of rejections since the peer last accepted a whole append.
     #[cfg_attr(feature = "serde", serde(default))]
     refusals: u8,
-    /// Reads of older entries for this peer.
+    /// The pending read of uncached entries for this peer.
     pub(crate) fetch: Lazy<Fetch>,
-    /// Entries read back for this peer, sent at the next settle.
+    /// Entries that were read from disk for this peer and are waiting to be sent.
     pub(crate) fetched: Option<Box<Entries>>,
-    /// The snapshot on its way to this peer.
+    /// The snapshot transfer to this peer that is in progress.
     pub(crate) sending: Option<Box<OutgoingSnapshot>>,
-    /// What is known of the snapshots it needs.
+    /// The peer's snapshot requirements and retry state.
     pub(crate) supply: Lazy<SnapshotSupply>,
     inflight: SmallQueue<(LogIndex, u64)>,
     inflight_bytes: u64,
 }
 
 impl Progress {
-    /// The peer at the start of a leadership: everything unknown, next right after our log.
+    /// Creates the initial progress under a new leader whose log ends at `last`.
     pub(crate) fn start(last: LogIndex) -> Self {
         Self { next: last.next(), window: u16::MAX, ..Self::default() }
     }
@@ -92,11 +97,11 @@ impl Progress {
         (self.inflight.len() as u64, self.inflight_bytes)
     }
 
-    /// How many entries the next append may hold, and how many payload bytes; none if it has to wait.
-    /// One entry always goes, whatever its size.
+    /// Returns the maximum number of entries and payload bytes for the next append, or `None` if
+    /// none may be sent now. One entry may be sent regardless of its size.
     ///
-    /// What is ahead of the answers would fit into our own tail. So a peer with options like ours holds
-    /// all of it, however slow its disk is, and nothing is sent that it would have to drop.
+    /// The total in flight never exceeds the leader's own cache limits. A peer with the same
+    /// options can therefore buffer all of it, however slow its disk is.
     #[inline(always)]
     pub(crate) fn allowance(&self, options: &Options) -> Option<(u64, u64)> {
         match self.state {
@@ -116,16 +121,17 @@ impl Progress {
         }
     }
 
-    /// Entries sent beyond the match.
+    /// Returns the number of entries sent but not yet acknowledged.
     const fn ahead(&self) -> u64 {
         self.next.prev().since(self.matched)
     }
 
-    /// Whether an append with so many entries and bytes may leave to a peer that streams.
+    /// Returns whether an append with `entries` entries and `bytes` of payload may be sent to a
+    /// peer in the replicate state.
     #[inline(always)]
     pub(crate) fn may_send(&self, options: &Options, entries: u64, bytes: u64) -> bool {
         if self.ahead() == 0 && self.room == 0 {
-            // Nothing is under way, as nearly always: only its own size can be in the way.
+            // In the common case nothing is in flight, so only the per-message limits apply.
             return entries <= options.append_entries_max
                 && bytes <= options.append_bytes_max
                 && bytes <= options.tail_bytes_max;
@@ -134,7 +140,7 @@ impl Progress {
         allowed.is_some_and(|(most, bytes_max)| entries <= most && bytes <= bytes_max)
     }
 
-    /// An append up to `last` left.
+    /// Records that an append with `bytes` of payload, ending at index `last`, was sent.
     #[inline(always)]
     pub(crate) fn on_sent(&mut self, last: LogIndex, bytes: u64) {
         match self.state {
@@ -147,7 +153,8 @@ impl Progress {
         }
     }
 
-    /// The peer holds everything up to `matched`. Returns whether that is news.
+    /// Records that the peer has acknowledged everything up to `matched`. Returns whether the match
+    /// index advanced.
     #[inline(always)]
     pub(crate) fn on_matched(&mut self, matched: LogIndex) -> bool {
         while let Some((last, bytes)) = self.inflight.first().copied() {
@@ -175,31 +182,35 @@ impl Progress {
         news
     }
 
-    /// The peer accepted what was sent: its match point is known.
+    /// Enters the replicate state after the peer has accepted an append.
     pub(crate) fn become_replicate(&mut self) {
         self.state = ProgressState::Replicate;
         self.probing = false;
         self.sending = None;
     }
 
-    /// The peer needs what is no longer in the log.
+    /// Enters the snapshot state, because the log cannot supply what the peer needs.
     pub(crate) fn become_snapshot(&mut self) {
         self.become_probe(LogIndex::ZERO);
         self.state = ProgressState::Snapshot;
     }
 
-    /// The log was compacted: what was asked for below is not there any more.
+    /// Cancels a read for this peer that is affected by compaction up to `upto`.
     pub(crate) fn on_compacted(&mut self, upto: LogIndex) {
-        // An answer that came late may have moved the next index on from what is being read.
+        // Also check the read's own range, because a late acknowledgement may have moved the next
+        // index past it.
         if self.next <= upto || self.fetch.reaches(upto) {
             self.fetch.clear();
             self.fetched = None;
         }
     }
 
-    /// The peer asks for a snapshot, with no word on what it is to be above. Returns what it is
-    /// taken to mean: any, until what it was given did not help. One without data goes as a message
-    /// that nobody reports on; it had its time when the peer has asked often.
+    /// Handles a snapshot request that specifies no minimum index, and returns the index that the
+    /// next snapshot must exceed.
+    ///
+    /// Any snapshot will do until one has been delivered without helping. `InstallMeta` has no
+    /// delivery report, so it counts as unhelpful once the peer has repeated its request often
+    /// enough.
     pub(crate) fn asked_again(&mut self, newest: LogIndex) -> LogIndex {
         if self.probing && self.state == ProgressState::Snapshot {
             let supply = &mut *self.supply;
@@ -211,15 +222,15 @@ impl Progress {
         self.supply.given
     }
 
-    /// A snapshot did not help, or not yet: the next one waits.
+    /// Delays the next snapshot for this peer, with exponential backoff.
     pub(crate) fn back_off(&mut self, now: Instant, retry_ns: u64) {
         let supply = &mut *self.supply;
         supply.after = now.plus(pause_ns(retry_ns, supply.failures));
         supply.failures = supply.failures.saturating_add(1);
     }
 
-    /// Another snapshot is needed. If the last one helped, what failed before it says nothing about
-    /// this one, which waits until `at` at the latest.
+    /// Caps the wait for the next snapshot at `at` if the previous one helped, because earlier
+    /// failures are then irrelevant.
     pub(crate) fn supply_helped(&mut self, at: Instant) {
         if let Some(supply) = self.supply.made()
             && supply.failures == 0
@@ -228,7 +239,8 @@ impl Progress {
         }
     }
 
-    /// The peer lacks something that was sent. Once that is a loss; if it goes on, there is no room.
+    /// Records a rejected append. One rejection suggests message loss. Repeated ones suggest that
+    /// the peer lacks buffer space, so less is kept in flight.
     pub(crate) fn on_refused(&mut self) {
         self.refusals = self.refusals.saturating_add(1);
         if self.state == ProgressState::Replicate && self.refusals > 1 {
@@ -238,7 +250,8 @@ impl Progress {
         }
     }
 
-    /// Look for the match from `next` down, never at or below the known match.
+    /// Enters the probe state with the next index `next`, or the match index plus one if that is
+    /// higher.
     pub(crate) fn become_probe(&mut self, next: LogIndex) {
         if self.state == ProgressState::Replicate {
             self.window = 1;
@@ -312,13 +325,13 @@ mod tests {
             sut.become_replicate();
             most.push(entries(&sut));
             sut.on_sent(LogIndex(sut.next.0 + 99), 99);
-            // It holds ten of them, and its disk stands still.
+            // The peer buffers only ten entries, and its disk is stalled.
             sut.on_refused();
             sut.become_probe(LogIndex(11));
         }
         sut.become_replicate();
         assert_eq!((most, entries(&sut)), (vec![4_096, 4_096, 45, 17], 3));
-        // Once an append was taken as a whole, the next refusal is a loss again.
+        // After a whole append has been accepted, the next rejection counts as message loss again.
         sut.on_sent(LogIndex(13), 3);
         sut.on_matched(LogIndex(13));
         let grown = entries(&sut);

@@ -1,21 +1,22 @@
-//! Silence: how long a peer has not answered, and how often it is still tried.
+//! Detection of unresponsive peers, and backoff of probes to them.
 //!
-//! A dead peer must cost next to nothing. It is sent one empty append at a time, at growing
-//! distances, until its first word ends the wait.
+//! A dead peer should cost almost nothing. The leader sends it single empty appends at growing
+//! intervals until it replies.
 
 use crate::types::Instant;
 
-/// How long a peer has been silent, and how often it is still tried.
+/// The responsiveness of a peer, and the probe schedule while it is unresponsive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Silence {
-    /// Its last answer, or when it was asked something after it had answered everything.
+    /// The start of the response timeout: the peer's last reply, or the first round after it had
+    /// acknowledged all earlier ones.
     pub(crate) since: Instant,
-    /// Heartbeats between two probes; 0 for a peer that answers.
+    /// The number of heartbeats between probes, or 0 if the peer is responsive.
     distance: u16,
-    /// Heartbeats until the next probe.
+    /// The number of heartbeats until the next probe.
     left: u16,
-    /// A probe may leave now.
+    /// Whether a probe may be sent now.
     pub(crate) due: bool,
 }
 
@@ -24,17 +25,17 @@ impl Silence {
         Self { since: now, distance: 0, left: 0, due: false }
     }
 
-    /// It answered.
+    /// Records a reply, which marks the peer as responsive.
     pub(crate) const fn answered(&mut self, now: Instant) {
         *self = Self::start(now);
     }
 
-    /// Whether it has been silent for so long that it is only probed.
+    /// Returns whether the peer is considered unresponsive and is only probed.
     pub(crate) const fn is_silent(&self) -> bool {
         self.distance > 0
     }
 
-    /// Whether a probe may leave now; at most one until the next is due.
+    /// Returns whether a probe is due, and clears that flag.
     pub(crate) const fn take_due(&mut self) -> bool {
         core::mem::replace(&mut self.due, false)
     }
@@ -45,7 +46,8 @@ impl Silence {
         }
     }
 
-    /// A heartbeat has come; probes are at most `furthest` of them apart.
+    /// Advances the probe schedule by one heartbeat. The interval doubles up to `furthest`
+    /// heartbeats.
     pub(crate) fn on_heartbeat(&mut self, furthest: u16) {
         self.left = self.left.saturating_sub(1);
         if self.left == 0 {

@@ -1,4 +1,4 @@
-//! The snapshots that a peer needs and is given.
+//! The leader's record of the snapshots that a peer needs and has been sent.
 
 use crate::{
     base::{cached::Cached, lazy::Empty},
@@ -6,36 +6,40 @@ use crate::{
     types::{Incarnation, Instant, LogIndex},
 };
 
-/// What a peer that needs a snapshot said and was given.
+/// A peer's snapshot requirements, transfer history and retry state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct SnapshotSupply {
-    /// One that is to help it must be above this; 0 for any.
+    /// The index that a snapshot must exceed to help the peer, or 0 for any snapshot.
     pub(crate) above: LogIndex,
-    /// The newest that arrived there in this leadership and did not help; 0 for none.
+    /// The index of the newest snapshot delivered in this term, or 0. If the peer asks again, that
+    /// snapshot did not help.
     pub(crate) given: LogIndex,
-    /// The newest that was sent: the log behind it is kept until the peer is level.
+    /// The index of the snapshot after which the log is retained for this peer, or 0 once the peer
+    /// has caught up.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) from: LogIndex,
-    /// The newest that was sent in this leadership, level or not.
+    /// The index of the newest snapshot sent in this term. Unlike `from`, it is never reset.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) brought: LogIndex,
-    /// The incarnation of its disk that acknowledged something before it left; 0 for none.
+    /// The incarnation that had acknowledged entries before the peer was removed, or 0 for none.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) held: Incarnation,
-    /// The newest round it had answered then: what it says of an older one is no news of its disk.
+    /// The latest round that the peer had acknowledged when it was removed. Replies to that or
+    /// earlier rounds say nothing about its disk now.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) left_in: u64,
-    /// It came back under that, and holds nothing.
+    /// Whether the peer has returned under the incarnation in `held` with an empty disk.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) emptied: bool,
-    /// How often it asked while a description was on its way.
+    /// The number of snapshot requests received while an `InstallMeta` message was outstanding.
     pub(crate) asked: u32,
-    /// No other is sent before then.
+    /// The earliest time at which another snapshot may be sent.
     pub(crate) after: Instant,
-    /// How many in a row did not help.
+    /// The number of consecutive transfers that failed or did not help.
     pub(crate) failures: u32,
-    /// Another disk that answered under its name since it was last heard; 0 for none.
+    /// The incarnation of a different disk that has responded under this peer's id since its last
+    /// reply, or 0 for none.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) replaced_by: Incarnation,
     /// The highest applied index that the peer reported before a restart lowered it. It is not
@@ -45,8 +49,8 @@ pub(crate) struct SnapshotSupply {
 }
 
 impl SnapshotSupply {
-    /// The peer was away and answers again at `now`. What failed meanwhile says nothing about the
-    /// next try; a snapshot that did arrive is given the usual time to be of use.
+    /// Resets the backoff when an unresponsive peer replies again, because failures during its
+    /// absence are irrelevant. A snapshot that was delivered still gets `retry_ns` to take effect.
     pub(crate) fn on_return(&mut self, now: Instant, retry_ns: u64) {
         let pause = if self.from == LogIndex::ZERO { 0 } else { retry_ns };
         self.after = self.after.min(now.plus(pause));
@@ -54,7 +58,8 @@ impl SnapshotSupply {
         self.replaced_by = Incarnation(0);
     }
 
-    /// How often it asked, as far as that matters.
+    /// Returns the number of repeated requests, capped just above the threshold beyond which it
+    /// makes no difference.
     pub(crate) fn times_asked(&self) -> u64 {
         self.asked.min(ASKED_MAX.saturating_add(1)).into()
     }
@@ -77,16 +82,17 @@ impl Empty for SnapshotSupply {
     };
 }
 
-/// After so many questions a description counts as of no help.
+/// The number of repeated snapshot requests after which an `InstallMeta` message counts as not
+/// having helped.
 pub(crate) const ASKED_MAX: u32 = 8;
 
-/// The snapshot on its way to a peer.
+/// A snapshot transfer in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct OutgoingSnapshot {
     pub(crate) number: u64,
     pub(crate) meta: SnapshotMeta,
-    /// When the driver is asked once more, under the same number: outputs may be lost.
+    /// When to repeat the `SendSnapshot` output with the same id, in case the driver dropped it.
     pub(crate) again_at: Instant,
 }
 
@@ -96,10 +102,10 @@ impl OutgoingSnapshot {
     }
 }
 
-/// Most doublings of the pause between two tries.
+/// The maximum number of times that the retry delay doubles.
 const BACK_OFF_MAX: u32 = 5;
 
-/// The pause after the `failures`-th try in a row that did not help.
+/// Returns the retry delay in nanoseconds after `failures` consecutive failures.
 pub(crate) fn pause_ns(retry_ns: u64, failures: u32) -> u64 {
     retry_ns.saturating_mul(1 << failures.min(BACK_OFF_MAX))
 }
