@@ -1,19 +1,19 @@
-//! Payload bytes that are committed and wait for the machine.
+//! Accounting of committed payload bytes that have not been emitted for applying.
 
 use alloc::collections::VecDeque;
 
 use crate::{base::lazy::Empty, types::LogIndex};
 
-/// Payload bytes committed and not yet handed out for apply, counted while they are in memory.
+/// The payload bytes of cached entries that are committed but not yet emitted for applying.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Backlog {
-    /// What was charged: up to which index, how much. Given back as charged.
+    /// The counted ranges, each as its last index and its bytes. A range is released as a whole.
     pub(crate) counted: VecDeque<(LogIndex, u64)>,
     pub(crate) bytes: u64,
 }
 
-/// Charges kept apart; more are added to the newest.
+/// The maximum number of separate ranges. Further bytes are merged into the newest.
 const CHARGES_MAX: usize = 64;
 
 impl Empty for Backlog {
@@ -21,7 +21,7 @@ impl Empty for Backlog {
 }
 
 impl Backlog {
-    /// Everything up to `handed` is no longer waiting.
+    /// Releases the ranges that end at or below `handed`, the last index emitted for applying.
     pub(crate) fn give_back(&mut self, handed: LogIndex) {
         while let Some((upto, bytes)) = self.counted.front().copied() {
             if upto > handed {
@@ -32,7 +32,7 @@ impl Backlog {
         }
     }
 
-    /// Where counting goes on.
+    /// Returns the last index counted so far, or `handed` if nothing is counted.
     pub(crate) fn upto(&self, handed: LogIndex) -> LogIndex {
         self.counted.back().map_or(handed, |(upto, _)| *upto)
     }

@@ -1,6 +1,7 @@
-//! Deferred proposals: accepted, not yet appended.
+//! The queues of deferred proposals, which are accepted but not yet appended.
 //!
-//! What low ones hold of the limits is known here, because it never costs a high one its place.
+//! This module also tracks how much of the node's limits low-priority entries use, so that they
+//! never cause a high-priority proposal to be rejected.
 
 use alloc::collections::VecDeque;
 
@@ -17,13 +18,14 @@ pub(crate) struct Waiting {
     pub(crate) ticket: Ticket,
     pub(crate) payload: Bytes,
     pub(crate) label: u64,
-    /// The log's last label when it was proposed, from which its own was computed.
+    /// The application-defined number (label) of the last log entry at the time of the proposal,
+    /// from which the proposal's own label was computed.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) label_before: Option<u64>,
     pub(crate) deadline: Option<Instant>,
 }
 
-/// Proposals of one priority in order of arrival.
+/// The deferred proposals of one priority, in order of arrival.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Queue {
@@ -52,10 +54,11 @@ impl Queue {
     }
 }
 
-/// A range that holds so much is not prolonged: it counts until its last entry is applied.
+/// The payload size at which a range of low-priority entries stops growing. A range counts in full
+/// until its last entry is applied, so this bounds the overcount.
 const RANGE_BYTES_MAX: u64 = 16 << 10;
 
-/// Low-priority entries of the log that still count: consecutive, of one term.
+/// A range of consecutive low-priority log entries of one term that are not yet all applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct AppendedRange {
@@ -65,27 +68,28 @@ pub(crate) struct AppendedRange {
     bytes: u64,
 }
 
-/// What low-priority entries hold of the limits.
+/// The share of the node's limits that appended low-priority entries use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DeferredUsage {
-    /// Of the open proposals.
+    /// The number of low-priority proposals that have not ended.
     pub(crate) open: u64,
-    /// Of what is not applied, in entries and payload bytes.
+    /// The number of low-priority entries that are not yet applied. `bytes` is their payload size.
     pub(crate) entries: u64,
     pub(crate) bytes: u64,
 }
 
-/// Proposals accepted and not yet appended, and the low ones that were.
+/// The deferred proposals, and the low-priority entries that are appended but not yet applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Deferred {
     pub(crate) high: Queue,
     pub(crate) low: Queue,
     pub(crate) minted: u64,
-    /// When the low ones have waited long enough.
+    /// When the batch delay of the waiting low-priority proposals ends.
     pub(crate) ripe_at: Option<Instant>,
     pub(crate) ripe: bool,
-    /// The earliest deadline of those that wait, or one that has left.
+    /// A lower bound on the deadlines of the waiting proposals. It may belong to one that has
+    /// already left the queue.
     pub(crate) deadline: Option<Instant>,
     pub(crate) appended: VecDeque<AppendedRange>,
 }
@@ -103,17 +107,18 @@ impl Empty for Deferred {
 }
 
 impl Deferred {
-    /// How many wait: high ones of a candidate, low ones.
+    /// Returns the numbers of waiting high-priority and low-priority proposals.
     pub(crate) fn waiting(&self) -> (u64, u64) {
         (self.high.len(), self.low.len())
     }
 
-    /// Payload bytes that wait.
+    /// Returns the payload bytes of all waiting proposals.
     pub(crate) const fn waiting_bytes(&self) -> u64 {
         self.high.bytes.saturating_add(self.low.bytes)
     }
 
-    /// Whether nothing waits, nothing that waited still counts, and no time is awaited.
+    /// Returns whether no proposal is waiting, no low-priority entry is outstanding, and no timer
+    /// is set.
     pub(crate) fn is_idle(&self) -> bool {
         self.is_empty()
             && self.appended.is_empty()
@@ -125,7 +130,8 @@ impl Deferred {
         self.high.waiting.is_empty() && self.low.waiting.is_empty()
     }
 
-    /// What the low-priority entries of the log hold of the limits of high ones.
+    /// Returns how much of the limits the appended low-priority entries use, given the last emitted
+    /// and the last applied index.
     pub(crate) fn outstanding(&self, handed: LogIndex, applied: LogIndex) -> DeferredUsage {
         let mut sum = DeferredUsage::default();
         for range in self.appended.iter().filter(|range| range.last > applied) {
@@ -151,7 +157,7 @@ impl Deferred {
         }
     }
 
-    /// Everything that decides what happens next.
+    /// Passes all state that affects future behaviour to the hash function `word`.
     pub(crate) fn fold(&self, now: Instant, mut word: impl FnMut(u64)) {
         for queue in [&self.high, &self.low] {
             word(queue.len());
@@ -173,7 +179,7 @@ impl Deferred {
         }
     }
 
-    /// Names what does not hold.
+    /// Checks the queues' invariants, and returns a description of the first that is violated.
     pub(crate) fn check(&self, deferred_max: u64) -> Result<(), &'static str> {
         for queue in [&self.high, &self.low] {
             if queue.len() > deferred_max {

@@ -1,4 +1,4 @@
-//! Reads that a follower asks its leader about: the open questions on both sides.
+//! The state of pending `ReadIndex` requests, on both the follower and the leader.
 
 use alloc::{collections::VecDeque, vec::Vec};
 
@@ -8,42 +8,44 @@ use crate::{
     types::{Instant, LogIndex, NodeId, ReadTicket},
 };
 
-/// A read of ours that waits for the leader's word.
+/// A read on this follower that is waiting for the leader's read index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct ForwardedRead {
     pub(crate) ticket: ReadTicket,
     pub(crate) min_index: LogIndex,
-    /// The question it is part of; 0 while it is part of none.
+    /// The number of the `ReadIndex` request that covers this read, or 0 if none has been sent for
+    /// it.
     pub(crate) context: u64,
     pub(crate) deadline: Instant,
 }
 
-/// A follower's question at its leader.
+/// A follower's `ReadIndex` request that this leader has yet to confirm.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct RemoteRead {
     pub(crate) from: NodeId,
     pub(crate) context: RoundId,
     pub(crate) index: LogIndex,
-    /// As of a read of the leader's own.
+    /// The heartbeat round that confirms the request, or 0 if none has started since it arrived.
     pub(crate) round: u64,
 }
 
-/// Both sides of follower reads.
+/// The follower's and the leader's state for follower reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct FollowerReads {
     pub(crate) asking: VecDeque<ForwardedRead>,
-    /// Questions asked in this boot, and whether the last is not answered.
+    /// The number of `ReadIndex` requests made in this boot. `unanswered` is whether the latest is
+    /// still pending.
     pub(crate) contexts: u64,
     pub(crate) unanswered: bool,
-    /// The question is to be sent, for the first time or again.
+    /// Whether the latest request must be sent or resent.
     pub(crate) due: bool,
     pub(crate) again_at: Instant,
-    /// While leading: at most one for each peer.
+    /// On a leader, the requests waiting for confirmation, at most one per peer.
     pub(crate) asked: Vec<RemoteRead>,
-    /// Answers owed: at most one for each peer.
+    /// The replies waiting to be sent, at most one per peer.
     pub(crate) replies: Vec<(NodeId, ReadIndexReply)>,
 }
 
@@ -52,7 +54,7 @@ impl FollowerReads {
         self.asking.len()
     }
 
-    /// Whether nothing is asked and nothing owed, on either side.
+    /// Returns whether no request or reply is pending in either role.
     pub(super) fn is_idle(&self) -> bool {
         self.asking.is_empty()
             && !self.unanswered
@@ -97,13 +99,13 @@ impl FollowerReads {
         }
     }
 
-    /// What peers asked is no longer ours to answer.
+    /// Drops the followers' requests and pending replies after this node has lost leadership.
     pub(crate) fn forget_asked(&mut self) {
         self.asked.clear();
         self.replies.clear();
     }
 
-    /// What peers asked cannot be confirmed.
+    /// Schedules a negative reply to every unconfirmed request from a follower.
     pub(crate) fn refuse_asked(&mut self) {
         for asked in core::mem::take(&mut self.asked) {
             self.queue_reply(asked.from, asked.context, None);
@@ -115,7 +117,7 @@ impl FollowerReads {
         self.replies.push((to, ReadIndexReply { context, index }));
     }
 
-    /// When an unanswered question is repeated.
+    /// Returns when to resend the pending request, if there is one.
     pub(crate) fn again_at(&self) -> Option<Instant> {
         self.unanswered.then_some(self.again_at)
     }

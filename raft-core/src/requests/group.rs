@@ -1,4 +1,4 @@
-//! Founding a group, and going on with one that lost its majority.
+//! Requests and errors for bootstrapping a group and for recovering one that has lost its majority.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -12,36 +12,59 @@ use crate::{
     types::{Incarnation, Lifecycle, LogIndex, LogPosition, NodeId, RecoveryEpoch, StageId, Term},
 };
 
-/// What a group is born with.
+/// The initial state of a new group, passed to `Node::bootstrap`.
+///
+/// All nodes that bootstrap the same group must use identical values, apart from `stage`, because
+/// the cluster id is derived from them.
+///
+/// # Examples
+///
+/// ```
+/// use raft_core::{Boot, BootId, Bootstrap, ClusterId, Configuration, GroupId, HardState};
+/// use raft_core::{Incarnation, Instant, Node, NodeId, Options};
+///
+/// // Cluster id 0 marks a disk that belongs to no group yet.
+/// let disk = HardState::new(ClusterId(0), GroupId(1), NodeId(1), Incarnation(1));
+/// let mut node = Node::boot(Options::default(), Boot::blank(BootId(1), 42, disk), Instant(0))?;
+///
+/// let members = Configuration::with_lives([(NodeId(1), Incarnation(1))])?;
+/// node.bootstrap(Instant(0), Bootstrap::new(members))?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Bootstrap {
-    /// The members. Of several voters each one's incarnation is stated
-    /// ([`Configuration::with_lives`]): one that is reached by a leader before it is founded could
-    /// otherwise not be told from one that lost its disk, and would have no vote.
+    /// The initial members.
+    ///
+    /// If there are several voters, each one's incarnation must be given
+    /// ([`Configuration::with_lives`]). Otherwise a voter that a leader contacts before it is
+    /// bootstrapped could not be distinguished from one that lost its disk, and would not be
+    /// allowed to vote.
     pub configuration: Configuration,
-    /// Where its log begins: after a synthetic snapshot here. Usually 1/1.
+    /// The position of the initial snapshot, after which the log starts. Usually term 1, index 1.
     pub position: LogPosition,
-    /// The group's settings; `None` takes them from the options, which must then be the same on all
-    /// disks that found it: they are part of the cluster's identity.
+    /// The group's initial settings, or `None` to take them from this node's options. They are part
+    /// of the cluster id, so they must be equal on all nodes that bootstrap the group.
     pub settings: Option<Settings>,
-    /// The machine's first data, staged by the driver; `None` for an empty machine.
+    /// The id under which the driver has durably stored the initial state machine data, or `None`
+    /// for an empty state machine.
     pub stage: Option<StageId>,
-    /// Digest of that data; part of the cluster's identity.
+    /// The digest of the initial data, or 0 if there is none.
     pub digest: u64,
-    /// Bytes of that data.
+    /// The size of the initial data in bytes, or 0 if there is none.
     pub size_bytes: u64,
 }
 
 impl Bootstrap {
-    /// These members, and an empty machine.
+    /// Creates the arguments for a group with the given members and an empty state machine.
     #[must_use]
     pub const fn new(configuration: Configuration) -> Self {
         let position = LogPosition::new(Term(1), LogIndex(1));
         Self { configuration, position, settings: None, stage: None, digest: 0, size_bytes: 0 }
     }
 
-    /// Begins with the data of a snapshot of another group, which lies in the file of `stage`.
+    /// Makes the group start from another group's snapshot, such as a backup. `of` is that
+    /// snapshot's metadata, and `stage` is the id under which the driver has stored its data.
     #[must_use]
     pub fn with_data(self, stage: StageId, of: &SnapshotMeta) -> Self {
         let SnapshotMeta { position, digest, size_bytes, .. } = *of;
@@ -49,27 +72,28 @@ impl Bootstrap {
     }
 }
 
-/// Why a configuration, or what comes with it, cannot found a group.
+/// The reason why bootstrap arguments are invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Unfit {
-    /// It is blank.
+    /// The configuration has no members.
     Blank,
-    /// It is joint: a group is not born in the middle of a change.
+    /// The configuration is joint.
     Joint,
-    /// It lists recoveries that a new group cannot have been through.
+    /// The configuration records unsafe recoveries, which a new group cannot have had.
     Recoveries,
-    /// It states another incarnation of this disk.
+    /// The configuration lists this incarnation for the bootstrapping node, whose disk has a
+    /// different one.
     Incarnation(Incarnation),
-    /// It does not state the incarnation of this voter's disk.
+    /// The configuration has several voters, and lists no incarnation for this one.
     Life(NodeId),
-    /// The position needs a term and an index above 0, below a quarter of the number range.
+    /// The term and index of the starting position must be above 0 and below 2^62.
     Position(LogPosition),
-    /// The settings contradict each other or this node's options.
+    /// The settings are inconsistent with each other or with this node's options.
     Settings(OptionsError),
-    /// The size of the machine's first data is not filled in
-    /// ([`SnapshotMeta::SIZE_UNKNOWN`](crate::SnapshotMeta::SIZE_UNKNOWN)).
+    /// The size of the initial data is
+    /// [`SnapshotMeta::SIZE_UNKNOWN`](crate::SnapshotMeta::SIZE_UNKNOWN).
     SizeUnknown,
 }
 
@@ -104,14 +128,15 @@ impl fmt::Display for Unfit {
     }
 }
 
-/// What stands in the way of a bootstrap on a disk that should be empty.
+/// State found on a disk that must be empty in order to bootstrap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Leftover {
-    /// A term: a leader of some group was heard here.
+    /// The disk has this nonzero term, so the node has been in contact with a leader of some group.
     Term(Term),
-    /// A recovery epoch.
+    /// The disk has this nonzero recovery epoch, so it comes from a group that went through a
+    /// forced recovery from a lost majority.
     Epoch(RecoveryEpoch),
 }
 
@@ -124,22 +149,22 @@ impl fmt::Display for Leftover {
     }
 }
 
-/// Why a bootstrap was refused. Definite: nothing changed.
+/// The error returned when `Node::bootstrap` is rejected. The node is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum BootstrapError {
     /// The node already belongs to a group.
     AlreadyBootstrapped,
-    /// The disk is not empty: wipe it, or let its group take the node in.
+    /// The disk is not empty. Wipe it, or let its existing group add the node.
     NotEmpty(Leftover),
-    /// This node is not among the voters that hold data; bootstrap one that is.
+    /// This node is not a voter with data in the given configuration. Bootstrap a node that is.
     SelfNotVoter,
-    /// Correct the arguments.
+    /// The bootstrap arguments are invalid.
     InvalidConfig(Unfit),
-    /// The node is out of service or halted.
+    /// The node is disabled, quarantined or halted.
     WrongRole(Lifecycle),
-    /// Too many operations are open; wait for one to end.
+    /// Too many operations are pending. Retry after one has ended.
     Busy,
 }
 
@@ -168,72 +193,81 @@ impl fmt::Display for BootstrapError {
 
 impl core::error::Error for BootstrapError {}
 
-/// An operator's plan to go on without a majority; the same for every survivor.
-/// [`RecoveryPlan::choose`] makes one from what was found on the survivors' disks.
+/// An operator's plan for continuing a group that has permanently lost its majority.
+///
+/// [`RecoveryPlan::choose`] makes a plan from the survivors' disks. Pass the same plan to
+/// `Node::unsafe_recover` on the node `keep`, and to `Node::accept_recovery` on every other
+/// survivor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RecoveryPlan {
-    /// The operator accepts that committed data may be lost.
+    /// The operator's confirmation that committed data may be lost. Nodes reject the plan unless
+    /// this is `true`.
     pub data_may_be_lost: bool,
-    /// Who is left, ascending.
+    /// The surviving members, in ascending order.
     pub survivors: Vec<NodeId>,
-    /// Who carries it out: the survivor with the highest last position.
+    /// The survivor whose log the group keeps, and which carries out the plan. It has the most
+    /// up-to-date log.
     pub keep: NodeId,
-    /// Its last position as inspected.
+    /// The position of the last entry of `keep` when its disk was inspected.
     pub last: LogPosition,
     /// The highest term of any survivor.
     pub term: Term,
-    /// The epoch it founds.
+    /// The recovery epoch that the survivors adopt. It identifies this forced recovery, and
+    /// separates them from nodes that took no part in it.
     pub epoch: RecoveryEpoch,
 }
 
-/// Why a recovery was refused. Definite: nothing changed.
+/// The error returned when a node rejects a recovery plan. The node is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum RecoveryError {
-    /// The plan does not say that data may be lost.
+    /// The plan's `data_may_be_lost` field is not set.
     NotAcknowledged,
-    /// The plan is carried out at another node, and accepted here.
+    /// The plan must be carried out on another node. Call `Node::accept_recovery` on this one.
     NotKeeper {
-        /// Where.
+        /// The node that must carry out the plan.
         keep: NodeId,
     },
-    /// This node carries the plan out; it does not accept it.
+    /// This node must carry out the plan. Call `Node::unsafe_recover` instead of
+    /// `Node::accept_recovery`.
     IsKeeper,
-    /// This node, or the one that carries the plan out, is not among the survivors.
+    /// The given node, which is this node or the plan's `keep`, is not listed among the survivors.
     NotSurvivor(NodeId),
-    /// A survivor is no member of the configuration in force here.
+    /// This survivor is not a member of the node's active configuration.
     NotMember(NodeId),
-    /// The node to carry it out holds no data.
+    /// The node that is to carry out the plan is a witness or lacks data.
     KeeperIsWitness,
-    /// The log ends elsewhere than the plan says: inspect again.
+    /// This node's log has changed since the plan was made. Inspect the disks again and make a new
+    /// plan.
     LogMoved {
-        /// Where it ends.
+        /// The position of this node's last entry.
         last: LogPosition,
     },
-    /// The end of the log is not durable yet; try again.
+    /// The end of this node's log is not durable yet. Retry later.
     NotDurable,
-    /// The term is above the plan's: inspect again.
+    /// This node's term is higher than the plan's. Inspect the disks again and make a new plan.
     TermMoved {
-        /// The term.
+        /// This node's current term.
         term: Term,
     },
-    /// The plan's epoch is not above the one in force here. Of two plans with one number the first
-    /// holds; a plan with a greater number replaces it.
+    /// The plan's epoch number, which increases with each forced recovery, is not higher than this
+    /// node's. A recovery plan can be replaced only by one with a higher number.
     OldEpoch {
-        /// The epoch in force.
+        /// This node's recovery epoch, which identifies the latest forced recovery that it knows
+        /// of.
         have: RecoveryEpoch,
     },
-    /// The survivors are no configuration.
+    /// The survivors do not form a valid configuration.
     Configuration(ConfigurationError),
-    /// This node does not take part, or belongs to no group.
+    /// The node is halted, disabled or quarantined.
     WrongLifecycle(Lifecycle),
-    /// This disk belongs to no group.
+    /// This node has not joined a group.
     NotInGroup,
-    /// Term or index are at the end of their range, or the log holds too many terms.
+    /// The term or the log index has reached its maximum, or the log contains too many terms.
     NumberRange,
-    /// Too many operations are open; wait for one to end.
+    /// Too many operations are pending. Retry after one has ended.
     Busy,
 }
 

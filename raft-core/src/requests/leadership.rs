@@ -1,59 +1,62 @@
-//! Who is to lead: transfers and campaigns on request.
+//! Requests and errors for leadership transfers and operator-triggered elections.
 //!
-//! An election on request is an ordinary one. Nobody leads who has not the votes and the log.
+//! Both lead to a regular election, which a node wins only with an up-to-date log and a quorum of
+//! votes.
 
 use core::fmt;
 
 use crate::base::text;
 use crate::types::{Instant, NodeId, Role, Term};
 
-/// To whom leadership is to go.
+/// A request to transfer leadership, passed to `Node::transfer`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct TransferRequest {
-    /// Named, or the most caught-up ready data voter.
+    /// The target, or `None` to choose the most up-to-date voter that is ready.
     pub to: Option<NodeId>,
-    /// Replace a transfer under way, which then ends as cancelled.
+    /// Whether to replace a transfer in progress, which then ends as cancelled. Naming the leader
+    /// itself as the target then just cancels that transfer.
     pub replace: bool,
 }
 
-/// Why a transfer is not possible. Definite: nothing changed.
+/// The error returned when a leadership transfer cannot be started or cancelled. The node is
+/// unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum TransferError {
-    /// Ask the node hinted at.
+    /// This node is not the leader. Retry at the hinted node.
     NotLeader {
-        /// Who leads, as this node believes.
+        /// The current leader, as far as this node knows.
         hint: Option<NodeId>,
     },
-    /// No such member.
+    /// The target is not a member, or is leaving the group.
     NotMember,
-    /// A witness holds no data.
+    /// The target is a witness, which has no data and cannot lead.
     TargetIsWitness,
-    /// Learners do not lead; promote it first.
+    /// The target is a learner. Promote it first.
     TargetIsLearner,
-    /// It has not answered lately; wait, or name another.
+    /// The target has not responded recently. Retry later, or choose another target.
     TargetUnresponsive,
-    /// Its log or its machine is too far behind; wait, or name another.
+    /// The target's log or state machine is too far behind. Retry later, or choose another target.
     TargetLagging {
-        /// By how many entries.
+        /// The number of entries by which the target trails the leader's log.
         behind: u64,
     },
-    /// Another transfer is under way; cancel it, or ask to replace it.
+    /// Another transfer is in progress. Cancel it, or set [`TransferRequest::replace`].
     TransferInProgress {
-        /// To whom.
+        /// The target of the transfer in progress.
         to: NodeId,
     },
-    /// A change of configuration is under way; wait for it.
+    /// A configuration change is in progress. Retry when it has finished.
     ChangeInProgress,
-    /// Nobody is ready.
+    /// No other voter is ready to take over.
     NoCandidate,
-    /// The transfer to be cancelled has already been told to its target.
+    /// The transfer cannot be cancelled, because its target has already been told to campaign.
     TooLate,
     /// There is no transfer to cancel.
     NoTransfer,
-    /// Restart the node from disk.
+    /// The node has halted and must be restarted from disk.
     Halted,
 }
 
@@ -102,44 +105,48 @@ impl fmt::Display for TransferError {
 
 impl core::error::Error for TransferError {}
 
-/// A transfer under way, as status shows it.
+/// The state of a leadership transfer in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct TransferStatus {
-    /// To whom.
+    /// The target of the transfer.
     pub to: NodeId,
-    /// Whether the target was told to campaign; then it cannot be cancelled any more.
+    /// Whether `TimeoutNow` has been sent to the target, after which the transfer cannot be
+    /// cancelled.
     pub told: bool,
-    /// When this leader gives up and takes requests again.
+    /// The time at which the leader aborts the transfer and accepts requests again.
     pub deadline: Instant,
 }
 
-/// Why a campaign, or forgetting the leader, was refused. Definite: nothing changed.
+/// The error returned when `Node::campaign` or `Node::forget_leader` is rejected. The node is
+/// unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum CampaignError {
-    /// Only data voters campaign.
+    /// This node is not a caught-up voter with data, so it cannot campaign.
     NotVoter,
-    /// It was told not to lead, has priority 0, or is out of service.
+    /// This node is not eligible to lead, for example because `can_lead` is off, its priority is 0,
+    /// or it is disabled.
     Ineligible,
-    /// The term asked for is not in the future, or beyond all terms.
+    /// The requested term is not above the current term, or is too large.
     StaleTerm {
-        /// The current term.
+        /// This node's current term.
         term: Term,
     },
-    /// It leads or campaigns already.
+    /// This node is already the leader or a candidate.
     WrongRole {
-        /// What it is.
+        /// This node's current role.
         role: Role,
     },
-    /// This node promised a leader, who may hold a lease, to elect nobody until then.
+    /// This node has promised not to help elect another node, and a leader's lease may depend on
+    /// that promise.
     LeaseHeld {
-        /// By this node's clock.
+        /// When this node's promise not to elect another leader expires, on its own clock.
         until: Instant,
     },
-    /// Restart the node from disk.
+    /// The node has halted and must be restarted from disk.
     Halted,
 }
 

@@ -1,6 +1,6 @@
-//! What can be asked of a node, and how it refuses.
+//! The requests that a node accepts, their errors, and the tracking of pending requests.
 //!
-//! Every refusal is definite: nothing changed. What is accepted gets a ticket, and each ticket ends
+//! A rejected request has no effect. An accepted request gets a ticket, and each ticket ends
 //! exactly once.
 
 pub(crate) mod backlog;

@@ -1,7 +1,7 @@
-//! Operations: what an operator asked for, each ending exactly once.
+//! Tracking of pending operator requests, each of which ends exactly once.
 //!
-//! An operation ends when what it did can no longer be undone: when its entry is committed, or, for
-//! what concerns this node alone, when the write that carries it is durable.
+//! An operation ends when its effect can no longer be undone: when its entry is committed or, if it
+//! affects only this node, when its write is durable.
 
 use alloc::vec::Vec;
 
@@ -11,16 +11,16 @@ use crate::{
     types::{Instant, LogIndex, LogPosition, OperationTicket},
 };
 
-/// Operations open at once; one more is refused as busy.
+/// The maximum number of pending operations. Further ones are rejected as busy.
 const OPEN_MAX: usize = 16;
 
-/// What an open operation waits for.
+/// The condition that completes a pending operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) enum EndCondition {
-    /// Commit passes this entry.
+    /// The commit index reaches this position.
     Committed(LogPosition),
-    /// So many writes of this boot are durable, in order.
+    /// This many writes of the current boot are durable, without gaps.
     Written(u64),
 }
 
@@ -29,13 +29,14 @@ pub(crate) enum EndCondition {
 pub(crate) struct PendingOperation {
     pub(crate) ticket: OperationTicket,
     pub(crate) until: EndCondition,
-    /// What success names.
+    /// The log index to report on success.
     pub(crate) index: LogIndex,
-    /// When it ends as unknown: the patience after a lost leadership.
+    /// When the operation ends with an unknown outcome. Set after leadership is lost.
     pub(crate) expires: Option<Instant>,
 }
 
-/// Tickets minted, operations open, and those ended but not yet reported.
+/// The administrative operations that are pending, those that have ended but are not yet reported,
+/// and the counter for their handles.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Operations {
@@ -49,12 +50,12 @@ impl Empty for Operations {
 }
 
 impl Operations {
-    /// Whether no more can be begun.
+    /// Returns whether the limit on pending operations is reached.
     pub(crate) const fn is_full(&self) -> bool {
         self.open.len() >= OPEN_MAX
     }
 
-    /// Whether nothing is open and nothing to be told.
+    /// Returns whether no operation is pending or waiting to be reported.
     pub(crate) const fn is_idle(&self) -> bool {
         self.open.is_empty() && self.ended.is_empty()
     }
@@ -63,7 +64,7 @@ impl Operations {
         self.open.len() as u64
     }
 
-    /// Everything that decides what is told next.
+    /// Passes all state that affects future results to the hash function `word`.
     pub(crate) fn fold(&self, now: Instant, written: u64, mut word: impl FnMut(u64)) {
         for open in &self.open {
             let numbers = match open.until {

@@ -1,4 +1,5 @@
-//! A command with more to say than its bytes.
+//! Proposals with a priority, a deadline or a label (an application-defined number stored with the
+//! entry).
 
 use core::fmt;
 
@@ -6,47 +7,50 @@ use bytes::Bytes;
 
 use crate::types::{Instant, Priority};
 
-/// A command with more to say than its bytes.
+/// A command together with its priority, deadline and label, passed to `Node::propose_with`.
 ///
 /// # Labels
 ///
-/// The core holds no closures, so a label is not computed by it: the proposer computes the next one
-/// from [`Node::last_label`](crate::Node::last_label) and the command, and gives it here. Entries
-/// without a label of their own (0) carry the last one on, so the last entry of any log, or the
-/// snapshot it stands on, has it, and a new leader resumes from there.
+/// A label is an application-defined number stored in a log entry, such as a sequence number. The
+/// proposer computes it from [`Node::last_label`](crate::Node::last_label) and the command. An
+/// entry proposed with label 0 inherits the previous entry's label. The last entry or snapshot of
+/// any log therefore has the latest label, and a new leader continues from it.
 ///
-/// A proposal that has to wait is appended only if the last label is still the one that was last when
-/// it was proposed. If another came before it, it ends as [`DeferredRefusal::LabelOutdated`]; so of
-/// several that wait with labels of their own the first is appended.
+/// A deferred proposal with a label is appended only if the log's last label is unchanged since it
+/// was proposed. Otherwise it ends with [`DeferredRefusal::LabelOutdated`]. If several labelled
+/// proposals are deferred together, only the first is appended.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Proposal {
-    /// The command.
+    /// The command, which the node does not interpret.
     pub payload: Bytes,
-    /// Which queue.
+    /// The priority. Low-priority proposals are deferred behind high-priority ones.
     pub priority: Priority,
-    /// Refused from then on; dropped if it still waits to be appended then.
+    /// The time from which the proposal is rejected, or dropped if it is still deferred. It has no
+    /// effect once the proposal is appended.
     pub deadline: Option<Instant>,
-    /// The entry's label; 0 carries the last one on.
+    /// An application-defined number to store with the entry, or 0 to inherit the previous entry's.
     pub label: u64,
 }
 
-/// Why a deferred proposal was never appended. Definite: it has no effect, now or later.
+/// The reason why a deferred proposal was dropped. It was never appended and will never take
+/// effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum DeferredRefusal {
-    /// The election it waited for was not won.
+    /// The node lost the election during which it queued the proposal.
     ElectionLost,
-    /// Leadership was lost before it was appended.
+    /// The node lost leadership before appending the proposal.
     NotLeader,
-    /// Its deadline passed.
+    /// The proposal's deadline passed before it was appended.
     DeadlinePassed,
-    /// Another label stands where its own was to follow: compute it anew.
+    /// The proposal has a label (an application-defined number), and the label of the last log
+    /// entry changed while the proposal was queued. Compute a new label and propose again.
     LabelOutdated,
     /// The node halted or was shut down.
     Halted,
-    /// The machine failed before it was appended.
+    /// The state machine failed before the proposal was appended.
     ApplyHalted,
 }
 

@@ -1,33 +1,39 @@
-//! Reads: how fresh an answer must be.
+//! Read requests and their consistency levels.
 
 use crate::types::{Instant, LogIndex};
 
-/// How fresh the answer must be.
+/// The consistency of a read, and the mechanism that provides it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum ReadLevel {
-    /// Confirmed by a round of heartbeats; at a follower, by asking its leader.
+    /// A linearizable read, confirmed by a round of heartbeats. A follower obtains the confirmation
+    /// from its leader.
     #[default]
     Linearizable,
-    /// By the leader's lease; refused if there is none (choose another level then).
+    /// A linearizable read confirmed by the leader's lease, with no network round trip. It depends
+    /// on clock accuracy, and is rejected if the node holds no lease.
     Lease,
-    /// By an entry of its own in the log; at the leader.
+    /// A linearizable read confirmed by committing a log entry. Only the leader accepts it.
     ThroughLog,
-    /// Whatever is here, with its age; at any node that holds data.
+    /// A possibly stale read of the local state machine, on any member with data. The result
+    /// includes a bound on the staleness.
     Local,
 }
 
-/// A read with more to say than that it is one.
+/// The parameters of a read, passed to `Node::read_with`. The default is a linearizable read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ReadRequest {
-    /// How fresh.
+    /// The required consistency.
     pub level: ReadLevel,
-    /// Not before this index is applied here. Refused if it is more than
-    /// [`crate::Options::ready_lag_max`] above everything in the log here.
+    /// The index that this node must have applied before the read is served, for example to read
+    /// one's own write. The read is rejected if this is more than [`crate::Options::ready_lag_max`]
+    /// beyond the end of the log.
     pub min_index: LogIndex,
-    /// Fail it if it is not ready by then. Without one, a read that nothing else bounds (it waits
-    /// for an index that does not exist yet, or for the leader's word) fails after
-    /// [`crate::Options::pending_after_loss_ns`].
+    /// The time at which the read fails if it is not ready.
+    ///
+    /// With `None`, a read that could otherwise wait forever fails after
+    /// [`crate::Options::pending_after_loss_ns`]. That applies to follower reads, and to reads that
+    /// wait for an index that does not exist yet.
     pub deadline: Option<Instant>,
 }

@@ -1,4 +1,4 @@
-//! Open reads, and what each of them waits for.
+//! The queues of pending reads.
 
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 
@@ -12,18 +12,18 @@ use crate::{
     types::{Instant, LogIndex, ReadTicket},
 };
 
-/// A read at a leader that waits for its round.
+/// A linearizable read on the leader that is waiting for a heartbeat round.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct PendingRead {
     pub(crate) ticket: ReadTicket,
     pub(crate) index: LogIndex,
-    /// The round that must be answered; 0 while none was begun after the read.
+    /// The round that a quorum must acknowledge, or 0 if none has started since the read arrived.
     pub(crate) round: u64,
     pub(crate) deadline: Option<Instant>,
 }
 
-/// A read that only waits for the machine.
+/// A confirmed read that is waiting for the state machine to reach its index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Waiting {
@@ -31,24 +31,25 @@ pub(crate) struct Waiting {
     pub(crate) ticket: ReadTicket,
     pub(crate) level: ReadLevel,
     pub(crate) deadline: Option<Instant>,
-    /// Its freshness was judged by this node as leader, and ends with the lead.
+    /// Whether this node confirmed the read as leader, in which case it fails if leadership is
+    /// lost.
     pub(crate) led: bool,
 }
 
-/// Open reads.
+/// All pending reads of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct ReadQueue {
-    /// In order of arrival: rounds rise along it.
+    /// The reads waiting for a heartbeat round, in order of arrival and therefore of round.
     pub(crate) open: VecDeque<PendingRead>,
-    /// By the index they wait for, ascending.
+    /// The confirmed reads waiting for the state machine, in ascending order of index.
     pub(crate) waiting: VecDeque<Waiting>,
-    /// To be handed out at the next settle.
+    /// The reads to report as ready when outputs are next built.
     pub(crate) ready: Vec<(ReadTicket, LogIndex, ReadLevel)>,
     pub(crate) failed: Vec<(ReadTicket, ReadFailure)>,
-    /// Once a follower here or a follower of ours has asked; rare, so it costs a word until then.
+    /// The state for follower reads, allocated on first use.
     pub(crate) follower: Option<Box<FollowerReads>>,
-    /// No open read's deadline is before this.
+    /// A lower bound on the deadlines of all pending reads.
     pub(crate) deadline: Option<Instant>,
     minted: u64,
 }
@@ -77,13 +78,13 @@ impl ReadQueue {
         parts.iter().fold(0, |sum, part| sum.saturating_add(*part as u64))
     }
 
-    /// Whether no read is open, here or for a follower, and no time is awaited.
+    /// Returns whether no local or follower read is pending and no timer is set.
     pub(crate) fn is_idle(&self) -> bool {
         let asked = self.follower.as_ref().is_some_and(|follower| !follower.is_idle());
         !asked && self.len() == 0 && self.deadline.is_none()
     }
 
-    /// Nobody waits for a time any more if no read is open.
+    /// Clears the timer if no read is pending.
     pub(crate) fn forget_deadline(&mut self) {
         if self.len() == 0 {
             self.deadline = None;
@@ -95,18 +96,18 @@ impl ReadQueue {
         ReadTicket(self.minted)
     }
 
-    /// Remembers that somebody wants to hear by `deadline`.
+    /// Sets the timer to `deadline` if that is earlier than its current value.
     pub(crate) fn watch(&mut self, deadline: Option<Instant>) {
         self.deadline = self.deadline.into_iter().chain(deadline).min();
     }
 
-    /// Ends every read.
+    /// Fails all pending reads, including those that are ready but not yet reported.
     pub(crate) fn fail_all(&mut self, reason: ReadFailure) {
         self.fail_waiting(reason);
         self.failed.extend(self.ready.drain(..).map(|(ticket, ..)| (ticket, reason)));
     }
 
-    /// Ends every read that waits for a confirmation or for the machine.
+    /// Fails all reads that are waiting for confirmation or for the state machine.
     pub(crate) fn fail_waiting(&mut self, reason: ReadFailure) {
         self.fail_led(reason, |_| true);
         self.failed.extend(self.waiting.drain(..).map(|read| (read.ticket, reason)));
@@ -115,8 +116,8 @@ impl ReadQueue {
         }
     }
 
-    /// Ends the reads that a leader was to confirm, and of those that it has confirmed and that
-    /// wait for the machine the ones for which `also` holds.
+    /// Fails the reads that are waiting for a heartbeat round, and those confirmed by this node as
+    /// leader whose consistency mode satisfies `also`.
     pub(crate) fn fail_led(&mut self, reason: ReadFailure, also: impl Fn(ReadLevel) -> bool) {
         self.failed.extend(self.open.drain(..).map(|read| (read.ticket, reason)));
         let failed = &mut self.failed;
@@ -129,13 +130,14 @@ impl ReadQueue {
         });
     }
 
-    /// Whether some read waits for a round to begin.
+    /// Returns whether any read is waiting for a new heartbeat round to start.
     pub(crate) fn wants_round(&self) -> bool {
         self.open.back().is_some_and(|read| read.round == 0)
             || self.follower.as_ref().is_some_and(|follower| follower.wants_round())
     }
 
-    /// What each open read waits for: an index and, if it is not confirmed, a round.
+    /// Calls `read` with the index and round that each pending read waits for. The round is
+    /// `u64::MAX` for a confirmed read.
     pub(crate) fn fold(&self, mut read: impl FnMut(LogIndex, u64)) {
         for open in &self.open {
             read(open.index, open.round);
@@ -157,14 +159,14 @@ impl ReadQueue {
         }
     }
 
-    /// The read is as fresh as its level asks; it waits for the machine to reach its index.
+    /// Queues a confirmed read until the state machine reaches its index.
     pub(crate) fn confirmed(&mut self, read: Waiting) {
         let at = self.waiting.partition_point(|other| other.index <= read.index);
         self.waiting.insert(at, read);
         self.watch(read.deadline);
     }
 
-    /// Fails what is too late at `now`, and finds the next deadline.
+    /// Fails the reads whose deadline has passed at `now`, and recomputes the timer.
     pub(crate) fn expire(&mut self, now: Instant) {
         if self.deadline.is_none_or(|at| now < at) {
             return;
@@ -190,7 +192,7 @@ impl ReadQueue {
 }
 
 impl ReadQueue {
-    /// The read waits for the leader's word.
+    /// Queues a follower read until the leader returns a read index.
     pub(crate) fn ask(&mut self, ticket: ReadTicket, min_index: LogIndex, deadline: Instant) {
         let follower = self.follower.get_or_insert_default();
         follower.asking.push_back(ForwardedRead { ticket, min_index, context: 0, deadline });

@@ -1,4 +1,4 @@
-//! Taking a node out of service and back, and passing over an entry that no machine can apply.
+//! Errors for disabling and enabling a node, and for skipping an entry.
 
 use core::fmt;
 
@@ -8,33 +8,34 @@ use crate::{
     types::{LogIndex, NodeId},
 };
 
-/// Why a node was not taken out of service, or not put back. Definite: nothing changed.
+/// The error returned when `Node::disable` or `Node::enable` is rejected. The node is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum LifecycleError {
-    /// It is out of service already; enable it first to state another reason.
+    /// The node is already disabled. To record a different reason, enable it first.
     AlreadyDisabled {
-        /// Why.
+        /// The existing reason.
         reason: DisableReason,
     },
-    /// It is in service.
+    /// The node is not disabled.
     AlreadyEnabled,
-    /// Only [`DisableReason::Operator`] can be asked for; the other reasons are the core's.
+    /// Only [`DisableReason::Operator`] can be requested. The node sets the other reasons itself.
     NotAnOperator,
-    /// This version does not understand the entry either; start a newer one.
+    /// The node still does not understand the entry that disabled it. Run a newer release, or raise
+    /// the protocol version in `Options::level`.
     StillUnsupported {
-        /// Where.
+        /// The index of the unsupported entry.
         index: LogIndex,
-        /// Which kind.
+        /// The numeric kind of the unsupported entry.
         kind: u8,
     },
-    /// The disk lost what it had acknowledged. Remove the node, wipe it, and add it again as a new
-    /// incarnation.
+    /// The disk has lost acknowledged data or has diverged. Remove the node, wipe its disk, and add
+    /// it again with a new incarnation.
     MustRejoin,
-    /// Too many operations are open; wait for one to end.
+    /// Too many operations are pending. Retry after one has ended.
     Busy,
-    /// Restart the node from disk.
+    /// The node has halted and must be restarted from disk.
     Halted,
 }
 
@@ -66,42 +67,44 @@ impl fmt::Display for LifecycleError {
 
 impl core::error::Error for LifecycleError {}
 
-/// Why a skip was refused. Definite: nothing was appended.
+/// The error returned when `Node::skip_entry` is rejected. Nothing was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum SkipError {
-    /// Ask the node hinted at.
+    /// This node is not the leader. Retry at the hinted node.
     NotLeader {
-        /// Who leads, as this node believes.
+        /// The current leader, as far as this node knows.
         hint: Option<NodeId>,
     },
-    /// No machine stands still here, or it does at another entry.
+    /// This node's state machine has not failed at the given index.
     NotHaltedThere {
-        /// Where it does.
+        /// The index at which it did fail, if any.
         at: Option<LogIndex>,
     },
-    /// The entry is another one than the operator looked at.
+    /// The entry's digest differs from the given one, so it is not the entry that the operator
+    /// inspected.
     DigestMismatch {
-        /// Its digest.
+        /// The entry's actual digest.
         actual: u64,
     },
-    /// A skip of it is in the log already; wait for it to be committed.
+    /// The log already contains a skip of this entry. Wait for it to commit.
     AlreadyAppended {
-        /// Where.
+        /// The index of the existing skip entry.
         at: LogIndex,
     },
-    /// A member has run it, so it can be run: mend this machine, or lead from there.
+    /// Another member has applied the entry, so it must not be skipped. Repair this node's state
+    /// machine, or transfer leadership to that member.
     AppliedElsewhere {
-        /// Which.
+        /// The member that applied the entry.
         node: NodeId,
     },
-    /// `Options::level` is below 1: an older member would not know a skip.
+    /// Skipping an entry requires protocol version 1, but `Options::level` is lower.
     Level,
-    /// The store or the list of operations is full, the entry is still read back, or leadership is
-    /// being handed over; try again later.
+    /// Too many operations are pending, the entry is still being read from disk, or leadership is
+    /// being transferred. Retry later.
     Busy,
-    /// Restart the node from disk.
+    /// The node has halted and must be restarted from disk.
     Halted,
 }
 

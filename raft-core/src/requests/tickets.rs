@@ -1,31 +1,33 @@
-//! Tickets: every accepted proposal ends exactly once.
+//! Proposal tickets, which ensure that every accepted proposal ends exactly once (thesis §6.3).
 //!
-//! A leader appends one entry after another, so within one leadership a ticket is an index plus a
-//! constant, and what happened to a thousand proposals is a handful of ranges. A range ends when
-//! commit decides its indexes: the same term means applied, another term means superseded.
-//! Truncation decides nothing, since another voter may hold the entry and still win. Thesis §6.3.
+//! Within one term as leader, a ticket is the log index plus a constant, so pending proposals are
+//! tracked as a few ranges. A proposal ends when its index is committed: it succeeded if the
+//! committed entry has the same term, and was superseded otherwise. Truncation does not end a
+//! proposal, because another voter may still have the entry and become leader.
 
 use alloc::collections::VecDeque;
 
 use crate::types::{Instant, LogIndex, Term, Ticket};
 
-/// The proposals of one leadership at this node.
+/// The proposals that this node accepted during one term as leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct Leadership {
     term: Term,
-    /// Index of the opening no-op; its ticket is held by nobody.
+    /// The index of the leader's first entry in its term, which is not a caller's proposal.
     opening: LogIndex,
-    /// Ticket of the opening no-op.
+    /// The proposal handle that corresponds to the leader's first entry. Later entries have
+    /// consecutive handles.
     base: Ticket,
-    /// Last index appended in the leadership.
+    /// The last index appended in this term.
     last: LogIndex,
-    /// Everything up to here has ended.
+    /// The index up to which all proposals have ended.
     ended: LogIndex,
-    /// Entries of the core's own among those that have not ended: nobody holds their tickets.
-    /// Ascending.
+    /// The indexes above `ended` of the entries that the node appended for itself rather than for a
+    /// caller, in ascending order.
     core: VecDeque<LogIndex>,
-    /// When the leadership was lost, plus the patience: then what is open ends as unknown.
+    /// When the remaining proposals end with an unknown outcome. `None` while the node is still
+    /// leader.
     expires: Option<Instant>,
 }
 
@@ -34,7 +36,7 @@ impl Leadership {
         Ticket(self.base.0.saturating_add(index.since(self.opening)))
     }
 
-    /// Everything up to `upto` has ended.
+    /// Marks all proposals up to index `upto` as ended.
     fn end_upto(&mut self, upto: LogIndex) {
         self.ended = self.ended.max(upto);
         while self.core.front().is_some_and(|index| *index <= self.ended) {
@@ -43,7 +45,7 @@ impl Leadership {
     }
 }
 
-/// A range of proposals that ended together.
+/// A range of proposals with consecutive handles that ended with the same outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct EndedRange {
@@ -51,7 +53,7 @@ pub(crate) struct EndedRange {
     pub(crate) count: u64,
 }
 
-/// All open leaderships of this boot, oldest first.
+/// The terms as leader that may still have pending proposals, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Tickets {
@@ -60,11 +62,13 @@ pub(crate) struct Tickets {
     minted: u64,
 }
 
-/// Lost leaderships kept open at once; one more ends the oldest as unknown.
+/// The maximum number of tracked terms. Beyond it, the oldest term's proposals end with an unknown
+/// outcome.
 const LEADERSHIPS_MAX: usize = 16;
 
 impl Tickets {
-    /// A leadership begins with its no-op at `opening`. Tells what ended to make room.
+    /// Starts tracking a new term as leader, whose first entry is at `opening`. Calls `ended` for
+    /// any proposals that are evicted to make room.
     pub(crate) fn open(&mut self, term: Term, opening: LogIndex, ended: impl FnMut(EndedRange)) {
         self.minted = self.minted.saturating_add(1);
         if self.leaderships.len() >= LEADERSHIPS_MAX
@@ -83,12 +87,12 @@ impl Tickets {
         });
     }
 
-    /// Whether no leadership is open.
+    /// Returns whether no term is tracked.
     pub(crate) fn are_none(&self) -> bool {
         self.leaderships.is_empty()
     }
 
-    /// The current leadership appended `index`.
+    /// Issues the proposal handle for the entry that the current leader appended at `index`.
     pub(crate) fn mint(&mut self, index: LogIndex) -> Ticket {
         self.minted = self.minted.saturating_add(1);
         match self.leaderships.back_mut() {
@@ -102,8 +106,8 @@ impl Tickets {
         }
     }
 
-    /// The current leadership appended an entry of the core's own at `index`. It takes its place in
-    /// the count, and nobody is told its ticket.
+    /// Records an internal entry at `index`. It uses up a proposal handle, to keep handles and log
+    /// indexes aligned, but no caller receives that handle.
     pub(crate) fn mint_for_core(&mut self, index: LogIndex) {
         self.mint(index);
         if let Some(leadership) = self.leaderships.back_mut() {
@@ -111,7 +115,7 @@ impl Tickets {
         }
     }
 
-    /// The current leadership is over; what is open may stay so until `expires`.
+    /// Records the loss of leadership. The pending proposals may stay pending until `expires`.
     pub(crate) fn close(&mut self, expires: Instant) {
         if let Some(leadership) =
             self.leaderships.back_mut().filter(|leadership| leadership.expires.is_none())
@@ -120,8 +124,8 @@ impl Tickets {
         }
     }
 
-    /// The first index at or above `from` that an open leadership of `term` appended for itself:
-    /// its opening no-op or another entry of the core's own.
+    /// Returns the first index at or above `from` at which this node, as leader of `term`, appended
+    /// an internal entry.
     pub(crate) fn next_of_core(&self, term: Term, from: LogIndex) -> Option<LogIndex> {
         let leadership = self.leaderships.iter().find(|leadership| leadership.term == term)?;
         if leadership.opening >= from {
@@ -130,8 +134,8 @@ impl Tickets {
         leadership.core.iter().copied().find(|index| *index >= from)
     }
 
-    /// The ticket of the entry at (`term`, `index`) if it was appended by a leadership that is
-    /// still open, and marks everything up to `last` as ended.
+    /// Ends the proposals of `term` from `index` to `last` as applied, and returns the ticket for
+    /// `index`. Returns `None` if this node did not append those entries in a tracked term.
     pub(crate) fn applied(
         &mut self,
         term: Term,
@@ -146,8 +150,9 @@ impl Tickets {
         Some(leadership.ticket(index))
     }
 
-    /// The same where one leadership is open, of `term`, and all from `index` to `last` was
-    /// proposed in it. `None`: nothing changed.
+    /// Fast-path variant for the case that only the current `term` is tracked and `index..=last`
+    /// contains only proposals. Ends them as applied and returns the first ticket. In any other
+    /// case, changes nothing and returns `None`.
     #[inline(always)]
     pub(crate) fn applied_alone(
         &mut self,
@@ -190,7 +195,8 @@ impl Tickets {
         self.forget();
     }
 
-    /// A snapshot took the place of everything up to `last`: how that ended is not known here.
+    /// Ends all proposals up to index `last` whose outcome this node can no longer observe, for
+    /// example because a snapshot covers them.
     pub(crate) fn covered(&mut self, last: LogIndex, mut ended: impl FnMut(EndedRange)) {
         for leadership in &mut self.leaderships {
             end(leadership, last, &mut ended);
@@ -220,7 +226,7 @@ impl Tickets {
         self.forget();
     }
 
-    /// Ends everything that is open.
+    /// Ends all pending proposals.
     pub(crate) fn end_all(&mut self, mut ended: impl FnMut(EndedRange)) {
         for mut leadership in self.leaderships.drain(..) {
             end(&mut leadership, LogIndex(u64::MAX), &mut ended);
@@ -233,18 +239,18 @@ impl Tickets {
         self.leaderships.front().is_some_and(|leadership| leadership.expires.is_some())
     }
 
-    /// When something expires next.
+    /// Returns the earliest time at which pending proposals expire.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.leaderships.iter().filter_map(|leadership| leadership.expires).min()
     }
 
-    /// How many proposals are open.
+    /// Returns the number of pending proposals.
     pub(crate) fn open_count(&self) -> u64 {
         let open = |leadership: &Leadership| {
             let entries = leadership.last.since(leadership.ended);
             entries.saturating_sub(leadership.core.len() as u64)
         };
-        // Nearly always there is one leadership, the last.
+        // Almost always, only the current term is tracked.
         let newest = self.leaderships.back().map_or(0, open);
         if self.leaderships.len() <= 1 {
             return newest;
@@ -256,12 +262,13 @@ impl Tickets {
             .fold(newest, |sum, leadership| sum.saturating_add(open(leadership)))
     }
 
-    /// Whether proposals of that term may still be open.
+    /// Returns whether proposals of `term` may still be pending.
     pub(crate) fn knows(&self, term: Term) -> bool {
         self.leaderships.iter().any(|leadership| leadership.term == term)
     }
 
-    /// Each open leadership: term, opening, last, ended, when it expires.
+    /// Calls `leadership` for each tracked term with its term, first index, last index, last ended
+    /// index and expiry.
     pub(crate) fn fold(
         &self,
         mut leadership: impl FnMut(Term, LogIndex, LogIndex, LogIndex, Option<Instant>),
@@ -279,7 +286,8 @@ impl Tickets {
     }
 }
 
-/// Ends the open proposals of `leadership` up to `upto`, in ranges between the core's own entries.
+/// Ends the pending proposals of one term up to index `upto`, calling `ended` for each range
+/// between internal entries.
 fn end(leadership: &mut Leadership, upto: LogIndex, mut ended: impl FnMut(EndedRange)) {
     let upto = upto.min(leadership.last);
     while leadership.ended < upto {
@@ -381,7 +389,7 @@ mod tests {
         let alone = |ticket| EndedRange { first: Ticket(ticket), count: 1 };
         assert_eq!(ended, [alone(4), alone(6)]);
         assert_eq!(tickets.open_count(), 2);
-        // Nothing but an entry of the core's own: no range at all.
+        // A term with only internal entries produces no ranges.
         let mut tickets = Tickets::default();
         tickets.open(Term(2), LogIndex(5), |_| ());
         tickets.mint_for_core(LogIndex(6));
