@@ -1,38 +1,39 @@
-//! What a follower has to say to its leader, derived anew at each settle.
+//! The state from which a follower builds its next append reply.
 
 use alloc::boxed::Box;
 
 use crate::types::{LogIndex, LogPosition};
 
-/// What the follower has to say to its leader, derived anew at each settle.
+/// A follower's record of the appends received and the replies sent, from which it derives the next
+/// append reply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct ReplyState {
-    /// Newest round seen from this leader.
+    /// The latest heartbeat round received from this leader.
     pub(crate) round: u64,
-    /// The position refused and the hint, if the newest append was.
+    /// The rejected index and the conflict hint for the leader, if the latest append was rejected.
     pub(crate) refused: Option<Box<(LogIndex, LogPosition)>>,
     pub(crate) told_round: u64,
     pub(crate) told_matched: LogIndex,
-    /// The last thing told was a refusal: that the search has ended is news, even if the match is
-    /// not above what was told before (it may be 0).
+    /// Whether the last reply was a rejection. If so, the next match must be reported even if it is
+    /// no higher than before, or is 0, so that the leader stops probing.
     pub(crate) told_refusal: bool,
-    /// A match was found after a refusal and not yet told.
+    /// Whether the next reply must report the match index even if it has not advanced.
     pub(crate) found: bool,
 }
 
 impl ReplyState {
-    /// Whether there is nothing to say about a refusal.
+    /// Returns whether no rejection or forced match report is outstanding.
     pub(crate) const fn is_plain(&self) -> bool {
         self.refused.is_none() && !self.told_refusal && !self.found
     }
 
-    /// Whether anything about `matched` or the round is news to the leader.
+    /// Returns whether the round or the match index `matched` has advanced since the last reply.
     pub(crate) fn is_news(&self, matched: LogIndex) -> bool {
         self.round > self.told_round || matched > self.told_matched
     }
 
-    /// The leader is told that `matched` is held. Returns the round that answers.
+    /// Records that `matched` is being reported, and returns the round to acknowledge.
     pub(crate) const fn report_match(&mut self, matched: LogIndex) -> u64 {
         self.told_matched = matched;
         self.told_round = self.round;
@@ -43,7 +44,7 @@ impl ReplyState {
         *self = Self::default();
     }
 
-    /// Everything that decides what is told next.
+    /// Passes all state that affects future replies to the hash function `word`.
     pub(crate) fn fold(&self, mut word: impl FnMut(u64)) {
         word(self.round.saturating_sub(self.told_round));
         word(self.told_matched.0);

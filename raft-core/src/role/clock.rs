@@ -1,11 +1,13 @@
-//! The replicated clock: nanoseconds led under quorum contact.
+//! The replicated clock, which counts the nanoseconds during which a leader had contact with a
+//! quorum.
 //!
-//! Layers above need a clock that all replicas agree on and that no outage can rush. The leader
-//! stamps each entry with the stamp it took over plus the time it has led while a quorum answered.
+//! Features such as session expiry need a clock that all replicas agree on and that does not jump
+//! after an outage. The leader stamps each entry with the last timestamp that it inherited, plus
+//! the time for which it has led with quorum contact.
 
 use crate::types::Instant;
 
-/// The clock of one leadership.
+/// The replicated clock during one term as leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct LeaderClock {
@@ -14,12 +16,13 @@ pub(crate) struct LeaderClock {
 }
 
 impl LeaderClock {
-    /// Takes over at `now` from a log whose last stamp is `stamp`.
+    /// Starts the clock at local time `now`, continuing from the log's last timestamp `stamp`.
     pub(crate) const fn start(stamp: u64, now: Instant) -> Self {
         Self { stamp, counted_until: now }
     }
 
-    /// Counts up to `now`, of which only the time before `contact + period` was led.
+    /// Advances the clock to `now` and returns the timestamp. Time after `contact + period_ns` is
+    /// not counted.
     pub(crate) fn advance(&mut self, now: Instant, contact: Instant, period_ns: u64) -> u64 {
         let until = now.min(contact.plus(period_ns));
         self.stamp = self.stamp.saturating_add(until.since(self.counted_until));
@@ -38,7 +41,7 @@ impl LeaderClock {
         self.stamp
     }
 
-    /// A newer contact: the gap before it, if any, was not led.
+    /// Records quorum contact at `contact`, skipping any uncounted gap before it.
     pub(crate) fn on_contact(&mut self, contact: Instant) {
         self.counted_until = self.counted_until.max(contact);
     }

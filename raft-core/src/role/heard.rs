@@ -1,27 +1,29 @@
-//! What leaders said is committed, and how old the machine's state is by that.
+//! Tracking of the leader's commit index and of the state machine's staleness.
 //!
-//! State is as old as the newest moment at which nothing was committed that the machine lacks by now.
-//! Two moments are kept: the newest whose commands it is known to hold, and the next one it is on its
-//! way to. So an age is never too low, and at most twice as high as it could be.
+//! The staleness is the time since the last moment at which everything committed in the group was
+//! something that the state machine has now applied. Two samples are kept: the newest one that the
+//! state machine has reached, and the next one that it is working towards. The result is never too
+//! low, and is at most twice the true value.
 
 use crate::types::{Instant, LogIndex};
 
-/// What was heard of the group's commit index.
+/// This node's knowledge of the group's commit index over time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct KnownCommit {
-    /// The highest that the present term's leader stated.
+    /// The highest commit index that the current term's leader has reported.
     pub(crate) commit: LogIndex,
-    /// The machine holds all that was committed then; 0 for no such moment.
+    /// A time at which everything committed was something that the state machine has applied, or 0
+    /// for none.
     held: Instant,
-    /// The next such moment, once it has applied this much; 0 for none.
+    /// The time of the next sample, which takes effect once `committed` is applied, or 0 for none.
     next: Instant,
     committed: LogIndex,
 }
 
 impl KnownCommit {
-    /// Everything committed `at` that moment stands at or below `committed`; the machine has
-    /// `applied` so much.
+    /// Records that at time `at`, nothing above `committed` was committed. The sample is ignored
+    /// until the `applied` index has reached the previous one.
     #[inline(always)]
     pub(crate) const fn knows(&mut self, at: Instant, committed: LogIndex, applied: LogIndex) {
         if applied.0 >= self.committed.0 {
@@ -30,7 +32,8 @@ impl KnownCommit {
         }
     }
 
-    /// A leader of another term will say anew what is committed, and perhaps less.
+    /// Discards the reported commit index and any unreached sample at a term change, because the
+    /// new leader may report a lower index.
     pub(crate) const fn enter_term(&mut self, applied: LogIndex) {
         self.commit = LogIndex::ZERO;
         if applied.0 < self.committed.0 {
@@ -38,13 +41,14 @@ impl KnownCommit {
         }
     }
 
-    /// How old the state at `applied` is at most; `None` if that was never known in this boot.
+    /// Returns an upper bound in nanoseconds on the staleness of the state at `applied`, or `None`
+    /// if no bound is known.
     pub(crate) fn age_ns(&self, now: Instant, applied: LogIndex) -> Option<u64> {
         let at = if applied >= self.committed { self.next } else { self.held };
         (at > Instant(0)).then(|| now.since(at))
     }
 
-    /// Everything that decides what is said of it next.
+    /// Passes all state that affects future results to the hash function `word`.
     pub(crate) fn fold(&self, now: Instant, mut word: impl FnMut(u64)) {
         word(self.commit.0);
         word(self.committed.0);
@@ -65,12 +69,12 @@ mod tests {
         assert_eq!(age(&sut, 100, 50), None, "nobody has said what is committed");
         sut.knows(Instant(10), LogIndex(5), LogIndex(3));
         assert_eq!(age(&sut, 20, 4), None);
-        // The machine is on its way to 5, whatever is committed meanwhile.
+        // The state machine has not reached 5 yet, so the later sample is ignored.
         sut.knows(Instant(30), LogIndex(9), LogIndex(4));
         assert_eq!((age(&sut, 40, 4), age(&sut, 40, 5)), (None, Some(30)));
         sut.knows(Instant(50), LogIndex(12), LogIndex(5));
         assert_eq!((age(&sut, 60, 11), age(&sut, 60, 12)), (Some(50), Some(10)));
-        // Who leads next has not said anything, and may know of less.
+        // The next leader has reported nothing yet, and may report a lower commit index.
         sut.enter_term(LogIndex(11));
         assert_eq!(age(&sut, 70, 12), Some(60));
         sut.knows(Instant(80), LogIndex(11), LogIndex(11));

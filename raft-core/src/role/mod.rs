@@ -1,7 +1,4 @@
-//! The roles of a node with their data.
-//!
-//! What a leader needs exists only while it leads: it lives inside the role. Thesis Fig. 3.3, §9.6
-//! (pre-candidate).
+//! The state that belongs to each role (thesis Fig. 3.3, and §9.6 for the pre-candidate).
 
 pub(crate) mod answer;
 pub(crate) mod clock;

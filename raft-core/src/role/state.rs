@@ -1,8 +1,6 @@
-//! Roles as data, and the only functions that change them.
+//! The node's role, with the data that exists only in that role (thesis Fig. 3.3, §9.6).
 //!
-//! What a leader needs exists only while it leads: it lives inside the role. The four `become_*`
-//! functions are the arrows of the thesis's role diagram; nothing else assigns the role. Thesis
-//! Fig. 3.3, §9.6 (pre-candidate).
+//! Role transitions are implemented in `node/role.rs`.
 
 use alloc::{boxed::Box, collections::VecDeque};
 
@@ -14,72 +12,76 @@ use crate::{
     types::{Instant, LogIndex, Term},
 };
 
-/// The role with its data.
+/// A role together with its role-specific state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) enum RoleState {
     Follower,
-    /// Asking in this round whether an election is worth it.
+    /// The node is running a pre-vote with this round number.
     PreCandidate {
         round: u64,
-        /// The campaign that follows is held in a term of at least this.
+        /// The lowest term for the election that follows.
         min_term: Term,
     },
     Candidate,
     Leader(Box<Leader>),
 }
 
-/// What a leader knows beyond its peers' progress.
+/// The state of a leader, apart from the progress of its peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Leader {
-    /// Index of the no-op that opened the leadership.
+    /// The index of the first entry that this leader appended in its term.
     pub(crate) opening: LogIndex,
-    /// Newest round begun.
+    /// The latest heartbeat round started.
     pub(crate) round: u64,
-    /// Rounds not yet answered by a quorum, with the time each began.
+    /// The rounds that no quorum has acknowledged yet, each with its start time.
     pub(crate) open_rounds: VecDeque<(u64, Instant)>,
-    /// Newest round answered by a quorum.
+    /// The latest round acknowledged by a quorum.
     pub(crate) quorum_round: u64,
-    /// When that round began: the newest time a quorum was surely with us.
+    /// The start time of the latest round acknowledged by a quorum, which is the latest time at
+    /// which this node is known to have been leader.
     pub(crate) contact: Instant,
     pub(crate) heartbeat_at: Instant,
-    /// When a commit index that nothing carried is told by itself.
+    /// When to send a new commit index in an empty append, if no other append has carried it by
+    /// then.
     pub(crate) notice_at: Option<Instant>,
-    /// The notice is due at the next settle.
+    /// Whether the commit index must be sent when outputs are next built.
     pub(crate) notice_due: bool,
     pub(crate) transfer: Option<Box<Transfer>>,
-    /// Transfers begun in this leadership.
+    /// The number of leadership transfers started in this term.
     pub(crate) transfers: u64,
-    /// Transfers that are over and whose `TimeoutNow` may still be under way.
+    /// The aborted transfers whose `TimeoutNow` message may still be in flight.
     #[cfg_attr(feature = "serde", serde(rename = "alive_transfers"))]
     pub(crate) aborted_transfers: AbortedTransfers,
-    /// Rounds up to this one earn no lease: the clock went back after they began.
+    /// The last round that cannot support a lease, because the clock went backwards after it
+    /// started.
     pub(crate) lease_from: u64,
     pub(crate) clock: LeaderClock,
-    /// Before this moment other timeouts were in force: silence counts from here at the earliest.
+    /// The earliest start of the check-quorum period. Reset when the timeouts change.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) judged_from: Instant,
-    /// Since when this leader goes by the configuration in force.
+    /// When the active configuration took effect on this leader.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) in_force_since: Instant,
-    /// Leadership is not offered to others before this moment, because that was tried.
+    /// The earliest time at which this leader may again start a transfer on its own initiative.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) offer_at: Instant,
-    /// How long it took to be elected, from the own vote on: whoever takes over needs as long.
+    /// How long this leader's election took, in nanoseconds from its own vote. A successor is
+    /// expected to need as long.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) elected_in_ns: u64,
 }
 
 impl Leader {
-    /// When this leadership is over if no quorum answers within `period_ns`.
+    /// Returns when check-quorum expires, given a period of `period_ns` nanoseconds.
     #[inline(always)]
     pub(crate) fn silent_at(&self, period_ns: u64) -> Instant {
         self.contact.max(self.judged_from).plus(period_ns)
     }
 
-    /// A moment not after `round` began and as late as is remembered; `None` for rounds that a
-    /// quorum overtook.
+    /// Returns the latest stored time that is not after the start of `round`, or `None` if a quorum
+    /// has already acknowledged a later round.
     pub(crate) fn began(&self, round: u64) -> Option<Instant> {
         if round < self.quorum_round {
             return None;

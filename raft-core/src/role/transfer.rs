@@ -1,10 +1,11 @@
-//! Transfers of leadership: the one under way, and those that are over and may still come to life.
+//! The state of the leadership transfer in progress, and of aborted transfers that may still take
+//! effect (thesis §6.4.1).
 //!
-//! A `TimeoutNow` under way cannot be called back. When it arrives, voters that promised this
-//! leader not to elect anybody else will elect its target all the same. So there is no lease until
-//! the target has shown that it never will campaign for it: it answered a round that names the
-//! transfer void, *and* its log, on disk, goes on past where the `TimeoutNow` says it must end. The
-//! first alone is memory, and a restart forgets it. Thesis §6.4.1.
+//! A `TimeoutNow` message cannot be recalled. If it arrives late, voters elect its target despite
+//! their vote promises. After an abort, the leader therefore has no lease until the target has
+//! acknowledged a round that declares the transfer aborted *and* has durably stored an entry beyond
+//! the position in `TimeoutNow`. The first condition alone is not enough, because the target
+//! forgets it on a restart.
 
 use alloc::{boxed::Box, vec::Vec};
 
@@ -14,47 +15,48 @@ use crate::{
     types::{Instant, LogIndex, LogPosition, NodeId, OperationTicket, Term},
 };
 
-/// A transfer under way.
+/// A leadership transfer in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Transfer {
-    /// Of the caller; none if this node hands over because it may no longer lead.
+    /// The handle of the request for this leadership transfer, or `None` if the leader started the
+    /// transfer itself.
     pub(crate) ticket: Option<OperationTicket>,
     pub(crate) to: NodeId,
-    /// Counts the transfers of the leadership from 1.
+    /// The number of the transfer within this term, starting at 1.
     pub(crate) number: u64,
     pub(crate) deadline: Instant,
-    /// The end of our log as the newest `TimeoutNow` names it; `None` while none was sent.
+    /// The log position in the latest `TimeoutNow`, or `None` if none has been sent.
     pub(crate) told: Option<LogPosition>,
-    /// A `TimeoutNow` is to be sent as soon as the target is level: the first, or one more because
-    /// a heartbeat period has passed.
+    /// Whether to send or repeat `TimeoutNow` as soon as the target has caught up.
     pub(crate) due: bool,
 }
 
-/// What a node knows of transfers that outlives its role.
+/// The transfer state that is not tied to the leader role.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Handover {
-    /// This term is the one campaign that the leader of the term named here asked for.
+    /// The term of the leader that requested this node's current candidacy, if it resulted from a
+    /// transfer.
     pub(crate) authorised: Option<Term>,
-    /// Transfers to this node in the current term up to this number are void.
+    /// The highest transfer number of the current term that this node must ignore.
     pub(crate) void: u64,
-    /// The newest refusal given in the current term.
+    /// The latest transfer that this node refused in the current term.
     pub(crate) refused: Option<Box<Refusal>>,
-    /// A transfer of a leadership of ours that is over, until it shows what came of it.
+    /// A transfer that this node started as leader and whose result it is still waiting for.
     pub(crate) watched: Option<Box<WatchedTransfer>>,
 }
 
-/// A refusal of ours.
+/// This node's refusal of a leadership transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Refusal {
     pub(crate) answer: TransferRefused,
-    /// To whom it is owed; `None` once it was sent.
+    /// The node to send the refusal to, or `None` once it has been sent.
     pub(crate) to: Option<NodeId>,
 }
 
-/// A transfer whose leader does not lead any more.
+/// A transfer whose result a former leader is waiting for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct WatchedTransfer {
@@ -68,12 +70,12 @@ impl Empty for Handover {
 }
 
 impl Handover {
-    /// Whether no refusal is owed and no transfer is watched.
+    /// Returns whether no refusal is waiting to be sent and no transfer result is awaited.
     pub(crate) fn is_idle(&self) -> bool {
         self.watched.is_none() && self.refused.as_ref().is_none_or(|refusal| refusal.to.is_none())
     }
 
-    /// Another term began: nothing of the old one holds.
+    /// Clears the state that applies only to the previous term.
     pub(crate) fn enter_term(&mut self) {
         self.authorised = None;
         self.void = 0;
@@ -82,7 +84,7 @@ impl Handover {
 }
 
 impl Handover {
-    /// Everything that decides what transfers do next.
+    /// Passes all state that affects future transfers to the hash function `word`.
     pub(crate) fn fold(&self, now: Instant, mut word: impl FnMut(u64)) {
         word(self.authorised.map_or(0, |term| term.0));
         word(self.void);
@@ -95,31 +97,33 @@ impl Handover {
     }
 }
 
-/// Targets remembered one by one. A leadership that left more of them in doubt gets no lease any
-/// more.
+/// The maximum number of targets of aborted transfers that are tracked individually. Further ones
+/// block the lease until a later entry is committed.
 const TARGETS_MAX: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct AbortedTransfer {
     to: NodeId,
-    /// Where the target's log would have to end.
+    /// The index at which the target's log must end for it to obey the `TimeoutNow`.
     told: LogIndex,
-    /// The first round that names the transfer void.
+    /// The first heartbeat round that declares the transfer aborted.
     from_round: u64,
 }
 
-/// The transfers of this leadership that may still come to life, one for each target: the newest.
+/// The aborted transfers of this term that may still trigger an election, keeping only the newest
+/// for each target.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct AbortedTransfers {
     pub(crate) open: Vec<AbortedTransfer>,
-    /// One that there was no room for, and the highest end that any of these was told.
+    /// A summary of the transfers beyond the tracking limit: one of their targets, and the highest
+    /// index sent to any of them.
     beyond: Option<(NodeId, LogIndex)>,
 }
 
 impl AbortedTransfers {
-    /// A transfer to `to` is over whose target was told that the log ends at `told`.
+    /// Records an aborted transfer to `to`, whose `TimeoutNow` named the last index `told`.
     pub(crate) fn add(&mut self, to: NodeId, told: LogIndex, from_round: u64) {
         let alive = AbortedTransfer { to, told, from_round };
         if let Some(known) = self.open.iter_mut().find(|known| known.to == to) {
@@ -136,12 +140,13 @@ impl AbortedTransfers {
         self.open.is_empty()
     }
 
-    /// Somebody who may still campaign.
+    /// Returns a target that may still campaign because of an aborted transfer, if there is one.
     pub(crate) fn first_target(&self) -> Option<NodeId> {
         self.open.first().map(|alive| alive.to).or(self.beyond.map(|(to, _)| to))
     }
 
-    /// `from` holds our log up to `matched`, durably, and has seen `round`.
+    /// Stops tracking the transfer to `from` if its durable match index `matched` and acknowledged
+    /// `round` show that it can no longer campaign.
     pub(crate) fn settle(&mut self, from: NodeId, matched: LogIndex, round: u64) {
         self.open.retain(|alive| {
             let over = matched > alive.told && round >= alive.from_round;
@@ -149,8 +154,8 @@ impl AbortedTransfers {
         });
     }
 
-    /// An entry at `commit` is committed: whoever campaigns with a log that ends below it gets no
-    /// majority, so a transfer that named such an end is over, whatever its target knows.
+    /// Stops tracking the transfers whose `TimeoutNow` named an index below `commit`, because a
+    /// candidate whose log ends there cannot win.
     pub(crate) fn overtaken(&mut self, commit: LogIndex) {
         self.open.retain(|alive| alive.told >= commit);
         if self.beyond.is_some_and(|(_, told)| told < commit) {
@@ -158,7 +163,7 @@ impl AbortedTransfers {
         }
     }
 
-    /// Everything that decides when a lease may come back.
+    /// Passes all state that affects when the lease can resume to the hash function `word`.
     pub(crate) fn fold(&self, round: u64, mut word: impl FnMut(u64)) {
         for alive in &self.open {
             word(alive.to.0);
