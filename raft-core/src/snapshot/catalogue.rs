@@ -1,9 +1,8 @@
-//! The catalogue: which snapshots a driver keeps, and which of them may go.
+//! A retention policy that tells a driver which snapshots it may delete.
 //!
-//! A few of the newest are kept in case one is damaged; one that is being sent or
-//! read is held; one with a name is somebody's and stays until that one lets go. If snapshots are
-//! to be archived, one goes only after its copy exists. Copying may fail: that is told, and asked
-//! for again, and never in the way of anything but the deletion.
+//! The catalogue keeps the newest few snapshots in case one is corrupt, as well as any that are in
+//! use or have been given a name. If archiving is enabled, a snapshot is deleted only after it has
+//! been copied to the archive. A failed copy is retried, and delays nothing except that deletion.
 
 use alloc::{string::String, vec::Vec};
 use core::fmt;
@@ -11,68 +10,69 @@ use core::fmt;
 use super::meta::SnapshotMeta;
 use crate::types::LogIndex;
 
-/// How far the copy of a snapshot is.
+/// The archiving state of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Archive {
-    /// None is wanted.
+    /// Archiving is not enabled.
     Unwanted,
-    /// To be made.
+    /// The snapshot is waiting to be copied to the archive.
     Due,
-    /// Being made.
+    /// The snapshot is being copied to the archive.
     UnderWay,
-    /// Made.
+    /// The snapshot has been copied to the archive.
     Done,
-    /// Given up by the operator.
+    /// The operator has decided not to archive the snapshot.
     GivenUp,
 }
 
-/// One snapshot on disk.
+/// A [`Catalogue`]'s record of one snapshot on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Kept {
-    /// Its description.
+    /// The snapshot metadata.
     pub meta: SnapshotMeta,
-    /// Its name, if it was given one.
+    /// The name that pins the snapshot, if it has one.
     pub name: Option<String>,
-    /// Its copy.
+    /// The snapshot's archiving state.
     pub archive: Archive,
-    /// How often copying failed.
+    /// The number of failed attempts to archive the snapshot.
     pub archive_failures: u32,
-    /// Who holds it: transfers, installs and readers.
+    /// The number of current users, such as transfers, installs and readers.
     pub holders: u32,
-    /// It was found damaged: it does not count as one of those kept, and goes when nobody holds it.
+    /// Whether the snapshot was found to be corrupt. It then does not count towards the number
+    /// kept, and can be deleted once it is unused and unnamed.
     pub damaged: bool,
 }
 
-/// Why a request to the catalogue was refused. Nothing changed.
+/// The error returned when a [`Catalogue`] rejects a request. The catalogue is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum CatalogueError {
-    /// At least one snapshot must be kept.
+    /// The number of snapshots to keep must be at least 1.
     KeepsNone,
-    /// There is no such snapshot.
+    /// The catalogue has no snapshot with the given index or name.
     Unknown,
-    /// There is one at this index, with another description.
+    /// The catalogue already has a snapshot with different metadata at this index.
     Conflict {
-        /// Where.
+        /// The index of both snapshots.
         index: LogIndex,
     },
-    /// Another one has this name.
+    /// Another snapshot already has this name.
     NameTaken {
-        /// Its index.
+        /// The index of the snapshot that has the name.
         index: LogIndex,
     },
-    /// It has another name: that one's owner has not let go of it.
+    /// The snapshot already has a different name, which must be released first.
     HasName {
-        /// Its index.
+        /// The index of the snapshot that has the name.
         index: LogIndex,
     },
-    /// Nobody holds it.
+    /// The snapshot is not open.
     NotHeld,
-    /// No copy of it is being made, or wanted.
+    /// The snapshot is not being archived.
     NotArchiving,
 }
 
@@ -107,7 +107,10 @@ impl fmt::Display for CatalogueError {
 
 impl core::error::Error for CatalogueError {}
 
-/// The snapshots of one node, ascending by index.
+/// Tracks the snapshots on one node's disk, and decides which of them may be deleted.
+///
+/// The catalogue performs no I/O. The driver reports snapshots with [`Catalogue::add`], and deletes
+/// the files of those that [`Catalogue::take_deletable`] returns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Catalogue {
@@ -117,11 +120,11 @@ pub struct Catalogue {
 }
 
 impl Catalogue {
-    /// An empty catalogue that keeps the newest `keep` sound snapshots, and has each archived if
-    /// `archive` says so.
+    /// Creates an empty catalogue that keeps the newest `keep` intact snapshots. If `archive` is
+    /// set, each snapshot must be archived before it can be deleted.
     ///
     /// # Errors
-    /// [`CatalogueError::KeepsNone`] for 0.
+    /// Returns [`CatalogueError::KeepsNone`] if `keep` is 0.
     pub const fn new(keep: u32, archive: bool) -> Result<Self, CatalogueError> {
         if keep == 0 {
             return Err(CatalogueError::KeepsNone);
@@ -129,29 +132,30 @@ impl Catalogue {
         Ok(Self { keep, archive, kept: Vec::new() })
     }
 
-    /// All of them, ascending by index.
+    /// Returns all snapshots in ascending order of index.
     #[must_use]
     pub fn list(&self) -> &[Kept] {
         &self.kept
     }
 
-    /// The newest that is not known to be damaged.
+    /// Returns the newest snapshot that is not known to be corrupt.
     #[must_use]
     pub fn newest(&self) -> Option<&Kept> {
         self.kept.iter().rev().find(|kept| !kept.damaged)
     }
 
-    /// The one with this name.
+    /// Returns the snapshot that has the given name, if any.
     #[must_use]
     pub fn named(&self, name: &str) -> Option<&Kept> {
         self.kept.iter().find(|kept| kept.name.as_deref() == Some(name))
     }
 
-    /// A snapshot is durable: taken here, published, or found at start. Adding it twice is
-    /// harmless, and one that was damaged is sound again.
+    /// Records a durable snapshot, whether it was taken locally, received, or found at startup.
+    /// Adding it again has no effect, except that it replaces a corrupt snapshot at the same index.
     ///
     /// # Errors
-    /// [`CatalogueError::Conflict`] if another one is at its index.
+    /// Returns [`CatalogueError::Conflict`] if an intact snapshot with different metadata has the
+    /// same index.
     pub fn add(&mut self, meta: SnapshotMeta) -> Result<(), CatalogueError> {
         let index = meta.index();
         let archive = if self.archive { Archive::Due } else { Archive::Unwanted };
@@ -172,11 +176,14 @@ impl Catalogue {
         }
     }
 
-    /// Gives a snapshot a name: it stays until [`Catalogue::release_name`]. It has one name at a
-    /// time; whoever else needs it holds it by [`Catalogue::open`].
+    /// Names the snapshot at `index`, which protects it from deletion until
+    /// [`Catalogue::release_name`]. A snapshot has at most one name; other users can protect it
+    /// with [`Catalogue::open`].
     ///
     /// # Errors
-    /// [`CatalogueError::Unknown`], [`CatalogueError::NameTaken`], [`CatalogueError::HasName`].
+    /// Returns [`CatalogueError::Unknown`] if there is no such snapshot,
+    /// [`CatalogueError::NameTaken`] if another has the name, or [`CatalogueError::HasName`] if it
+    /// already has a different name.
     pub fn name(&mut self, index: LogIndex, name: &str) -> Result<(), CatalogueError> {
         if let Some(other) = self.named(name).filter(|other| other.meta.index() != index) {
             return Err(CatalogueError::NameTaken { index: other.meta.index() });
@@ -189,40 +196,42 @@ impl Catalogue {
         Ok(())
     }
 
-    /// Takes the name away: the snapshot may go like any other.
+    /// Removes `name` from its snapshot, which is then subject to normal retention.
     ///
     /// # Errors
-    /// [`CatalogueError::Unknown`].
+    /// Returns [`CatalogueError::Unknown`] if no snapshot has that name.
     pub fn release_name(&mut self, name: &str) -> Result<(), CatalogueError> {
         let found = self.kept.iter_mut().find(|kept| kept.name.as_deref() == Some(name));
         found.ok_or(CatalogueError::Unknown)?.name = None;
         Ok(())
     }
 
-    /// Somebody begins to use it; it stays until as many [`Catalogue::close`].
+    /// Marks the snapshot at `index` as in use and returns its metadata. It is protected from
+    /// deletion until a matching [`Catalogue::close`].
     ///
     /// # Errors
-    /// [`CatalogueError::Unknown`].
+    /// Returns [`CatalogueError::Unknown`] if there is no such snapshot.
     pub fn open(&mut self, index: LogIndex) -> Result<&SnapshotMeta, CatalogueError> {
         let kept = self.get_mut(index)?;
         kept.holders = kept.holders.saturating_add(1);
         Ok(&kept.meta)
     }
 
-    /// Somebody is done with it.
+    /// Ends one use of the snapshot at `index` that began with [`Catalogue::open`].
     ///
     /// # Errors
-    /// [`CatalogueError::Unknown`], [`CatalogueError::NotHeld`].
+    /// Returns [`CatalogueError::Unknown`] if there is no such snapshot, or
+    /// [`CatalogueError::NotHeld`] if it is not open.
     pub fn close(&mut self, index: LogIndex) -> Result<(), CatalogueError> {
         let kept = self.get_mut(index)?;
         kept.holders = kept.holders.checked_sub(1).ok_or(CatalogueError::NotHeld)?;
         Ok(())
     }
 
-    /// It does not pass its check any more.
+    /// Records that the snapshot at `index` is corrupt.
     ///
     /// # Errors
-    /// [`CatalogueError::Unknown`].
+    /// Returns [`CatalogueError::Unknown`] if there is no such snapshot.
     pub fn mark_damaged(&mut self, index: LogIndex) -> Result<(), CatalogueError> {
         self.get_mut(index)?.damaged = true;
         Ok(())
@@ -238,19 +247,22 @@ impl Catalogue {
         Some(&due.meta)
     }
 
-    /// Its copy is made.
+    /// Records that the snapshot at `index` has been copied to the archive.
     ///
     /// # Errors
-    /// [`CatalogueError::Unknown`], [`CatalogueError::NotArchiving`].
+    /// Returns [`CatalogueError::Unknown`] if there is no such snapshot, or
+    /// [`CatalogueError::NotArchiving`] if it is not being archived.
     pub fn archived(&mut self, index: LogIndex) -> Result<(), CatalogueError> {
         self.archiving(index)?.archive = Archive::Done;
         Ok(())
     }
 
-    /// Copying failed; it will be asked for again. Returns how often it has: tell the operator.
+    /// Records that archiving the snapshot at `index` failed, so that [`Catalogue::begin_archive`]
+    /// returns it again. Returns the number of failures so far, for reporting to the operator.
     ///
     /// # Errors
-    /// [`CatalogueError::Unknown`], [`CatalogueError::NotArchiving`].
+    /// Returns [`CatalogueError::Unknown`] if there is no such snapshot, or
+    /// [`CatalogueError::NotArchiving`] if it is not being archived.
     pub fn archive_failed(&mut self, index: LogIndex) -> Result<u32, CatalogueError> {
         let kept = self.archiving(index)?;
         kept.archive = Archive::Due;
@@ -258,16 +270,17 @@ impl Catalogue {
         Ok(kept.archive_failures)
     }
 
-    /// The operator does without the copy.
+    /// Allows the snapshot at `index` to be deleted without having been archived.
     ///
     /// # Errors
-    /// [`CatalogueError::Unknown`].
+    /// Returns [`CatalogueError::Unknown`] if there is no such snapshot.
     pub fn give_up_archive(&mut self, index: LogIndex) -> Result<(), CatalogueError> {
         self.get_mut(index)?.archive = Archive::GivenUp;
         Ok(())
     }
 
-    /// Takes out of the catalogue what may be deleted now, ascending: delete the files of these.
+    /// Removes and returns the snapshots that may be deleted now, in ascending order of index. The
+    /// caller deletes their files.
     pub fn take_deletable(&mut self) -> Vec<SnapshotMeta> {
         let mut sound_above = self.kept.iter().filter(|kept| !kept.damaged).count();
         let keep = usize::try_from(self.keep).unwrap_or(usize::MAX);
@@ -369,7 +382,7 @@ mod tests {
             sut.name(LogIndex(9), "before the move"),
             Err(CatalogueError::NameTaken { index: LogIndex(3) })
         );
-        // Nobody takes a name away that somebody else gave.
+        // A new name cannot replace an existing one.
         let taken = Err(CatalogueError::HasName { index: LogIndex(3) });
         assert_eq!(sut.name(LogIndex(3), "nightly"), taken);
         assert_eq!(sut.name(LogIndex(3), "before the move"), Ok(()));
@@ -386,7 +399,7 @@ mod tests {
         assert_eq!(deletable(&mut sut), [3]);
     }
 
-    /// Copied first, and a failure is told and holds up the deletion alone.
+    /// A failed copy is reported and retried, and delays only that snapshot's deletion.
     #[test]
     fn a_failing_copy_does_not_block_later_ones() {
         let mut sut = with(1, true, &[10, 20, 30]);

@@ -1,9 +1,9 @@
-//! Choosing what to boot from, and looking at a disk without starting anything.
+//! Selection of the snapshot to boot from, and offline inspection of a disk.
 //!
-//! A disk may hold several snapshots and some of them may be damaged. The newest sound one is right
-//! if the log goes on from it; an older one only if the log still holds all that the newer ones
-//! stood for. Anything else would leave a gap, and a gap is not repaired by hoping. Mistakes seen
-//! elsewhere: a wrong "newest"; published, log not yet reset.
+//! A disk may have several snapshots, some of them corrupt. The newest intact one is usable if the
+//! log continues from it and still contains everything that any newer, corrupt snapshot covered.
+//! Anything else would silently lose data. The selection also handles a crash between publishing a
+//! snapshot and resetting the log.
 
 use core::fmt;
 
@@ -21,45 +21,47 @@ use crate::{
     },
 };
 
-/// One snapshot as found on disk.
+/// A snapshot found on disk, as input to [`choose_snapshot`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundSnapshot<'a> {
-    /// Its description.
+    /// The snapshot metadata.
     pub meta: &'a SnapshotMeta,
-    /// Whether description and data passed their checks.
+    /// Whether the metadata and the data passed their integrity checks.
     pub sound: bool,
 }
 
-/// Which snapshot to boot from.
+/// The result of [`choose_snapshot`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChosenSnapshot {
-    /// Which of those found; `None` if the log needs none.
+    /// The position of the chosen snapshot in the `found` slice, or `None` if the log is complete
+    /// without one.
     pub at: Option<usize>,
-    /// The log ends below it: publishing was interrupted, by a store that does it in two steps,
-    /// before the log was emptied. Empty it and let it go on right above the snapshot.
+    /// Whether the driver must empty the log so that it continues directly after the snapshot. This
+    /// happens if a store that publishes in two steps crashed before resetting the log.
     pub empty_log: bool,
 }
 
-/// Why a disk cannot be booted from. Nothing was changed.
+/// The error returned when a disk's snapshots and log cannot be combined without losing data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum ChooseError {
-    /// No sound snapshot reaches up to the log.
+    /// There is a gap between the newest intact snapshot and the start of the log.
     Gap {
-        /// Where the log begins.
+        /// The first index of the log.
         first: LogIndex,
-        /// The newest sound snapshot below; 0 if there is none.
+        /// The index of the newest intact snapshot, or 0 if there is none.
         below: LogIndex,
     },
-    /// The log holds another entry at the snapshot's position: one of the two is of another life.
+    /// The log has a different term at the snapshot's index, so the two do not belong to the same
+    /// history.
     Conflict {
-        /// The snapshot's position.
+        /// The position of the snapshot.
         snapshot: LogPosition,
     },
-    /// Everything that the log could go on from is damaged, and the log is empty.
+    /// The newest snapshot is corrupt, and the log does not reach its index.
     Damaged {
-        /// The newest, damaged.
+        /// The index of the corrupt snapshot.
         newest: LogIndex,
     },
 }
@@ -88,11 +90,13 @@ impl fmt::Display for ChooseError {
 
 impl core::error::Error for ChooseError {}
 
-/// Chooses the snapshot to boot from, given where the log on disk begins and ends (`last` is
-/// `first - 1` for an empty one) and the term of each entry it holds.
+/// Chooses which of the snapshots `found` on a disk to boot from.
+///
+/// `first` and `last` are the bounds of the log on disk, with `last == first - 1` for an empty log.
+/// `term_at` returns the term of each of its entries.
 ///
 /// # Errors
-/// [`ChooseError`]: this disk lost something, whichever snapshot is taken.
+/// Returns a [`ChooseError`] if the disk has lost data, whichever snapshot is used.
 pub fn choose_snapshot(
     found: &[FoundSnapshot<'_>],
     first: LogIndex,
@@ -107,7 +111,8 @@ pub fn choose_snapshot(
     let Some((at, newest)) = newest_of(true) else {
         return match damaged {
             _ if first > LogIndex(1) => Err(ChooseError::Gap { first, below: LogIndex::ZERO }),
-            // A log from 1 on needs no snapshot, but must still hold what the damaged one stood for.
+            // A log that starts at index 1 needs no snapshot, but must reach as far as the corrupt
+            // one did.
             Some(newest) if newest > last => Err(ChooseError::Damaged { newest }),
             _ => Ok(ChosenSnapshot { at: None, empty_log: false }),
         };
@@ -126,53 +131,57 @@ pub fn choose_snapshot(
     Ok(ChosenSnapshot { at: Some(at), empty_log: last < position.index })
 }
 
-/// What an operator wants to know of a disk, for example to choose the survivor with the longest
-/// log. Positions compare as elections do.
+/// A summary of a node's disk, as returned by [`inspect`]. Operators use it, for example, to find
+/// the survivor with the most up-to-date log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Inspection {
-    /// Whose disk it is.
+    /// The id of the node that owns the disk.
     pub node: NodeId,
-    /// Of which cluster.
+    /// The cluster that the disk belongs to.
     pub cluster: ClusterId,
-    /// Of which group.
+    /// The group that the disk belongs to.
     pub group: GroupId,
-    /// Which life of it.
+    /// The incarnation of the disk.
     pub incarnation: Incarnation,
-    /// The recovery epoch it lives in.
+    /// The node's recovery epoch, which identifies the latest forced recovery from a lost majority
+    /// that it knows of.
     pub epoch: RecoveryEpoch,
-    /// Its term.
+    /// The node's current term.
     pub term: Term,
-    /// Its vote in that.
+    /// The node's vote in that term, if any.
     pub vote: Option<NodeId>,
-    /// First index of its log.
+    /// The first index of the log.
     pub first: LogIndex,
-    /// Last position of its log, or of its snapshot.
+    /// The position of the last log entry, or of the snapshot if no entry follows it. A greater
+    /// position means a more up-to-date log.
     pub last: LogPosition,
-    /// What its machine holds durably.
+    /// The index up to which the state machine's effects are durable.
     pub applied: LogIndex,
-    /// The snapshot it would boot from.
+    /// The position of the snapshot that the node would boot from, if any.
     pub snapshot: Option<LogPosition>,
-    /// The newest configuration, committed or not.
+    /// The newest configuration on the disk, committed or not.
     pub configuration: Configuration,
-    /// The index of its entry.
+    /// The log index of that configuration.
     pub configuration_index: LogIndex,
-    /// What the node is in it.
+    /// The node's role in that configuration.
     pub membership: Membership,
-    /// Why it is disabled, if it is.
+    /// The reason why the node is disabled, if it is.
     pub disabled: Option<DisableReason>,
-    /// It would be quarantined: it lost what it had acknowledged.
+    /// Whether the node would be quarantined, because the disk has lost acknowledged data or has an
+    /// incarnation that the configuration does not accept.
     pub lost_data: bool,
-    /// Entries or the snapshot are as a witness keeps them: no machine can be made of this disk.
+    /// Whether the log or snapshot lacks payloads, as on a witness, so that no state machine can be
+    /// built from this disk.
     pub lacks_data: bool,
 }
 
-/// Looks at a disk without starting a node.
+/// Summarizes the disk described by `boot` without starting a node.
 ///
 /// # Errors
-/// [`BootError::Mark`] if a configuration entry cannot be read. Whatever else is wrong with the
-/// disk is for [`crate::Node::boot`] to say.
+/// Returns [`BootError::Mark`] if a configuration entry cannot be decoded. Other defects are
+/// detected only by [`crate::Node::boot`].
 pub fn inspect(boot: &Boot) -> Result<Inspection, BootError> {
     let hard = &boot.hard_state;
     let snapshot = boot.snapshot.as_ref().map(|meta| meta.position);
@@ -227,10 +236,9 @@ mod tests {
         SnapshotMeta::empty(position, voters, Options::default().settings(), 0)
     }
 
-    /// Every disk of up to three snapshots, judged by hand: booting is right exactly if a sound
-    /// snapshot (or the start) and the log together hold everything up to the newest index that any
-    /// part of the disk ever held.
-    /// Seen in RaftedValue.
+    /// Checks every disk with up to three snapshots. Booting must succeed exactly if an intact
+    /// snapshot, or the empty state, together with the log covers the highest index found anywhere
+    /// on the disk. Guards against a bug seen in RaftedValue.
     #[test]
     fn what_is_chosen_loses_nothing_that_the_disk_holds() {
         let metas: Vec<_> = [3, 5, 8].iter().map(|index| meta(1, *index)).collect();
@@ -248,7 +256,7 @@ mod tests {
                     let got = choose_snapshot(&found, log_first, log_last, |_| Some(Term(1)));
                     let sound = found.iter().filter(|f| f.sound).map(|f| f.meta.index().0).max();
                     let ever = found.iter().map(|f| f.meta.index().0).chain([last]).max().unwrap();
-                    // All that can be had with the newest sound one and the log.
+                    // The highest index that the newest intact snapshot and the log can restore.
                     let start = sound.unwrap_or(0);
                     let reach = if first > start + 1 { None } else { Some(last.max(start)) };
                     let what = alloc::format!("{states:?} {first}..={last}: {got:?}");

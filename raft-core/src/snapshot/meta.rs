@@ -1,9 +1,8 @@
-//! The description of a snapshot: everything replicated that is not the machine's own bytes.
+//! Snapshot metadata: all replicated state other than the state machine's own data (thesis §5.1).
 //!
-//! A snapshot stands in for a prefix of the log, so it must hold all that the prefix decided: the
-//! last position, the configuration in force there, the clock, the group's settings. No field is
-//! optional: a snapshot that forgets one forks the group. Thesis §5.1 (last included index, term
-//! and configuration).
+//! A snapshot replaces a prefix of the log, so it must record everything that the prefix
+//! determined: the last position, the configuration, the settings, the replicated timestamp and the
+//! label. No field is optional, because a node restored without one would diverge from the group.
 
 use crate::{
     membership::configuration::Configuration,
@@ -11,33 +10,35 @@ use crate::{
     types::{LogIndex, LogPosition},
 };
 
-/// What a snapshot stands for.
+/// The metadata of a snapshot. The driver must store all of it together with the snapshot data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct SnapshotMeta {
-    /// The last entry it covers.
+    /// The position of the last entry that the snapshot covers.
     pub position: LogPosition,
-    /// The configuration in force there.
+    /// The configuration at that position.
     pub configuration: Configuration,
-    /// The index of its entry.
+    /// The log index of that configuration's entry.
     pub configuration_index: LogIndex,
-    /// The group's settings in force there.
+    /// The group's settings at that position.
     pub settings: Settings,
-    /// Stamp of the last entry.
+    /// The replicated timestamp of the last entry covered.
     pub stamp: u64,
-    /// Label of the last entry.
+    /// The application-defined number (label) of the last entry that the snapshot covers.
     pub label: u64,
-    /// Which machine can read the data; the caller's number.
+    /// The `Options::machine_id` of the state machine that wrote the data.
     pub machine_id: u64,
-    /// Digest of the data, by the driver; 0 if there is none.
+    /// The digest of the data, as computed by the driver, or 0 for an empty state machine.
     pub digest: u64,
-    /// Bytes of data; 0 if there is none, [`SnapshotMeta::SIZE_UNKNOWN`] if nobody filled it in.
+    /// The size of the data in bytes: 0 if there is none, or [`SnapshotMeta::SIZE_UNKNOWN`] if it
+    /// has not been filled in.
     pub size_bytes: u64,
 }
 
 impl SnapshotMeta {
-    /// A snapshot without data at `position`: what a group is born with.
+    /// Creates the metadata of a snapshot of an empty state machine at `position`, such as a new
+    /// group starts from.
     #[must_use]
     pub const fn empty(
         position: LogPosition,
@@ -58,21 +59,24 @@ impl SnapshotMeta {
         }
     }
 
-    /// [`SnapshotMeta::digest`] of a snapshot whose data is left out, because whom it is for keeps
-    /// none. A machine that is really empty has digest 0.
+    /// The [`SnapshotMeta::digest`] of a snapshot whose data was omitted because it is for a
+    /// witness. A snapshot of an empty state machine has digest 0 instead.
     pub const WITHOUT_DATA: u64 = u64::MAX;
 
-    /// [`SnapshotMeta::size_bytes`] in the description that comes with `Output::TakeSnapshot`: its
-    /// digest and size are not known before its data is durable. No node boots from it as it is.
+    /// The placeholder for [`SnapshotMeta::size_bytes`] in `Output::TakeSnapshot`. The driver must
+    /// replace it with the real size and fill in the digest, because `Node::boot` rejects this
+    /// value.
     pub const SIZE_UNKNOWN: u64 = u64::MAX;
 
-    /// Whether there is data to it somewhere, but not here: no machine can be made of it.
+    /// Returns whether the snapshot's data was omitted, so that no state machine can be restored
+    /// from it.
     #[must_use]
     pub const fn lacks_data(&self) -> bool {
         self.size_bytes == 0 && self.digest == Self::WITHOUT_DATA
     }
 
-    /// The same without its data.
+    /// Returns the metadata with its data marked as omitted, as for a witness. An empty snapshot is
+    /// returned unchanged.
     #[must_use]
     pub fn without_data(mut self) -> Self {
         if self.size_bytes > 0 {
@@ -82,7 +86,7 @@ impl SnapshotMeta {
         self
     }
 
-    /// Index of the last entry it covers.
+    /// Returns the index of the last entry that the snapshot covers.
     #[must_use]
     pub const fn index(&self) -> LogIndex {
         self.position.index

@@ -1,8 +1,8 @@
-//! Snapshots: standing in for a prefix of the log.
+//! Snapshot types and tools (thesis §5).
 //!
-//! Each node takes its own snapshots, of what it has applied, when its log has grown enough, and drops
-//! the log behind them once they are durable. A peer that needs what was dropped is sent the newest
-//! one. Thesis §5.
+//! Each node independently snapshots its state machine when its log has grown enough, and compacts
+//! the log once the snapshot is durable. A leader sends its newest snapshot to a peer that needs
+//! compacted entries.
 
 pub(crate) mod catalogue;
 pub(crate) mod choose;
@@ -20,7 +20,8 @@ use crate::{
     types::{LogIndex, NodeId, Origin, StageId, Term},
 };
 
-/// Names one `TakeSnapshot` or `SendSnapshot`. Opaque: give it back unchanged.
+/// The opaque id of a `TakeSnapshot` or `SendSnapshot` request. The driver passes it back unchanged
+/// with the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct SnapshotId {
@@ -29,40 +30,41 @@ pub struct SnapshotId {
 }
 
 impl SnapshotId {
-    /// Counts the requests of this boot from 1.
+    /// Returns the request's sequence number within this boot, starting at 1.
     #[must_use]
     pub const fn number(self) -> u64 {
         self.number
     }
 }
 
-/// A snapshot that was asked for is durable.
+/// The driver's report that a requested snapshot is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct SnapshotTaken {
-    /// The request.
+    /// The id of the `TakeSnapshot` request.
     pub id: SnapshotId,
-    /// Digest of its data, as the driver computes it.
+    /// The digest of the snapshot data, as computed by the driver.
     pub digest: u64,
-    /// Bytes of its data; [`SnapshotMeta::SIZE_UNKNOWN`] is refused.
+    /// The size of the snapshot data in bytes. [`SnapshotMeta::SIZE_UNKNOWN`] is rejected.
     pub size_bytes: u64,
 }
 
-/// Why no snapshot is taken on request. Definite: nothing changed.
+/// The error returned when `Node::take_snapshot` is rejected. The node is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum TakeSnapshotError {
-    /// One is being taken; wait for it.
+    /// Another snapshot is being taken or persisted. Wait for it to finish.
     InProgress,
-    /// Nothing was applied since the newest one: use that.
+    /// Nothing has been committed since the newest snapshot, so use that one.
     NothingNew {
-        /// Its index; 0 if nothing was ever applied.
+        /// The index of the newest snapshot, or 0 if there is none.
         newest: LogIndex,
     },
-    /// This node has not been given the data yet that its log stands on: take it elsewhere.
+    /// This node is still waiting to receive its state machine data. Take the snapshot on another
+    /// node.
     NoData,
-    /// Restart the node from disk.
+    /// The node has halted and must be restarted from disk.
     Halted,
 }
 
@@ -85,43 +87,50 @@ impl fmt::Display for TakeSnapshotError {
 
 impl core::error::Error for TakeSnapshotError {}
 
-/// Why a snapshot did not reach a peer.
+/// The reason why a snapshot transfer failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum SendFailure {
-    /// The receiver has too much to do; try again later.
+    /// The receiver was too busy to accept the snapshot.
     Overloaded,
-    /// The transport failed.
+    /// The transfer failed for any other reason.
     Failed,
 }
 
-/// A snapshot that is staged here: whole, checked against its digest, and durable. If the step
-/// that reports it is refused, the driver throws the stage away; else it hears of the stage again,
-/// in the `Persist` that publishes it or in `DiscardSnapshot`, or this boot ends before.
+/// The driver's report that it has received a snapshot completely, verified its digest, and stored
+/// it durably as a stage.
+///
+/// If the node rejects the report, the driver must delete the stage. Otherwise the node later names
+/// the stage in the `Persist` that publishes it or in `DiscardSnapshot`, unless it crashes or halts
+/// first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ReceivedSnapshot {
-    /// Where the driver keeps it.
+    /// The id under which the driver stored the snapshot data.
     pub stage: StageId,
-    /// What it stands for.
+    /// The snapshot metadata.
     pub meta: SnapshotMeta,
-    /// Who sent it.
+    /// The node that sent the snapshot.
     pub from: NodeId,
-    /// The term it was sent in.
+    /// The sender's term, from its `SendSnapshot` request.
     pub term: Term,
-    /// Of which cluster, group and epoch the sender is, as it said itself.
+    /// The sender's cluster, group and recovery epoch (which identifies the latest forced recovery
+    /// from a lost majority), from its `SendSnapshot` request.
     pub origin: Origin,
 }
 
-/// The part of a write that publishes a snapshot.
+/// The part of a write that publishes a snapshot, which makes it the one that the next boot starts
+/// from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct PublishSnapshot {
-    /// Which staged snapshot; `None` if there is no data to it.
+    /// The id under which the driver stored the snapshot data, or `None` if the snapshot has no
+    /// data.
     pub stage: Option<StageId>,
-    /// What it stands for.
+    /// The snapshot metadata, to be stored durably.
     pub meta: SnapshotMeta,
-    /// Whether the log above `meta.index()` stays; else the log is emptied and goes on there.
+    /// Whether to keep the log. If `false`, the driver empties the log so that it continues after
+    /// `meta.index()`.
     pub keep_log: bool,
 }

@@ -1,29 +1,30 @@
-//! Where to cut the log so that what is kept has at most so many bytes.
+//! An approximate mapping from log indexes to payload bytes, for size-based compaction.
 //!
-//! A log is cut at indexes, and disks are full by bytes. Nothing is counted entry by entry: each
-//! snapshot notes how much had been handed out for apply when it was taken, and the log is cut at
-//! one of these steps.
+//! The log is compacted by index, but retention limits are in bytes. Instead of tracking every
+//! entry, the node records a sample of the total bytes applied at each snapshot, and compacts at
+//! one of those samples.
 
 use alloc::collections::VecDeque;
 
 use crate::{base::lazy::Lazy, types::LogIndex};
 
-/// Most steps remembered; of more, every second one goes.
+/// The maximum number of samples. When it is reached, every second sample is dropped.
 const STEPS_MAX: usize = 32;
 
-/// Payload bytes handed out up to some indexes, counted since the process started.
+/// Samples of the cumulative payload bytes emitted for applying since the process started, by log
+/// index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Sizes(Lazy<VecDeque<(LogIndex, u64)>>);
 
 impl Sizes {
-    /// Up to `index`, `bytes` were handed out.
+    /// Records that a total of `bytes` had been emitted up to `index`.
     pub(crate) fn note(&mut self, index: LogIndex, bytes: u64) {
         if self.0.back().is_some_and(|(newest, _)| *newest >= index) {
             return;
         }
         if self.0.is_empty() && bytes > 0 {
-            // Nothing was handed out before the first snapshot of a whole log.
+            // Add an initial sample, because nothing was emitted before the start of the log.
             self.0.push_back((LogIndex::ZERO, 0));
         }
         if self.0.len() >= STEPS_MAX {
@@ -36,20 +37,22 @@ impl Sizes {
         self.0.push_back((index, bytes));
     }
 
-    /// What was handed out up to the newest step.
+    /// Returns the byte total of the newest sample.
     pub(crate) fn newest(&self) -> u64 {
         self.0.back().map_or(0, |(_, bytes)| *bytes)
     }
 
-    /// The log was cut at `base`: a step at or below it is enough.
+    /// Drops the samples made obsolete by compaction to `base`, keeping the newest one at or below
+    /// it.
     pub(crate) fn cut(&mut self, base: LogIndex) {
         while self.0.get(1).is_some_and(|(next, _)| *next <= base) {
             self.0.pop_front();
         }
     }
 
-    /// Above which index at most `max` of the `total` bytes handed out so far lie; zero if the log
-    /// as it is has no more, as far as is known. The newest snapshot is the highest answer.
+    /// Returns the lowest sampled index after which at most `max` of the `total` bytes lie, or the
+    /// newest sample's index if there is none. Returns 0 if the whole log is within `max`, as far
+    /// as is known.
     pub(crate) fn above(&self, total: u64, max: u64) -> LogIndex {
         let fits = |step: &&(LogIndex, u64)| total.saturating_sub(step.1) <= max;
         match self.0.front() {
@@ -61,7 +64,8 @@ impl Sizes {
         }
     }
 
-    /// How many of the `total` bytes handed out so far lie above `index`, or a step below it.
+    /// Returns how many of the `total` bytes lie after `index`, measured from the nearest sample at
+    /// or below it.
     pub(crate) fn since(&self, index: LogIndex, total: u64) -> u64 {
         let step = self.0.iter().rev().find(|(at, _)| *at <= index).or_else(|| self.0.front());
         step.map_or(0, |(_, bytes)| total.saturating_sub(*bytes))

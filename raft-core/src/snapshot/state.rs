@@ -1,4 +1,5 @@
-//! Everything a node keeps of snapshots: the newest, the one being taken, those on their way in.
+//! A node's snapshot state: the newest snapshot, the one being taken, and those being received or
+//! installed.
 
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 
@@ -10,41 +11,42 @@ use crate::{
     types::{Instant, LogIndex, StageId},
 };
 
-/// What is true of the machine once it has applied all that was handed out: the part of a
-/// snapshot's description that only an applied entry can tell.
+/// The replicated state as of the last entry emitted for applying, from which snapshot metadata is
+/// built.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct EmittedState {
-    /// The index the rest is true of; behind the node's own after a boot with a durable machine,
-    /// until the next entry is handed out.
+    /// The index that the other fields describe. After a boot with a persistent state machine, it
+    /// lags until the next entry is emitted or read back.
     pub(crate) known_at: LogIndex,
     pub(crate) stamp: u64,
     pub(crate) label: u64,
-    /// Payload bytes handed out in this boot, and since the newest snapshot before it.
+    /// The payload bytes emitted in this boot, plus those applied between the newest snapshot and
+    /// the boot.
     pub(crate) bytes: u64,
-    /// The group's settings there, if they may be others than those in force.
+    /// The settings at that index, if they may differ from the active ones.
     pub(crate) behind: Option<Box<LaggingSettings>>,
 }
 
-/// Settings are in force from commit, and part of the machine's state once handed out.
+/// The settings history between the last emitted entry and the commit index. Settings take effect
+/// on commit, but a snapshot must record those at its own index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct LaggingSettings {
-    /// As of what was handed out.
+    /// The settings as of the last emitted entry.
     pub(crate) settings: Settings,
-    /// Committed and not yet handed out: the node runs by them already, the machine's state does
-    /// not include them.
+    /// The settings entries that are committed but not yet emitted.
     later: Vec<(LogIndex, Settings)>,
 }
 
 impl EmittedState {
-    /// From now on the settings in force may be others than `settings`, those of what was handed
-    /// out.
+    /// Starts tracking the settings of the last emitted entry separately from the active ones, with
+    /// `settings` as their current value.
     fn fall_behind(&mut self, settings: Settings) -> &mut LaggingSettings {
         self.behind.get_or_insert_with(|| Box::new(LaggingSettings { settings, later: Vec::new() }))
     }
 
-    /// `run` was handed out.
+    /// Records that `run` was emitted for applying.
     #[inline(always)]
     pub(crate) fn add(&mut self, run: &Run) {
         let Extent { last, bytes, .. } = run.extent();
@@ -59,7 +61,8 @@ impl EmittedState {
         }
     }
 
-    /// The last of `entries`, read back, is the last that was handed out.
+    /// Takes the timestamp and application-defined label from the last of `entries`, which is the
+    /// last emitted entry as read back from disk.
     pub(crate) fn recall(&mut self, entries: &Entries) {
         if let Some(run) = entries.runs().last()
             && let Some(entry) = run.newest()
@@ -69,7 +72,7 @@ impl EmittedState {
         }
     }
 
-    /// Everything up to `upto` was handed out.
+    /// Advances the tracked settings to index `upto`.
     fn catch_up(&mut self, upto: LogIndex) {
         let Some(behind) = &mut self.behind else { return };
         let reached = behind.later.iter().take_while(|(at, _)| *at <= upto).count();
@@ -80,7 +83,7 @@ impl EmittedState {
         }
     }
 
-    /// The machine is brought to a snapshot at `index` with these settings.
+    /// Advances the tracked settings to those of a snapshot at `index` that is being installed.
     pub(crate) fn jump(&mut self, index: LogIndex, settings: Settings) {
         if let Some(behind) = &mut self.behind {
             behind.later.retain(|(at, _)| *at > index);
@@ -92,48 +95,49 @@ impl EmittedState {
     }
 }
 
-/// Everything about snapshots at this node.
+/// All snapshot-related state of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Snapshots {
-    /// The newest durable one; `None` for a log that stands on nothing.
+    /// The metadata of the newest durable snapshot, if any.
     pub(crate) newest: Option<Box<SnapshotMeta>>,
     minted: u64,
     pub(crate) handed_out: EmittedState,
-    /// How much had been handed out when the last ones were taken.
+    /// The cumulative payload bytes at each recent snapshot.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) sizes: Sizes,
-    /// The one being written.
+    /// The snapshot that the driver is taking.
     pub(crate) taking: Option<Box<PendingSnapshot>>,
-    /// One is wanted whatever the policy says.
+    /// Whether a snapshot has been requested regardless of the thresholds.
     pub(crate) wanted: bool,
-    /// After a failure, none is taken before then.
+    /// The earliest time to retry after taking a snapshot failed.
     pub(crate) retry_at: Lazy<Option<Instant>>,
-    /// To be published with the next write.
+    /// The snapshot that the next write must publish.
     pub(crate) pending: Option<Box<PublishSnapshot>>,
-    /// Published by open writes, oldest first.
+    /// The snapshots that pending writes publish, oldest first.
     pub(crate) publishing: Lazy<VecDeque<Box<SnapshotMeta>>>,
-    /// The machine is being replaced by the snapshot at this index.
+    /// The index of the snapshot whose install has been emitted but not acknowledged.
     pub(crate) installing: Lazy<Option<LogIndex>>,
-    /// That failed, and is handed out again.
+    /// Whether the install failed and must be emitted again.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) install_again: bool,
-    /// This node knew no configuration before the one being published: nothing is answered until
-    /// it is durable.
+    /// Whether the snapshot being published carries this node's first configuration. Append replies
+    /// are withheld until it is durable.
     pub(crate) founding: bool,
-    /// Until what was handed out the policy asks for nothing.
+    /// The cached limits below which no snapshot is due.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) not_due: Cached<SnapshotThreshold>,
-    /// Staged snapshots that are not wanted and not yet told so.
+    /// The storage ids of unneeded snapshot data for which `DiscardSnapshot` has yet to be emitted.
     pub(crate) unwanted: Lazy<Vec<StageId>>,
-    /// The next settle looks after the peers that need one: a round has begun, or something was said
-    /// or done that entries and their answers do not consist of.
+    /// Whether the peers that need a snapshot must be checked in the next pass. Set by a new round,
+    /// and by any event other than steady-state replication.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) supply_due: bool,
 }
 
 impl Snapshots {
-    /// A node that boots from `newest`, with a machine that has applied `bytes` since.
+    /// Creates the state for a node that boots from the snapshot `newest`, and whose state machine
+    /// has applied `bytes` of payload since.
     pub(crate) fn recovered(newest: Option<Box<SnapshotMeta>>, bytes: u64) -> Self {
         let mut sizes = Sizes::default();
         let mut handed_out =
@@ -163,7 +167,7 @@ impl Snapshots {
         }
     }
 
-    /// Payload bytes handed out since the newest was taken.
+    /// Returns the payload bytes emitted for applying since the newest snapshot.
     pub(crate) fn grown_bytes(&self) -> u64 {
         self.handed_out.bytes.saturating_sub(self.sizes.newest())
     }
@@ -177,18 +181,20 @@ impl Snapshots {
         self.minted
     }
 
-    /// Index of the newest snapshot that was accepted and is not yet durable.
+    /// Returns the index of the newest snapshot that has been accepted but is not yet durable.
     pub(crate) fn incoming(&self) -> Option<LogIndex> {
         let pending = self.pending.as_ref().map(|publish| publish.meta.index());
         pending.or_else(|| self.publishing.back().map(|meta| meta.index()))
     }
 
-    /// Nothing may be answered yet: what made this node a member is not durable.
+    /// Returns whether the snapshot with this node's first configuration is not yet durable, so
+    /// that append replies must wait.
     pub(crate) const fn is_founding(&self) -> bool {
         self.founding
     }
 
-    /// Whether none is on its way into the disk or the machine, and no stage waits to be dropped.
+    /// Returns whether no snapshot is being persisted or installed, and no stored snapshot data is
+    /// waiting to be discarded.
     pub(crate) fn is_idle(&self) -> bool {
         self.pending.is_none()
             && self.publishing.is_empty()
@@ -197,7 +203,7 @@ impl Snapshots {
             && !self.founding
     }
 
-    /// Settings were committed at `index`, after `before`.
+    /// Records that `settings` were committed at `index`, replacing `before`.
     pub(crate) fn settings_committed(
         &mut self,
         before: Settings,
@@ -207,13 +213,14 @@ impl Snapshots {
         self.handed_out.fall_behind(before).later.push((index, settings));
     }
 
-    /// Those of a snapshot are in force before the machine is brought to it; `before` were until
-    /// now.
+    /// Records that a snapshot's settings have replaced `before` as the active ones, ahead of the
+    /// snapshot's install.
     pub(crate) fn settings_adopted(&mut self, before: Settings) {
         self.handed_out.fall_behind(before);
     }
 
-    /// What decides future behaviour, numbers of requests aside.
+    /// Passes all state that affects future behaviour, except request ids, to the hash function
+    /// `word`.
     pub(crate) fn fold(&self, now: Instant, mut word: impl FnMut(u64)) {
         word(self.newest_index().0);
         word(self.handed_out.known_at.0);
@@ -230,26 +237,27 @@ impl Snapshots {
 }
 
 impl Snapshots {
-    /// What is applied without the machine is at `applied`: an install up to there is over.
+    /// Drops a pending install at or below `applied`, after a witness has advanced its applied
+    /// index past it.
     pub(crate) fn install_overtaken(&mut self, applied: LogIndex) {
         if self.installing.is_some_and(|at| at <= applied) {
             self.installing.clear();
         }
     }
 
-    /// The index the machine is being brought to by a snapshot; 0 if it is not.
+    /// Returns the index of the snapshot being installed, or 0 if there is none.
     pub(crate) fn installing_index(&self) -> LogIndex {
         self.installing.unwrap_or_default()
     }
 }
 
-/// The snapshot being written.
+/// A snapshot that the driver is taking.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct PendingSnapshot {
     pub(crate) number: u64,
     pub(crate) meta: SnapshotMeta,
-    /// Payload bytes handed out up to it.
+    /// The cumulative payload bytes emitted up to the snapshot's index.
     pub(crate) bytes: u64,
 }
 
@@ -259,7 +267,7 @@ impl PendingSnapshot {
     }
 }
 
-/// Up to this index and to this many payload bytes handed out no snapshot is due.
+/// The index and cumulative byte count before which no snapshot is due.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SnapshotThreshold {
     pub(crate) upto: LogIndex,

@@ -1,25 +1,28 @@
-//! The files of snapshots: their names and their metadata.
+//! The names and metadata of snapshot files.
 //!
-//! A snapshot's file holds the machine's bytes and nothing else. Its description stands in the
-//! journal, and only that makes the file count: one that was never finished, or never published, is
-//! one that the journal does not name. So no file is ever renamed, and none is opened to find out
-//! what it is.
+//! A snapshot file contains only the state machine's data. Its metadata is stored in the journal,
+//! and the file is valid only once the journal refers to it. An unfinished or unpublished file is
+//! therefore recognised by its absence from the journal, so no file has to be renamed or opened to
+//! identify it.
 
 use core::{fmt, str::FromStr};
 
 use super::{SnapshotId, SnapshotTaken, chunk::SnapshotDigest, meta::SnapshotMeta};
 use crate::types::StageId;
 
-/// The file with a snapshot's data, by its number. Its name is written with `to_string`, and read with
+/// The name of the file that holds a stage's snapshot data. Convert it with `to_string` and
 /// `parse`.
 ///
-/// Write the data to the file of this name at once, sync it and its folder, and then tell the
-/// journal. Until that names it, it counts for nothing, so it needs no other name meanwhile.
+/// Write the data directly to this file, sync the file and its directory, and then tell the
+/// journal. No temporary name is needed, because the file is ignored until the journal refers to
+/// it.
+///
+/// # Examples
 ///
 /// ```
 /// use raft_core::{StageId, driver::SnapshotFile};
 ///
-/// let file = SnapshotFile(StageId(701)); // really: of `Journal::new_stage`
+/// let file = SnapshotFile(StageId(701)); // get real ids from `Journal::new_stage`
 /// assert_eq!(file.to_string(), "snapshot-701");
 /// assert_eq!("snapshot-701".parse(), Ok(file));
 /// assert!("journal".parse::<SnapshotFile>().is_err());
@@ -34,7 +37,7 @@ impl fmt::Display for SnapshotFile {
     }
 }
 
-/// The name is of no snapshot.
+/// The error returned when a file name is not that of a snapshot file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoSnapshotFile;
 
@@ -51,7 +54,7 @@ impl FromStr for SnapshotFile {
 
     fn from_str(name: &str) -> Result<Self, NoSnapshotFile> {
         let digits = name.strip_prefix("snapshot-").ok_or(NoSnapshotFile)?;
-        // One spelling for each: no sign and no leading zero.
+        // Accept only the canonical form, with no sign or leading zero.
         let plain = digits.bytes().all(|byte| byte.is_ascii_digit())
             && (digits == "0" || !digits.starts_with('0'));
         let number = digits.parse().ok().filter(|_| plain).ok_or(NoSnapshotFile)?;
@@ -59,30 +62,31 @@ impl FromStr for SnapshotFile {
     }
 }
 
-/// A snapshot that a journal knows: durable, and described.
+/// A durable snapshot that is recorded in a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct StoredSnapshot {
-    /// The number of its file; `None` if it never had data.
+    /// The id of the file that holds the snapshot's data, or `None` if it never had one.
     pub stage: Option<StageId>,
-    /// What it stands for.
+    /// The snapshot metadata.
     pub meta: SnapshotMeta,
 }
 
 impl StoredSnapshot {
-    /// The file with its data; `None` if there is no data to it: the machine is an empty one, or
-    /// (where [`SnapshotMeta::lacks_data`]) this node keeps none.
+    /// Returns the file with the snapshot's data, or `None` if the state machine was empty or the
+    /// data was omitted ([`SnapshotMeta::lacks_data`]).
     #[must_use]
     pub fn file(&self) -> Option<SnapshotFile> {
         self.stage.filter(|_| self.meta.size_bytes > 0).map(SnapshotFile)
     }
 
-    /// Whether `data` is what was described, to the last byte. Of data that is too large for memory
-    /// compare [`SnapshotDigest::finish`] with the description.
+    /// Returns whether `data` has the size and digest recorded in the metadata. For data too large
+    /// for memory, compare [`SnapshotDigest::finish`] with the metadata instead.
     #[must_use]
     pub fn is_whole(&self, data: &[u8]) -> bool {
         let fits = if data.is_empty() {
-            // Nothing has several digests: that of `SnapshotDigest`, and 0 where a group was born.
+            // Do not compare digests of empty data, which may be either 0 or the `SnapshotDigest`
+            // of no bytes.
             !self.meta.lacks_data()
         } else {
             self.meta.digest == SnapshotDigest::of(data)
@@ -92,13 +96,13 @@ impl StoredSnapshot {
 }
 
 impl SnapshotTaken {
-    /// The report for a snapshot with this data.
+    /// Creates the report for snapshot request `id`, computing the digest and size of `data`.
     #[must_use]
     pub fn of(id: SnapshotId, data: &[u8]) -> Self {
         Self { id, digest: SnapshotDigest::of(data), size_bytes: data.len() as u64 }.plain()
     }
 
-    /// The same with digest 0 if there is no data, as of a group that was born without any.
+    /// Normalizes the digest of an empty snapshot to 0, as for a group bootstrapped without data.
     pub(crate) const fn plain(self) -> Self {
         let digest = if self.size_bytes == 0 { 0 } else { self.digest };
         Self { digest, ..self }

@@ -1,29 +1,45 @@
-//! The digest of a snapshot's bytes, computed as they pass.
+//! A streaming digest of snapshot data.
 //!
-//! Eight bytes at a time are stirred into one word; what does not fill a word waits
-//! for the next piece, so the result depends on the bytes and not on how they were cut. It finds
-//! damage, not malice: who can forge a snapshot can forge its description too.
+//! Input is hashed eight bytes at a time, and a partial word is carried over to the next call, so
+//! the result does not depend on how the data is split. The digest detects accidental corruption.
+//! It is not cryptographic, because an attacker who can forge a snapshot can also forge its
+//! metadata.
 
 use crate::base::rng::mix;
 
-/// A running digest. Equal bytes in any pieces give equal digests.
+/// An incremental, non-cryptographic 64-bit digest of snapshot data. The result does not depend on
+/// how the data is split into pieces.
+///
+/// Chunked transfers verify snapshots with this digest, so a driver that uses them must compute
+/// snapshot digests with this type.
+///
+/// # Examples
+///
+/// ```
+/// use raft_core::chunk::SnapshotDigest;
+///
+/// let mut digest = SnapshotDigest::new();
+/// digest.update(b"hello, ");
+/// digest.update(b"world");
+/// assert_eq!(digest.finish(), SnapshotDigest::of(b"hello, world"));
+/// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct SnapshotDigest {
     state: u64,
-    /// Bytes that do not fill a word yet, from the low end.
+    /// The bytes of the incomplete word, in little-endian order.
     open: u64,
     len: u64,
 }
 
 impl SnapshotDigest {
-    /// Of nothing yet.
+    /// Creates a digest of no data.
     #[must_use]
     pub const fn new() -> Self {
         Self { state: 0, open: 0, len: 0 }
     }
 
-    /// Of these bytes as a whole.
+    /// Returns the digest of `bytes`.
     #[must_use]
     pub fn of(bytes: &[u8]) -> u64 {
         let mut digest = Self::new();
@@ -31,19 +47,20 @@ impl SnapshotDigest {
         digest.finish()
     }
 
-    /// The checksum of one chunk: of its bytes and of where they belong.
+    /// Returns the checksum of one chunk, which covers both its `bytes` and its `offset` in the
+    /// snapshot.
     #[must_use]
     pub fn of_chunk(offset: u64, bytes: &[u8]) -> u64 {
         mix(offset, Self::of(bytes))
     }
 
-    /// Bytes seen so far.
+    /// Returns the number of bytes hashed so far.
     #[must_use]
     pub const fn len_bytes(&self) -> u64 {
         self.len
     }
 
-    /// Takes in more bytes.
+    /// Adds `bytes` to the digest.
     pub fn update(&mut self, mut bytes: &[u8]) {
         while self.len & 7 != 0 {
             let Some((first, rest)) = bytes.split_first() else { return };
@@ -69,11 +86,11 @@ impl SnapshotDigest {
         }
     }
 
-    /// The digest of what was taken in; never one of the two values that a description
-    /// without data has.
+    /// Returns the digest of all bytes added so far. The result is never 0 or `u64::MAX`, which
+    /// snapshot metadata reserves for snapshots without data.
     #[must_use]
     pub fn finish(&self) -> u64 {
-        // The two ends mean "none" and "left out".
+        // 0 means an empty snapshot, and `u64::MAX` means that the data was omitted.
         mix(mix(self.state, self.open), self.len).clamp(1, u64::MAX - 1)
     }
 }

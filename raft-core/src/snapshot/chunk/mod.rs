@@ -1,12 +1,14 @@
-//! Snapshots in chunks: a transfer that survives loss, disorder, corruption and restarts.
+//! A resumable protocol for transferring snapshots in chunks (thesis §5.1).
 //!
-//! One side offers a snapshot by its description, the other says from which byte on it wants it;
-//! then chunks flow, a few ahead of what is confirmed. Everything is confirmed as "I hold all below
-//! this byte", so a lost or doubled message costs at most a repetition. Both sides are plain values
-//! with their own `step`, `poll` and `deadline`, and know neither files nor sockets. Whoever has a
-//! better transport does not need them. Mistakes seen elsewhere: a late chunk opens a new transfer;
-//! a part taken for the whole. Thesis §5.1 (a stream has an identity, replies carry the next
-//! offset).
+//! The sender offers a snapshot by its metadata, and the receiver replies with the offset from
+//! which it needs the data. The sender then keeps a window of chunks in flight. Acknowledgements
+//! are cumulative, so a lost, duplicated, reordered or corrupt message costs at most a
+//! retransmission, and a transfer can resume after a restart. Only an offer starts a transfer, and
+//! a snapshot is reported only when it is complete and matches its digest.
+//!
+//! [`ChunkSender`] and [`ChunkReceiver`] perform no I/O. Like a node, each has `step`, `poll` and
+//! `deadline` methods. [`crate::driver::Transfers`] manages all transfers of one node. A driver
+//! that has its own way of copying files does not need this module.
 
 pub(crate) mod digest;
 pub(crate) mod receiver;
@@ -26,90 +28,93 @@ use crate::{
     types::{LogPosition, NodeId, Origin, Term},
 };
 
-/// Which transfer a message belongs to. A leader sends one snapshot at a position in a term.
+/// Identifies a snapshot transfer by its sender, term and snapshot position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct StreamId {
-    /// The sender.
+    /// The leader that sends the snapshot.
     pub leader: NodeId,
-    /// The term it leads.
+    /// The sender's term.
     pub term: Term,
-    /// The snapshot's last entry.
+    /// The position of the last entry that the snapshot covers.
     pub position: LogPosition,
-    /// Of which cluster, group and epoch the sender is. The node judges it, once all is here.
+    /// The sender's cluster, group and recovery epoch (which identifies the latest forced recovery
+    /// from a lost majority). The receiving node checks them when the snapshot is complete.
     pub origin: Origin,
 }
 
-/// What the two sides say to each other. Any of it may be lost, doubled, delayed or reordered.
+/// A message between a [`ChunkSender`] and a [`ChunkReceiver`]. Any message may be lost,
+/// duplicated, delayed or reordered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum ChunkMessage {
-    /// Sender: here is a snapshot. Answered by `Want`, `Done` or `Refuse`.
+    /// From the sender: offers a snapshot. The receiver replies with `Want`, `Done` or `Refuse`.
     Offer {
-        /// Of which transfer.
+        /// The transfer that this message belongs to.
         stream: StreamId,
-        /// What it is.
+        /// The metadata of the offered snapshot.
         meta: Box<SnapshotMeta>,
     },
-    /// Sender: a piece of it.
+    /// From the sender: one chunk of the snapshot data.
     Data {
-        /// Of which transfer.
+        /// The transfer that this message belongs to.
         stream: StreamId,
-        /// Where it belongs.
+        /// The byte offset of the chunk in the snapshot.
         offset: u64,
-        /// [`SnapshotDigest::of_chunk`] of the two.
+        /// The [`SnapshotDigest::of_chunk`] of `offset` and `bytes`.
         checksum: u64,
-        /// The piece; never empty.
+        /// The chunk's data, which is never empty.
         bytes: Bytes,
     },
-    /// Sender: no more will come.
+    /// From the sender: aborts the transfer.
     Cancel {
-        /// Of which transfer.
+        /// The transfer that this message belongs to.
         stream: StreamId,
     },
-    /// Receiver: all below `offset` is here; go on from there.
+    /// From the receiver: acknowledges all bytes below `offset`, and requests the rest.
     Want {
-        /// Of which transfer.
+        /// The transfer that this message belongs to.
         stream: StreamId,
-        /// The receiver's start: within one, offsets only rise; in another all may be different.
+        /// The receiver's session id. Offsets only increase within a session, but a new session,
+        /// for example after a restart, may start at any offset.
         session: u64,
-        /// The first byte that is missing.
+        /// The offset of the first byte that the receiver has not written.
         offset: u64,
     },
-    /// Receiver: it is here as a whole, checked and durable, or no longer needed.
+    /// From the receiver: the snapshot is complete, verified and durable, or is no longer needed.
     Done {
-        /// Of which transfer.
+        /// The transfer that this message belongs to.
         stream: StreamId,
     },
-    /// Receiver: not now, or never.
+    /// From the receiver: rejects or aborts the transfer.
     Refuse {
-        /// Of which transfer.
+        /// The transfer that this message belongs to.
         stream: StreamId,
-        /// Why.
+        /// The reason for the rejection.
         why: ChunkRefusal,
     },
 }
 
-/// Why a receiver does not take a transfer, or goes on with it no longer.
+/// The reason why a receiver rejects or aborts a snapshot transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum ChunkRefusal {
-    /// Too much to do, or another snapshot is coming in; try again later.
+    /// The receiver is busy, or is receiving another snapshot. Retry later.
     Overloaded,
-    /// A newer term is known here.
+    /// The receiver knows a newer term than the sender's.
     StaleTerm,
-    /// Larger than the receiver takes.
+    /// The snapshot exceeds the receiver's [`ChunkOptions::size_bytes_max`].
     TooLarge,
-    /// What arrived is not what was described, or could not be stored. It was thrown away.
+    /// The data did not match its digest or could not be stored, and was discarded.
     Broken,
-    /// No such transfer is open here: offer it again.
+    /// The receiver has no such transfer in progress. The sender must offer the snapshot again.
     Unknown,
 }
 
 impl ChunkMessage {
-    /// Which transfer it belongs to.
+    /// Returns the transfer that this message belongs to.
     #[must_use]
     pub const fn stream(&self) -> StreamId {
         match self {
@@ -123,13 +128,20 @@ impl ChunkMessage {
     }
 }
 
-/// Limits of a transfer; both sides should have the same.
+/// The limits and timeouts of chunked snapshot transfers. Use the same values on all nodes. Every
+/// value must be above 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ChunkOptions {
-    /// Bytes of one chunk; the last may be shorter. Default 1 MiB.
+    /// The size of a chunk in bytes; the last one may be smaller. Default: 1 MiB.
+    ///
+    /// Larger chunks need fewer messages, but delay other traffic on the same connection. A
+    /// receiver ignores chunks that are larger than its own value.
     pub chunk_bytes: u32,
-    /// Chunks on their way at once, read and not confirmed. Default 4.
+    /// The maximum number of unacknowledged chunks. Default: 4.
+    ///
+    /// Throughput is at most `window * chunk_bytes` per round trip, and each side may buffer about
+    /// that much memory.
     pub window: u32,
     /// After this long without progress the sender asks for the receiver's offset, and retransmits
     /// if the reply shows that chunks were lost. Default 1 s.
@@ -137,9 +149,15 @@ pub struct ChunkOptions {
     /// Timeouts in a row without a reply before the sender gives up. While chunks are in flight it
     /// also waits for `idle_ns`. Default 10.
     pub resends_max: u32,
-    /// Without a chunk for this long the receiver takes an offer of anybody else. Default 30 s.
+    /// How long the receiver waits without a message before it suspends a transfer and accepts any
+    /// other offer, in nanoseconds. Default: 30 s.
+    ///
+    /// The sender also gives up if no new byte is acknowledged for ten times this long.
     pub idle_ns: u64,
-    /// Largest snapshot taken. Default 1 TiB.
+    /// The size of the largest snapshot that the receiver accepts, in bytes. Default: 1 TiB.
+    ///
+    /// This protects the receiver's disk, but a member cannot catch up from a snapshot that exceeds
+    /// it.
     pub size_bytes_max: u64,
 }
 
@@ -156,21 +174,21 @@ impl Default for ChunkOptions {
     }
 }
 
-/// Under a name of its own, or what is read would be borrowed for ever.
+/// An alias that keeps serde from treating the field as borrowed from the input for `'static`.
 type LimitName = &'static str;
 
-/// Reads the name of a limit back: one of those there are.
+/// Deserializes the name of a chunk option.
 #[cfg(feature = "serde")]
 fn limit_name<'de, D: serde::Deserializer<'de>>(from: D) -> Result<LimitName, D::Error> {
     crate::options::one_of(ChunkOptions::default().limits().map(|(name, _)| name), from)
 }
 
-/// A limit that makes no sense.
+/// The error returned when [`ChunkOptions`] are invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum ChunkOptionsError {
-    /// The named limit must be above 0.
+    /// The option with this name must be above 0.
     Zero(#[cfg_attr(feature = "serde", serde(deserialize_with = "limit_name"))] LimitName),
 }
 
@@ -185,7 +203,7 @@ impl fmt::Display for ChunkOptionsError {
 impl core::error::Error for ChunkOptionsError {}
 
 impl ChunkOptions {
-    /// Every limit, by name.
+    /// Returns the name and value of every option.
     fn limits(&self) -> [(&'static str, u64); 6] {
         [
             ("chunk_bytes", u64::from(self.chunk_bytes)),
@@ -197,10 +215,10 @@ impl ChunkOptions {
         ]
     }
 
-    /// Checks the limits.
+    /// Checks that every option is above 0.
     ///
     /// # Errors
-    /// The first that makes no sense.
+    /// Returns [`ChunkOptionsError::Zero`] with the name of the first option that is 0.
     pub fn validate(&self) -> Result<(), ChunkOptionsError> {
         match self.limits().iter().find(|(_, value)| *value == 0) {
             Some((name, _)) => Err(ChunkOptionsError::Zero(name)),
@@ -208,7 +226,7 @@ impl ChunkOptions {
         }
     }
 
-    /// Bytes that may be under way.
+    /// Returns the maximum number of unacknowledged bytes.
     pub(crate) const fn window_bytes(&self) -> u64 {
         (self.chunk_bytes as u64).saturating_mul(self.window as u64)
     }

@@ -1,9 +1,9 @@
-//! The receiving side of chunked transfers into one group.
+//! The receiving side of chunked snapshot transfers (thesis §5.1).
 //!
-//! One transfer at a time. Chunks that come early wait in a small buffer, those that come in turn
-//! are stirred into the digest and written; what is confirmed is what was written. At the end the
-//! digest decides. What was written survives a transfer that ends early: the next offer of the very
-//! same bytes, from whoever leads then, goes on there. Thesis §5.1.
+//! A receiver handles one transfer at a time. It buffers a few out-of-order chunks, hashes and
+//! writes chunks in order, and acknowledges only what has been written. The digest is verified at
+//! the end. Partial data is kept when a transfer is interrupted, so a later offer of the same
+//! snapshot, even from another leader, resumes from there.
 
 use alloc::{
     boxed::Box,
@@ -20,106 +20,116 @@ use crate::{
     types::{BootId, ClusterId, Instant, LogIndex, NodeId, Origin, StageId, Term},
 };
 
-/// What a receiver is told.
+/// An event for [`ChunkReceiver::step`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum ReceiverInput {
-    /// Time has passed.
+    /// Advances the idle timer. Send it at [`ChunkReceiver::deadline`].
     Tick,
-    /// Somebody said something.
+    /// Delivers a message from a sender.
     Message {
-        /// Who.
+        /// The node that sent the message.
         from: NodeId,
-        /// What.
+        /// The message received.
         message: ChunkMessage,
     },
-    /// All of the stage below `upto` is written.
+    /// Reports that the first `upto` bytes of an incoming snapshot have been written to storage.
+    /// They need not be durable yet.
     Written {
-        /// Where.
+        /// The storage id of the incoming snapshot that was written to.
         stage: StageId,
-        /// Bytes from the start.
+        /// The total number of bytes written from the start of the snapshot data.
         upto: u64,
     },
-    /// The stage is durable as a whole.
+    /// Reports that all data of an incoming snapshot is durable, in response to
+    /// [`ReceiverOutput::Finish`].
     Finished {
-        /// Which.
+        /// The storage id of the incoming snapshot that is now durable.
         stage: StageId,
     },
-    /// It could not be written.
+    /// Reports that the data of an incoming snapshot could not be written.
     WriteFailed {
-        /// Which.
+        /// The storage id of the incoming snapshot that is now durable.
         stage: StageId,
     },
-    /// What the node knows: senders of another cluster, group or epoch are not heard, those of older
-    /// terms refused, and snapshots of what is here already not needed. Say it again when the node
-    /// refused or discarded a snapshot, or its receiver believes that it is here.
+    /// Updates the receiver with the local node's state.
+    ///
+    /// The receiver ignores senders with a different origin, rejects those with an older term, and
+    /// declines snapshots that the node does not need. Send this again after the node has rejected
+    /// or discarded a snapshot, or the receiver will keep reporting that snapshot as done.
     Known {
-        /// [`crate::Node::origin`].
+        /// The value of [`crate::Node::origin`].
         origin: Origin,
-        /// Term.
+        /// The node's current term.
         term: Term,
-        /// What a snapshot must be above to be of use: [`crate::Node::snapshot_above`].
+        /// The index that a snapshot must exceed to be useful: the value of
+        /// [`crate::Node::snapshot_above`].
         commit: LogIndex,
     },
-    /// Whether there is too much to do for another transfer. One that is open goes on.
+    /// Sets whether to reject new transfers as overloaded. A transfer in progress continues.
     Busy(bool),
 }
 
-/// What a receiver asks for.
+/// Work that a [`ChunkReceiver`] asks its driver to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum ReceiverOutput {
-    /// Send.
+    /// Send a message to the snapshot's sender.
     Send {
-        /// To whom.
+        /// The node to send the message to.
         to: NodeId,
-        /// What.
+        /// The message received.
         message: ChunkMessage,
     },
-    /// Make room for a snapshot and remember its description, to go on after a restart.
+    /// Create storage for a snapshot, and store its metadata so that the transfer can resume after
+    /// a restart.
     Open {
-        /// Under this number.
+        /// The new id under which to store the incoming snapshot's data.
         stage: StageId,
-        /// What it will be.
+        /// The metadata of the incoming snapshot.
         meta: Box<SnapshotMeta>,
     },
-    /// Write a piece, after those before it; then `Written`.
+    /// Write a chunk after all earlier ones, and then report [`ReceiverInput::Written`].
     Write {
-        /// Where.
+        /// The storage id of the incoming snapshot to write to.
         stage: StageId,
-        /// Offset in it.
+        /// The byte offset within the snapshot data.
         offset: u64,
-        /// What.
+        /// The data to write.
         bytes: Bytes,
     },
-    /// Everything was written: make it durable; then `Finished`.
+    /// Make the completely written snapshot data durable, and then report
+    /// [`ReceiverInput::Finished`].
     Finish {
-        /// Which.
+        /// The storage id of the incoming snapshot that is now durable.
         stage: StageId,
     },
-    /// Throw it away.
+    /// Delete the snapshot data that is stored under this id.
     Discard(StageId),
-    /// Whole, checked and durable: tell the node `SnapshotReceived`.
+    /// Pass this complete, verified and durable snapshot to the node as `Input::SnapshotReceived`.
     Received(Box<ReceivedSnapshot>),
 }
 
-/// A snapshot of which a beginning is here. After a restart tell [`crate::driver::Journal::keep`] of
-/// it, or the journal takes its file for garbage.
+/// A partly received snapshot, from which a transfer can resume.
+///
+/// After a restart, pass its stage to [`crate::driver::Journal::keep`], or the journal treats the
+/// file as garbage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Partial {
-    /// Where.
+    /// The id under which the snapshot data received so far is stored.
     pub stage: StageId,
-    /// What it will be.
+    /// The metadata of the complete snapshot.
     pub meta: SnapshotMeta,
-    /// Of all bytes that are here; after a restart the driver reads them again.
+    /// The running digest of the data received so far. After a restart, the driver recomputes it by
+    /// reading the stored data.
     pub digest: SnapshotDigest,
 }
 
 impl Partial {
-    /// Whether it is a beginning of exactly those bytes.
+    /// Returns whether this is a prefix of the snapshot described by `meta`.
     fn begins(&self, meta: &SnapshotMeta) -> bool {
         self.meta.position == meta.position
             && self.meta.digest == meta.digest
@@ -128,35 +138,38 @@ impl Partial {
     }
 }
 
-/// The open transfer.
+/// The transfer in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct Session {
     stream: StreamId,
     part: Partial,
-    /// All below is written.
+    /// The number of bytes that the driver has reported as written.
     written: u64,
-    /// Came early, by offset.
+    /// The chunks that arrived out of order, by offset.
     early: BTreeMap<u64, Bytes>,
-    /// `Finish` was asked for.
+    /// Whether `Finish` has been emitted.
     finishing: bool,
     heard_at: Instant,
 }
 
 impl Session {
-    /// First byte that has not come in turn.
+    /// Returns the offset of the first byte that has not been received in order.
     const fn next(&self) -> u64 {
         self.part.digest.len_bytes()
     }
 }
 
-/// Takes transfers for one group, one at a time.
+/// Receives chunked snapshot transfers for one node, one transfer at a time.
+///
+/// Pass it events with [`ChunkReceiver::step`], and then carry out the outputs of
+/// [`ChunkReceiver::poll`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ChunkReceiver {
     options: ChunkOptions,
     boot: BootId,
-    /// Transfers begun in this boot.
+    /// The number of transfers started in this boot.
     begun: u64,
     stages: u64,
     origin: Origin,
@@ -165,7 +178,7 @@ pub struct ChunkReceiver {
     busy: bool,
     open: Option<Box<Session>>,
     part: Option<Box<Partial>>,
-    /// Bytes at the end of `part` whose writes are under way.
+    /// The number of bytes at the end of `part` whose writes are still pending.
     #[cfg_attr(feature = "serde", serde(default))]
     part_unwritten: u64,
     done: Option<StreamId>,
@@ -173,8 +186,11 @@ pub struct ChunkReceiver {
 }
 
 impl ChunkReceiver {
-    /// A receiver of this boot. `stages` is a number above every stage ever used on this disk, such as
-    /// [`crate::driver::Journal::new_stages`] gives: it counts on from there, alone. `part` is what an earlier boot left behind, its digest of the bytes that are there now.
+    /// Creates a receiver for the boot `boot`.
+    ///
+    /// The receiver numbers its stages upwards from `stages`, so that range must be unused on this
+    /// disk and reserved for it, as by [`crate::driver::Journal::new_stages`]. `part` is a partial
+    /// snapshot left by an earlier boot, with the digest of the bytes that are on disk now.
     #[must_use]
     pub fn new(options: ChunkOptions, boot: BootId, stages: u64, part: Option<Partial>) -> Self {
         Self {
@@ -194,20 +210,21 @@ impl ChunkReceiver {
         }
     }
 
-    /// The transfer under way, and how much of it is written.
+    /// Returns the transfer in progress and the number of bytes written so far, if there is one.
     #[must_use]
     pub fn progress(&self) -> Option<(StreamId, u64)> {
         self.open.as_ref().map(|open| (open.stream, open.written))
     }
 
-    /// When `Tick` is due at the latest.
+    /// Returns when to send [`ReceiverInput::Tick`], or `None` if no timer is running.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let open = self.open.as_ref().filter(|open| !open.finishing)?;
         Some(open.heard_at.plus(self.options.idle_ns))
     }
 
-    /// Takes one fact at local time `now`. What does not fit is ignored or answered.
+    /// Processes one event at local time `now`. Stale or invalid messages are ignored or rejected
+    /// with a reply.
     pub fn step(&mut self, now: Instant, input: ReceiverInput) {
         match input {
             ReceiverInput::Tick => {
@@ -233,17 +250,17 @@ impl ChunkReceiver {
         }
     }
 
-    /// The next piece of work.
+    /// Returns the next piece of work for the driver, if any.
     pub fn poll(&mut self) -> Option<ReceiverOutput> {
         self.outbox.pop_front()
     }
 
     fn on_known(&mut self, term: Term, commit: LogIndex) {
         self.term = self.term.max(term);
-        // Less than before, if the disk is to hold data that it never had.
+        // This can decrease, when a former witness needs data that it never had.
         self.commit = commit;
         if self.done.is_some_and(|done| done.position.index > self.commit) {
-            // The node did not take it, so it may have to come again.
+            // The node did not accept the completed snapshot, so it may need to be sent again.
             self.done = None;
         }
         if self.part.as_ref().is_some_and(|part| part.meta.index() <= self.commit) {
@@ -257,7 +274,7 @@ impl ChunkReceiver {
             self.drop_part();
         } else if (open.stream.term < self.term || self.is_foreign(open.stream)) && !open.finishing
         {
-            // Whoever leads now may offer the same bytes.
+            // Keep the partial data, because the next leader may offer the same snapshot.
             self.suspend_transfer();
         }
     }
@@ -277,8 +294,8 @@ impl ChunkReceiver {
         }
     }
 
-    /// Whether another cluster, group or epoch is speaking. At a disk that knows no cluster yet the
-    /// node itself judges that in the end.
+    /// Returns whether the sender belongs to a different cluster, group or epoch. If the local node
+    /// has no cluster yet, the check is left to the node once the snapshot is complete.
     fn is_foreign(&self, stream: StreamId) -> bool {
         self.origin.cluster != ClusterId(0) && stream.origin != self.origin
     }
@@ -305,8 +322,8 @@ impl ChunkReceiver {
                 self.confirm();
                 return;
             }
-            // A newer term, or a newer snapshot of the same leader, is worth more than what is
-            // under way; anything else waits. What is about to be durable is never dropped.
+            // An offer with a newer term or a newer snapshot preempts the transfer in progress,
+            // unless that is already being made durable. Other offers must wait.
             let newer = (stream.term, stream.position) > (open.stream.term, open.stream.position);
             if open.finishing || !newer {
                 self.refuse(stream, ChunkRefusal::Overloaded);
@@ -361,7 +378,7 @@ impl ChunkReceiver {
     ) {
         let window = self.options.window_bytes();
         let Some(open) = self.open.as_mut().filter(|open| open.stream == stream) else {
-            // A late chunk never opens a transfer.
+            // Only an offer starts a transfer, never a delayed chunk.
             if self.done == Some(stream) {
                 self.send_reply(stream, ChunkMessage::Done { stream });
             } else {
@@ -381,7 +398,7 @@ impl ChunkReceiver {
         }
         open.heard_at = now;
         if end <= open.next() {
-            // A repetition: our answer to it was lost, or is on its way.
+            // This chunk is a duplicate, so its acknowledgement may have been lost.
             self.confirm();
             return;
         }
@@ -445,10 +462,11 @@ impl ChunkReceiver {
         self.send_reply(stream, ChunkMessage::Done { stream });
     }
 
-    /// The transfer ends here for now; what is written may be gone on with.
+    /// Suspends the transfer in progress, keeping its partial data for a later resume.
     fn suspend_transfer(&mut self) {
         let Some(open) = self.open.take() else { return };
-        // The digest may be ahead of what is written; the writes go on whoever leads.
+        // The digest may cover bytes whose writes are still pending. Those writes complete
+        // regardless.
         self.part_unwritten = open.next().saturating_sub(open.written);
         self.part = Some(Box::new(open.part));
     }

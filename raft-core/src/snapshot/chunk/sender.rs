@@ -1,9 +1,10 @@
 //! The sending side of a chunked transfer.
 //!
-//! It offers until it hears where to begin, then keeps a window of chunks ahead of what is
-//! confirmed. After a timeout it repeats only the offer, because on a slow link the chunks are still
-//! in flight. It retransmits them when the reply to that offer shows no progress, and gives up if
-//! the receiver stays silent. A restarted receiver reports its own offset. Thesis §5.1.
+//! The sender repeats its offer until the receiver replies with a start offset, and then keeps a
+//! window of unacknowledged chunks in flight. After a timeout it repeats only the offer, because on
+//! a slow link the chunks are still in flight. It retransmits them when the reply to that offer
+//! shows no progress, and gives up if the receiver stays silent. A restarted receiver reports its
+//! own offset. Thesis §5.1.
 
 use alloc::{boxed::Box, collections::VecDeque};
 
@@ -16,52 +17,53 @@ use crate::{
     types::{Instant, NodeId, Term},
 };
 
-/// What a sender is told.
+/// An event for [`ChunkSender::step`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum SenderInput {
-    /// Time has passed.
+    /// Advances the resend timer. Send it at [`ChunkSender::deadline`].
     Tick,
-    /// The receiver said something.
+    /// Delivers a message from the receiver.
     Message(ChunkMessage),
-    /// Bytes that were asked for with `Read`.
+    /// Delivers the data requested by [`SenderOutput::Read`].
     Read {
-        /// Where they begin.
+        /// The offset from the request.
         offset: u64,
-        /// All of them.
+        /// The data, which must have exactly the requested length.
         bytes: Bytes,
     },
-    /// They cannot be read.
+    /// Reports that the snapshot data could not be read, which fails the transfer.
     ReadFailed,
-    /// The node's term. Another than the snapshot's ends the transfer.
+    /// Reports the node's current term. The transfer fails if this differs from the term in which
+    /// it started.
     Term(Term),
-    /// It is not wanted any more.
+    /// Aborts the transfer.
     Cancel,
 }
 
-/// What a sender asks for.
+/// Work that a [`ChunkSender`] asks its driver to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum SenderOutput {
-    /// Read this part of the snapshot's data.
+    /// Read a range of the snapshot data, and deliver it with [`SenderInput::Read`].
     Read {
-        /// Where it begins.
+        /// The byte offset at which to start.
         offset: u64,
-        /// How many bytes.
+        /// The number of bytes to read.
         len: u32,
     },
-    /// Send to the receiver.
+    /// Send this message to the receiver.
     Send(ChunkMessage),
-    /// The transfer is over: tell the node `SnapshotSent`.
+    /// The transfer succeeded. Pass `Input::SnapshotSent` to the node.
     Sent(SnapshotId),
-    /// The transfer is over: tell the node `SnapshotSendFailed`.
+    /// The transfer failed. Pass `Input::SnapshotSendFailed` to the node.
     Failed(SnapshotId, SendFailure),
 }
 
-/// After so many times [`ChunkOptions::idle_ns`] without a new byte a transfer has failed, also if
-/// the receiver answers.
+/// The multiple of [`ChunkOptions::idle_ns`] without progress after which a transfer fails, even if
+/// the receiver keeps replying.
 const STILL_MAX: u64 = 10;
 
 /// How often the delay before a retransmission doubles at most.
@@ -82,10 +84,13 @@ enum Delivery {
     Retransmitted,
 }
 
-/// How a transfer ended.
+/// The result of a finished transfer.
 type End = Result<(), SendFailure>;
 
-/// One snapshot on its way to one peer. Drop it once it has ended and nothing is left to poll.
+/// Sends one snapshot to one peer in chunks.
+///
+/// Pass it events with [`ChunkSender::step`], and then carry out the outputs of
+/// [`ChunkSender::poll`]. Drop it once it has ended and has no more outputs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ChunkSender {
@@ -94,17 +99,17 @@ pub struct ChunkSender {
     to: NodeId,
     stream: StreamId,
     meta: Box<SnapshotMeta>,
-    /// The receiver's start, once it has answered.
+    /// The receiver's session id, once it has replied.
     session: Option<u64>,
-    /// All below is confirmed.
+    /// The number of bytes that the receiver has acknowledged.
     confirmed: u64,
-    /// All below was asked to be read.
+    /// The offset up to which reads have been requested.
     asked: u64,
-    /// What was asked to be read and has not come.
+    /// The offset and length of each pending read.
     reading: VecDeque<(u64, u32)>,
     resend_at: Instant,
     resends: u32,
-    /// When the receiver last confirmed a byte more.
+    /// When the acknowledged offset last changed.
     #[cfg_attr(feature = "serde", serde(default))]
     moved_at: Instant,
     ended: Option<End>,
@@ -124,7 +129,8 @@ pub struct ChunkSender {
 }
 
 impl ChunkSender {
-    /// Begins to send what the node asked for; `leader` is the node itself.
+    /// Starts the transfer that a node requested with `Output::SendSnapshot`. `leader` is the id of
+    /// that node.
     #[must_use]
     pub fn new(options: ChunkOptions, leader: NodeId, send: SendSnapshot, now: Instant) -> Self {
         let SendSnapshot { term, origin, .. } = send;
@@ -153,37 +159,38 @@ impl ChunkSender {
         sender
     }
 
-    /// To whom its messages go.
+    /// Returns the node to which this sender's messages must be delivered.
     #[must_use]
     pub const fn to(&self) -> NodeId {
         self.to
     }
 
-    /// The transfer.
+    /// Returns the id of the transfer.
     #[must_use]
     pub const fn stream(&self) -> StreamId {
         self.stream
     }
 
-    /// Bytes that the receiver confirmed.
+    /// Returns the number of bytes that the receiver has acknowledged.
     #[must_use]
     pub const fn confirmed(&self) -> u64 {
         self.confirmed
     }
 
-    /// Whether it is over; its last outputs may still have to be polled.
+    /// Returns whether the transfer has succeeded or failed. Its last outputs may still have to be
+    /// polled.
     #[must_use]
     pub const fn has_ended(&self) -> bool {
         self.ended.is_some()
     }
 
-    /// When `Tick` is due at the latest; `None` once it has ended.
+    /// Returns when to send [`SenderInput::Tick`], or `None` once the transfer has ended.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         self.ended.is_none().then_some(self.resend_at)
     }
 
-    /// Takes one fact at local time `now`. What does not fit is ignored: any message may be late.
+    /// Processes one event at local time `now`. Stale or unexpected messages are ignored.
     pub fn step(&mut self, now: Instant, input: SenderInput) {
         if self.ended.is_some() {
             return;
@@ -202,7 +209,7 @@ impl ChunkSender {
         }
     }
 
-    /// The next piece of work.
+    /// Returns the next piece of work for the driver, if any.
     pub fn poll(&mut self) -> Option<SenderOutput> {
         self.outbox.pop_front()
     }
@@ -218,7 +225,7 @@ impl ChunkSender {
         }
         self.resend_at = now.plus(self.options.resend_ns);
         if !self.reading.is_empty() {
-            // The own disk is slow; that is nobody's silence.
+            // The delay is caused by the local disk, so do not count it against the receiver.
             return;
         }
         self.resends = self.resends.saturating_add(1);
@@ -238,7 +245,7 @@ impl ChunkSender {
             self.asked = self.confirmed;
             self.fill_window();
         } else {
-            // The offer finds out where the receiver is, also if it started anew.
+            // Repeat the offer to learn the receiver's offset, in case it has restarted.
             self.delivery = Delivery::Probed;
             self.offer();
         }
@@ -261,7 +268,7 @@ impl ChunkSender {
     fn on_refusal(&mut self, why: ChunkRefusal) {
         match why {
             ChunkRefusal::Unknown if self.session.take().is_some() => self.offer(),
-            // The offer that answers it is under way.
+            // A new offer has already been sent.
             ChunkRefusal::Unknown => {}
             ChunkRefusal::Overloaded => self.end(SendFailure::Overloaded),
             _ => self.end(SendFailure::Failed),
@@ -271,7 +278,7 @@ impl ChunkSender {
     fn on_want(&mut self, now: Instant, session: u64, offset: u64) {
         let before = self.confirmed;
         if self.session != Some(session) {
-            // It started, or started anew: what it says is where it is.
+            // In a new session, adopt the receiver's offset even if it is lower.
             self.session = Some(session);
             self.confirmed = offset;
             self.asked = offset;
@@ -281,7 +288,8 @@ impl ChunkSender {
             let decayed_ns = self.chunk_ns.saturating_sub(self.chunk_ns / 8);
             self.chunk_ns = now.since(self.waiting_since).max(decayed_ns);
         } else {
-            // No news, but a sign of life: it may be slow to write, though not for ever.
+            // The receiver is alive but has made no progress. It may be writing slowly, which a
+            // longer timeout bounds.
             self.resends = 0;
             if self.delivery == Delivery::Probed && offset == self.confirmed && self.is_overdue(now)
             {
@@ -313,7 +321,7 @@ impl ChunkSender {
         now.since(self.waiting_since) >= window_ns.min(self.options.idle_ns).saturating_mul(2)
     }
 
-    /// Asks for what the window allows.
+    /// Requests reads of further chunks, up to the window.
     fn fill_window(&mut self) {
         if self.session.is_none() {
             return;
@@ -335,7 +343,7 @@ impl ChunkSender {
         let Some(at) = self.reading.iter().position(|(at, _)| *at == offset) else { return };
         let Some((_, len)) = self.reading.remove(at) else { return };
         if bytes.len() as u64 != u64::from(len) {
-            // The snapshot is not what its description says.
+            // The stored data is not as long as the metadata states.
             self.cancel(SendFailure::Failed);
             return;
         }
