@@ -1,17 +1,19 @@
-//! Reading entries back from disk: at most one open request per peer and one for apply.
+//! Requests to read uncached entries back from the driver's storage.
 //!
-//! The tail in memory is short on purpose. Who needs an older entry asks the
-//! driver, under an id that dies with any truncation that touches the range; an answer is believed
-//! only under an open id and only if every entry has the term the index knows. A request that
-//! stays without an answer is repeated under its id, so a slow answer still counts. It is repeated ever
-//! more rarely, and later where the store took its time lately: a repetition is work for the same disk.
+//! Each peer and the state machine have at most one pending request. A truncation of the requested
+//! range cancels the request. A response is accepted only for a pending request, and only if its
+//! terms match the term index.
+//!
+//! An unanswered request is repeated with the same id, so a slow response still counts. The retry
+//! interval grows, and starts higher after a slow read, because each retry adds load to the same
+//! disk.
 
 use crate::{
     base::lazy::Empty,
     types::{Instant, LogIndex, NodeId},
 };
 
-/// Names one `ReadEntries`. Opaque: give it back unchanged.
+/// The opaque id of a `ReadEntries` request. The driver passes it back unchanged with the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct FetchId {
@@ -20,62 +22,62 @@ pub struct FetchId {
 }
 
 impl FetchId {
-    /// Counts the requests of this boot from 1.
+    /// Returns the request's sequence number within this boot, starting at 1.
     #[must_use]
     pub const fn number(self) -> u64 {
         self.number
     }
 }
 
-/// Whom the entries are for.
+/// The reason why a node reads entries from storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum FetchPurpose {
-    /// To be sent to this peer.
+    /// The entries are to be sent to this peer.
     Replicate(NodeId),
-    /// To be applied here.
+    /// The entries are needed locally, usually to apply them.
     Apply,
 }
 
-/// Why entries could not be read.
+/// The reason why the driver could not read entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum FetchFailure {
-    /// Not now; the core asks again a heartbeat period later.
+    /// The storage is temporarily unavailable. The node retries after one heartbeat interval.
     Busy,
-    /// They were dropped. Under a request that is still open they were never allowed to be, so the
-    /// node halts; one that `CompactTo` or a snapshot overtook is refused as stale.
+    /// The entries have been compacted. If `CompactTo` or a snapshot allowed that, the node rejects
+    /// the report as stale, which is harmless. Otherwise it halts.
     Compacted,
-    /// Not at all: the store lost or damaged what it acknowledged. The node halts.
+    /// The storage has lost or corrupted entries that it had acknowledged. The node halts.
     Broken,
 }
 
-/// The state of one asker's reads.
+/// The read request state for one peer or for the state machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) enum Fetch {
-    /// Nothing asked.
+    /// No request is pending.
     #[default]
     Idle,
-    /// Asked under this number.
+    /// A request is pending.
     Open {
-        /// Number of the request.
+        /// The sequence number of the request.
         number: u64,
-        /// First index asked for.
+        /// The first index requested.
         first: LogIndex,
-        /// Last index asked for.
+        /// The last index requested.
         last: LogIndex,
-        /// When to ask again, under the same number: outputs may be lost.
+        /// When to repeat the request with the same id, in case the driver dropped it.
         again_at: Instant,
-        /// That time has come.
+        /// Whether the request is due to be repeated.
         again: bool,
-        /// When it was asked for the first time.
+        /// When the request was first made.
         #[cfg_attr(feature = "serde", serde(default))]
         since: Instant,
     },
-    /// Refused as busy; ask again then.
+    /// The storage reported that it was busy. Retry at this time.
     Later(Instant),
-    /// Nothing asked, and the last answer took so long.
+    /// No request is pending, and the last one was slow, taking this many nanoseconds.
     Slow(u64),
 }
 
@@ -84,21 +86,21 @@ impl Empty for Fetch {
 }
 
 impl Fetch {
-    /// Forgets an open request that touches `from` or anything above it.
+    /// Cancels a pending request that includes any index at or above `from`.
     pub(crate) fn on_truncate(&mut self, from: LogIndex) {
         if matches!(self, Self::Open { last, .. } if *last >= from) {
             *self = Self::Idle;
         }
     }
 
-    /// Whether an open request asks for anything at or below `upto`.
+    /// Returns whether a pending request includes any index at or below `upto`.
     pub(crate) fn reaches(&self, upto: LogIndex) -> bool {
         matches!(self, Self::Open { first, .. } if *first <= upto)
     }
 
-    /// What to ask for now, if anything: the open request again if its answer is overdue, else
-    /// `wanted` under a new number. `usual_ns` is how long an answer is waited for where the last one
-    /// came in time.
+    /// Returns the number and range of the request to emit now, if any: a repeat of an overdue
+    /// request, or a new request `number` for the range `wanted`. `usual_ns` is the retry timeout
+    /// if the last read was fast.
     pub(crate) fn ask(
         &mut self,
         number: u64,
@@ -109,7 +111,8 @@ impl Fetch {
         match self {
             Self::Idle | Self::Slow(_) => {
                 let (first, last) = wanted;
-                // What a store took while it hung says little about an output that gets lost.
+                // Cap the timeout, because one read during a disk stall should not delay recovery
+                // from a lost request for long.
                 let took = if let Self::Slow(took) = self { *took } else { 0 };
                 let longest = usual_ns.saturating_mul(64);
                 let again_at = since.plus(took.saturating_mul(4).clamp(usual_ns, longest));
@@ -123,19 +126,19 @@ impl Fetch {
         }
     }
 
-    /// The request that was made at `since` was answered.
+    /// Returns the state after a response at `now` to a request made at `since`.
     pub(crate) const fn answered(since: Instant, now: Instant, usual_ns: u64) -> Self {
         let took = now.since(since);
         if took.saturating_mul(4) > usual_ns { Self::Slow(took) } else { Self::Idle }
     }
 
-    /// Time has passed: a refusal as busy is over, an answer overdue. Leaves no deadline at or
-    /// before `now` behind, wanted or not.
+    /// Expires the retry timers at `now`. No deadline at or before `now` remains, even if the
+    /// entries are no longer needed.
     pub(crate) fn on_time(&mut self, now: Instant) {
         match self {
             Self::Later(at) if now >= *at => *self = Self::Idle,
             Self::Open { again_at, again, since, .. } if now >= *again_at => {
-                // As long again as it has waited so far.
+                // Wait as long again as the request has been pending, which doubles the interval.
                 *again_at = now.plus(now.since(*since).max(1));
                 *again = true;
             }

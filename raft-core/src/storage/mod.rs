@@ -1,8 +1,10 @@
-//! Durable state: what a driver keeps, and what it hands back at boot.
+//! The durable state of a node: what the driver stores, and what it passes in at boot (thesis
+//! §3.8).
 //!
-//! A node is what its disk says. The hard state is one small record replaced as a whole, the log is
-//! entries; boot gets the record and a summary of the log and refuses whatever no run could have
-//! left behind. Thesis §3.8.
+//! A node's disk holds the hard state, the log and snapshots. The hard state is one small record
+//! that is always replaced as a whole. At boot the driver supplies the hard state, the snapshot
+//! metadata and a summary of the log, and the node rejects any combination that no crash could have
+//! produced.
 
 pub(crate) mod fetch;
 pub(crate) mod recover;
@@ -22,85 +24,104 @@ use crate::{
     },
 };
 
-/// The record that is always written as a whole.
+/// A node's persistent state apart from the log and snapshots: its identity, term, vote and
+/// recovery information.
+///
+/// The driver creates it once for a new disk with [`HardState::new`]. Afterwards it stores each
+/// version that a `Persist` carries, atomically and with all fields, and passes the newest to the
+/// next boot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct HardState {
-    /// The cluster.
+    /// The cluster that the node belongs to, or 0 if it has not joined one yet.
     pub cluster: ClusterId,
-    /// The group.
+    /// The Raft group that the node belongs to.
     pub group: GroupId,
-    /// This node.
+    /// The id of the node.
     pub node: NodeId,
-    /// This disk's life; above 0.
+    /// The incarnation of this disk, which must be above 0. Use a new one whenever the node starts
+    /// with an empty or different disk.
     pub incarnation: Incarnation,
-    /// The recovery epoch.
+    /// The recovery epoch, which identifies the group's latest forced recovery from a lost
+    /// majority. Its number is 0 if there has been none.
     pub epoch: RecoveryEpoch,
-    /// Current term; never falls.
+    /// The current term, which never decreases.
     pub term: Term,
-    /// Whom this node voted for in `term`. Written together with it, never cleared within it.
+    /// The candidate that this node voted for in `term`. Once set, it does not change within the
+    /// term.
     pub vote: Option<NodeId>,
-    /// The longest promise ever given to a leader, in nanoseconds of the local clock: for this
-    /// long after a restart no ordinary vote is given. 0 for none.
+    /// The duration of the longest vote promise that may still be running, in nanoseconds, or 0 for
+    /// none. After a restart, the node grants no regular vote for this long.
     pub promise_ns: u64,
-    /// Why the node is disabled, if it is.
+    /// The reason why the node is disabled, if it is.
     pub disabled: Option<DisableReason>,
-    /// A position the log was known to hold durably when this record was written, lowered with
-    /// every cut: a log that ends below it lost acknowledged entries.
+    /// The disk watermark: a log position that was durable when this record was written. Truncation
+    /// lowers it. If the log ends below it at boot, the disk has lost acknowledged entries and the
+    /// node is quarantined.
     pub mark: LogPosition,
-    /// A leader gave this disk its first configuration. Unlike a founder's, such a disk may be the
-    /// second life of a member whose votes and acknowledgements are forgotten: it has a vote only
-    /// where the configuration states its life.
+    /// Whether this node received its first configuration from a leader rather than by bootstrap.
+    ///
+    /// Such a node may be a former member with a wiped disk, which has forgotten its votes and
+    /// acknowledgements. It therefore votes only if the configuration lists its current
+    /// incarnation.
     pub joined: bool,
-    /// Such a disk was not yet level with a leader. The configurations it knows may be of the past,
-    /// when it was a member under the same incarnation, so it has no vote.
+    /// Whether this node joined through a leader and has not caught up with a leader yet.
+    ///
+    /// Until then it does not vote, because the configurations that it has received so far may date
+    /// from an earlier membership under the same incarnation.
     #[cfg_attr(feature = "serde", serde(default))]
     pub newcomer: bool,
-    /// Up to here everything was committed when this record was written: a restart knows it, and
-    /// goes by the configuration and the settings that were decided.
+    /// A position that was committed when this record was written. It lets a restarted node use the
+    /// committed configuration and settings before it has contact with a leader.
     #[cfg_attr(feature = "serde", serde(default))]
     pub committed: LogPosition,
-    /// The newest log marker, if it tells more than every leader does: a boot without it is refused.
+    /// The position of the newest configuration, settings or skip entry, not counting settings that
+    /// were never changed. Boot fails if `Boot::marks` omits that entry.
     #[cfg_attr(feature = "serde", serde(default))]
     pub marker: LogPosition,
-    /// This node is no member by what is committed up to here; 0 if it may be one.
+    /// The commit index as of which this node is known to have been removed from the group, or 0 if
+    /// it is not known to be removed.
     #[cfg_attr(feature = "serde", serde(default))]
     pub removed: LogIndex,
-    /// Payload bytes that the machine has applied since the newest snapshot.
+    /// The approximate payload bytes applied since the newest snapshot, so that size-based snapshot
+    /// triggers survive a restart.
     #[cfg_attr(feature = "serde", serde(default))]
     pub grown_bytes: u64,
-    /// See [`HardState::markers`]. Most groups have none, and each node holds this.
+    /// The indexes of the configuration, settings and skip entries that [`HardState::markers`]
+    /// returns. Allocated lazily, because the list is empty in most groups.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) markers: Lazy<Vec<LogIndex>>,
 }
 
-/// Why a node was durably disabled.
+/// The reason why a node is disabled. It is stored in the hard state and survives restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum DisableReason {
-    /// An operator asked for it; the number is the operator's.
+    /// An operator disabled the node, giving this application-defined number.
     Operator(u64),
-    /// The log holds an entry of a kind this version does not know.
+    /// The node encountered an entry that its release or configured protocol version
+    /// (`Options::level`) does not support.
     UnsupportedEntry {
-        /// Where.
+        /// The index of the entry.
         index: LogIndex,
-        /// Which kind.
+        /// The numeric kind of the entry.
         kind: u8,
     },
-    /// A committed skip came after this machine had applied the entry.
+    /// The group decided to skip an entry whose effects are already in this node's snapshot, so the
+    /// node has diverged.
     SkipAfterApply {
-        /// The entry.
+        /// The index of the skipped entry.
         index: LogIndex,
     },
-    /// What this node promised or applied cannot be trusted any more: it must be added again as a
-    /// new incarnation. A node disabled for this is quarantined.
+    /// The node's state can no longer be trusted. It is quarantined, and must be removed and added
+    /// again with a new incarnation.
     MustRejoin,
 }
 
 impl DisableReason {
-    /// One number for a digest.
+    /// Returns a hash of the reason, for use in state digests.
     pub(crate) fn word(self) -> u64 {
         match self {
             Self::Operator(number) => mix(1, number),
@@ -129,19 +150,22 @@ impl fmt::Display for DisableReason {
 }
 
 impl HardState {
-    /// The log markers before [`HardState::marker`] and above the newest snapshot, ascending: a
-    /// boot without one of them is refused too. Empty if there are none, or none are known.
+    /// Returns the indexes of the configuration, settings and skip entries between the newest
+    /// snapshot and [`HardState::marker`], in ascending order. Boot fails if `Boot::marks` omits
+    /// one of them. The list is empty if there are none or none are known.
     #[must_use]
     pub fn markers(&self) -> &[LogIndex] {
         &self.markers
     }
 
-    /// Sets them, for a driver that keeps its records in a form of its own.
+    /// Sets the indexes of the configuration, settings and skip entries that [`HardState::markers`]
+    /// returns, for a driver that restores the hard state from its own storage format.
     pub fn set_markers(&mut self, markers: Vec<LogIndex>) {
         self.markers.set(markers);
     }
 
-    /// The record of a disk on which nothing has happened yet.
+    /// Creates the hard state of a new disk, with term 0 and no vote. Use cluster id 0 for a node
+    /// that will be bootstrapped or will join an existing group.
     #[must_use]
     pub const fn new(
         cluster: ClusterId,
@@ -170,8 +194,9 @@ impl HardState {
         }
     }
 
-    /// Whether this disk is not the one that votes as the member `configuration` names: another
-    /// incarnation is stated, or none although the disk may be the second ([`HardState::joined`]).
+    /// Returns whether `configuration` denies this disk its vote: it lists a different incarnation,
+    /// or lists the node as a voter without one although this disk may be a replacement
+    /// ([`HardState::joined`]).
     pub(crate) fn is_disowned_by(&self, configuration: &Configuration) -> bool {
         match configuration.incarnation(self.node) {
             Incarnation(0) => self.joined && configuration.is_voter(self.node),
@@ -179,57 +204,89 @@ impl HardState {
         }
     }
 
-    /// What a snapshot that is sent from this disk says of its sender.
+    /// Returns the cluster, group and recovery epoch that snapshots sent from this disk carry, so
+    /// that the receiver can check their origin.
     pub(crate) const fn origin(&self) -> Origin {
         Origin { cluster: self.cluster, group: self.group, epoch: self.epoch }
     }
 }
 
-/// Everything a node starts from. Entries are not among it: the core asks for those it needs.
+/// The durable state from which `Node::boot` starts a node.
+///
+/// It contains a summary of the log instead of the entries, which the node reads later as needed.
+/// Prefer `driver::Journal::boot`, `driver::MemoryLog::boot` or [`Boot::from_log`], which compute
+/// that summary, over filling in the fields by hand.
+///
+/// # Examples
+///
+/// ```
+/// use raft_core::{Boot, BootId, ClusterId, GroupId, HardState, Incarnation};
+/// use raft_core::{Instant, Membership, Node, NodeId, Options};
+///
+/// // A new node that waits to be bootstrapped or added to a group.
+/// let hard_state = HardState::new(ClusterId(0), GroupId(1), NodeId(4), Incarnation(1));
+/// let boot = Boot::blank(BootId(1), 42, hard_state);
+/// let node = Node::boot(Options::default(), boot, Instant(0))?;
+/// assert_eq!(node.membership(), Membership::Blank);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Boot {
-    /// Never used before for this store.
+    /// An id that has never been used for this disk, such as a durable counter or 64 random bits.
+    /// The node cannot detect reuse, and could then accept reports meant for an earlier boot.
     pub boot_id: BootId,
-    /// Seed of the node's jitter; different on every node.
+    /// The seed for randomized election timeouts. Use a different one for each node and group, or
+    /// split votes become more frequent.
     pub seed: u64,
-    /// The newest hard state on disk.
+    /// The newest hard state on disk. Never substitute an older one.
     pub hard_state: HardState,
-    /// The configuration the disk was born with; blank for an empty disk, and where there is a
-    /// snapshot, whose configuration counts.
+    /// The disk's initial configuration, as given to [`Boot::new`], or an empty configuration. It
+    /// is ignored if there is a snapshot.
     pub configuration: Configuration,
-    /// The newest valid snapshot, if there is one.
+    /// The metadata of the newest intact snapshot, if there is one.
     pub snapshot: Option<Box<SnapshotMeta>>,
-    /// Every entry above the snapshot whose kind [`EntryKind::is_mark`], ascending.
+    /// Every entry after the snapshot for which [`EntryKind::is_mark`] is true, in log order. If
+    /// one is omitted, boot fails or the node halts later.
     ///
     /// [`EntryKind::is_mark`]: crate::EntryKind::is_mark
     pub marks: Vec<(LogPosition, Entry)>,
-    /// First index of the log on disk: 1, or at most one above the snapshot.
+    /// The first index of the log on disk. It must be 1, or at most one above the snapshot's index.
     pub first: LogIndex,
-    /// Last index of the log on disk; `first - 1` for an empty log.
+    /// The last index of the log on disk, or `first - 1` for an empty log.
     pub last: LogIndex,
-    /// Where each term of the log begins, ascending.
+    /// The first index of each term in the log, in ascending order.
     pub terms: Vec<TermRun>,
-    /// Highest index whose effects the machine holds durably; 0 for a machine in memory.
+    /// The index up to which the state machine already reflects the log. For an in-memory state
+    /// machine, this is the index of the snapshot that it was loaded from, or 0.
+    ///
+    /// A wrong value makes commands run twice or never. If it is below the snapshot's index, the
+    /// node first emits `Output::InstallSnapshot`.
     pub applied: LogIndex,
-    /// Stamp of the last entry of the log; 0 for an empty log.
+    /// The replicated timestamp of the last log entry. For an empty log, this is the snapshot's
+    /// timestamp, or 0.
     pub last_stamp: u64,
-    /// The highest index of the log whose kind [`EntryKind::is_stub`]; 0 if there is none.
+    /// The highest index of an entry for which [`EntryKind::is_stub`] is true, or 0 if there is
+    /// none.
     ///
     /// [`EntryKind::is_stub`]: crate::EntryKind::is_stub
     pub stubs: LogIndex,
-    /// Label of the last entry of the log; `None` if it was not looked up, and then
-    /// [`crate::Node::last_label`] does not know it either until an entry follows.
+    /// The label of the last log entry, or `None` if the driver has not looked it up. In that case
+    /// [`crate::Node::last_label`] is unknown at first, and the node reads the entry before it
+    /// campaigns.
     pub last_label: Option<u64>,
-    /// The indexes at or below `applied` that the machine was told to skip
-    /// ([`crate::Apply::skipped`]); only those above the snapshot matter. Empty for a machine in
-    /// memory.
+    /// The indexes between the snapshot and `applied` that the state machine was told to skip
+    /// ([`crate::Apply::skipped`]). Empty for an in-memory state machine.
     pub skipped: Vec<LogIndex>,
 }
 
 impl Boot {
-    /// A start from an empty log.
+    /// Creates the boot state for an empty log with the initial members `configuration`.
+    ///
+    /// This starts a group without `Node::bootstrap`, and is intended for tests. Every member must
+    /// be given the same configuration and cluster id. Differing configurations are not detected
+    /// and can lead to two leaders.
     #[must_use]
     pub const fn new(
         boot_id: BootId,
@@ -255,10 +312,10 @@ impl Boot {
         }
     }
 
-    /// A start from a disk that holds `log`: all its entries in order, as they are read. What a node
-    /// must know of them is taken from there, so that none of it can be left out. Without a machine
-    /// of its own on disk this is all there is to tell; else add [`Boot::with_applied`] and
-    /// [`Boot::with_skipped`].
+    /// Creates the boot state by scanning `log`, which must yield all entries on disk in order.
+    ///
+    /// The result is complete for an in-memory state machine that was loaded from `snapshot`. For a
+    /// persistent state machine, add [`Boot::with_applied`] and [`Boot::with_skipped`].
     #[must_use]
     pub fn from_log<E: Borrow<Entry>>(
         boot_id: BootId,
@@ -290,12 +347,12 @@ impl Boot {
         boot
     }
 
-    /// The same with a log on disk: `terms` says where each term begins, and so where the log does,
-    /// `last` where it ends, `last_stamp` is the stamp of its last entry. Give the snapshot first.
+    /// Sets the summary of the log on disk: the first index of each term, the last index, and the
+    /// timestamp of the last entry. Call this after [`Boot::with_snapshot`].
     #[must_use]
     pub fn with_log(mut self, terms: Vec<TermRun>, last: LogIndex, last_stamp: u64) -> Self {
         self.last_label = self.last_label.filter(|_| terms.is_empty());
-        // Entries may have been kept below the snapshot.
+        // The log may start below the snapshot.
         self.first = terms.first().map_or(self.first, |run| run.first);
         self.terms = terms;
         self.last = last;
@@ -303,28 +360,30 @@ impl Boot {
         self
     }
 
-    /// The same with the label of the log's last entry; give it after the log.
+    /// Sets the application-defined number (label) of the last log entry, so that the node need not
+    /// read it from disk. Call this after [`Boot::with_log`].
     #[must_use]
     pub const fn with_label(mut self, label: u64) -> Self {
         self.last_label = Some(label);
         self
     }
 
-    /// The same with a machine on disk that skipped these indexes.
+    /// Sets the indexes that a persistent state machine was told to skip.
     #[must_use]
     pub fn with_skipped(mut self, skipped: Vec<LogIndex>) -> Self {
         self.skipped = skipped;
         self
     }
 
-    /// A start from an empty disk that knows no group yet: quiet until it is bootstrapped or a
-    /// leader sends it a snapshot.
+    /// Creates the boot state for an empty disk that belongs to no group. The node stays passive
+    /// until it is bootstrapped or a leader adds it to a group.
     #[must_use]
     pub fn blank(boot_id: BootId, seed: u64, hard_state: HardState) -> Self {
         Self::new(boot_id, seed, hard_state, Configuration::default())
     }
 
-    /// The same from a snapshot; the machine holds at least its effects. Give the log afterwards.
+    /// Sets the snapshot to start from, with an empty log and the state machine at the snapshot's
+    /// index. Call this before [`Boot::with_log`] and [`Boot::with_applied`].
     #[must_use]
     pub fn with_snapshot(mut self, meta: SnapshotMeta) -> Self {
         self.first = meta.index().next();
@@ -336,21 +395,22 @@ impl Boot {
         self
     }
 
-    /// The same with the entries the core itself acts on.
+    /// Sets the configuration, settings and skip entries that follow the snapshot.
     #[must_use]
     pub fn with_marks(mut self, marks: Vec<(LogPosition, Entry)>) -> Self {
         self.marks = marks;
         self
     }
 
-    /// The same with stubs of a witness in the log, the last of them at `stubs`.
+    /// Sets the index of the last log entry that holds a digest in place of its payload, for a node
+    /// that has been a witness (a voter that stores no commands).
     #[must_use]
     pub const fn with_stubs(mut self, stubs: LogIndex) -> Self {
         self.stubs = stubs;
         self
     }
 
-    /// The same with a machine that durably holds the effects up to `applied`.
+    /// Sets the index up to which a persistent state machine has durably applied the log.
     #[must_use]
     pub const fn with_applied(mut self, applied: LogIndex) -> Self {
         self.applied = applied;

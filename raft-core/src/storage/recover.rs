@@ -1,8 +1,8 @@
-//! Boot: from a disk to a node, or a typed refusal.
+//! Validation of a node's durable state at boot (thesis §3.8, §3.6.3).
 //!
-//! A crash leaves a prefix of what was written. Whatever no prefix can look like means that storage
-//! broke its promise; starting from it could forget a vote or an acknowledgement, so the node
-//! refuses and says what is impossible. Thesis §3.8, §3.6.3.
+//! A crash leaves some prefix of the writes on disk. A state that no prefix could produce means
+//! that the storage or the driver is faulty. Starting from it could forget a vote or an
+//! acknowledgement, so boot fails with an error that names the inconsistency.
 
 use core::fmt;
 
@@ -16,87 +16,91 @@ use crate::{
     types::{Incarnation, LogIndex, LogPosition, NUMBER_MAX, Term},
 };
 
-/// Why a node does not start. Nothing was changed; none of these can come from a crash.
+/// The error returned when `Node::boot` rejects its arguments. A crash alone never causes any of
+/// these.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum BootError {
-    /// The tunables contradict each other.
+    /// The options are invalid.
     Options(OptionsError),
-    /// Incarnation 0 means "unknown" on the wire; a disk's life starts at 1.
+    /// The hard state has incarnation 0, which is reserved for "unknown". Incarnations start at 1.
     NoIncarnation,
-    /// A vote in term 0, in which nobody campaigns.
+    /// The hard state has a vote in term 0, in which no election can happen.
     VoteWithoutTerm,
-    /// The log begins behind a gap: not at index 1, nor at or right above the snapshot.
+    /// Entries are missing before the start of the log. It must start at index 1, or at most one
+    /// above the snapshot.
     MissingPrefix {
-        /// Where it begins.
+        /// The first index of the log.
         first: LogIndex,
     },
-    /// The log ends below the snapshot, or holds another entry at its position.
+    /// The log ends below the snapshot, or has a different term at the snapshot's index.
     SnapshotMismatch {
-        /// The snapshot's position.
+        /// The position of the snapshot.
         snapshot: LogPosition,
     },
-    /// The snapshot is of another machine than `Options::machine_id`.
+    /// The snapshot's state machine id differs from `Options::machine_id`.
     WrongMachine {
-        /// Which.
+        /// The state machine id in the snapshot.
         found: u64,
     },
-    /// The snapshot's description contradicts itself (no configuration, one from above its own
-    /// position, settings that cannot hold), or digest and size of its data were never filled in.
+    /// The snapshot metadata is invalid: its configuration is empty or lies after its position, its
+    /// settings are inconsistent, or its size was never filled in.
     SnapshotMeta {
-        /// The snapshot's position.
+        /// The position of the snapshot.
         snapshot: LogPosition,
     },
-    /// A mark is outside the log above the snapshot, out of order, of a kind that is no mark, or
-    /// cannot be read.
+    /// One of the configuration, settings and skip entries passed in `Boot::marks` is not in the
+    /// log after the snapshot, is out of order, has the wrong kind, or cannot be decoded.
     Mark {
-        /// Where it claims to be.
+        /// The index of the invalid entry.
         index: LogIndex,
     },
-    /// The hard state says that the log has a log marker here, and `Boot::marks` lacks it. The
-    /// driver forgot [`Boot::with_marks`], or not every entry above the snapshot for which
-    /// [`EntryKind::is_mark`] holds is among them: the node would count by an old configuration.
+    /// `Boot::marks` omits an entry that the hard state lists, so the node could use an outdated
+    /// configuration. Pass every entry after the snapshot for which [`EntryKind::is_mark`] is true
+    /// to [`Boot::with_marks`].
     MarkLeftOut {
-        /// Where it stands.
+        /// The index of the omitted entry.
         index: LogIndex,
     },
-    /// The machine does not hold the snapshot's effects. No longer returned: it is brought to the
-    /// snapshot by [`Output::InstallSnapshot`](crate::Output::InstallSnapshot) first.
+    /// The state machine is behind the snapshot. This error is never returned; the node emits
+    /// [`Output::InstallSnapshot`](crate::Output::InstallSnapshot) instead.
     AppliedBelowSnapshot {
-        /// What the machine holds.
+        /// The state machine's applied index.
         applied: LogIndex,
     },
-    /// `terms` does not describe the log from `first` to `last`: it must begin at `first`, ascend
-    /// strictly in index and term, hold no term 0 and stay within the log.
+    /// `Boot::terms` does not describe the log from `first` to `last`. It must start at `first`,
+    /// increase strictly in both index and term, contain no term 0, and stay within the log.
     TermRuns {
-        /// Which run is wrong, from 0; the number of runs if one is missing or too many.
+        /// The zero-based position of the invalid element. If the list is empty although the log is
+        /// not, or the reverse, this is the length of the list.
         run: usize,
     },
-    /// The log holds more distinct terms than `Options::term_runs_max`, and more than 1,024.
+    /// The log contains more than `max(Options::term_runs_max, 1024)` distinct terms.
     TooManyTerms {
-        /// How many.
+        /// The number of distinct terms.
         runs: usize,
     },
-    /// The hard state's term is below the log's: the hard state was lost or is older than the log.
+    /// The hard state's term is lower than a term in the log or snapshot, so the hard state was
+    /// lost or is outdated.
     TermRegression {
-        /// Term of the hard state.
+        /// The term in the hard state.
         hard_state: Term,
-        /// Highest term in the log.
+        /// The highest term in the log or snapshot.
         log: Term,
     },
-    /// The machine holds effects of entries that the log does not hold.
+    /// The state machine has applied entries beyond the end of the log.
     AppliedBeyondLog {
-        /// What the machine holds.
+        /// The state machine's applied index.
         applied: LogIndex,
-        /// Where the log ends.
+        /// The last index of the log.
         last: LogIndex,
     },
-    /// There is a log, or a machine that holds effects of one, and neither a snapshot nor
-    /// `Boot::configuration` says who agreed on it: the driver forgot to give one of them.
+    /// The log is not empty, but there is no configuration in a snapshot, in `Boot::configuration`
+    /// or in `Boot::marks`. The driver has omitted one of them.
     NoConfiguration,
-    /// Term or index too close to the end of the number range to go on, or a promise longer than
-    /// any timeout can be.
+    /// The term, a log index or the stored duration of the node's promise not to elect another
+    /// leader is too large for the node to continue.
     NumberRange,
 }
 
@@ -177,14 +181,14 @@ impl fmt::Display for BootError {
 
 impl core::error::Error for BootError {}
 
-/// Whether the disk lost what it had acknowledged: the log ends below a position it was once known
-/// to hold durably, or holds another entry there. What a snapshot covers is not lost.
+/// Returns whether the disk has lost acknowledged entries: the log ends below the disk watermark,
+/// or has a different term there. Entries covered by a snapshot do not count as lost.
 pub(crate) fn has_lost_entries(boot: &Boot) -> bool {
     let mark = boot.hard_state.mark;
     mark.index > boot.last || term_at(boot, mark.index).is_some_and(|term| term != mark.term)
 }
 
-/// The term of an entry that is not above the end of the log, if the disk tells it.
+/// Returns the term at `index`, which must not be beyond the log, if the boot state contains it.
 fn term_at(boot: &Boot, index: LogIndex) -> Option<Term> {
     match &boot.snapshot {
         Some(meta) if meta.index() == index => Some(meta.position.term),
@@ -193,13 +197,13 @@ fn term_at(boot: &Boot, index: LogIndex) -> Option<Term> {
     }
 }
 
-/// Whether the disk holds an entry at this position.
+/// Returns whether the log or snapshot contains `position`.
 fn holds(boot: &Boot, position: LogPosition) -> bool {
     position.index <= boot.last && term_at(boot, position.index) == Some(position.term)
 }
 
-/// Up to where everything is committed, as far as the disk tells: by its machine, its snapshot, or
-/// its hard state.
+/// Returns the highest index that the applied index, the snapshot or the hard state shows to be
+/// committed.
 pub(crate) fn committed(boot: &Boot) -> LogIndex {
     let snapshot = boot.snapshot.as_ref().map_or(LogIndex::ZERO, |meta| meta.index());
     let told = boot.hard_state.committed;
@@ -207,7 +211,7 @@ pub(crate) fn committed(boot: &Boot) -> LogIndex {
     boot.applied.max(snapshot).max(told)
 }
 
-/// How many runs of terms lie below the snapshot as a whole.
+/// Returns the number of terms in the log that lie entirely within the snapshot.
 fn runs_below_snapshot(boot: &Boot) -> usize {
     let Some(meta) = &boot.snapshot else { return 0 };
     if boot.last == meta.index() {
@@ -217,8 +221,8 @@ fn runs_below_snapshot(boot: &Boot) -> usize {
     begun.saturating_sub(1)
 }
 
-/// A store may keep more terms below its snapshot than a node has room for. They are of no use to
-/// it, so it takes the log as beginning above the snapshot.
+/// Treats the log as starting after the snapshot if it has more than `term_runs_max` terms. Storage
+/// may keep any number of terms below the snapshot, and the node does not need them.
 pub(crate) fn forget_old_terms(options: &Options, boot: &mut Boot) {
     if boot.terms.len() <= options.term_runs_max as usize {
         return;
@@ -232,7 +236,7 @@ pub(crate) fn forget_old_terms(options: &Options, boot: &mut Boot) {
     }
 }
 
-/// Judges a boot and changes nothing.
+/// Validates the options and the boot state.
 pub(crate) fn check_boot(options: &Options, boot: &Boot) -> Result<(), BootError> {
     options.validate().map_err(BootError::Options)?;
     let hard = &boot.hard_state;
@@ -264,7 +268,7 @@ pub(crate) fn check_boot(options: &Options, boot: &Boot) -> Result<(), BootError
     if boot.applied > boot.last {
         return Err(BootError::AppliedBeyondLog { applied: boot.applied, last: boot.last });
     }
-    // Who knows no configuration takes no entries.
+    // A node without a configuration never accepts entries, so it cannot have a log.
     let told = boot.marks.iter().any(|(_, entry)| entry.kind == EntryKind::CONFIGURATION);
     let blank = boot.snapshot.is_none() && boot.configuration.is_blank() && !told;
     if blank && boot.last > LogIndex::ZERO {
@@ -273,7 +277,7 @@ pub(crate) fn check_boot(options: &Options, boot: &Boot) -> Result<(), BootError
     Ok(())
 }
 
-/// Whether the log and the machine connect with the snapshot.
+/// Checks that the snapshot metadata is valid and that the log connects to it.
 fn check_snapshot(options: &Options, boot: &Boot) -> Result<(), BootError> {
     let Some(meta) = &boot.snapshot else { return Ok(()) };
     if meta.machine_id != options.machine_id {
@@ -295,7 +299,8 @@ fn check_snapshot(options: &Options, boot: &Boot) -> Result<(), BootError> {
     Ok(())
 }
 
-/// Whether every mark is where a log above the snapshot can have one.
+/// Checks that the configuration, settings and skip entries passed at boot are ordered, decodable
+/// and within the log after the snapshot, and that none listed in the hard state is missing.
 fn check_marks(boot: &Boot) -> Result<(), BootError> {
     let mut before = boot.snapshot.as_ref().map_or(LogIndex::ZERO, |meta| meta.index());
     for (position, entry) in &boot.marks {
@@ -317,7 +322,8 @@ fn check_marks(boot: &Boot) -> Result<(), BootError> {
         }
         before = index;
     }
-    // Whose log holds the newest holds what was before it.
+    // A log that contains the newest configuration, settings or skip entry listed in the hard state
+    // also contains the earlier ones.
     let HardState { marker: newest, markers, .. } = &boot.hard_state;
     let covered = boot.snapshot.as_ref().map_or(LogIndex::ZERO, |meta| meta.index());
     let given = |index| boot.marks.binary_search_by_key(&index, |(at, _)| at.index).is_ok();
@@ -369,7 +375,7 @@ mod tests {
         )
     }
 
-    /// After braft #119, #132.
+    /// Guards against the bugs in braft #119 and #132.
     #[test]
     fn every_impossible_state_has_its_own_refusal() {
         let judge = |change: fn(&mut Boot)| {
@@ -418,7 +424,8 @@ mod tests {
         assert!(matches!(check_boot(&options, &boot()), Err(BootError::Options(_))));
     }
 
-    /// The log of [`boot`] with a snapshot of 3/4 under it and entries kept below.
+    /// Returns the state of [`boot`] with a snapshot at term 4, index 3, and a log that overlaps
+    /// it.
     fn with_snapshot() -> Boot {
         let before = boot();
         let mut meta = SnapshotMeta::empty(
@@ -431,7 +438,7 @@ mod tests {
         before.clone().with_snapshot(meta).with_log(before.terms, before.last, 0)
     }
 
-    /// Every way a snapshot and a log can fail to fit.
+    /// Checks each way in which a snapshot and a log can be inconsistent.
     #[test]
     fn a_snapshot_and_a_log_that_do_not_connect_are_refused() {
         let judge = |change: fn(&mut Boot)| {
@@ -446,7 +453,7 @@ mod tests {
         let mismatch = Err(BootError::SnapshotMismatch { snapshot });
         let bad = Err(BootError::SnapshotMeta { snapshot });
         assert_eq!(judge(|_| ()), Ok(()));
-        // The log may begin at most right above it.
+        // The log may start at most one index after the snapshot.
         let from = |first: u64| {
             let mut boot = with_snapshot();
             boot.first = LogIndex(first);
@@ -471,7 +478,8 @@ mod tests {
         assert_eq!(judge(|b| meta(b).configuration = Configuration::default()), bad);
         assert_eq!(judge(|b| meta(b).configuration_index.0 = 4), bad);
         assert_eq!(judge(|b| meta(b).settings.heartbeat_ns = 0), bad);
-        // As it came with `TakeSnapshot`: a follower would be told that there is nothing to send.
+        // Metadata straight from `TakeSnapshot` has no real size, so it could not be sent to a
+        // follower correctly.
         assert_eq!(judge(|b| meta(b).size_bytes = SnapshotMeta::SIZE_UNKNOWN), bad);
         assert_eq!(
             judge(|b| b.hard_state.term.0 = 3),
@@ -499,7 +507,8 @@ mod tests {
         ] {
             assert_eq!(lost(mark, |_| ()), want, "{mark:?}");
         }
-        // Without the entries below the snapshot nothing contradicts an old mark.
+        // Once the entries below the snapshot are compacted, an old watermark cannot be
+        // contradicted.
         let compacted = |b: &mut Boot| {
             b.first.0 = 4;
             b.terms = alloc::vec![TermRun { first: LogIndex(4), term: Term(4) }];

@@ -1,16 +1,14 @@
-//! The write queue: what was handed out, and how much of it is durable.
+//! Tracking of pending writes and of what is durable.
 //!
-//! Each write remembers how far the log was when it was made: its mark. Writes may
-//! be acknowledged in any order, but only the longest complete prefix counts, because after power
-//! loss that is all a store must still have. A truncation lowers the marks of open writes: they
-//! wrote entries that are gone.
+//! Each write records the last log index that it covers. Writes may be acknowledged in any order,
+//! but only the longest fully acknowledged prefix counts as durable, because that is all that
+//! storage must preserve after a power loss. A truncation lowers the recorded index of pending
+//! writes, because their entries are gone.
 //!
-//! A snapshot from a leader is published by a write of its own kind. If the log does not hold the
-//! snapshot's position it is emptied and goes on there, and then every open write carries entries
-//! of a log that is about to go: of them only what was committed counts, because that is the same
-//! in every log and the snapshot covers it. So until the publishing write is part of the complete
-//! prefix, "durable" means: on disk, as entries or (after it) inside the snapshot, and never more
-//! than was committed before. Whatever prefix a crash leaves, it is the old log or the new one.
+//! If a leader's snapshot does not match the log, the write that publishes it also resets the log.
+//! Until that write is durable, earlier writes count only up to the previous commit index, because
+//! committed entries are the same in every log and the snapshot covers them. Any prefix that a
+//! crash leaves is then either the old log or the new one.
 
 use alloc::boxed::Box;
 use core::ops::Deref;
@@ -21,7 +19,8 @@ use crate::{
     types::{BootId, ClusterId, LogIndex, NodeId, RecoveryEpoch, Term},
 };
 
-/// Names one `Persist`. Opaque: give it back in `Persisted`, unchanged, in any order.
+/// The opaque token of one `Persist`. The driver passes it back unchanged in `Input::Persisted` or
+/// `Input::PersistFailed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct PersistAck {
@@ -30,20 +29,20 @@ pub struct PersistAck {
 }
 
 impl PersistAck {
-    /// Counts the writes of this boot from 1.
+    /// Returns the write's sequence number within this boot, starting at 1.
     #[must_use]
     pub const fn sequence(self) -> u64 {
         self.sequence
     }
 
-    /// Whether both name writes of the same node in the same boot.
+    /// Returns whether both tokens come from the same boot of the same node.
     #[must_use]
     pub const fn is_of_same_boot(self, other: Self) -> bool {
         self.tag == other.tag
     }
 }
 
-/// The replaced-as-a-whole part of what is durable.
+/// The fields of the hard state whose changes require a write and whose durability is tracked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct HardFields {
@@ -76,8 +75,8 @@ impl HardFields {
     }
 }
 
-/// A node's hard state. It changes by [`TrackedHardState::change`] alone, which has the write queue keep what
-/// the disk says.
+/// A node's in-memory hard state. Tracked fields must be modified through
+/// [`TrackedHardState::change`], which first saves their durable values in the write queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
 pub(crate) struct TrackedHardState(HardState);
@@ -87,18 +86,19 @@ impl TrackedHardState {
         Self(state)
     }
 
-    /// What dereferencing gives, for constant functions.
+    /// Returns the hard state. Unlike `deref`, this is usable in `const fn`.
     pub(crate) const fn get(&self) -> &HardState {
         &self.0
     }
 
-    /// For what is replaced as a whole ([`HardFields`]).
+    /// Returns the hard state for modifying its tracked fields ([`HardFields`]).
     pub(crate) fn change(&mut self, writes: &mut WriteQueue) -> &mut HardState {
         writes.durable_hard.get_or_insert_with(|| Box::new(HardFields::of(&self.0)));
         &mut self.0
     }
 
-    /// For what each write says of the log anew.
+    /// Returns the hard state for updating only its summary of the log, whose durability is not
+    /// tracked.
     pub(crate) const fn record(&mut self) -> &mut HardState {
         &mut self.0
     }
@@ -118,45 +118,45 @@ impl Deref for TrackedHardState {
 struct OpenWrite {
     #[cfg_attr(feature = "serde", serde(rename = "mark"))]
     last: LogIndex,
-    /// The hard state, if it is another than that of the write before.
+    /// The tracked hard state fields, if this write changes them.
     hard: Option<Box<HardFields>>,
-    /// The snapshot it publishes.
+    /// The index of the snapshot that this write publishes, if any.
     published: Lazy<Option<LogIndex>>,
     acknowledged: bool,
 }
 
-/// What an acknowledgement turned out to be.
+/// The result of processing a write acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AckVerdict {
-    /// Of another store, node or boot.
+    /// The token belongs to a different store, node or boot.
     Foreign,
-    /// Acknowledged before.
+    /// The write was already acknowledged.
     Duplicate,
-    /// Never handed out: storage and core disagree about the queue.
+    /// The write was never emitted, so the driver and the node disagree about the queue.
     NeverIssued,
-    /// Counted.
+    /// The acknowledgement was recorded.
     Counted,
 }
 
-/// The queue.
+/// The pending writes, the changes not yet written, and the durable state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct WriteQueue {
     tag: u64,
     open: SmallQueue<OpenWrite>,
-    /// Sequence of the newest write handed out.
+    /// The sequence number of the latest write emitted.
     issued: u64,
-    /// The log as of the newest write handed out.
+    /// The last log index covered by the writes emitted so far.
     handed: LogIndex,
-    /// The log must be cut here before anything is appended.
+    /// The index from which the next write must truncate the log, if any.
     truncate_from: Lazy<Option<LogIndex>>,
-    /// A snapshot at this index goes with the next write.
+    /// The index of the snapshot that the next write must publish, if any.
     publish: Lazy<Option<LogIndex>>,
-    /// As of the longest complete prefix.
+    /// The last log index covered by the fully acknowledged prefix of writes.
     durable: LogIndex,
-    /// What the disk says while that is not what the node's hard state says.
+    /// The durable values of the tracked hard state fields, while they differ from those in memory.
     durable_hard: Option<Box<HardFields>>,
-    /// The newest snapshot this boot published.
+    /// The index of the newest snapshot durably published in this boot.
     published: Lazy<Option<LogIndex>>,
 }
 
@@ -178,7 +178,8 @@ impl WriteQueue {
         }
     }
 
-    /// Everything that decides what completions will do, numbers of writes aside.
+    /// Passes all state that affects future acknowledgements, except sequence numbers, to the hash
+    /// function `word`.
     pub(crate) fn fold(&self, hard: &TrackedHardState, mut word: impl FnMut(u64)) {
         let (durable, handed) = (self.durable_hard(hard), self.handed_hard(hard));
         let mut newest = &durable;
@@ -220,36 +221,36 @@ impl WriteQueue {
         self.durable_hard.as_deref().copied().unwrap_or_else(|| HardFields::of(hard))
     }
 
-    /// Whether the disk says that it is not level with a leader yet.
+    /// Returns whether the durable hard state marks the node as not yet caught up.
     pub(crate) fn is_newcomer(&self, hard: &TrackedHardState) -> bool {
         self.durable_hard.as_deref().map_or(hard.newcomer, |durable| durable.newcomer)
     }
 
-    /// The shortest promise that the disk says, or may say before all that is under way is durable.
+    /// Returns the shortest duration of this node's promise not to elect another leader that a
+    /// crash could leave on disk, in nanoseconds.
     pub(crate) fn promise_ns(&self, hard: &TrackedHardState) -> u64 {
         let durable = self.durable_hard.as_deref().map_or(hard.promise_ns, |hard| hard.promise_ns);
         let open = self.open.iter().filter_map(|open| open.hard.as_deref());
         open.fold(durable, |least, hard| least.min(hard.promise_ns))
     }
 
-    /// Why the disk says that this node is out of service, or may say so before all that is under
-    /// way is durable.
+    /// Returns the disable reason in the durable hard state or in any pending write.
     pub(crate) fn disabled(&self, hard: &TrackedHardState) -> Option<DisableReason> {
         let open = || self.open.iter().find_map(|open| open.hard.as_ref()?.disabled);
         self.durable_hard(hard).disabled.or_else(open)
     }
 
-    /// The newest snapshot whose publication is part of the complete prefix.
+    /// Returns the index of the newest snapshot durably published in this boot.
     pub(crate) fn published(&self) -> Option<LogIndex> {
         *self.published
     }
 
-    /// How many writes were handed out in this boot.
+    /// Returns the number of writes emitted in this boot.
     pub(crate) const fn issued(&self) -> u64 {
         self.issued
     }
 
-    /// How many of them are part of the complete prefix.
+    /// Returns the number of writes in the fully acknowledged prefix.
     pub(crate) fn written(&self) -> u64 {
         self.issued.saturating_sub(self.open())
     }
@@ -258,12 +259,13 @@ impl WriteQueue {
         self.open.len() as u64
     }
 
-    /// Whether `ack` names a write that was handed out; `None` if it is not of this boot.
+    /// Returns whether `ack` refers to a write that was emitted, or `None` if it is not from this
+    /// boot.
     pub(crate) fn knows(&self, ack: PersistAck) -> Option<bool> {
         (ack.tag == self.tag).then_some(ack.sequence > 0 && ack.sequence <= self.issued)
     }
 
-    /// Whether anything is not yet handed out.
+    /// Returns whether any change is not yet included in a write.
     pub(crate) fn dirty(&self, hard: &TrackedHardState, last: LogIndex) -> bool {
         self.handed < last
             || self.truncate_from.is_some()
@@ -271,24 +273,24 @@ impl WriteQueue {
             || self.handed_hard(hard) != HardFields::of(hard)
     }
 
-    /// The hard state as of the newest write handed out.
+    /// Returns the tracked hard state fields as of the latest write emitted.
     fn handed_hard(&self, hard: &TrackedHardState) -> HardFields {
         let newest = self.open.iter().rev().find_map(|open| open.hard.as_deref().copied());
         newest.unwrap_or_else(|| self.durable_hard(hard))
     }
 
-    /// How far the log was handed out to be written.
+    /// Returns the last log index covered by the writes emitted so far.
     pub(crate) const fn handed(&self) -> LogIndex {
         self.handed
     }
 
-    /// Whether all up to `index` was handed out to be written, cuts included.
+    /// Returns whether all appends and truncations up to `index` are included in emitted writes.
     pub(crate) fn carries(&self, index: LogIndex) -> bool {
         self.handed >= index && self.truncate_from.is_none_or(|from| from > index)
     }
 
-    /// Whether `hard` is durable, no open write carries another, and nothing but entries is to be
-    /// written.
+    /// Returns whether the hard state is durable and all pending or unwritten changes are plain
+    /// appends.
     pub(crate) fn is_settled(&self, hard: &TrackedHardState) -> bool {
         self.durable_hard.as_deref().is_none_or(|durable| *durable == HardFields::of(hard))
             && self.open.iter().all(|open| open.hard.is_none() && open.published.is_none())
@@ -296,9 +298,10 @@ impl WriteQueue {
             && self.publish.is_none()
     }
 
-    /// Marks everything up to `last` and `hard` as handed out in one write. Returns its
-    /// acknowledgement, whether the hard state is part of it, where to cut, and the last index that
-    /// earlier writes carry (or the snapshot it publishes covers).
+    /// Registers one write of the hard state and the log up to `last`.
+    ///
+    /// Returns the write's token, whether it changes the hard state, the index to truncate from,
+    /// and the index after which its entries start.
     pub(crate) fn issue(
         &mut self,
         hard: &TrackedHardState,
@@ -317,7 +320,7 @@ impl WriteQueue {
         (ack, with_hard, cut, from)
     }
 
-    /// [`WriteQueue::issue`] where there is nothing but entries to write.
+    /// Registers a write like [`WriteQueue::issue`], for the case that it only appends entries.
     #[inline(always)]
     pub(crate) fn issue_entries(&mut self, last: LogIndex) -> (PersistAck, LogIndex) {
         self.issued = self.issued.saturating_add(1);
@@ -327,7 +330,8 @@ impl WriteQueue {
         (PersistAck { tag: self.tag, sequence: self.issued }, from)
     }
 
-    /// The log was cut at `from`: nothing there or above counts as handed out or durable.
+    /// Records a truncation from index `from`. Entries at or above it no longer count as written or
+    /// durable.
     pub(crate) fn on_truncate(&mut self, from: LogIndex) {
         let below = from.prev();
         if self.handed > below {
@@ -341,14 +345,14 @@ impl WriteQueue {
         }
     }
 
-    /// A snapshot at `at` is published with the next write; the log stays.
+    /// Schedules the snapshot at `at` to be published by the next write, keeping the log.
     pub(crate) fn on_publish(&mut self, at: LogIndex) {
         assert!(self.publish.is_none(), "one write publishes one snapshot");
         *self.publish = Some(at);
     }
 
-    /// The same, and the log is emptied and goes on at `at`. Of what was written so far only what
-    /// was `committed` is content that the snapshot covers.
+    /// Schedules the snapshot at `at` to be published by the next write, which also empties the
+    /// log. Until then, earlier writes count as durable only up to `committed`.
     pub(crate) fn on_reset(&mut self, committed: LogIndex, at: LogIndex) {
         assert!(committed < at, "what is committed is never reset (inv:committed-immutable)");
         self.on_publish(at);
@@ -360,8 +364,8 @@ impl WriteQueue {
         }
     }
 
-    /// Takes the acknowledgement of the oldest open write, if that is what `ack` is and the write
-    /// carried nothing but entries. `false`: nothing changed.
+    /// Completes the oldest pending write if `ack` is its token, it only appended entries, and the
+    /// next write is not yet acknowledged. Otherwise changes nothing and returns `false`.
     #[inline(always)]
     pub(crate) fn finish_oldest(&mut self, ack: PersistAck) -> bool {
         let oldest = self.issued.saturating_sub(self.open()).saturating_add(1);
@@ -373,12 +377,13 @@ impl WriteQueue {
             return false;
         }
         self.durable = self.durable.max(open.last);
-        // Nothing in it is to be dropped.
+        // The write owns no heap memory, so skip the drop code.
         core::mem::forget(self.open.pop());
         true
     }
 
-    /// Takes one acknowledgement and raises what is durable to the longest complete prefix.
+    /// Records an acknowledgement, and advances the durable state over the fully acknowledged
+    /// prefix of writes.
     pub(crate) fn on_persisted(&mut self, hard: &TrackedHardState, ack: PersistAck) -> AckVerdict {
         if ack.tag != self.tag {
             return AckVerdict::Foreign;
@@ -475,7 +480,7 @@ mod tests {
         assert!(queue.dirty(&hard, LogIndex(9)));
         queue.on_persisted(&hard, first);
         assert_eq!((queue.durable(), queue.published()), (LogIndex(2), None));
-        // More entries came before the write was made: they follow the snapshot in it.
+        // Entries that arrive before the write is built follow the snapshot in the same write.
         let (second, _, cut, from) = queue.issue(&hard, LogIndex(11));
         assert_eq!((cut, from), (None, LogIndex(9)));
         queue.on_truncate(LogIndex(11));
