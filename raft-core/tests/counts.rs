@@ -1,7 +1,7 @@
-//! What a committed entry costs, counted: messages, bytes, writes, allocations, memory.
+//! Counts the messages, bytes, writes, allocations and memory that a committed entry costs.
 //!
-//! Times depend on the machine; these do not, so they are pinned exactly. An integration test of
-//! its own because its allocator counts.
+//! Unlike timings, these counts do not depend on the hardware, so the tests assert exact values.
+//! This is a separate test binary because it installs a counting allocator.
 
 #[path = "../benches/peers/cell.rs"]
 #[expect(dead_code, reason = "the bench uses more of it")]
@@ -18,7 +18,7 @@ use cell::payloads;
 use ours::{Cluster, LOG_BOUND, Link};
 use raft_core::{Envelope, Message, Node, Options, Persist};
 
-/// Counts what passes.
+/// A link that counts the messages, entries, payload bytes and writes of a cluster.
 #[derive(Default)]
 struct Counting {
     messages: BTreeMap<&'static str, u64>,
@@ -45,23 +45,24 @@ impl Link for Counting {
 const ENTRIES: u64 = 8 * LOG_BOUND;
 const BYTES: usize = 16;
 
-/// Entries after which a node writes anew how far its disk is known to reach. That makes the hard
-/// state part of a write, and the box it goes in one allocation.
+/// The number of entries after which a node updates the durable log position in its hard state.
+/// That write carries a boxed hard state, which costs one allocation.
 const MARK_STRIDE: u64 = 1_024;
 
-/// Allocations of `nodes` nodes for that.
+/// Returns the number of allocations that `nodes` nodes make in one run to update the durable log
+/// position in their hard state.
 const fn marks(nodes: u64) -> u64 {
     nodes * (ENTRIES / MARK_STRIDE)
 }
 
-/// What one run of [`ENTRIES`] entries counted.
+/// The counts from one run of [`ENTRIES`] entries.
 struct Counts {
     link: Counting,
-    /// Allocations, but for the boxes of the last notices.
+    /// The number of allocations, excluding the boxes of the final commit notices.
     allocations: u64,
 }
 
-/// A cluster that has run long enough for every queue to have its size.
+/// Returns a cluster that has run long enough for all queues to reach their steady-state capacity.
 fn warm(nodes: usize, bound: u64, per_round: usize, window: usize) -> Cluster<Counting> {
     let mut cluster = Cluster::elected(nodes, bound, Counting::default());
     cluster.run(payloads(2 * LOG_BOUND as usize, BYTES), per_round, window);
@@ -70,15 +71,15 @@ fn warm(nodes: usize, bound: u64, per_round: usize, window: usize) -> Cluster<Co
 
 fn count(nodes: usize, per_round: usize, window: usize) -> Counts {
     let mut cluster = warm(nodes, LOG_BOUND, per_round, window);
-    // The keys stay, so that counting allocates nothing.
+    // Reset the values but keep the keys, so that counting does not allocate.
     let link = cluster.link();
     link.messages.values_mut().for_each(|count| *count = 0);
     (link.entries, link.payload_bytes, link.persists) = (0, 0, 0);
     let payloads = payloads(ENTRIES as usize, BYTES);
     let heap = measure(|| cluster.run(payloads, per_round, window));
     let link = core::mem::take(cluster.link());
-    // An answer travels in the box of the append it answers, and the next append in that of the
-    // answer. Nobody answers the notices.
+    // A reply reuses the box of its append, and the next append reuses the box of that reply.
+    // Commit notices get no reply, so each of them costs one box.
     let notices = nodes as u64 - 1;
     Counts { link, allocations: heap.count_total - notices }
 }
@@ -89,8 +90,8 @@ impl Counts {
     }
 }
 
-/// Per round: one append to each follower and one answer of each, one write on each node. After
-/// the last round one notice of the commit index to each follower.
+/// Asserts that each round cost one append and one reply per follower and one write per node, and
+/// that each follower got one commit notice after the last round.
 #[track_caller]
 fn check(counts: &Counts, nodes: u64, rounds: u64) {
     let peers = nodes - 1;
@@ -106,7 +107,7 @@ fn check(counts: &Counts, nodes: u64, rounds: u64) {
 fn one_proposal_a_round_costs_one_allocation() {
     let counts = count(3, 1, 1);
     check(&counts, 3, ENTRIES);
-    // The chunk.
+    // The one allocation per round is the chunk that holds the entry.
     assert_eq!(counts.allocations, ENTRIES + marks(3));
 }
 
@@ -128,9 +129,9 @@ fn a_thousand_proposals_a_round_share_messages_writes_and_allocations() {
 fn pipelining_costs_nothing_more() {
     let counts = count(3, 1_024, cell::PIPELINE);
     check(&counts, 3, ENTRIES / 1_024);
-    // Until the first answer comes, each append but the first needs a box of its own. At the end the
-    // last rounds are answered together: each node then applies several runs at once, which takes
-    // three allocations. One more is the list of rounds of whoever drives.
+    // Until the first reply arrives, each append except the first needs a new box. At the end, the
+    // last rounds are acknowledged together, so each node applies several runs of entries in one
+    // batch, which takes three allocations. One more allocation is the driver's list of rounds.
     let boxes = 2 * (cell::PIPELINE as u64 - 1);
     assert_eq!(counts.allocations, 2 * (ENTRIES / 1_024) + boxes + 3 * 3 + 1 + marks(3));
 }
@@ -144,7 +145,7 @@ fn five_nodes_cost_four_appends_a_round() {
 
 #[test]
 fn a_fresh_node_of_three_takes_at_most_two_kibibytes() {
-    // The groups of one host share their options.
+    // All groups on a host share one `Options` value.
     let options = Arc::new(Options::default());
     let mut node = None;
     let heap = measure(|| node = Some(ours::fresh(Arc::clone(&options), 1, 1, 3)));
@@ -157,17 +158,18 @@ fn a_fresh_node_of_three_takes_at_most_two_kibibytes() {
     assert!(held <= 2_048, "{held} bytes, {} of them in the node itself", size_of::<Node>());
 }
 
-/// What the payloads of a run occupy before it, and no longer after it: the list of them.
+/// The size of the vector that holds the payloads of a run. The run frees this vector.
 const LIST_BYTES: i64 = (ENTRIES as usize * size_of::<Bytes>()) as i64;
 const PAYLOAD_BYTES: i64 = ENTRIES as i64 * BYTES as i64;
 
 #[test]
 fn an_entry_of_sixteen_bytes_is_held_in_eighty() {
-    // Also where the number of proposals is no power of two.
+    // Include batch sizes that are not powers of two.
     for per_round in [64, 100, 600, 1_024] {
         let mut cluster = warm(3, u64::MAX, per_round, 1);
         let more = payloads(ENTRIES as usize, BYTES);
-        // All three nodes share the entries; each has its own lists of runs, on its disk too.
+        // The three nodes share the entries. Each node has its own lists of entry runs, in memory
+        // and in its store.
         let heap = measure(|| cluster.run(more, per_round, 1));
         let held = heap.bytes_current + LIST_BYTES + PAYLOAD_BYTES;
         let each = held / i64::try_from(ENTRIES).unwrap();
@@ -180,7 +182,7 @@ fn a_bounded_log_holds_as_much_however_long_it_has_become() {
     let mut cluster = warm(3, LOG_BOUND, 64, 1);
     for lap in 1..=4 {
         let more = payloads(ENTRIES as usize, BYTES);
-        // As many payloads are freed as arrive.
+        // The log is bounded, so compaction frees as many payloads as the run adds.
         let heap = measure(|| cluster.run(more, 64, 1));
         assert_eq!(heap.bytes_current, -LIST_BYTES - PAYLOAD_BYTES);
         let applied = cluster.machines()[0].applied;

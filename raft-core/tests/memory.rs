@@ -1,9 +1,10 @@
-//! What a node holds in the worst of worlds, counted in bytes: never more than its options say.
+//! Tests that a node's memory usage stays within the bound that its options imply, even in
+//! worst-case scenarios.
 //!
-//! Queue lengths can be looked up in the status; this looks at the allocator instead, so a list
-//! that nobody thought of counts too. Each situation lasts for thousands of rounds, then for four
-//! times as many, and the peak of the longer run must be that of the shorter. An integration test
-//! of its own because its allocator counts.
+//! The tests measure allocations instead of the queue lengths in the status, so they also catch
+//! collections that the status does not report. Each scenario runs for thousands of rounds and then
+//! for four times as many, and the peak must not grow. This is a separate test binary because it
+//! installs a counting allocator.
 
 use allocation_counter::measure;
 use bytes::Bytes;
@@ -31,7 +32,7 @@ const MEMBERS: u64 = 5;
 const ROUNDS: u64 = 2_000;
 const PAYLOAD: u64 = 200;
 
-/// Small enough that every bound is met within a few hundred rounds.
+/// Returns options whose limits are all reached within a few hundred rounds.
 fn options() -> Options {
     let mut o = Options::default();
     (o.pre_vote, o.check_quorum) = (false, false);
@@ -47,10 +48,12 @@ fn options() -> Options {
     o
 }
 
-/// What a node with these options may hold: lists at most double when they grow.
+/// Returns the maximum number of bytes that a node with options `o` may allocate. Each collection
+/// may have up to twice the capacity that it needs.
 fn bound(o: &Options) -> u64 {
     let list = |count: u64, each: u64| 2 * count * each;
-    // One entry always fits an empty tail, and one append is handed over while it is taken.
+    // An empty in-memory log always accepts one entry, and one append is held while it is being
+    // processed.
     let log = o.tail_bytes_max + o.entry_bytes_max + o.append_bytes_max;
     let entries = list(o.tail_entries_max, size_of::<Entry>() as u64 + 16);
     let terms = list(u64::from(o.term_runs_max), 16);
@@ -59,8 +62,8 @@ fn bound(o: &Options) -> u64 {
     let tickets = list(o.proposals_max, 64);
     let deferred = o.deferred_bytes_max + o.entry_bytes_max + list(u64::from(o.deferred_max), 96);
     let applying = list(o.apply_inflight_entries_max, 16);
-    // The node itself, its open writes, one settle's outputs, descriptions of snapshots,
-    // configurations, counters, notes.
+    // The final 64 KiB cover the node itself, its pending writes, one batch of outputs, snapshot
+    // metadata, configurations, counters and notes.
     log + entries + terms + peers + reads + tickets + deferred + applying + (64 << 10)
 }
 
@@ -95,7 +98,7 @@ impl World {
         &self.cluster.servers[0].node
     }
 
-    /// n1 leads, everybody having voted for it.
+    /// Creates the cluster and makes n1 leader with the votes of all peers.
     fn led(options: &Options) -> Self {
         let mut world = Self::new(options);
         world.tick();
@@ -165,7 +168,7 @@ impl World {
         self.give(Input::ReadWith(ReadRequest { level, ..ReadRequest::default() }));
     }
 
-    /// An append of the leader n2 that the follower can take, if it has room.
+    /// Delivers an append from the leader n2 that matches the end of the follower's log.
     fn append(&mut self, term: u64) {
         let previous = self.node().last();
         let entry = || Entry {
@@ -199,7 +202,8 @@ fn envelope_from(from: u64, term: u64, message: Message) -> Envelope {
     }
 }
 
-/// Peak of bytes held over `rounds` rounds, everything the node was built of included.
+/// Runs `one` for `rounds` rounds and returns the peak allocation in bytes, including the
+/// construction of the node.
 fn peak(options: &Options, rounds: u64, start: fn(&Options) -> World, one: fn(&mut World)) -> u64 {
     let mut accepted = 0;
     let info = measure(|| {
@@ -223,13 +227,14 @@ fn stays_bounded(start: fn(&Options) -> World, one: fn(&mut World)) {
     let long = peak(&options, 4 * ROUNDS, start, one);
     let bound = bound(&options);
     assert!(long <= bound, "{long} bytes held, {bound} stated");
-    // What is left to grow is the last doubling of some list.
+    // Allow for one last capacity doubling of some collection.
     assert!(long <= short + short / 8 + 4_096, "{short} bytes at first, {long} in the long run");
 }
 
-// ---- peers ---------------------------------------------------------------------------------
+// Scenarios with misbehaving peers.
 
-/// Any message of any kind, from members and strangers, around the receiver's own numbers.
+/// Delivers a random message from a member or a non-member, with fields close to the receiver's
+/// state.
 fn flood(world: &mut World) {
     let bytes = choices(11, world.round, 160);
     let last = world.node().last();
@@ -238,14 +243,14 @@ fn flood(world: &mut World) {
     let message = arbitrary::message(&mut source, &around);
     let from =
         if world.round.is_multiple_of(3) { 1_000 + world.round } else { 2 + world.round % 4 };
-    // Terms that rise without end are a situation of their own.
+    // Keep the term constant, because ever-increasing terms are tested separately.
     let term = world.node().term().0.max(1);
     world.receive(from, term, message);
     if world.round.is_multiple_of(16) {
         world.tick();
     }
     if world.node().halted().is_some() {
-        // A committed entry was contradicted; the flood goes on against the next boot.
+        // The message contradicted a committed entry, so continue with a new node.
         *world = World { round: world.round, accepted: world.accepted, ..World::new(&options()) };
     }
 }
@@ -323,7 +328,7 @@ fn elections_that_nobody_ever_answers() {
     });
 }
 
-// ---- disk and machine ----------------------------------------------------------------------
+// Scenarios with a stalled disk or state machine.
 
 #[test]
 fn a_leader_whose_disk_never_acknowledges() {
@@ -345,7 +350,7 @@ fn a_follower_whose_disk_never_acknowledges() {
         world.append(1);
         world.read();
         if world.round.is_multiple_of(50) {
-            // A new leader: the log is cut and written anew, in a new term.
+            // A new leader truncates the log and appends entries of a new term.
             world.append(1 + world.round / 50);
         }
     });
@@ -386,9 +391,10 @@ fn a_driver_that_never_polls() {
     });
 }
 
-// ---- snapshots, operations -----------------------------------------------------------------
+// Scenarios with snapshots and operations.
 
-/// What is read back from a snapshot shares no memory with it: one key that stays would keep all.
+/// A restored state machine must not share memory with the snapshot buffer, because one surviving
+/// key would keep the whole buffer alive.
 #[test]
 fn a_restored_machine_holds_what_is_left_of_it() {
     let put = |kv: &mut Kv, key: u64, bytes: usize| {
@@ -406,7 +412,7 @@ fn a_restored_machine_holds_what_is_left_of_it() {
         }
     });
     assert!(info.bytes_current < 100_000, "{}", info.bytes_current);
-    // Nor does a key keep the value that it came with.
+    // Likewise, a key must not keep alive the payload of the command that first stored it.
     let info = measure(|| {
         for bytes in [100_000, 1] {
             let mut payload = Vec::new();
@@ -470,7 +476,7 @@ fn operations_asked_for_without_end() {
     });
 }
 
-// ---- snapshots in chunks -------------------------------------------------------------------
+// Scenarios with chunked snapshot transfers.
 
 #[test]
 fn a_receiver_of_chunks_holds_a_window_and_no_more() {
@@ -488,8 +494,8 @@ fn a_receiver_of_chunks_holds_a_window_and_no_more() {
                 let (now, stream) = (Instant(round * MS), stream(round / 500));
                 let meta = meta(stream.position.index.0, 1 << 30);
                 let offer = ChunkMessage::Offer { stream, meta: Box::new(meta) };
-                // Chunks with holes between them, which wait for what never comes; nothing that is
-                // to be written is ever reported as written.
+                // Send chunks after a gap that is never filled, and never report any write as
+                // complete.
                 let offset = 1_024 * (1 + round % 64);
                 let bytes = Bytes::from(vec![7; 1_024]);
                 let checksum = SnapshotDigest::of_chunk(offset, &bytes);

@@ -1,9 +1,9 @@
-//! Scenario scripts: every text file under `testdata/` is its own named test.
+//! Runs each scenario script under `testdata/` as a separate named test.
 //!
-//! `cargo test -p raft-core --test script election/` runs those whose name contains that, and
-//! `cargo bless -p raft-core --test script NAME` accepts what they say now. docs/FORMATS.md is the
-//! reference of the language; the tests named `language` hold it, the scripts and the core
-//! together.
+//! `cargo test -p raft-core --test script election/` runs the scripts whose name contains
+//! `election/`. `cargo bless -p raft-core --test script NAME` accepts a script's current output.
+//! The tests named `language` check that the language reference in the manual, the scripts and
+//! `raft-core` are consistent with each other.
 
 use std::{
     fs,
@@ -14,10 +14,10 @@ use std::{
 use libtest_mimic::{Arguments, Failed, Trial};
 use raft_cluster::script::{self, Verdict};
 
-/// A script's name, which is its path without the extension, and where it is.
+/// The name of a script, which is its relative path without the extension, and its full path.
 type Script = (String, PathBuf);
 
-/// The folder that holds all crates.
+/// Returns the workspace root directory.
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
@@ -26,7 +26,7 @@ fn accepting() -> bool {
     std::env::var_os("UPDATE_EXPECT").is_some_and(|value| value == "1")
 }
 
-/// Every file below `folder` whose name ends in `end`, with its name.
+/// Recursively adds each file in `folder` whose name ends in `end` to `found`.
 fn collect(folder: &Path, prefix: &str, end: &str, found: &mut Vec<Script>) -> std::io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
@@ -49,7 +49,8 @@ fn run(name: &str, path: &Path) -> Result<(), Failed> {
     }
 }
 
-/// The tables of docs/FORMATS.md are those of the language.
+/// Checks that the language reference in the manual matches the tables generated from the script
+/// commands.
 fn the_reference_is_complete() -> Result<(), Failed> {
     const BEGIN: &str = "language/` -->\n";
     const END: &str = "<!-- end of commands -->";
@@ -67,7 +68,7 @@ fn the_reference_is_complete() -> Result<(), Failed> {
     Err("docs/FORMATS.md is behind: cargo bless -p raft-core --test script language/".into())
 }
 
-/// No command is there for nothing.
+/// Checks that every script command is used by at least one script.
 fn every_command_is_used(scripts: &[Script]) -> Result<(), Failed> {
     let mut texts = String::new();
     for (_, path) in scripts {
@@ -84,7 +85,8 @@ fn every_command_is_used(scripts: &[Script]) -> Result<(), Failed> {
     Err(format!("no script uses {}: write one", unused.join(", ")).into())
 }
 
-/// Open enumerations of the core whose every variant the language must know.
+/// The non-exhaustive enums of `raft-core`, with their source files, whose variants the script
+/// language must all handle.
 const OPEN: [(&str, &str); 13] = [
     ("output.rs", "Output"),
     ("output.rs", "Outcome"),
@@ -101,7 +103,7 @@ const OPEN: [(&str, &str); 13] = [
     ("storage/fetch.rs", "FetchFailure"),
 ];
 
-/// The variants of `pub enum NAME` in `source`.
+/// Returns the variant names of the public enum `name` in the Rust text `source`.
 fn variants<'a>(source: &'a str, name: &str) -> Vec<&'a str> {
     let Some((_, body)) = source.split_once(&format!("pub enum {name} {{\n")) else {
         return Vec::new();
@@ -113,7 +115,7 @@ fn variants<'a>(source: &'a str, name: &str) -> Vec<&'a str> {
         .collect()
 }
 
-/// The language has words for all that the core can say and take.
+/// Checks that the script language handles every input and output variant of `raft-core`.
 fn every_variant_has_words() -> Result<(), Failed> {
     let mut sources = Vec::new();
     collect(&root().join("raft-proptest/cluster/src/script"), "", ".rs", &mut sources)?;

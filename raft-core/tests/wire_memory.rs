@@ -1,7 +1,8 @@
-//! What decoding allocates, in a binary of its own: the counter stands in for the allocator.
+//! Tests the memory bounds of decoding. This is a separate test binary because it installs a
+//! counting allocator.
 //!
-//! docs/WIRE.md, bounds: at most 32 times the frame and 1 KiB; one allocation for the payloads of
-//! a message, none for what is refused.
+//! `docs/WIRE.md` specifies the bounds: at most 32 times the frame size plus 1 KiB, one allocation
+//! for all payloads of a message, and none for a rejected frame.
 
 use bytes::Bytes;
 use raft_core::{
@@ -50,7 +51,8 @@ fn a_frame_costs_a_small_multiple_of_its_length() {
     for count in [0, 1, 2, 64, 1_024] {
         for payload in [0, 16, 256] {
             for changes in [1, u64::MAX] {
-                // One term, or every entry of its own: the worst there is.
+                // Either all entries have one term, or each has its own term, which is the worst
+                // case.
                 let frame = frame(|index| index.min(changes), count, payload);
                 let (info, sound) = decode(&frame);
                 assert!(sound);
@@ -71,7 +73,7 @@ fn payloads_are_copied_in_one_allocation() {
     for (count, payload) in [(64, 16), (1_024, 16), (1_024, 256)] {
         let (info, sound) = decode(&frame(|_| 3, count, payload));
         assert!(sound);
-        // The entries, their chunk, the payloads and what shares them.
+        // The allocations are the entries, their chunk, the payload buffer and its reference count.
         assert!(info.count_total <= 6, "{count} of {payload}: {} allocations", info.count_total);
         let real = count * (56 + payload as u64);
         assert!(info.bytes_max <= real + 512, "{count} of {payload}: {} bytes", info.bytes_max);

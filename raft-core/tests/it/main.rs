@@ -1,4 +1,4 @@
-//! Tests of the core from outside, through its public interface alone.
+//! Black-box tests of `raft-core` that use only its public API.
 
 mod rig;
 mod say;

@@ -1,9 +1,8 @@
 //! The rig: a [`Cluster`] with short methods that panic on failure, for use in tests.
 //!
-//! A test decides everything: which message arrives, which write becomes durable,
-//! how far the clock moves. What it does not care about runs by itself: a disk acknowledges at
-//! once unless it is slow, and so does the machine. After every step the node's own invariants are
-//! checked.
+//! The test decides which message arrives, which write becomes durable and how far the clock moves.
+//! Writes and applies complete immediately unless the test makes the disk or state machine slow.
+//! The node's invariants are checked after every step.
 
 use std::ops::{Deref, DerefMut};
 
@@ -19,7 +18,7 @@ use raft_core::{
 
 pub(crate) use crate::say::*;
 
-/// One millisecond.
+/// One millisecond, in nanoseconds.
 pub(crate) const MS: u64 = 1_000_000;
 
 /// A cluster of servers 1 to n. Tests forge messages and disks, so it checks only the invariants
@@ -46,7 +45,7 @@ impl DerefMut for Rig {
     }
 }
 
-/// The thesis's plain Raft: no Pre-Vote, no check-quorum, commit told at once.
+/// Returns options for basic Raft: no Pre-Vote, no check-quorum, and immediate commit notices.
 pub(crate) fn plain() -> Options {
     with(|o| {
         o.pre_vote = false;
@@ -55,14 +54,15 @@ pub(crate) fn plain() -> Options {
     })
 }
 
-/// The defaults with changes.
+/// Returns the default options as modified by `change`.
 pub(crate) fn with(change: impl FnOnce(&mut Options)) -> Options {
     let mut options = Options::default();
     change(&mut options);
     options
 }
 
-/// Three nodes, n1 leads term 1 with its no-op everywhere.
+/// Returns a three-node group in which n1 leads term 1 and its first entry is committed on all
+/// nodes.
 pub(crate) fn led() -> Rig {
     let mut rig = Rig::new(3);
     rig.elect(1);
@@ -71,26 +71,27 @@ pub(crate) fn led() -> Rig {
 }
 
 impl Rig {
-    /// `n` fresh servers in plain Raft.
+    /// Creates a group of `n` new voters that run basic Raft, without Pre-Vote or check-quorum.
     pub(crate) fn new(n: u64) -> Self {
         Self::with(n, plain())
     }
 
-    /// `n` fresh servers.
+    /// Creates a group of `n` new voters with `options`.
     pub(crate) fn with(n: u64, options: Options) -> Self {
         Self::joined_by(n, 0, options)
     }
 
-    /// `n` fresh servers that found a group, and `more` that know of it and are not in it.
+    /// Creates a group of `n` new voters, plus `more` servers that know the group but are not
+    /// members.
     pub(crate) fn joined_by(n: u64, more: u64, options: Options) -> Self {
-        // Of none: all disks are to be added blank.
+        // With `n == 0` the configuration is empty, and the test adds blank servers later.
         let voters = Configuration::new((1..=n).map(NodeId)).unwrap_or_default();
         let mut cluster = Cluster::with_voters(n, more, &options, Checks::Rejections).unwrap();
         cluster.records_history = true;
         Self { cluster, options, voters }
     }
 
-    /// Adds a server with an empty disk that knows no group. Returns its number.
+    /// Adds and boots a server with an empty disk and no configuration, and returns its id.
     pub(crate) fn add_blank(&mut self) -> u64 {
         let id = self.servers.len() as u64 + 1;
         let disk = Disk::empty(hard_state(id));
@@ -100,26 +101,26 @@ impl Rig {
         id
     }
 
-    /// Server `id`.
+    /// Returns the server with the given id.
     pub(crate) fn at(&mut self, id: u64) -> &mut Server {
         &mut self.servers[id as usize - 1]
     }
 
-    /// Node `id`.
+    /// Returns the node with the given id.
     pub(crate) fn node(&self, id: u64) -> &Node {
         &self.servers[id as usize - 1].node
     }
 
-    // ---- what happens to a node ------------------------------------------------------------
+    // Inputs and polling.
 
-    /// One input at the present time, then everything it leads to at this node.
+    /// Passes `input` to node `id` at the current time, and executes all resulting outputs.
     pub(crate) fn step(&mut self, id: u64, input: Input) -> Result<Accepted, Rejected> {
         let result = self.step_only(id, input);
         self.drain(id);
         result
     }
 
-    /// One input without polling.
+    /// Passes `input` to node `id` without polling the node.
     pub(crate) fn step_only(&mut self, id: u64, input: Input) -> Result<Accepted, Rejected> {
         if let Input::Applied(upto) = &input {
             self.catch_up(id, *upto);
@@ -127,36 +128,38 @@ impl Rig {
         self.cluster.step_only(id, input).unwrap()
     }
 
-    /// Polls until nothing is left, doing what is not slow.
+    /// Polls node `id` until it has no more outputs, completing all work except the kinds that are
+    /// marked as slow.
     pub(crate) fn drain(&mut self, id: u64) {
         self.cluster.drain(id).unwrap();
     }
 
-    // ---- machine and snapshots -------------------------------------------------------------
+    // State machines and snapshots.
 
-    /// The slow machine carries out the next piece of its lane; the node is not told. Returns what
-    /// it is to be told.
+    /// Executes the next item in the apply queue of a slow state machine. Returns the resulting
+    /// report without passing it to the node.
     pub(crate) fn execute_next(&mut self, id: u64) -> Option<Input> {
         assert!(!self.at(id).lane.is_empty(), "the apply queue of n{id} is empty");
         self.at(id).execute_next().unwrap()
     }
 
-    /// The slow machine does everything that must be done before `upto` is told as applied.
+    /// Executes the apply queue of a slow state machine up to `upto`, so that this index can be
+    /// reported as applied.
     fn catch_up(&mut self, id: u64, upto: LogIndex) {
         while self.at(id).machine.applied < upto.0 && !self.at(id).lane.is_empty() {
             self.execute_next(id);
         }
     }
 
-    /// Captured snapshots become durable and are told.
+    /// Makes the snapshots that node `id` has captured durable, and reports them to the node.
     pub(crate) fn finish_takes(&mut self, id: u64) {
         while let Some(taken) = self.at(id).finish_take() {
             self.cluster.report(id, taken).unwrap();
         }
     }
 
-    /// Stages `image` at `to` and tells the node that it came from `from`, of its own group, in
-    /// `term`.
+    /// Stages the snapshot `image` on server `to`, and reports it as received from node `from` of
+    /// the same group in `term`.
     pub(crate) fn stage(
         &mut self,
         to: u64,
@@ -168,7 +171,8 @@ impl Rig {
         self.stage_of(to, image, (from, term, origin))
     }
 
-    /// The same of a sender that says itself who it is.
+    /// Stages the snapshot `image` on server `to`, and reports it as received from `sender`, given
+    /// as node id, term and origin.
     pub(crate) fn stage_of(
         &mut self,
         to: u64,
@@ -178,42 +182,44 @@ impl Rig {
         self.cluster.stage(to, image, sender).unwrap()
     }
 
-    /// Delivers what is under way as snapshots, and tells the senders.
+    /// Delivers all in-flight snapshots and reports success to their senders.
     pub(crate) fn deliver_parcels(&mut self) {
         self.cluster.deliver_parcels().unwrap();
     }
 
-    /// Answers a request for entries from the disk.
+    /// Completes the request `ask` of node `id` with entries from its disk.
     pub(crate) fn answer_read(&mut self, id: u64, ask: ReadEntries) {
         let entries = self.at(id).read_entries(ask);
         self.cluster.report(id, entries).unwrap();
     }
 
-    /// What the disk holds of what is asked for.
+    /// Returns the entries on the disk of server `id` that `ask` requests.
     pub(crate) fn entries_on_disk(&mut self, id: u64, ask: ReadEntries) -> Entries {
         self.at(id).disk.read(ask.first, ask.last, ask.bytes_max)
     }
 
-    /// Entries `first` to `last` of the disk of `id`.
+    /// Returns the entries `first..=last` from the disk of server `id`, whose log must start at
+    /// index 1.
     pub(crate) fn entries_of(&mut self, id: u64, first: usize, last: usize) -> Entries {
         Entries::collect(self.at(id).disk.log[first - 1..last].iter().cloned()).unwrap()
     }
 
-    /// Says that a read of the disk failed.
+    /// Reports to node `id` that its request `ask` for log entries failed.
     pub(crate) fn fail_read(&mut self, id: u64, ask: ReadEntries, failure: FetchFailure) {
         self.step(id, Input::EntriesReadFailed { id: ask.id, failure }).unwrap();
     }
 
-    // ---- disk ------------------------------------------------------------------------------
+    // Disks.
 
-    /// Acknowledges every open write, in order.
+    /// Completes and acknowledges all pending writes of node `id`, in order.
     pub(crate) fn ack(&mut self, id: u64) {
         while !self.at(id).disk.pending.is_empty() {
             self.ack_nth(id, 0).unwrap();
         }
     }
 
-    /// Acknowledges the `nth` open write. Only a complete prefix is sure to be on disk.
+    /// Completes and acknowledges the `nth` pending write of node `id`. A write is durable only
+    /// once all earlier writes are complete.
     pub(crate) fn ack_nth(&mut self, id: u64, nth: usize) -> Result<Accepted, Rejected> {
         let disk = &mut self.at(id).disk;
         let (write, completed) = &disk.pending[nth];
@@ -225,17 +231,19 @@ impl Rig {
         self.step(id, Input::Persisted(ack))
     }
 
-    /// The acknowledgement of the newest write.
+    /// Returns the acknowledgement token of the latest write of node `id`.
     pub(crate) fn last_ack(&mut self, id: u64) -> PersistAck {
         self.at(id).writes.last().unwrap().ack
     }
 
-    /// Power loss: beyond the acknowledged prefix, `more` open writes happen to be on disk.
+    /// Cuts the power of server `id`. The acknowledged prefix of its writes survives, and so do the
+    /// next `more` pending writes.
     pub(crate) fn crash(&mut self, id: u64, more: usize) {
         self.at(id).crash(more).unwrap();
     }
 
-    /// Boots from an empty disk that knows no group.
+    /// Replaces the disk of server `id` with a blank one of the given incarnation, and boots the
+    /// node.
     pub(crate) fn restart_on_new_disk(&mut self, id: u64, incarnation: Incarnation) {
         let mut hard = hard_state(id);
         hard.incarnation = incarnation;
@@ -245,17 +253,18 @@ impl Rig {
         self.restart(id);
     }
 
-    /// Boots from disk with a new boot id.
+    /// Boots node `id` from its disk with a new boot id. Panics if the boot fails.
     pub(crate) fn restart(&mut self, id: u64) {
         self.try_restart(id).unwrap();
     }
 
-    /// The same, if the disk allows.
+    /// Boots node `id` from its disk with a new boot id, and returns any boot error.
     pub(crate) fn try_restart(&mut self, id: u64) -> Result<(), BootError> {
         self.restart_with(id, |_| ())
     }
 
-    /// The same by a driver that hands over something else than it should.
+    /// Boots node `id` after `change` has modified the boot data, to simulate a driver that passes
+    /// incorrect data.
     pub(crate) fn restart_with(
         &mut self,
         id: u64,
@@ -267,7 +276,8 @@ impl Rig {
         server.boot(now, change)
     }
 
-    /// Puts a hard state and a log of these terms on disk and boots from it.
+    /// Writes `term`, `vote` and entries with the terms in `log` to the disk of server `id`, and
+    /// boots the node.
     pub(crate) fn begin(&mut self, id: u64, term: u64, vote: Option<u64>, log: &[u64]) {
         let disk = &mut self.at(id).disk;
         disk.hard.term = Term(term);
@@ -276,20 +286,20 @@ impl Rig {
         self.restart(id);
     }
 
-    // ---- time ------------------------------------------------------------------------------
+    // Time.
 
-    /// Moves the clock; nobody is told.
+    /// Advances the clock by `nanos` without ticking any node.
     pub(crate) fn pass(&mut self, nanos: u64) {
         self.now = self.now.plus(nanos);
     }
 
-    /// Moves the clock to the node's deadline, if that is later, and ticks it.
+    /// Advances the clock to the deadline of node `id`, unless it has passed, and ticks that node.
     pub(crate) fn tick(&mut self, id: u64) {
         self.now = self.now.max(self.node(id).deadline().unwrap());
         self.step(id, Input::Tick).unwrap();
     }
 
-    /// Ticks one node until its role or term changes.
+    /// Ticks node `id` until its role or term changes.
     pub(crate) fn expire(&mut self, id: u64) {
         let before = (self.node(id).role(), self.node(id).term());
         for _ in 0..100 {
@@ -301,34 +311,35 @@ impl Rig {
         panic!("n{id}: nothing happens");
     }
 
-    /// Lets time pass for everybody who is up, delivering everything, for `nanos`.
+    /// Runs the cluster for `nanos`, ticking all running nodes and delivering all messages.
     pub(crate) fn run(&mut self, nanos: u64) {
         self.cluster.run(nanos).unwrap();
     }
 
-    // ---- network ---------------------------------------------------------------------------
+    // Network.
 
-    /// Hands over one message. Level 0 has no word for how far a machine is.
+    /// Delivers one message. The applied index is not available in replies at protocol level 0.
     pub(crate) fn receive(&mut self, envelope: Envelope) -> Result<Accepted, Rejected> {
         self.cluster.receive(envelope).unwrap()
     }
 
-    /// Takes the matching messages off the net.
+    /// Removes the matching messages from the network and returns them.
     pub(crate) fn take(&mut self, matches: impl Fn(&Envelope) -> bool) -> Vec<Envelope> {
         self.net.take(matches)
     }
 
-    /// Delivers the matching messages that are under way now, in order.
+    /// Delivers the matching messages that are currently in flight, in order.
     pub(crate) fn deliver(&mut self, matches: impl Fn(&Envelope) -> bool) {
         self.cluster.deliver(matches).unwrap();
     }
 
-    /// Delivers until nothing is under way.
+    /// Delivers messages until none is in flight.
     pub(crate) fn deliver_all(&mut self) {
         self.cluster.deliver_all().unwrap();
     }
 
-    /// Delivers until nothing is under way, among these servers only; the rest is lost.
+    /// Delivers messages among the servers in `side` until none is in flight, and drops all other
+    /// messages.
     pub(crate) fn deliver_among(&mut self, side: &[u64]) {
         while !self.net.is_empty() {
             self.deliver(|e| side.contains(&e.from.0) && side.contains(&e.to.0));
@@ -336,12 +347,12 @@ impl Rig {
         }
     }
 
-    /// Loses everything under way.
+    /// Drops all in-flight messages.
     pub(crate) fn lose_all(&mut self) {
         self.net.clear();
     }
 
-    /// Makes up a message from `from` to `to` and hands it over.
+    /// Forges a message of `term` from node `from` and delivers it to node `to`.
     pub(crate) fn tell(
         &mut self,
         from: u64,
@@ -352,27 +363,28 @@ impl Rig {
         self.receive(envelope(from, to, term, message))
     }
 
-    /// Messages under way from `from`, taken off the net.
+    /// Removes the in-flight messages sent by node `from` and returns them.
     pub(crate) fn sent_by(&mut self, from: u64) -> Vec<Envelope> {
         self.take(|e| e.from.0 == from)
     }
 
-    /// The only message under way from `from`, taken off the net.
+    /// Removes and returns the in-flight message sent by node `from`. Panics unless there is
+    /// exactly one.
     pub(crate) fn only_reply(&mut self, from: u64) -> Message {
         let mut sent = self.sent_by(from);
         assert_eq!(sent.len(), 1, "{sent:?}");
         sent.remove(0).message
     }
 
-    // ---- stories ---------------------------------------------------------------------------
+    // Multi-step operations.
 
-    /// Makes `id` leader with everybody's help and lets all messages arrive.
+    /// Makes node `id` leader with the votes of all running nodes, and delivers all messages.
     pub(crate) fn elect(&mut self, id: u64) {
         let side: Vec<u64> = self.ids().into_iter().filter(|id| self.at(*id).up).collect();
         self.elect_among(id, &side);
     }
 
-    /// Makes `id` leader with the help of these only.
+    /// Makes node `id` leader with the votes of the nodes in `side` only.
     pub(crate) fn elect_among(&mut self, id: u64, side: &[u64]) {
         for _ in 0..3 {
             self.expire(id);
@@ -384,7 +396,7 @@ impl Rig {
         panic!("n{id} is not elected");
     }
 
-    /// Proposes at `id`.
+    /// Proposes `payload` to node `id`, which must accept it, and returns the ticket.
     pub(crate) fn propose(&mut self, id: u64, payload: &'static str) -> Ticket {
         let now = self.now;
         let ticket = self.at(id).node.propose(now, Bytes::from_static(payload.as_bytes())).unwrap();
@@ -392,12 +404,12 @@ impl Rig {
         ticket
     }
 
-    /// Asks `id` for a change.
+    /// Requests a configuration change at node `id`, without a precondition and without `force`.
     pub(crate) fn change(&mut self, id: u64, action: ConfigAction) -> Result<Change, ChangeError> {
         self.change_with(id, ConfigChange { expect: None, action, force: false })
     }
 
-    /// Asks `id` for a change, with everything it may say.
+    /// Requests the configuration change `change` at node `id`, and executes the resulting outputs.
     pub(crate) fn change_with(
         &mut self,
         id: u64,
@@ -408,7 +420,7 @@ impl Rig {
         result
     }
 
-    /// The ticket of a change that must be accepted.
+    /// Starts a configuration change that node `id` must accept, and returns its ticket.
     pub(crate) fn begin_change(&mut self, id: u64, action: ConfigAction) -> OperationTicket {
         match self.change(id, action.clone()) {
             Ok(Change::Begun(ticket)) => ticket,
@@ -416,7 +428,8 @@ impl Rig {
         }
     }
 
-    /// A change that must be accepted and end well once everything arrives.
+    /// Starts a configuration change, runs the cluster for 200 ms, and returns the change's log
+    /// index. Panics unless the change has succeeded.
     pub(crate) fn carry(&mut self, id: u64, action: ConfigAction) -> u64 {
         let ticket = self.begin_change(id, action);
         self.run(200 * MS);
@@ -426,7 +439,8 @@ impl Rig {
         }
     }
 
-    /// How the change ended at `id`, at most once.
+    /// Returns the result of the operation `ticket` at node `id`, or `None` if it is still pending.
+    /// Asserts that it completed at most once.
     pub(crate) fn ended(
         &mut self,
         id: u64,
@@ -438,20 +452,22 @@ impl Rig {
         end
     }
 
-    /// (index, committed) of each configuration told at `id`.
+    /// Returns the index and committed flag of each configuration that node `id` has reported to
+    /// its driver.
     pub(crate) fn told(&self, id: u64) -> Vec<(u64, bool)> {
         let told = &self.servers[id as usize - 1].configs;
         told.iter().map(|told| (told.index.0, told.committed)).collect()
     }
 
-    /// The voters in force at `id`, and the old half while joint.
+    /// Returns the voters of the effective configuration of node `id`, and the outgoing voters if
+    /// that configuration is joint.
     pub(crate) fn voters_at(&self, id: u64) -> (Vec<u64>, Vec<u64>) {
         let (configuration, _, _) = self.node(id).configuration(ConfigLevel::InForce);
         let ids = |list: &[NodeId]| list.iter().map(|node| node.0).collect();
         (ids(configuration.voters()), ids(configuration.outgoing()))
     }
 
-    /// Reads at `id`.
+    /// Requests a linearizable read at node `id`, which must accept it, and returns the ticket.
     pub(crate) fn read(&mut self, id: u64) -> ReadTicket {
         let now = self.now;
         let ticket = self.at(id).node.read(now).unwrap();
@@ -459,9 +475,10 @@ impl Rig {
         ticket
     }
 
-    // ---- looks -----------------------------------------------------------------------------
+    // Inspection.
 
-    /// The terms of a node's log, from index 1 or from where it was compacted.
+    /// Returns the term of each entry in the log of node `id`, starting at index 1 or at the
+    /// compaction point.
     pub(crate) fn log(&self, id: u64) -> Vec<u64> {
         let node = self.node(id);
         let known = |i| node.term_at(LogIndex(i)).map(|term| term.0);
@@ -471,7 +488,7 @@ impl Rig {
         terms
     }
 
-    /// (role, term, vote).
+    /// Returns the role, term and vote of node `id`.
     pub(crate) fn office(&self, id: u64) -> (Role, u64, Option<u64>) {
         let node = self.node(id);
         (node.role(), node.term().0, node.vote().map(|vote| vote.0))
@@ -481,7 +498,8 @@ impl Rig {
         self.node(id).commit().0
     }
 
-    /// Payloads applied at `id` with the tickets they ended.
+    /// Returns the index of each entry that node `id` has emitted for apply, with its proposal
+    /// ticket if it has one.
     pub(crate) fn applied(&mut self, id: u64) -> Vec<(u64, Option<u64>)> {
         let mut all = Vec::new();
         for apply in &self.at(id).applies {
@@ -493,7 +511,7 @@ impl Rig {
         all
     }
 
-    /// What a leader believes of a peer: (matched, next).
+    /// Returns the match index and next index that leader `id` has for `peer`.
     pub(crate) fn progress(&self, id: u64, peer: u64) -> (u64, u64) {
         let peer = self.node(id).peers().find(|p| p.peer.0 == peer).unwrap();
         (peer.matched.0, peer.next.0)

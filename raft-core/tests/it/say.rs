@@ -1,7 +1,8 @@
-//! Messages as tests write them: positions as (term, index), entries as lists of terms.
+//! Concise constructors for the messages in tests. Positions are `(term, index)` pairs, and entries
+//! are lists of terms.
 //!
-//! A test reads like the protocol: `append((1, 2), &[3], 0, 1)` is an append after
-//! term 1 index 2 of one entry of term 3, commit 0, round 1.
+//! For example, `append((1, 2), &[3], 0, 1)` is an append whose previous entry has term 1 and index
+//! 2, with one entry of term 3, commit index 0 and round 1.
 
 use bytes::Bytes;
 use raft_core::{
@@ -16,7 +17,7 @@ pub(crate) fn at(term: u64, index: u64) -> LogPosition {
     LogPosition::new(Term(term), LogIndex(index))
 }
 
-/// Commands of these terms after index `before`.
+/// Builds command entries with the given `terms`, starting at index `before + 1`.
 pub(crate) fn entries(before: u64, terms: &[u64]) -> Entries {
     let command = |(offset, term): (usize, &u64)| {
         let payload = Bytes::from(format!("{term}:{}", before + offset as u64 + 1));
@@ -41,7 +42,8 @@ pub(crate) fn envelope(from: u64, to: u64, term: u64, message: Message) -> Envel
     }
 }
 
-/// An append after (`term`, `index`) with commands of `terms`.
+/// Builds an append whose previous entry is (`term`, `index`) and whose entries are commands with
+/// the given `terms`.
 pub(crate) fn append((term, index): (u64, u64), terms: &[u64], commit: u64, round: u64) -> Message {
     Message::AppendEntries(AppendEntries {
         previous: at(term, index),
@@ -74,7 +76,7 @@ pub(crate) fn vote(granted: bool) -> Message {
     Message::VoteReply(VoteReply { granted })
 }
 
-/// A pre-vote asked in round `number` of boot `boot` by a node in `term`.
+/// Builds a Pre-Vote request for round `number` of boot `boot`, from a node in `term`.
 pub(crate) fn pre_vote(boot: u64, number: u64, term: u64, last: (u64, u64)) -> Message {
     let round = RoundId { boot: BootId(boot), number };
     let campaign_term = Term(term + 1);
@@ -85,7 +87,7 @@ pub(crate) fn pre_vote_reply(round: RoundId, granted: bool) -> Message {
     Message::PreVoteReply(PreVoteReply { round, granted })
 }
 
-/// The append inside, or a failure that shows what it is.
+/// Returns the `AppendEntries` in `message`. Panics if the message has another type.
 pub(crate) fn as_append(message: &Message) -> &AppendEntries {
     match message {
         Message::AppendEntries(append) => append,
@@ -93,7 +95,7 @@ pub(crate) fn as_append(message: &Message) -> &AppendEntries {
     }
 }
 
-/// The answer to an append inside.
+/// Returns the `AppendReply` in `message`. Panics if the message has another type.
 pub(crate) fn as_reply(message: &Message) -> AppendReply {
     match message {
         Message::AppendReply(reply) => *reply,

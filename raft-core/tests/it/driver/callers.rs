@@ -1,4 +1,4 @@
-//! Callers are told once, whatever becomes of their requests.
+//! Tests that each caller gets exactly one response, whatever happens to its request.
 
 use raft_core::{
     Apply, DeferredRefusal, Entries, Entry, EntryKind, HaltReason, LogIndex, LogPosition,
@@ -9,8 +9,9 @@ use raft_core::{
 
 use crate::driver::world::World;
 
-/// Random outputs of a real cluster: each request that was accepted is answered exactly once, every
-/// answered command is in all machines, and no read misses one.
+/// Runs a real cluster with random events. Each accepted request must get exactly one response,
+/// each acknowledged command must be in every state machine, and no read may miss an acknowledged
+/// command.
 #[test]
 fn everybody_is_told_once_and_what_was_answered_stays() {
     let mut ends = std::collections::BTreeMap::new();
@@ -28,7 +29,8 @@ fn everybody_is_told_once_and_what_was_answered_stays() {
             assert_eq!(times, 1, "seed {seed}: command {command} was answered");
         }
         for host in &world.hosts {
-            // The newest, one that a peer may still be sent, and what came last.
+            // At most three snapshots are kept: the newest, one that may still be sent to a peer,
+            // and the last one received.
             assert!(host.files.snapshots.len() <= 3, "{:?}", host.files.snapshots.keys());
         }
         world.shut_down();
@@ -44,7 +46,8 @@ fn everybody_is_told_once_and_what_was_answered_stays() {
             *ends.entry(*end).or_insert(0) += times;
         }
     }
-    // Otherwise it was not worth running.
+    // Check that the runs covered each kind of outcome, because the test would otherwise prove
+    // little.
     for end in ["readable", "unreadable", "not applied", "gone"] {
         assert!(ends.get(end).is_some_and(|times| *times > 5), "{end}: {ends:?}");
     }
@@ -71,7 +74,8 @@ fn nobody_waits_for_a_ticket_of_somebody_else_or_beyond_the_bound() {
     assert_eq!((callers.take(Ticket(1)), callers.take(Ticket(1))), (Some("Ann"), None));
 }
 
-/// Three commands from index 5 on, proposed here as tickets 7 to 9.
+/// Returns an apply batch of three commands at indexes 5 to 7, proposed locally with tickets 7 to
+/// 9.
 fn apply(skipped: bool) -> Apply {
     let command = |index| {
         let entry = Entry { kind: EntryKind::COMMAND, ..Entry::default() };
@@ -112,7 +116,8 @@ fn every_way_to_end_reaches_those_it_is_about_and_nobody_else() {
     assert_eq!(ended(range), [9, 10].map(|caller| (caller, End::NotApplied(outcome))));
     assert_eq!(ended(Output::Apply(apply(true))), [7, 8, 9].map(|caller| (caller, End::Skipped)));
     assert_eq!(ended(Output::Halted(HaltReason::Shutdown)).len(), 7);
-    // What is applied is answered by the machine, in order.
+    // Applied commands are not ended here. The driver responds to them in log order with the state
+    // machine's result.
     let mut callers = all();
     assert_eq!(callers.ended(&Output::Apply(apply(false))), []);
     let answered: Vec<_> =

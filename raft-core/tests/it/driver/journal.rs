@@ -1,4 +1,4 @@
-//! The journal's file after every crash and every kind of damage.
+//! Tests recovery of the journal file after crashes and corruption.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +17,8 @@ use crate::{
     wire::format::checksum,
 };
 
-/// Every batch of a random run with elections, cuts, snapshots and compactions, and the file it was
-/// written to.
+/// Runs a random workload with elections, truncations, snapshots and compactions. Returns each
+/// journal batch with the contents of the file before that batch.
 fn batches(seed: u64) -> (World, Vec<(Vec<u8>, Batch)>) {
     let mut world = World::new(seed);
     for _ in 0..1_500 {
@@ -28,13 +28,13 @@ fn batches(seed: u64) -> (World, Vec<(Vec<u8>, Batch)>) {
     (world, batches)
 }
 
-/// The log that a file holds.
+/// Recovers the log from the bytes of a journal file.
 fn log_of(file: &[u8]) -> MemoryLog {
     Journal::open(file).unwrap().log().clone()
 }
 
-/// Files that go on where the one before ends hold what a single one would, through crashes, cuts and
-/// snapshots, and go when the log has moved on.
+/// A segmented journal must recover the same log as a single file would, across crashes,
+/// truncations and snapshots. Segments must be deleted once compaction makes them obsolete.
 #[test]
 fn a_journal_in_segments_loses_nothing_and_stays_small() {
     let (mut files, mut damaged) = (0, 0);
@@ -46,9 +46,10 @@ fn a_journal_in_segments_loses_nothing_and_stays_small() {
         world.settle();
         world.write_all();
         for host in &world.hosts {
-            // What was compacted since may still be in the files.
+            // The files may still contain entries that have been compacted in memory.
             let upto = host.journal.log().first().prev();
-            // What a snapshot covers is kept for convenience.
+            // Entries that a snapshot covers are optional, so they are excluded from the
+            // comparison.
             let covered = host.journal.log().snapshot().map_or(upto, |meta| meta.index().max(upto));
             let above = |log: &MemoryLog| {
                 let mut log = log.clone();
@@ -61,7 +62,7 @@ fn a_journal_in_segments_loses_nothing_and_stays_small() {
             let size = host.files.whole().len();
             assert!(size < 4_000 + 10 * live, "seed {seed}: {size} bytes for {live}");
             files = files.max(host.files.older.len());
-            // A file that is missing, or not whole, is noticed if it was needed.
+            // A missing or truncated segment must be detected if its contents are needed.
             for (at, (file, _)) in host.files.older.iter().enumerate() {
                 for kept in [0, file.len() / 16 * 8, file.len() - 8] {
                     let mut older = host.files.older.clone();
@@ -83,8 +84,8 @@ fn a_journal_in_segments_loses_nothing_and_stays_small() {
     assert!(files > 1 && damaged > 20, "{files} files, {damaged} damaged");
 }
 
-/// Cuts the file at every byte of every batch: what was durable before is there, and whatever more
-/// there is, is the beginning of the batch. The node boots.
+/// Truncates the file at every byte of a batch. Recovery must return everything that was durable
+/// before the batch, plus at most a prefix of the batch's writes, and the node must boot.
 #[test]
 fn a_crash_at_every_byte_loses_nothing_that_was_durable() {
     let (mut cuts, mut torn) = (0, 0);
@@ -98,7 +99,7 @@ fn a_crash_at_every_byte_loses_nothing_that_was_durable() {
                 let file = &whole[..before.len() + cut];
                 let mut journal = Journal::open(file).unwrap();
                 if *journal.log() != last {
-                    // Another write of the batch is complete.
+                    // The recovered log changed, so one more write of the batch is complete.
                     assert_eq!(journal.torn_bytes(), 0);
                     last = journal.log().clone();
                 }
@@ -115,7 +116,8 @@ fn a_crash_at_every_byte_loses_nothing_that_was_durable() {
     assert!(cuts > 5_000 && torn > 4_000, "{cuts} {torn}");
 }
 
-/// Whatever sectors of the last batch are missing: it is cut, never taken for damage.
+/// Whichever sectors of the last batch are missing, recovery must treat the batch as a torn write
+/// and not as corruption.
 #[test]
 fn sectors_that_were_never_written_are_the_end_of_the_log() {
     let mut times = 0;
@@ -135,7 +137,8 @@ fn sectors_that_were_never_written_are_the_end_of_the_log() {
     assert!(times > 1_000, "{times}");
 }
 
-/// Changes every byte of a whole file: that is told, or nothing is lost.
+/// Corrupts each byte of an intact file in turn. Recovery must either report an error or lose
+/// nothing.
 #[test]
 fn damage_at_every_byte_is_told() {
     let mut told = 0;
@@ -160,7 +163,7 @@ fn damage_at_every_byte_is_told() {
     assert_eq!(Journal::open(&[]).unwrap_err(), JournalError::Empty);
 }
 
-/// A group of one, whose journal and file the test holds.
+/// A single-node group together with its journal and the bytes of its journal file.
 struct Solo {
     journal: Journal,
     node: Node,
@@ -169,12 +172,12 @@ struct Solo {
 }
 
 impl Solo {
-    /// A new one, whose log is compacted with every snapshot.
+    /// Creates a group that compacts its entire log at every snapshot.
     fn new() -> Self {
         Self::keeping(0)
     }
 
-    /// A new one that keeps so many entries below a snapshot.
+    /// Creates a group that retains `entries` log entries before each snapshot.
     fn keeping(entries: u64) -> Self {
         Self::on(new_journal(1), entries)
     }
@@ -193,7 +196,7 @@ impl Solo {
         solo
     }
 
-    /// Does what the node asks for, and writes nothing.
+    /// Executes the node's outputs without flushing the journal to the file.
     fn work(&mut self) {
         while let Some(output) = self.node.poll() {
             match output {
@@ -215,7 +218,7 @@ impl Solo {
         }
     }
 
-    /// The same until nothing is left to be written.
+    /// Executes the node's outputs and flushes the journal until nothing is left to write.
     fn rest(&mut self) {
         loop {
             self.work();
@@ -248,12 +251,13 @@ fn save(journal: &mut Journal, file: &mut Vec<u8>) -> Vec<Input> {
     journal.synced(batch).unwrap()
 }
 
-/// Payloads without a long stretch of zeros.
+/// Returns a payload of `len` non-zero bytes.
 fn noise(len: usize) -> Vec<u8> {
     (0..len).map(|at| (at % 251) as u8 + 1).collect()
 }
 
-/// A sector that was durable and is lost is damage, whether it reads as zeros or as anything else.
+/// The loss of a sector that was durable must be reported as corruption, whether the sector reads
+/// as zeros or as garbage.
 #[test]
 fn a_lost_sector_in_the_middle_is_told() {
     for size in [20, 300, 900] {
@@ -276,7 +280,7 @@ fn a_lost_sector_in_the_middle_is_told() {
     }
 }
 
-/// A record with this tag and format, whole and in its frame.
+/// Encodes a valid, framed journal record with the given tag, format and body.
 fn record(tag: u8, format: u8, body: &[u8]) -> Vec<u8> {
     let mut head = vec![tag, format, 0, 0];
     head.extend((body.len() as u32).to_le_bytes());
@@ -319,7 +323,8 @@ fn a_file_put_together_from_others_is_refused() {
     assert_eq!(Journal::open(&again).unwrap_err(), JournalError::OutOfOrder { at });
 }
 
-/// The payload of the write that is cut short holds whole records that claim to come later.
+/// The payload of a torn write contains valid journal records that appear to follow that write.
+/// Recovery must not mistake them for real records.
 #[test]
 fn a_payload_that_looks_like_a_journal_does_not_pass_for_one() {
     let mut other = Solo::new();
@@ -337,7 +342,8 @@ fn a_payload_that_looks_like_a_journal_does_not_pass_for_one() {
     }
 }
 
-/// The command under way is another journal, and power loss takes its first sector alone.
+/// The payload of the in-flight write is another journal, and a power failure loses only the
+/// write's first sector. The embedded records must not count as proof that the write was durable.
 #[test]
 fn a_journal_in_a_payload_vouches_for_nothing() {
     let mut other = Solo::on(new_journal(2), 0);
@@ -358,14 +364,15 @@ fn a_journal_in_a_payload_vouches_for_nothing() {
     }
 }
 
-/// A payload of a great many frames hides neither damage before it, nor that it was cut short itself.
+/// A payload that contains very many frame headers must hide neither corruption before it nor the
+/// fact that its own write was torn.
 #[test]
 fn a_payload_of_frames_does_not_end_the_search_for_damage() {
     let frame = [700_000_u32.to_le_bytes(), (!700_000_u32).to_le_bytes()].concat();
     for pad in 0..8 {
         let mut solo = Solo::new();
         let before = solo.file.len();
-        // Two records of one write, and one that says that they were durable.
+        // Write two records in one batch. A later record then proves that they were durable.
         solo.propose(vec![0; 700_000]);
         solo.propose([noise(pad), frame.repeat(120_000)].concat());
         solo.rest();
@@ -382,7 +389,8 @@ fn a_payload_of_frames_does_not_end_the_search_for_damage() {
     }
 }
 
-/// A writer still has a batch of the journal before, which was opened from the same file.
+/// A writer reports a batch from an earlier `Journal` value that was opened from the same file. The
+/// new journal must reject the batch.
 #[test]
 fn a_batch_of_an_earlier_journal_is_refused() {
     let file = Solo::new().file;
@@ -394,7 +402,8 @@ fn a_batch_of_an_earlier_journal_is_refused() {
     assert_eq!(journal.synced(own), Ok(Vec::new()));
 }
 
-/// The machine is empty, and the digest comes from the tool for data in pieces.
+/// The snapshot of an empty state machine must be valid even if its digest comes from the streaming
+/// digest, which is non-zero for empty input.
 #[test]
 fn an_empty_machine_is_whole_whatever_the_digest_of_nothing() {
     let mut solo = Solo::new();
@@ -410,13 +419,15 @@ fn an_empty_machine_is_whole_whatever_the_digest_of_nothing() {
     let mut snapshot = Journal::open(&solo.file).unwrap().snapshot().unwrap().clone();
     assert_eq!((snapshot.meta.digest, snapshot.file()), (0, None));
     assert!(snapshot.is_whole(b"") && !snapshot.is_whole(b"x"));
-    snapshot.meta.digest = SnapshotDigest::of(b""); // as a leader may describe it
+    // A leader may send this digest for an empty snapshot.
+    snapshot.meta.digest = SnapshotDigest::of(b"");
     assert!(snapshot.is_whole(b""));
     snapshot.meta.digest = SnapshotMeta::WITHOUT_DATA;
     assert!(!snapshot.is_whole(b""));
 }
 
-/// A long write takes several records, and none of them counts without the last.
+/// A large write spans several records. Recovery must ignore all of them if the last one is
+/// missing.
 #[test]
 fn a_write_of_many_records_is_there_as_a_whole_or_not_at_all() {
     let mut solo = Solo::new();
@@ -438,7 +449,8 @@ fn a_write_of_many_records_is_there_as_a_whole_or_not_at_all() {
     assert_eq!(Journal::open(&solo.file).unwrap().log(), solo.journal.log());
 }
 
-/// What gathers while a batch is written shares the next one, and is acknowledged with it.
+/// Writes that arrive while a batch is being written go into the next batch, and are acknowledged
+/// only when that batch is durable.
 #[test]
 fn nothing_is_acknowledged_before_its_batch_is_durable() {
     let mut solo = Solo::new();
@@ -459,7 +471,7 @@ fn nothing_is_acknowledged_before_its_batch_is_durable() {
     assert_eq!(solo.journal.synced(second).unwrap().len(), 3);
     solo.node.step(solo.now, halt).unwrap();
     assert_eq!(solo.node.halted(), Some(HaltReason::PersistFailed));
-    // A batch without a write halts the node too.
+    // The failure of a batch that contains no node write also halts the node.
     let mut again = Journal::open(&solo.file).unwrap();
     assert_eq!(again.next_batch().unwrap().failed(), Input::Shutdown);
 }
@@ -483,7 +495,8 @@ fn a_file_is_written_anew_when_most_of_it_is_of_no_use() {
     assert_eq!(solo.journal.take_garbage().len(), 9, "all snapshots but the newest");
 }
 
-/// An older snapshot will do if the log goes on from it, and nothing else.
+/// If the newest snapshot is corrupt, the journal falls back to an older snapshot only if the log
+/// continues from it.
 #[test]
 fn a_damaged_snapshot_gives_way_to_the_one_before_it_if_nothing_is_lost() {
     let mut solo = Solo::keeping(1_000);
@@ -511,7 +524,7 @@ fn a_damaged_snapshot_gives_way_to_the_one_before_it_if_nothing_is_lost() {
     assert_eq!(journal.snapshot(), None, "the log begins at 1");
     let again = Solo::on(journal, 0);
     assert!(again.node.applied() >= newest.meta.index());
-    // With the log compacted there is nothing to go back to.
+    // After the log has been compacted, no fallback is possible.
     let mut solo = Solo::new();
     solo.propose(noise(200_000));
     solo.rest();
@@ -522,8 +535,8 @@ fn a_damaged_snapshot_gives_way_to_the_one_before_it_if_nothing_is_lost() {
     assert!(journal.snapshot().is_some(), "nothing changed");
 }
 
-/// Neither after a crash nor beside a receiver of chunks, which counts on by itself.
-/// Groups whose members have the same ids would else hold their elections in step.
+/// Each disk and each boot must get its own random seed, because groups whose members have the same
+/// ids would otherwise time out and campaign in lockstep.
 #[test]
 fn each_disk_and_each_boot_has_a_seed_of_its_own() {
     let mut seeds = BTreeSet::new();
@@ -569,8 +582,8 @@ fn what_a_transfer_goes_on_with_is_no_garbage() {
     assert_eq!(journal.take_garbage(), [SnapshotFile(part)]);
 }
 
-/// Power fails when its data is durable and the journal does not name it yet. Whoever deletes what
-/// was left may do so at any time.
+/// The power fails after a snapshot file is durable but before the journal refers to it. The next
+/// snapshot must use a new file name, because the orphaned file may be deleted at any time.
 #[test]
 fn a_snapshot_taken_again_after_a_crash_is_another_file() {
     let mut solo = Solo::new();
@@ -590,7 +603,8 @@ fn a_snapshot_taken_again_after_a_crash_is_another_file() {
     assert_eq!(solo.journal.take_garbage(), [], "the journal names it");
 }
 
-/// A copy of a disk goes on as a group of its own, with all that the old one held.
+/// A copy of a disk can be forked into an independent single-node group that keeps all of the old
+/// group's data.
 #[test]
 fn a_copy_is_forked_into_a_group_of_one() {
     let mut solo = Solo::new();
@@ -617,6 +631,6 @@ fn a_copy_is_forked_into_a_group_of_one() {
     );
     assert_eq!(after.configuration.voters(), [NodeId(4)]);
     assert_eq!(forked.node.role(), Role::Leader);
-    // The decree, and what a new leader begins with.
+    // The two extra entries are the fork's configuration entry and the new leader's first entry.
     assert_eq!(forked.node.applied(), before.last.index.plus(2));
 }

@@ -1,4 +1,4 @@
-//! The log in memory: what it gives back, and every mistake it tells.
+//! Tests the reads of `MemoryLog` and each misuse that it reports.
 
 use raft_core::{
     Boot, BootId, ClusterId, Configuration, Entries, Entry, EntryKind, FetchFailure, GroupId,
@@ -21,7 +21,7 @@ fn meta(term: u64, index: u64) -> SnapshotMeta {
     SnapshotMeta::empty(at(term, index), voters, Options::default().settings(), 0)
 }
 
-/// Entries of these terms and sizes from `first` on, in runs of their own.
+/// Builds entries with the terms and payload sizes in `shape`, starting at index `first`.
 fn entries(first: u64, shape: &[(u64, usize)]) -> Vec<(LogPosition, Entry)> {
     let entry = |(index, (term, size)): (u64, &(u64, usize))| {
         let payload = vec![index as u8; *size].into();
@@ -39,7 +39,7 @@ fn log(first: u64, shape: &[(u64, usize)]) -> Result<MemoryLog, Mistake> {
     MemoryLog::restore(hard(1, 9), Configuration::new([NodeId(1)]).unwrap(), snapshot, all)
 }
 
-/// Every range and limit, against entries taken one by one.
+/// Compares reads for every range and byte limit with a reference that takes entries one at a time.
 #[test]
 fn a_read_gives_as_much_as_its_limits_allow_and_one_entry_always() {
     let shape = [(1, 3), (1, 0), (2, 5), (2, 1), (2, 1), (7, 9)];
@@ -85,7 +85,7 @@ fn a_log_that_does_not_connect_with_its_snapshot_is_not_restored() {
     assert!(restore(Some(meta(3, 7)), 4, &shape).is_err(), "the log ends below it");
 }
 
-/// The writes of a group of one that elects itself and takes a few commands.
+/// Returns the writes of a single-node group that elects itself and appends a few commands.
 fn writes(node: u64, boot: Boot) -> Vec<Persist> {
     let mut node = (Node::boot(Options::default(), boot, Instant(0)).unwrap(), node).0;
     let now = node.deadline().unwrap();
@@ -121,7 +121,8 @@ fn a_write_of_another_node_or_out_of_its_turn_changes_nothing() {
     assert_eq!(log.write(&mine[2]), order(2, 3));
     mine[1..].iter().for_each(|write| log.write(write).unwrap());
     assert_eq!(log.last().index, LogIndex(3));
-    // The same disk again, without what was written: its first write does not follow.
+    // Replay a later boot's writes on a log that lacks the earlier writes. The first write with
+    // entries leaves a gap.
     let after = writes(1, log.boot(BootId(2), 1));
     let mut old = own(1);
     let gap = Mistake::Gap { after: at(0, 0), found: at(2, 4) };

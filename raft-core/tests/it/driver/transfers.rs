@@ -1,5 +1,5 @@
-//! Transfers between two drivers: a newcomer gets a snapshot, though messages are lost and it starts anew
-//! in the middle.
+//! Tests snapshot transfers between two drivers. A new member must receive a snapshot despite
+//! message loss and a restart during the transfer.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,7 +14,7 @@ use crate::rig::MS;
 
 const MACHINE: &[u8] = &[7; 5_000];
 
-/// A driver whose files are a map.
+/// A driver that keeps its files in an in-memory map.
 struct Host {
     node: Node,
     journal: Journal,
@@ -25,7 +25,7 @@ struct Host {
     messages: Vec<Envelope>,
     chunks: VecDeque<(NodeId, ChunkMessage)>,
     written: u64,
-    /// How many snapshots to refuse, as a node does that is out of service.
+    /// The number of received snapshots that the host will still reject, as a disabled node would.
     refuses: u32,
 }
 
@@ -82,7 +82,7 @@ impl Host {
         }
     }
 
-    /// The process ends and starts again on what it has written.
+    /// Restarts the host from the data that it has written.
     fn restart(self, now: Instant) -> Self {
         Self::start(Journal::open(&self.disk).unwrap(), self.files, self.note, now)
     }
@@ -155,7 +155,7 @@ impl Host {
     }
 }
 
-/// A leader with a snapshot, and a newcomer that needs it.
+/// Returns a leader that has a snapshot and a new member that needs the snapshot.
 fn leader_and_newcomer() -> ([Host; 2], Instant) {
     let [one, two] = [1, 2].map(NodeId);
     let mut now = Instant(0);
@@ -175,7 +175,8 @@ fn leader_and_newcomer() -> ([Host; 2], Instant) {
     (hosts, now)
 }
 
-/// One millisecond. Every fifth chunk is lost; `sent` counts them.
+/// Advances both hosts by one millisecond and delivers their messages. Every fifth chunk message is
+/// dropped, and `sent` counts the chunk messages.
 fn advance(hosts: &mut [Host; 2], now: &mut Instant, sent: &mut u64) {
     *now = now.plus(MS);
     hosts.iter_mut().for_each(|host| host.turn(*now));

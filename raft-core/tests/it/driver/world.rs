@@ -1,7 +1,8 @@
-//! Servers that are driven by `raft_core::driver` alone, on files held in memory.
+//! A test cluster whose servers use only `raft_core::driver`, with files held in memory.
 //!
-//! Power may fail at any moment, and leaves of the batch under way whatever sectors it likes. A
-//! plain disk is told every write too, and must agree with the journal at every step.
+//! The power can fail at any time, and an arbitrary subset of the sectors of the in-flight batch
+//! survives. Every write also goes to a simple reference disk, which must agree with the journal
+//! after every step.
 
 use std::collections::BTreeMap;
 
@@ -14,27 +15,27 @@ use raft_core::{
 
 use crate::rig::{MS, hard_state, with};
 
-/// What of one server outlives a power loss.
+/// The files of one server, which survive a power failure.
 #[derive(Clone, Default)]
 pub(crate) struct Files {
-    /// The newest file of the journal.
+    /// The newest segment of the journal.
     pub(crate) journal: Vec<u8>,
     pub(crate) snapshots: BTreeMap<SnapshotFile, Vec<u8>>,
-    /// So large may it be before the next one goes on; 0 if there is one file.
+    /// The size in bytes at which a new segment is started, or 0 if the journal is a single file.
     pub(crate) segment_bytes: u64,
-    /// Those before it that are needed, each with the index above which it goes on.
+    /// The older segments that are still needed, each with the log index after which it starts.
     pub(crate) older: Vec<(Vec<u8>, LogIndex)>,
     above: LogIndex,
 }
 
 impl Files {
-    /// All files of the journal, one behind the other.
+    /// Returns the concatenation of all journal segments, oldest first.
     pub(crate) fn whole(&self) -> Vec<u8> {
         let older = self.older.iter().flat_map(|(file, _)| file);
         older.chain(&self.journal).copied().collect()
     }
 
-    /// Puts a batch where it belongs, and drops files that are no longer needed.
+    /// Writes `batch` to the current segment or to a new one, and deletes obsolete segments.
     fn take(&mut self, batch: &Batch) {
         if batch.is_new_file() {
             let before = (std::mem::take(&mut self.journal), self.above);
@@ -57,33 +58,33 @@ impl Files {
     }
 }
 
-/// One server.
+/// One server of the test cluster.
 pub(crate) struct Host {
     pub(crate) files: Files,
     pub(crate) journal: Journal,
     pub(crate) node: Node,
     pub(crate) callers: Callers<u64>,
-    /// All commands it ran.
+    /// The state machine, which is the list of all applied commands.
     pub(crate) machine: Vec<u64>,
-    /// The plain disk.
+    /// The reference disk with which the journal is compared.
     twin: Disk,
-    /// Being written.
+    /// The batch that is being written, if any.
     batch: Option<Batch>,
     up: bool,
 }
 
-/// What is on its way.
+/// A message or snapshot in flight.
 enum Mail {
     Message(Envelope),
     Snapshot(NodeId, Box<SendSnapshot>, Vec<u8>),
 }
 
-/// What the callers were told, by request.
+/// The responses that callers have received.
 #[derive(Debug, Default)]
 pub(crate) struct Replies {
-    /// Commands with the answer of a machine.
+    /// The commands that were acknowledged with a result from the state machine.
     pub(crate) written: Vec<u64>,
-    /// How often each request was answered, in whatever way.
+    /// The number of responses of any kind for each request.
     pub(crate) times: BTreeMap<u64, u32>,
     pub(crate) ends: BTreeMap<&'static str, u32>,
 }
@@ -97,12 +98,13 @@ pub(crate) struct World {
     options: Options,
     net: Vec<Mail>,
     requests: u64,
-    /// How many answered commands each read must see.
+    /// For each pending read, the number of commands that were acknowledged before it started and
+    /// that it must therefore see.
     reads: BTreeMap<u64, usize>,
     pub(crate) crashes: u32,
     pub(crate) torn: u32,
     pub(crate) installed: u32,
-    /// Each batch that a file was given, with the file before it.
+    /// Each batch that was written, with the contents of the journal file before it.
     pub(crate) batches: Vec<(Vec<u8>, Batch)>,
 }
 
@@ -110,7 +112,7 @@ fn bytes_of(batch: &Batch) -> Vec<u8> {
     batch.pieces().flatten().collect()
 }
 
-/// The machine's data: its commands, eight bytes each.
+/// Serialises the state machine as eight bytes per command.
 fn encode(machine: &[u64]) -> Vec<u8> {
     machine.iter().flat_map(|command| command.to_le_bytes()).collect()
 }
@@ -120,7 +122,7 @@ fn decode(data: &[u8]) -> Vec<u64> {
 }
 
 impl Host {
-    /// Starts from its files, as a driver does.
+    /// Starts a server from its files, as a real driver would.
     fn open(
         id: u64,
         files: Files,
@@ -163,7 +165,8 @@ impl Host {
         }
     }
 
-    /// The journal's log is what a plain disk holds after the same writes.
+    /// Asserts that the journal's log equals that of the reference disk, which received the same
+    /// writes.
     fn compare(&mut self, voters: &Configuration) {
         let log = self.journal.log();
         assert_eq!(*log.hard_state(), self.twin.hard);
@@ -215,7 +218,8 @@ impl World {
         }
     }
 
-    /// One fact, and all that follows from it but what is durable.
+    /// Passes one input to server `at` and executes all resulting outputs, without making any write
+    /// durable.
     fn step(&mut self, at: usize, fact: Input) {
         let _refused = self.hosts[at].node.step(self.now, fact);
         while let Some(output) = self.hosts[at].node.poll() {
@@ -337,7 +341,7 @@ impl World {
         self.step(at, fact);
     }
 
-    /// Begins to write the next batch, if there is one.
+    /// Starts writing the next journal batch of server `at`, unless one is already in flight.
     fn begin_batch(&mut self, at: usize) {
         let host = &mut self.hosts[at];
         if host.batch.is_none() {
@@ -347,20 +351,21 @@ impl World {
         }
     }
 
-    /// The batch under way is durable.
+    /// Makes the in-flight batch of server `at` durable and reports its writes to the node.
     fn finish_batch(&mut self, at: usize) {
         let host = &mut self.hosts[at];
         let Some(batch) = host.batch.take() else { return };
         host.files.take(&batch);
         let reports = host.journal.synced(batch).unwrap();
         for file in host.journal.take_garbage() {
-            // An older boot may have deleted it already.
+            // An earlier boot may have deleted the file already.
             host.files.snapshots.remove(&file);
         }
         reports.into_iter().for_each(|report| self.step(at, report));
     }
 
-    /// Power fails. Of what was being appended, any sectors are there, and the file may end early.
+    /// Cuts the power of server `at`. The in-flight batch is torn: it may end early, and any of its
+    /// sectors may be missing.
     fn crash(&mut self, at: usize) {
         self.crashes += 1;
         let host = &mut self.hosts[at];
@@ -426,7 +431,7 @@ impl World {
         }
     }
 
-    /// Nothing goes wrong any more, until all machines are the same.
+    /// Restarts all servers and runs without faults until all state machines are equal.
     pub(crate) fn settle(&mut self) {
         for at in 0..3 {
             if !self.hosts[at].up {
@@ -453,10 +458,10 @@ impl World {
         panic!("the group does not come to rest");
     }
 
-    /// Whatever was handed out is written.
+    /// Makes all pending writes of all servers durable.
     pub(crate) fn write_all(&mut self) {
         for at in 0..3 {
-            // A write that ends may lead to another one.
+            // Repeat, because the completion of one write can trigger another.
             for _ in 0..8 {
                 self.begin_batch(at);
                 self.finish_batch(at);
@@ -464,7 +469,7 @@ impl World {
         }
     }
 
-    /// Every node is told that its process ends.
+    /// Passes `Input::Shutdown` to every node and collects the responses to pending requests.
     pub(crate) fn shut_down(&mut self) {
         for at in 0..3 {
             let host = &mut self.hosts[at];
@@ -482,8 +487,8 @@ impl World {
     }
 }
 
-/// What power loss leaves of a file to which `new` was being appended: it may end early, and any of
-/// its new sectors may not be there.
+/// Returns the file that a power failure leaves while `new` is being appended to `old`. The file
+/// may end early, and any new sector may read as zeros.
 pub(crate) fn tear(random: &mut Random, old: &[u8], new: &[u8]) -> Vec<u8> {
     let mut file = [old, new].concat();
     let first = old.len() / 512;

@@ -1,6 +1,7 @@
-//! Rules that keep a group at work: who can work leads, and whatever was accepted ends.
+//! Liveness tests: a node that can make progress becomes leader, and every accepted request
+//! eventually completes.
 //!
-//! Set up, act, check, with the defaults on unless said otherwise.
+//! The tests use the default options unless they state otherwise.
 
 use raft_core::{
     Capacity, ConfigAction, ConfigChange, Input, LogIndex, Membership, NoLease, NodeId, Options,
@@ -10,7 +11,7 @@ use raft_core::{
 
 use crate::{membership::changes::*, rig::*};
 
-/// n1 leads three with default options, and everybody has answered.
+/// Returns a three-node group with `options` in which n1 leads and all followers have replied.
 pub(crate) fn steady(options: Options) -> Rig {
     let mut rig = Rig::with(3, options);
     rig.elect(1);
@@ -23,7 +24,7 @@ pub(crate) fn leader(rig: &Rig) -> Option<u64> {
     rig.ids().into_iter().filter(leads).max_by_key(|id| rig.node(*id).term())
 }
 
-/// Lets time pass while a client writes to whoever leads.
+/// Runs `rounds` rounds of 100 ms, proposing one command per round to the current leader.
 pub(crate) fn work(rig: &mut Rig, rounds: u64) {
     for _ in 0..rounds {
         if let Some(id) = leader(rig) {
@@ -179,7 +180,8 @@ fn where_only_those_of_priority_0_are_left_one_leads_in_the_end() {
 
 #[test]
 fn who_leaves_stands_while_that_is_not_decided() {
-    // The entry is on its disk alone, and the other one needs its vote.
+    // Only n2 has persisted the entry that removes or demotes it, and n1 cannot be elected without
+    // n2's vote.
     for action in [remove(2), ConfigAction::Demote { node: NodeId(2) }] {
         let mut rig = Rig::joined_by(1, 1, plain());
         rig.elect_among(1, &[1]);
@@ -216,9 +218,10 @@ fn a_witness_to_be_that_leads_leaves_no_more_behind_than_others_have() {
     rig.run(200 * MS);
     let (now, last) = (rig.now, rig.node(3).last());
     assert!(rig.at(3).node.propose(now, "x".into()).is_err(), "it could be cut off with that");
-    // It is decided once both disks with data hold it.
+    // The change commits once both nodes that store data have the entry.
     rig.restart(1);
-    // Whenever n3 hears an answer, something newer is on its way to the others.
+    // Each time n3 receives a reply, try to append a newer entry that would still be in flight to
+    // the others.
     for _ in 0..100 {
         if leader(&rig) != Some(3) {
             break;
@@ -258,7 +261,7 @@ fn a_slow_disk_delays_an_election_and_does_not_prevent_it() {
     for id in 1..=3 {
         rig.at(id).slow_disk = true;
     }
-    // Each write takes 400 ms, longer than any candidate waits for an answer.
+    // Each write takes 400 ms, which is longer than any election timeout.
     for _ in 0..40 {
         rig.run(400 * MS);
         for id in 1..=3 {
@@ -347,7 +350,8 @@ fn the_lease_comes_back_where_the_leaders_own_write_is_the_last_to_finish() {
     rig.step(1, Input::TransferLeader(TransferRequest { to, replace: false })).unwrap();
     rig.crash(2, 0);
     rig.at(1).slow_disk = true;
-    // The hand-over is given up with an entry, which n3 has first.
+    // The leader aborts the transfer by appending an entry, which n3 persists before the leader
+    // does.
     for _ in 0..100 {
         if rig.node(3).last() == told {
             rig.run(50 * MS);
@@ -362,7 +366,7 @@ fn the_lease_comes_back_where_the_leaders_own_write_is_the_last_to_finish() {
 
 #[test]
 fn what_low_priority_holds_is_given_back_entry_by_entry() {
-    // A loader with two proposals of 200 kB open, of which the queue takes 20.
+    // A bulk loader keeps two 200 kB proposals pending. The queue has room for 20 of them.
     let mut rig = steady(Options::default());
     for round in 0..100 {
         let now = rig.now;
@@ -370,7 +374,7 @@ fn what_low_priority_holds_is_given_back_entry_by_entry() {
         let low = Proposal { payload, priority: Priority::Low, ..Proposal::default() };
         let accepted = rig.at(1).node.propose_with(now, low);
         assert!(accepted.is_ok(), "{round}: {accepted:?}");
-        // What it is sent about the one before is still under way when the next one comes.
+        // The replies for the previous proposal are still in flight when the next proposal arrives.
         rig.deliver(|e| e.to.0 != 1);
         rig.drain(1);
         rig.deliver(|e| e.to.0 == 1);
@@ -379,7 +383,8 @@ fn what_low_priority_holds_is_given_back_entry_by_entry() {
 
 #[test]
 fn a_member_that_keeps_up_like_the_voters_is_ready() {
-    // More is under way to each of them than may be lacking.
+    // More entries are in flight to each follower than `ready_lag_max` allows a ready member to
+    // lack.
     let mut rig = Rig::joined_by(3, 1, with(|o| o.ready_lag_max = 5));
     rig.elect_among(1, &[1, 2, 3]);
     rig.run(200 * MS);

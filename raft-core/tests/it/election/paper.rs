@@ -1,7 +1,7 @@
-//! The thesis's rules on terms and elections (§3.3, §3.4, §3.6.1), one test each.
+//! Tests of the thesis's rules on terms and elections (§3.3, §3.4, §3.6.1), one test per rule.
 //!
-//! Set up, act, check, in the order of the thesis. Ids are those of docs/LIMITS.md. Ongaro,
-//! *Consensus: Bridging Theory and Practice* (2014).
+//! The tests follow the order of the thesis: Ongaro, *Consensus: Bridging Theory and Practice*
+//! (2014).
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use raft_core::{Message, NodeId, Options, Rejected, Role, RoundId};
 
 use crate::rig::*;
 
-/// One message of each kind, as a peer in `term` whose log is `last` might send it.
+/// Returns one message of each type, as sent by a peer in `term` whose log ends at `last`.
 fn one_of_each(term: u64, last: (u64, u64)) -> Vec<Message> {
     let round = RoundId { number: 1, ..RoundId::default() };
     vec![
@@ -26,7 +26,8 @@ fn one_of_each(term: u64, last: (u64, u64)) -> Vec<Message> {
     ]
 }
 
-/// Node 1 of three as each role in term 5 with log 1, 1 (a leader has its no-op too).
+/// Returns one three-node group per role, in which n1 has that role in term 5. Its log has two
+/// entries of term 1, plus the no-op if it is the leader.
 fn in_each_role() -> Vec<Rig> {
     let begin = |term| {
         let mut rig = Rig::new(3);
@@ -49,10 +50,10 @@ fn in_each_role() -> Vec<Rig> {
     rigs
 }
 
-/// Thesis §3.2.
+/// Tests a rule from §3.2 of the Raft thesis.
 #[test]
 fn a_term_has_one_leader() {
-    // Votes split, a second try elects one.
+    // Two candidates compete in the first election, and another node wins a later one.
     let mut rig = Rig::new(3);
     rig.expire(1);
     rig.expire(2);
@@ -65,7 +66,7 @@ fn a_term_has_one_leader() {
     assert_eq!(terms.len(), leaders.len(), "two leaders in a term: {leaders:?}");
 }
 
-/// Thesis §3.3.
+/// Tests a rule from §3.3 of the Raft thesis.
 #[test]
 fn role_changes_follow_the_diagram() {
     let mut rig = Rig::with(3, Options::default());
@@ -88,7 +89,7 @@ fn role_changes_follow_the_diagram() {
     }
 }
 
-/// Thesis §3.3.
+/// Tests a rule from §3.3 of the Raft thesis.
 #[test]
 fn the_term_starts_at_zero_and_survives_restarts() {
     let mut rig = Rig::new(3);
@@ -102,8 +103,8 @@ fn the_term_starts_at_zero_and_survives_restarts() {
     }
 }
 
-/// Thesis §3.3.
-/// After openraft #1220, databend #16175; seen in toniq Raft.
+/// Tests a rule from §3.3 of the Raft thesis. The scenario comes from other Raft implementations:
+/// openraft #1220, databend #16175, toniq Raft.
 #[test]
 fn a_higher_term_makes_a_follower_without_a_vote() {
     for kind in 0..8 {
@@ -113,17 +114,18 @@ fn a_higher_term_makes_a_follower_without_a_vote() {
             let granted = matches!(message, Message::RequestVote(_)).then_some(2);
             let was = rig.office(1).0;
             rig.tell(2, 1, 6, message).unwrap();
-            // The leader's log is one entry longer, so it refuses its vote.
+            // The leader's log is one entry longer than the candidate's, so it does not grant its
+            // vote.
             let vote = granted.filter(|_| was != Role::Leader);
             assert_eq!(rig.office(1), (Role::Follower, 6, vote), "{name} at a {was}");
         }
     }
 }
 
-/// Thesis §3.3.
+/// Tests a rule from §3.3 of the Raft thesis.
 #[test]
 fn a_vote_is_never_cleared_within_its_term() {
-    // Stepping down inside a term keeps the vote.
+    // A candidate that steps down within its term keeps its vote.
     let mut rig = in_each_role().remove(1);
     rig.tell(3, 1, 5, append((1, 2), &[], 0, 1)).unwrap();
     assert_eq!(rig.office(1), (Role::Follower, 5, Some(1)));
@@ -132,8 +134,8 @@ fn a_vote_is_never_cleared_within_its_term() {
     assert!(matches!(rig.only_reply(1), Message::VoteReply(reply) if !reply.granted));
 }
 
-/// Thesis §3.3.
-/// Seen in WARaft and toniq Raft.
+/// Tests a rule from §3.3 of the Raft thesis. The scenario comes from other Raft implementations:
+/// WARaft and toniq Raft.
 #[test]
 fn a_request_of_an_older_term_is_refused_with_ours() {
     for mut rig in in_each_role() {
@@ -153,10 +155,10 @@ fn a_request_of_an_older_term_is_refused_with_ours() {
     }
 }
 
-/// Thesis §3.3.
+/// Tests a rule from §3.3 of the Raft thesis.
 #[test]
 fn a_reply_of_an_older_term_is_ignored() {
-    // Xraft #33, little-raft #44; seen in toniq Raft.
+    // The scenario comes from Xraft #33, little-raft #44 and toniq Raft.
     let mut rig = in_each_role().remove(1);
     assert_eq!(rig.tell(2, 1, 4, vote(true)), Err(Rejected::Stale));
     assert_eq!(rig.office(1).0, Role::Candidate);
@@ -165,10 +167,11 @@ fn a_reply_of_an_older_term_is_ignored() {
     assert_eq!((rig.progress(1, 2).0, rig.commit(1)), (0, 0));
 }
 
-/// Thesis §3.3.
+/// Tests a rule from §3.3 of the Raft thesis.
 #[test]
 fn messages_carry_a_durable_term() {
-    // The rig asserts it of every message; here the term is held back by the disk.
+    // The test harness checks this for every message. Here a slow disk delays the write of the
+    // term.
     let mut rig = Rig::new(3);
     rig.at(1).slow_disk = true;
     rig.tell(2, 1, 3, append((0, 0), &[], 0, 1)).unwrap();
@@ -178,7 +181,7 @@ fn messages_carry_a_durable_term() {
     assert_eq!(rig.net.len(), 2);
 }
 
-/// Thesis §3.3.
+/// Tests a rule from §3.3 of the Raft thesis.
 #[test]
 fn handling_a_message_twice_changes_nothing_more() {
     let mut rig = Rig::new(3);
@@ -202,7 +205,7 @@ fn handling_a_message_twice_changes_nothing_more() {
     assert_eq!(all, after);
 }
 
-/// Thesis §3.3.
+/// Tests a rule from §3.3 of the Raft thesis.
 #[test]
 fn a_request_without_answer_is_repeated() {
     let mut rig = Rig::new(3);
@@ -219,7 +222,7 @@ fn a_request_without_answer_is_repeated() {
     assert!(appends.iter().all(|e| as_append(&e.message).entries.len() == 1), "the no-op again");
 }
 
-/// Thesis §3.4.
+/// Tests a rule from §3.4 of the Raft thesis.
 #[test]
 fn servers_start_and_restart_as_followers() {
     for (term, vote, log) in [(0, None, &[][..]), (3, Some(1), &[1, 3]), (9, None, &[2])] {
@@ -231,7 +234,7 @@ fn servers_start_and_restart_as_followers() {
     }
 }
 
-/// Thesis §3.4.
+/// Tests a rule from §3.4 of the Raft thesis.
 #[test]
 fn a_leader_announces_itself_and_then_beats() {
     let mut rig = Rig::new(5);
@@ -248,7 +251,7 @@ fn a_leader_announces_itself_and_then_beats() {
     assert_eq!(rig.take(is_append).len(), 4, "one heartbeat a peer");
 }
 
-/// Thesis §3.4.
+/// Tests a rule from §3.4 of the Raft thesis.
 #[test]
 fn a_follower_waits_for_its_timeout() {
     let mut rig = Rig::new(3);
@@ -261,7 +264,7 @@ fn a_follower_waits_for_its_timeout() {
     assert_eq!(rig.office(1).0, Role::Candidate);
 }
 
-/// Thesis §3.4.
+/// Tests a rule from §3.4 of the Raft thesis.
 #[test]
 fn what_restarts_the_election_timer() {
     let moved = |message: Message, term: u64| {
@@ -288,10 +291,10 @@ fn what_restarts_the_election_timer() {
     }
 }
 
-/// Thesis §3.4.
+/// Tests a rule from §3.4 of the Raft thesis.
 #[test]
 fn a_grant_counts_for_the_timer_when_it_is_durable() {
-    // The timer restarts when the grant leaves, not when it is given in memory.
+    // The timer restarts when the vote is persisted and sent, not when it is granted in memory.
     let mut rig = Rig::new(3);
     rig.at(1).slow_disk = true;
     rig.tell(2, 1, 1, request_vote(0, 0)).unwrap();
@@ -306,7 +309,7 @@ fn a_grant_counts_for_the_timer_when_it_is_durable() {
     assert!(wait >= deposed.options.election_min_ns, "a deposed leader starts one");
 }
 
-/// Thesis §3.4.
+/// Tests a rule from §3.4 of the Raft thesis.
 #[test]
 fn a_campaign_is_a_term_a_vote_and_requests() {
     let mut rig = Rig::new(3);
@@ -323,7 +326,7 @@ fn a_campaign_is_a_term_a_vote_and_requests() {
     assert_eq!(to, [(2, 5), (3, 5)]);
 }
 
-/// Thesis §3.4.
+/// Tests a rule from §3.4 of the Raft thesis.
 #[test]
 fn a_request_states_the_last_position() {
     for (log, want) in [(&[][..], at(0, 0)), (&[1, 1, 2, 2, 3, 3, 3], at(3, 7))] {
@@ -337,11 +340,12 @@ fn a_request_states_the_last_position() {
     }
 }
 
-/// Thesis §3.4.
-/// After NebulaGraph #2405, #685.
+/// Tests a rule from §3.4 of the Raft thesis. The scenario comes from another Raft implementation:
+/// NebulaGraph #2405, #685.
 #[test]
 fn one_vote_a_term_first_come_first_served() {
-    // Asking again is granted again. Leaders and candidates have voted for themselves.
+    // A repeated request from the same candidate is granted again. Leaders and candidates have
+    // already voted for themselves.
     let mut rig = Rig::new(3);
     rig.tell(2, 1, 5, request_vote(0, 0)).unwrap();
     rig.tell(3, 1, 5, request_vote(0, 0)).unwrap();
@@ -356,7 +360,7 @@ fn one_vote_a_term_first_come_first_served() {
     }
 }
 
-/// Thesis §3.4.
+/// Tests a rule from §3.4 of the Raft thesis.
 #[test]
 fn a_majority_of_all_voters_elects() {
     for (n, needed) in [(1, 0), (2, 1), (3, 1), (4, 2), (5, 2), (6, 3), (7, 3), (9, 4)] {
@@ -370,10 +374,10 @@ fn a_majority_of_all_voters_elects() {
     }
 }
 
-/// Thesis §3.4.
+/// Tests a rule from §3.4 of the Raft thesis.
 #[test]
 fn a_voter_counts_once() {
-    // Doubles, refusals, old terms and strangers do not count.
+    // Duplicate votes, rejections, votes from old terms and votes from non-members do not count.
     let mut rig = Rig::new(5);
     rig.begin(1, 4, None, &[]);
     rig.expire(1);
@@ -389,7 +393,7 @@ fn a_voter_counts_once() {
     assert_eq!(rig.office(1).0, Role::Leader);
 }
 
-/// Thesis §3.4.
+/// Tests a rule from §3.4 of the Raft thesis.
 #[test]
 fn a_candidate_follows_the_leader_of_its_term() {
     let mut rig = in_each_role().remove(1);
@@ -397,13 +401,13 @@ fn a_candidate_follows_the_leader_of_its_term() {
     rig.tell(2, 1, 4, append((1, 2), &[], 0, 1)).unwrap();
     assert_eq!(rig.office(1), (Role::Candidate, 5, Some(1)));
     assert_eq!(rig.only_reply(1), stale_term());
-    // Also when the log does not match.
+    // The candidate steps down even if its log does not match the leader's.
     rig.tell(2, 1, 5, append((4, 9), &[], 0, 1)).unwrap();
     assert_eq!(rig.office(1), (Role::Follower, 5, Some(1)));
     assert_eq!(rig.node(1).leader_hint(), Some(NodeId(2)));
 }
 
-/// Thesis §3.4.
+/// Tests a rule from §3.4 of the Raft thesis.
 #[test]
 fn no_outcome_means_another_election() {
     let mut rig = Rig::new(3);
@@ -415,10 +419,10 @@ fn no_outcome_means_another_election() {
     }
 }
 
-/// Thesis §3.4.
+/// Tests a rule from §3.4 of the Raft thesis.
 #[test]
 fn timeouts_are_drawn_anew_for_each_wait() {
-    // Hashicorp/raft #50. Two nodes, 1,000 waits each.
+    // Sample 1,000 timeouts on each of two nodes (see hashicorp/raft #50).
     let mut rig = Rig::new(3);
     let (min, max) = (rig.options.election_min_ns, rig.options.election_max_ns);
     let mut waits = [Vec::new(), Vec::new()];
@@ -438,10 +442,11 @@ fn timeouts_are_drawn_anew_for_each_wait() {
     assert!(waits[0].iter().zip(&waits[1]).filter(|(a, b)| a == b).count() < 10);
 }
 
-/// Thesis §3.4.
+/// Tests a rule from §3.4 of the Raft thesis.
 #[test]
 fn a_sole_voter_elects_itself() {
-    // Seen in toniq Raft. With and without Pre-Vote; its own vote must be durable.
+    // With or without Pre-Vote, the node becomes leader only after its own vote is durable. The
+    // scenario comes from toniq Raft.
     for options in [plain(), Options::default()] {
         let mut rig = Rig::with(1, options);
         rig.at(1).slow_disk = true;
@@ -453,7 +458,7 @@ fn a_sole_voter_elects_itself() {
     }
 }
 
-/// Thesis §9.5.
+/// Tests a rule from §9.5 of the Raft thesis.
 #[test]
 fn a_refused_candidate_does_not_delay_a_better_one() {
     let mut rig = Rig::new(3);
@@ -470,10 +475,11 @@ fn a_refused_candidate_does_not_delay_a_better_one() {
     assert_eq!(rig.office(1).0, Role::Leader);
 }
 
-/// Thesis §3.6.1.
+/// Tests a rule from §3.6.1 of the Raft thesis.
 #[test]
 fn a_better_log_denies_the_vote() {
-    // Exhaustive over small logs, against tuple order. The last entry counts, committed or not.
+    // Compare all small logs against the ordering of `(term, index)`. The last entry decides,
+    // whether or not it is committed.
     for ours in [&[][..], &[1], &[1, 1], &[2], &[1, 2], &[2, 2, 2], &[3]] {
         for term in 0..=3 {
             for index in 0..=4 {
@@ -494,7 +500,7 @@ fn a_better_log_denies_the_vote() {
     }
 }
 
-/// Thesis §3.6.1.
+/// Tests a rule from §3.6.1 of the Raft thesis.
 #[test]
 fn an_undurable_entry_counts_in_the_comparison() {
     let mut rig = Rig::new(3);
@@ -506,7 +512,7 @@ fn an_undurable_entry_counts_in_the_comparison() {
     assert_eq!(answers[0].message, vote(false));
 }
 
-/// Thesis §3.6.1.
+/// Tests a rule from §3.6.1 of the Raft thesis.
 #[test]
 fn no_message_carries_entries_towards_a_leader() {
     let mut rig = Rig::new(3);

@@ -1,6 +1,6 @@
-//! Eligibility and elections on request, and the leader hint.
+//! Tests of leader eligibility, elections on request and the leader hint.
 //!
-//! Set up, act, check. The defaults are on: Pre-Vote and check-quorum.
+//! The tests use the default options, so Pre-Vote and check-quorum are enabled.
 
 use raft_core::{
     CampaignError, Configuration, Input, Instant, Message, NodeId, Options, ProposeError, Rejected,
@@ -9,7 +9,8 @@ use raft_core::{
 
 use crate::rig::*;
 
-/// Default options, n1 leads term 1 and everybody has answered.
+/// Returns a three-node group with default options in which n1 leads term 1 and all followers have
+/// replied.
 fn led() -> Rig {
     let mut rig = Rig::with(3, Options::default());
     rig.elect(1);
@@ -62,7 +63,7 @@ fn a_leader_that_may_no_longer_lead_hands_over_or_steps_down() {
 
 #[test]
 fn who_may_not_lead_votes_and_never_campaigns() {
-    // Priority 0, or told not to.
+    // A node is ineligible if its priority is 0 or if `can_lead` is false.
     for (priority, can_lead) in [(0, true), (10, false)] {
         let mut rig = Rig::with(3, Options::default());
         set_eligibility(&mut rig, 1, priority, can_lead);
@@ -70,13 +71,14 @@ fn who_may_not_lead_votes_and_never_campaigns() {
             rig.tick(1);
         }
         assert_eq!(rig.office(1).0, Role::Follower);
-        // It only asks whether it is still a member.
+        // The node sends only Pre-Vote requests, which it uses to find out whether it is still a
+        // member.
         assert!(rig.sent_by(1).iter().all(|e| matches!(e.message, Message::PreVote(_))));
         assert_eq!(campaign(&mut rig, 1, 0), Err(CampaignError::Ineligible));
         rig.crash(3, 0);
         rig.elect_among(2, &[1, 2]);
         assert_eq!(rig.office(1).2, Some(2));
-        // Back in favour.
+        // Make n1 eligible again.
         set_eligibility(&mut rig, 1, 10, true);
         rig.crash(2, 0);
         rig.restart(3);
@@ -117,7 +119,7 @@ fn a_low_priority_waits_longer() {
 
 #[test]
 fn a_campaign_on_request_is_an_ordinary_election() {
-    // No leader without a quorum of votes.
+    // A requested campaign still needs a quorum of votes.
     let mut rig = Rig::with(3, Options::default());
     campaign(&mut rig, 1, 0).unwrap();
     assert_eq!(rig.office(1).0, Role::PreCandidate);
@@ -127,11 +129,12 @@ fn a_campaign_on_request_is_an_ordinary_election() {
     assert_eq!(rig.office(1), (Role::Leader, 1, Some(1)));
     let role = Role::Leader;
     assert_eq!(campaign(&mut rig, 1, 0), Err(CampaignError::WrongRole { role }));
-    // Voters in touch with the leader say no.
+    // Voters that are in contact with the leader reject the campaign.
     campaign(&mut rig, 2, 0).unwrap();
     rig.deliver_all();
     assert_eq!((rig.office(1).0, rig.office(2).1), (Role::Leader, 1));
-    // In a term of at least; nothing durable before the pre-votes.
+    // The campaign uses at least the requested term, but the term does not change before Pre-Vote
+    // succeeds.
     let mut rig = Rig::with(3, Options::default());
     campaign(&mut rig, 1, 7).unwrap();
     assert_eq!(rig.office(1).1, 0);
@@ -167,7 +170,7 @@ fn a_node_told_to_forget_its_leader_votes_for_another() {
     let role = Role::Leader;
     let leader = &mut rig.at(1).node;
     assert_eq!(leader.forget_leader(now), Err(CampaignError::WrongRole { role }));
-    // It is heard again: followed again.
+    // The next heartbeat makes n3 follow the forgotten leader again.
     let mut rig = led();
     rig.step(3, Input::ForgetLeader).unwrap();
     rig.tick(1);
@@ -177,7 +180,7 @@ fn a_node_told_to_forget_its_leader_votes_for_another() {
 
 #[test]
 fn a_hint_never_names_a_node_outside_the_configuration() {
-    // 2.8.
+    // n3 acts as leader but is not in n1's configuration.
     let mut rig = Rig::with(3, Options::default());
     rig.voters = Configuration::new([1, 2].map(NodeId)).unwrap();
     rig.restart(1);

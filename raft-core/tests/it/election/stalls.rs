@@ -1,5 +1,5 @@
-//! Disks, machines and members that stand still for a while: who leads meanwhile and afterwards,
-//! and how soon work goes on. What shows it is finished writes.
+//! Tests of temporarily stalled disks, state machines and members: which node leads during and
+//! after the stall, and how soon the group recovers. Progress is measured in applied entries.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,12 @@ use crate::{
     rig::*,
 };
 
-/// Commands that the machine of somebody who is up has applied.
+/// Returns the highest applied index of any node.
 fn finished(rig: &Rig) -> u64 {
     rig.ids().into_iter().map(|id| rig.node(id).applied().0).max().unwrap()
 }
 
-/// All disks stand still for so long while a client writes.
+/// Stalls all disks for `seconds` seconds while a client keeps writing.
 fn outage(rig: &mut Rig, seconds: u64) {
     for id in 1..=3 {
         rig.at(id).slow_disk = true;
@@ -31,7 +31,7 @@ fn outage(rig: &mut Rig, seconds: u64) {
     }
 }
 
-/// The machine of `id` does all that it was given.
+/// Makes the state machine of node `id` apply everything that is queued for it.
 fn catch_up(rig: &mut Rig, id: u64) {
     rig.at(id).slow_apply = false;
     while !rig.at(id).lane.is_empty() {
@@ -66,7 +66,8 @@ fn an_outage_of_an_idle_group_is_not_remembered_for_its_whole_length() {
     assert_ne!(leader(&rig), Some(1), "half a minute at most");
 }
 
-/// A client writes for ten writes' time while each write of a server takes so long.
+/// Keeps a client writing for the duration of ten disk writes, where each write on server `id`
+/// takes `takes(id)` milliseconds.
 fn write_slowly(rig: &mut Rig, takes: impl Fn(u64) -> u64) {
     for id in 1..=3 {
         rig.at(id).slow_disk = true;
@@ -89,7 +90,7 @@ fn write_slowly(rig: &mut Rig, takes: impl Fn(u64) -> u64) {
 
 #[test]
 fn where_every_write_takes_long_leadership_stays_and_writes_end() {
-    // The leader is the fastest of them, or the slowest.
+    // The leader's disk is either the fastest or the slowest in the group.
     for slower in [0, 200] {
         for takes in [1_000, 5_000, 20_000] {
             let mut rig = steady(Options::default());
@@ -124,7 +125,7 @@ fn who_hangs_does_not_stand_before_a_piece_of_its_work_has_ended() {
     work(&mut rig, 60);
     let next = leader(&rig).unwrap();
     assert_ne!(next, 1);
-    // Only n1 may lead once that one is gone.
+    // Make the third node ineligible and crash the new leader, so that only n1 can lead.
     rig.step(5 - next, Input::SetEligibility { priority: 10, can_lead: false }).unwrap();
     rig.crash(next, 0);
     rig.run(20_000 * MS);
@@ -197,7 +198,7 @@ fn a_member_that_was_away_is_supplied_at_once() {
         rig.crash(3, 0);
         work(&mut rig, 10 * seconds);
         rig.restart(3);
-        // The group needs it now.
+        // With n2 down, the group needs n3 for a quorum.
         rig.crash(2, 0);
         let before = finished(&rig);
         work(&mut rig, 5);
@@ -208,7 +209,8 @@ fn a_member_that_was_away_is_supplied_at_once() {
 
 #[test]
 fn a_disk_replaced_unannounced_is_told_from_a_dead_one() {
-    // Both leaders know the incarnation of who joined: the configuration has it.
+    // The configuration records the incarnation of each added member, so both leaders in this test
+    // know it.
     let mut rig = Rig::joined_by(1, 2, plain());
     rig.elect_among(1, &[1]);
     for id in [2, 3] {
@@ -223,12 +225,12 @@ fn a_disk_replaced_unannounced_is_told_from_a_dead_one() {
     rig.run(1_000 * MS);
     assert_eq!(third(&rig).replaced_by, Some(Incarnation(999)));
     assert!(rig.node(1).status().to_string().contains("replaced"), "{}", rig.node(1).status());
-    // The next leader learns it too.
+    // The next leader also detects the replaced disk.
     rig.elect_among(2, &[1, 2]);
     rig.run(1_000 * MS);
     let seen = rig.node(2).peers().find(|peer| peer.peer == NodeId(3)).unwrap();
     assert_eq!(seen.replaced_by, Some(Incarnation(999)));
-    // As it says: removed, and added in the new incarnation.
+    // Repair the group as the status advises: remove n3 and add it with its new incarnation.
     rig.carry(2, remove(3));
     let (node, incarnation) = (NodeId(3), Incarnation(999));
     rig.carry(2, ConfigAction::AddVoter { node, incarnation, witness: false });
@@ -239,7 +241,7 @@ fn a_disk_replaced_unannounced_is_told_from_a_dead_one() {
     assert_eq!(rig.node(2).peers().find(|peer| peer.replaced_by.is_some()), None);
 }
 
-/// How long n1 takes to lead after a restart.
+/// Restarts n1 and returns the number of milliseconds until it is leader again.
 fn until_it_leads(rig: &mut Rig) -> u64 {
     rig.crash(1, 0);
     rig.restart(1);
@@ -260,7 +262,8 @@ fn a_sole_voter_stands_at_once_unless_a_promise_binds_it() {
         rig.run(MS);
         assert_eq!(rig.node(1).applied(), rig.node(1).last().index, "and its writes end");
     }
-    // The others go. That is not decided yet, as far as n1 knows, and its leader may still lead.
+    // The other voters are being removed. As far as n1 knows, the change is not committed, so its
+    // leader may still be active.
     let mut rig = steady(Options::default());
     rig.pass(1_000 * MS);
     rig.elect(2);

@@ -1,10 +1,10 @@
-//! The statistics of elections: how long a group is without a leader, and how often votes split.
+//! Statistical tests of elections: how long a group is without a leader, and how often votes split.
 //!
-//! Randomised timeouts are the one place where Raft relies on chance, so chance is what is
-//! measured: many groups, each with its own seeds, each losing its leader once. Messages take a
-//! tenth of the shortest timeout, as §9.1 asks; writes take a little. All in whole nanoseconds and
-//! from fixed seeds: the numbers are the same on every machine. Thesis §9.1 (figures 9.1 to 9.3),
-//! §3.4.
+//! Randomised timeouts are the only part of Raft that relies on chance. The tests run many groups
+//! with different seeds, and each group loses its leader once. The message delay is a tenth of the
+//! minimum election timeout, as §9.1 recommends, and writes take a short time. Seeds are fixed and
+//! all arithmetic uses integer nanoseconds, so the results are the same on every computer. Thesis
+//! §9.1 (figures 9.1 to 9.3) and §3.4.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use raft_core::{Configuration, Input, Instant, Node, NodeId, Options, Term};
 use crate::rig::*;
 
 const NODES: u64 = 5;
-/// One way; a tenth of the shortest timeout.
+/// The one-way message delay, which is a tenth of the minimum election timeout.
 const DELAY: u64 = 15 * MS;
 const WRITE: u64 = 2 * MS;
 
@@ -32,12 +32,12 @@ fn boot(options: &Options, seed: u64, up: u64) -> Cluster {
     cluster
 }
 
-/// Five nodes, a network of constant delay, disks that take their time.
+/// A five-node group with a constant network delay and a constant write latency.
 struct Group {
     cluster: Cluster,
-    /// How long a write takes.
+    /// The duration of one write, in nanoseconds.
     write: u64,
-    /// Until then no write ends.
+    /// The time before which no write completes.
     outage: Instant,
     /// The completion time, sequence number and server of each write in flight.
     writes: BTreeSet<(Instant, u64, u64)>,
@@ -67,7 +67,8 @@ impl Group {
         self.cluster.net.schedule(|| vec![now.plus(DELAY)]);
     }
 
-    /// What happens next happens, unless it is after `end`.
+    /// Runs the next event and returns `true`, or returns `false` if that event is later than
+    /// `end`.
     fn turn(&mut self, end: Instant) -> bool {
         let timers = self.cluster.servers.iter().filter_map(|s| Some((s.due()?, s.id)));
         let (due, timer) = timers.min().unwrap();
@@ -102,14 +103,14 @@ impl Group {
     }
 }
 
-/// What many crashes of a leader came to.
+/// The results of crashing the leader in many groups.
 #[derive(Debug, Default)]
 struct Tally {
-    /// How long each group was without a leader, ascending.
+    /// The time that each group was without a leader, in nanoseconds and in ascending order.
     down: Vec<u64>,
-    /// Elections that nobody won.
+    /// The number of elections that no candidate won.
     splits: u64,
-    /// Groups without a leader after ten of the longest timeouts.
+    /// The number of groups that still had no leader after ten maximum election timeouts.
     never: u64,
 }
 
@@ -119,12 +120,12 @@ impl Tally {
     }
 }
 
-/// One crash in each of `groups` groups, at a moment of its own.
+/// Crashes the leader of each of `groups` groups at a random time, and measures the re-elections.
 fn crash_leaders(options: &Options, groups: u64) -> Tally {
     let mut tally = Tally::default();
     for seed in 1..=groups {
         let mut group = Group::new(options, seed, NODES);
-        // The first leader is chosen, so that only what follows is left to chance.
+        // Make n1 the first leader, so that only the election after the crash is random.
         group.step(1, Input::Campaign { min_term: Term::ZERO });
         let first = group.run_until_led(options.election_min_ns).expect("nobody is against it");
         let until = group.now().plus(400 * MS + Random::new(seed).below(options.heartbeat_ns));
@@ -148,7 +149,7 @@ fn crash_leaders(options: &Options, groups: u64) -> Tally {
     tally
 }
 
-/// Timeouts between these, in milliseconds.
+/// Returns options with an election timeout between `min` and `max` milliseconds.
 fn between(min: u64, max: u64) -> Options {
     with(|o| {
         o.election_min_ns = min * MS;
@@ -156,21 +157,23 @@ fn between(min: u64, max: u64) -> Options {
     })
 }
 
-/// Thesis §9.1.
+/// Tests a rule from §9.1 of the Raft thesis.
 #[test]
 fn a_group_is_without_a_leader_for_as_long_as_the_thesis_predicts() {
     let options = between(150, 300);
     let tally = crash_leaders(&options, 1_000);
     assert_eq!((tally.down.len(), tally.never), (1_000, 0), "everybody finds a new leader");
-    // From the last heartbeat's arrival on, the first of four timeouts: T + T / (s + 1). Then two
-    // rounds (the first is Pre-Vote's) and a write. The crash came half a heartbeat after the last
-    // one left, on average.
+    // The expected downtime is the delay of the last heartbeat, plus the earliest of the four
+    // followers' timeouts (`T + T / (s + 1)`), plus two round trips (Pre-Vote and vote) and one
+    // write. Subtract half a heartbeat interval, because on average the crash happens that long
+    // after the last heartbeat was sent.
     let width = options.election_max_ns - options.election_min_ns;
     let first = options.election_min_ns + width / (NODES - 1 + 1);
     let wanted = DELAY + first + 4 * DELAY + WRITE - options.heartbeat_ns / 2;
     let mean = tally.mean();
     assert!(mean.abs_diff(wanted) <= wanted / 5, "{mean} ns on average, {wanted} predicted");
-    // Nobody is elected before the promise to the dead leader is over, and the worst is rare.
+    // No node is elected before the followers' vote promises to the crashed leader have expired,
+    // and long outages are rare.
     let soonest = DELAY + options.election_min_ns + 4 * DELAY - options.heartbeat_ns;
     assert!(tally.down[0] >= soonest, "{} ns", tally.down[0]);
     let median = tally.down[500];
@@ -178,7 +181,7 @@ fn a_group_is_without_a_leader_for_as_long_as_the_thesis_predicts() {
     assert!(tally.down[990] <= 3 * wanted, "99th percentile {} ns", tally.down[990]);
 }
 
-/// Thesis §9.1.
+/// Tests a rule from §9.1 of the Raft thesis.
 #[test]
 fn the_wider_the_range_the_rarer_are_split_votes() {
     const GROUPS: u64 = 300;
@@ -199,7 +202,7 @@ fn the_wider_the_range_the_rarer_are_split_votes() {
     assert!(wide < usual && usual < narrow, "{wide} {usual} {narrow}");
 }
 
-/// Thesis §9.1.
+/// Tests a rule from §9.1 of the Raft thesis.
 #[test]
 fn timeouts_are_spread_evenly_over_their_range_and_over_nodes() {
     const PARTS: usize = 20;
@@ -214,12 +217,14 @@ fn timeouts_are_spread_evenly_over_their_range_and_over_nodes() {
     let first_wait = |node: &Node| part(node.deadline().unwrap().since(Instant(0)));
     let even = |counts: &[u64], draws: u64, what: &str| {
         let each = draws / counts.len() as u64;
-        // Five standard deviations of a count of `each`; its root, rounded up.
+        // Allow five standard deviations. The standard deviation is about the square root of
+        // `each`, rounded up.
         let root = (1..).find(|root| root * root >= each).unwrap();
         let off = counts.iter().find(|count| count.abs_diff(each) > 5 * root);
         assert_eq!(off, None, "{what}: {counts:?}, each about {each}");
     };
-    // Over boots, and jointly over two nodes whose seeds are neighbours.
+    // Check the distribution across boots, and the joint distribution of two nodes with adjacent
+    // seeds.
     let (mut alone, mut pairs, mut close) = ([0; PARTS], [0; 16], 0);
     for seed in 1..=DRAWS {
         let servers = boot(&options, seed, 2).servers;
@@ -230,11 +235,12 @@ fn timeouts_are_spread_evenly_over_their_range_and_over_nodes() {
     }
     even(&alone, DRAWS, "over boots");
     even(&pairs, DRAWS, "two nodes of a group");
-    // Closer than a message's way: with a tenth of the range, 1 - (1 - 1/10)^2 of the pairs.
+    // The message delay is a tenth of the timeout range, so a fraction `1 - (1 - 1/10)^2` of the
+    // pairs should be closer than that delay.
     let wanted = DRAWS * 19 / 100;
     assert!(close.abs_diff(wanted) <= DRAWS / 50, "{close} of {DRAWS}, {wanted} expected");
-    // Over the life of one node, which draws anew with each heartbeat, and from each wait to the
-    // next (hashicorp/raft #50).
+    // Check the distribution on one node, which samples a new timeout at each heartbeat, and the
+    // independence of consecutive timeouts (hashicorp/raft #50).
     let mut cluster = boot(&options, 7, 1);
     let (mut alone, mut pairs, mut before) = ([0; PARTS], [0; 16], None);
     for round in 1..=DRAWS {
@@ -250,8 +256,9 @@ fn timeouts_are_spread_evenly_over_their_range_and_over_nodes() {
     even(&pairs, DRAWS, "one wait after another");
 }
 
-/// How long a majority of `up` nodes looks for a leader at most, in a hundred groups whose writes take
-/// `write`, and whose disks did nothing for `outage` before.
+/// Returns the longest time that any of 100 groups needs to elect a leader after a disk outage of
+/// duration `outage`. Each group has `up` running nodes whose writes take `write`. All times are in
+/// nanoseconds.
 fn longest_search(up: u64, write: u64, outage: u64) -> u64 {
     let search = |seed| {
         let mut group = Group::new(&between(150, 300), seed, up);
@@ -262,7 +269,8 @@ fn longest_search(up: u64, write: u64, outage: u64) -> u64 {
     (1..=100).map(search).max().unwrap()
 }
 
-/// What an outage made slow is no reason to wait once it is over.
+/// Writes that were slow because of a disk outage must not delay elections after the outage has
+/// ended.
 #[test]
 fn a_leader_is_found_soon_after_an_outage_of_all_disks() {
     for up in [3, 4, 5] {

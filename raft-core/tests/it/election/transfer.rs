@@ -1,7 +1,7 @@
-//! Leadership transfer (thesis §3.10).
+//! Tests of leadership transfer (thesis §3.10).
 //!
-//! Set up, act, check. The defaults are on: Pre-Vote and check-quorum, so that a transfer has to
-//! get past both. Thesis §3.10.
+//! The tests use the default options, so a transfer must work with both Pre-Vote and check-quorum
+//! enabled.
 
 use raft_cluster::Random;
 use raft_core::{
@@ -13,7 +13,8 @@ use raft_core::{
 
 use crate::rig::*;
 
-/// Default options, n1 leads term 1 and everybody has answered.
+/// Returns a three-node group with default options in which n1 leads term 1 and all followers have
+/// replied.
 fn led() -> Rig {
     led_of(3)
 }
@@ -30,7 +31,7 @@ fn to(node: u64) -> TransferRequest {
     TransferRequest { to: Some(NodeId(node)), replace: false }
 }
 
-/// Asks `id` for a transfer and carries out what follows at once.
+/// Requests a leadership transfer at node `id` and executes the resulting outputs.
 fn hand_over(
     rig: &mut Rig,
     id: u64,
@@ -57,7 +58,7 @@ fn is_timeout_now(envelope: &raft_core::Envelope) -> bool {
     matches!(envelope.message, Message::TimeoutNow(_))
 }
 
-/// The `TimeoutNow` messages under way, taken off the net.
+/// Removes the in-flight `TimeoutNow` messages from the network and returns them.
 fn told(rig: &mut Rig) -> Vec<raft_core::Envelope> {
     rig.take(is_timeout_now)
 }
@@ -66,10 +67,10 @@ fn unknown() -> Result<LogIndex, OperationFailure> {
     Err(OperationFailure::Unknown(UnknownReason::LeadershipLost))
 }
 
-/// Thesis §3.10.
+/// Tests a rule from §3.10 of the Raft thesis.
 #[test]
 fn a_leader_that_hands_over_takes_no_requests() {
-    // From the choice of the target on, not from TimeoutNow on.
+    // Requests are rejected as soon as the transfer starts, even before `TimeoutNow` is sent.
     let mut rig = led();
     rig.crash(2, 0);
     rig.propose(1, "before");
@@ -86,8 +87,8 @@ fn a_leader_that_hands_over_takes_no_requests() {
     assert!(rig.sent_by(1).iter().any(is_append), "and so do heartbeats");
 }
 
-/// Thesis §3.10.
-/// Seen in RaftedValue.
+/// Tests a rule from §3.10 of the Raft thesis. The scenario comes from another Raft implementation:
+/// RaftedValue.
 #[test]
 fn the_target_is_brought_level_and_then_told() {
     let mut rig = led();
@@ -106,10 +107,10 @@ fn the_target_is_brought_level_and_then_told() {
     assert_eq!(told(&mut rig).len(), 1, "level already: at once");
 }
 
-/// Thesis §3.10.
+/// Tests a rule from §3.10 of the Raft thesis.
 #[test]
 fn the_target_campaigns_at_once_and_without_pre_vote() {
-    // Voters that hear the old leader elect the target all the same.
+    // Voters elect the target even though they are still in contact with the old leader.
     let mut rig = led();
     rig.tick(1);
     rig.deliver_all();
@@ -125,7 +126,7 @@ fn the_target_campaigns_at_once_and_without_pre_vote() {
     assert_eq!(rig.office(2).0, Role::Leader, "n3 heard n1 a moment ago and votes for n2");
 }
 
-/// Thesis §3.10.
+/// Tests a rule from §3.10 of the Raft thesis.
 #[test]
 fn success_is_told_when_the_target_is_seen_leading() {
     let mut rig = led();
@@ -141,7 +142,7 @@ fn success_is_told_when_the_target_is_seen_leading() {
     assert_eq!(rig.at(1).operations.len(), 1, "once");
 }
 
-/// Thesis §3.10.
+/// Tests a rule from §3.10 of the Raft thesis.
 #[test]
 fn a_transfer_that_takes_too_long_is_given_up() {
     let mut rig = led();
@@ -160,10 +161,11 @@ fn a_transfer_that_takes_too_long_is_given_up() {
     assert_eq!((rig.commit(1), rig.at(1).ready.len()), (2, 1));
 }
 
-/// Thesis §3.10.
+/// Tests a rule from §3.10 of the Raft thesis.
 #[test]
 fn a_late_timeout_now_does_no_harm() {
-    // Declared void: no election at all. Not heard of it: at most one.
+    // If the target has learned that the transfer was aborted, a late `TimeoutNow` starts no
+    // election. Otherwise it starts at most one.
     for heard in [true, false] {
         let mut rig = led();
         hand_over(&mut rig, 1, to(2)).unwrap();
@@ -194,10 +196,10 @@ fn a_late_timeout_now_does_no_harm() {
     }
 }
 
-/// Thesis §3.10.
+/// Tests a rule from §3.10 of the Raft thesis.
 #[test]
 fn who_may_not_lead_is_not_chosen() {
-    // Each reason its own error, and nothing changes.
+    // Each reason has its own error, and a rejected request changes nothing.
     let mut rig = Rig::with(5, Options::default());
     let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
     rig.voters = Configuration::from_parts(ConfigurationParts {
@@ -247,11 +249,11 @@ fn who_may_not_lead_is_not_chosen() {
     assert_eq!(cancel(&mut rig, 1), Err(TransferError::Halted));
 }
 
-/// Thesis §3.10.
-/// Seen in WARaft.
+/// Tests a rule from §3.10 of the Raft thesis. The scenario comes from another Raft implementation:
+/// WARaft.
 #[test]
 fn a_target_that_is_far_behind_is_not_chosen() {
-    // In its log, or in its machine (WARaft 997740f).
+    // The target can lag in its log or in its state machine (WARaft 997740f).
     let mut rig = Rig::with(3, with(|o| o.ready_lag_max = 2));
     rig.elect(1);
     rig.run(60 * MS);
@@ -266,10 +268,10 @@ fn a_target_that_is_far_behind_is_not_chosen() {
     assert_eq!(rig.node(1).transfer_status().unwrap().to, NodeId(3), "the one that is ready");
 }
 
-/// Thesis §3.10.
+/// Tests a rule from §3.10 of the Raft thesis.
 #[test]
 fn a_target_that_may_not_campaign_says_so() {
-    // The old leader serves again at once.
+    // After the target rejects the transfer, the old leader immediately accepts requests again.
     for (priority, can_lead) in [(10, false), (0, true)] {
         let mut rig = led();
         set_eligibility(&mut rig, 2, priority, can_lead);
@@ -281,7 +283,8 @@ fn a_target_that_may_not_campaign_says_so() {
         rig.deliver_all();
         assert_eq!((rig.office(2).0, rig.office(1).1, rig.commit(1)), (Role::Follower, 1, 2));
     }
-    // A log that ends elsewhere: the message is old. The refusal is repeated if it got lost.
+    // If the target's log does not end where `TimeoutNow` says, the message is outdated and is
+    // rejected. A duplicate is rejected again, in case the first reply was lost.
     let mut rig = led();
     let ask = TimeoutNow { transfer: 3, last: at(1, 7) };
     let refusal = TransferRefused { transfer: 3, reason: TransferRefusal::LogDiffers };
@@ -343,7 +346,8 @@ fn a_transfer_can_be_cancelled_until_its_target_was_told() {
 
 #[test]
 fn a_second_transfer_replaces_the_first_only_if_asked_to() {
-    // RaftedValue replaces, WARaft refuses; here the caller says which.
+    // RaftedValue replaces a running transfer and WARaft rejects the new one. Here the caller
+    // chooses.
     let mut rig = led();
     rig.crash(2, 0);
     rig.propose(1, "x");
@@ -388,7 +392,7 @@ fn the_best_target_is_the_most_caught_up_one() {
 
 #[test]
 fn a_transfer_ends_as_unknown_when_somebody_else_leads_or_nothing_is_seen() {
-    // And it does not outlive its reign.
+    // The transfer ends when the leader loses leadership, and is not resumed afterwards.
     let mut rig = led();
     let ticket = hand_over(&mut rig, 1, to(2)).unwrap();
     rig.lose_all();
@@ -412,7 +416,7 @@ fn a_transfer_ends_as_unknown_when_somebody_else_leads_or_nothing_is_seen() {
     assert_eq!(rig.at(1).operations, [(ticket, shutdown)]);
 }
 
-/// After raft-rs #221.
+/// The scenario comes from another Raft implementation: raft-rs #221.
 #[test]
 fn a_transfer_is_refused_while_a_configuration_is_not_committed() {
     let mut rig = Rig::with(3, Options::default());
@@ -433,10 +437,10 @@ fn a_transfer_is_refused_while_a_configuration_is_not_committed() {
     }
 }
 
-/// After openraft #1749.
+/// The scenario comes from another Raft implementation: openraft #1749.
 #[test]
 fn reads_that_wait_fail_when_a_transfer_begins() {
-    // After openraft #1749: no round is begun for them either.
+    // The leader also starts no confirmation round for the failed reads (see openraft #1749).
     let mut rig = led();
     let read = rig.read(1);
     rig.lose_all();
@@ -459,7 +463,8 @@ fn reads_that_wait_fail_when_a_transfer_begins() {
 
 #[test]
 fn voters_pass_over_a_living_leader_only_for_the_campaign_it_asked_for() {
-    // Authorised by exactly their term, campaigning in exactly the next.
+    // The request must be authorised by the leader of the voter's current term, and must be for the
+    // next term.
     let request = |by| Message::RequestVote(RequestVote { last: at(1, 1), authorised_by: by });
     let judge = |term: u64, by: Option<u64>| {
         let mut rig = led();
@@ -472,7 +477,8 @@ fn voters_pass_over_a_living_leader_only_for_the_campaign_it_asked_for() {
     assert_eq!(judge(3, Some(2)), Err(Rejected::LeaderAlive), "its term is 1");
     assert_eq!(judge(3, Some(1)), Err(Rejected::Malformed), "for one campaign only");
     assert_eq!(judge(2, Some(2)), Err(Rejected::Malformed));
-    // Also the leader itself, and a voter that was restarted and remembers a promise.
+    // The exception also applies to the leader itself, and to a restarted voter that has a
+    // persisted vote promise.
     let mut rig = led();
     rig.tell(2, 1, 2, request(Some(Term(1)))).unwrap();
     assert_eq!(rig.office(1), (Role::Follower, 2, Some(2)));
@@ -502,7 +508,7 @@ fn an_authorised_campaign_is_repeated_to_the_voters_and_never_held_again() {
         by_term(&mut rig);
         rig.tick(2);
     }
-    // Its next election asks for pre-votes first; let it have them.
+    // The next election of n2 starts with Pre-Vote, so grant its pre-votes.
     for _ in 0..20 {
         let asked = rig.take(|e| e.from.0 == 2);
         for envelope in asked {
@@ -523,7 +529,8 @@ fn an_authorised_campaign_is_repeated_to_the_voters_and_never_held_again() {
 
 #[test]
 fn a_target_that_was_restarted_still_campaigns_past_its_promise() {
-    // Rolling restarts: followers first, then a transfer to one of them.
+    // This is the sequence of a rolling restart: restart the followers, then transfer leadership to
+    // one of them.
     let mut rig = led();
     rig.crash(2, 0);
     rig.restart(2);
@@ -536,8 +543,8 @@ fn a_target_that_was_restarted_still_campaigns_past_its_promise() {
 
 #[test]
 fn transfers_in_every_order_of_loss_and_delay_leave_one_leader() {
-    // Every message is lost, delivered late or doubled by a small generator; each transfer ends
-    // exactly once and the group goes on.
+    // Messages are randomly lost, delayed or duplicated. Each transfer must complete exactly once,
+    // and the group must keep making progress.
     for seed in 1..=60_u64 {
         let mut rig = led();
         let mut random = Random::new(seed);

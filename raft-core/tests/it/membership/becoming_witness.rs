@@ -1,4 +1,4 @@
-//! Data that is to be let go of, and a disk lost before that is decided.
+//! Tests of converting a voter into a witness when a disk is lost before the change commits.
 
 use raft_core::{
     ConfigAction, Incarnation, Input, Lifecycle, LogIndex, Membership, Message, NodeId,
@@ -15,7 +15,8 @@ fn add_witness(node: u64) -> ConfigAction {
     ConfigAction::AddVoter { node: NodeId(node), incarnation: Incarnation(0), witness: true }
 }
 
-/// Whoever of `side` leads, once it has committed a write.
+/// Asserts that one of the nodes in `side` is leader and can commit a write, and returns that
+/// leader.
 fn works_among(rig: &mut Rig, side: &[u64]) -> u64 {
     let leader = side.iter().copied().find(|id| rig.node(*id).role() == Role::Leader);
     let leader = leader.expect("somebody leads");
@@ -26,7 +27,8 @@ fn works_among(rig: &mut Rig, side: &[u64]) -> u64 {
     leader
 }
 
-/// n2 alone hears from n1 that the change is decided, and lets go; then n1 is lost.
+/// Commits the pending change and lets only n2 learn of the commit, so that n2 drops its data. Then
+/// stops n1.
 fn tell_only_n2(rig: &mut Rig) {
     rig.deliver(|e| e.to.0 != 1);
     rig.deliver(|e| e.to.0 == 1);
@@ -38,7 +40,7 @@ fn tell_only_n2(rig: &mut Rig) {
     rig.at(1).up = false;
 }
 
-/// Who lacks entries is sent one at a time.
+/// Returns options with which a lagging follower is sent one entry per message.
 fn one_by_one() -> Options {
     let mut options = plain();
     options.append_bytes_max = 1;
@@ -56,7 +58,7 @@ fn a_voter_keeps_its_data_if_the_disk_beside_it_is_lost() {
     assert_eq!(works_among(&mut rig, &[1, 2]), 1);
     assert_eq!(rig.node(2).membership(), Membership::Voter);
     assert_eq!(rig.servers[1].machine, rig.servers[0].machine, "two copies as before");
-    // The lost one is replaced, and then the change can be made.
+    // After the lost node has been removed, the conversion succeeds.
     rig.carry(1, remove(3));
     let ticket = rig.begin_change(1, to_witness(2));
     rig.run(100 * MS);
@@ -65,7 +67,8 @@ fn a_voter_keeps_its_data_if_the_disk_beside_it_is_lost() {
 
 #[test]
 fn a_new_leader_takes_the_change_back_that_it_finds() {
-    // Whether it was to let go of its own data or of that of another.
+    // The new leader reverts the change, whether the change would have made the leader itself or
+    // another node a witness.
     for (witness, other) in [(2, 3), (3, 2)] {
         let mut rig = led();
         rig.begin_change(1, to_witness(witness));
@@ -97,7 +100,7 @@ fn what_an_earlier_leader_has_decided_is_not_taken_back() {
 
 #[test]
 fn nor_is_it_if_who_has_let_go_cannot_say_so() {
-    // n2 speaks level 0, which has no word for how far it is.
+    // n2 uses protocol level 0, whose replies do not report the applied index.
     let mut rig = led();
     rig.begin_change(1, to_witness(2));
     tell_only_n2(&mut rig);
@@ -122,7 +125,8 @@ fn nor_is_it_if_who_has_let_go_cannot_say_so() {
 
 #[test]
 fn nor_if_who_has_let_go_is_away() {
-    // Three of five are a majority without n1, which decided it, and n2.
+    // The other three of the five voters form a majority without n1, which committed the change,
+    // and without n2.
     let mut rig = Rig::joined_by(4, 1, plain());
     rig.elect_among(1, &[1, 2, 3, 4]);
     rig.carry(1, add_witness(5));
@@ -132,7 +136,7 @@ fn nor_if_who_has_let_go_is_away() {
     rig.at(2).up = false;
     rig.run(5_000 * MS);
     let leader = works_among(&mut rig, &[3, 4]);
-    // Were it to hold data again, it could not vote now before it is given some.
+    // If the change had been reverted, n2 could not vote now until it had received data again.
     rig.at(leader).up = false;
     rig.at(2).up = true;
     rig.run(5_000 * MS);
@@ -151,7 +155,8 @@ fn a_voter_that_lags_keeps_its_data_too() {
         rig.propose(1, "x");
     }
     rig.run(3_000 * MS);
-    // It is taken back and decided without n2, whose log ends between the two.
+    // The change is reverted and the revert commits without n2, whose log contains the change but
+    // not the revert.
     rig.crash(2, 0);
     rig.at(2).slow_disk = false;
     rig.lose_all();
@@ -232,7 +237,7 @@ fn a_learner_that_holds_stubs_gets_data_before_it_votes() {
     assert!(matches!(rig.ended(1, ticket), Some(Ok(_))), "{}", rig.node(1).status());
     assert_eq!(rig.node(4).membership(), Membership::Voter);
     assert_eq!(rig.servers[3].machine, rig.servers[0].machine);
-    // And back, and back again, without being asked to leave.
+    // Convert n4 to a witness and back to a data voter, without removing it from the group.
     for (action, membership) in
         [(add_witness(4), Membership::Witness), (add_voter(4), Membership::Voter)]
     {

@@ -1,6 +1,8 @@
-//! Changes of one vote: adding, promoting, demoting, comparing, refusing (thesis §4.1, §4.2.1).
+//! Tests of single-server membership changes: adding, promoting and demoting members, preconditions
+//! and rejections (thesis §4.1, §4.2.1).
 //!
-//! Set up, act, check. Servers beyond the founders know the group and are not in it.
+//! Servers other than the initial members know the group's identity but are not in its
+//! configuration.
 
 use raft_core::{
     Change, ChangeError, ConfigAction, ConfigChange, ConfigExpect, ConfigLevel, Incarnation, Input,
@@ -30,18 +32,18 @@ pub(crate) fn forced(action: ConfigAction) -> ConfigChange {
     ConfigChange { expect: None, action, force: true }
 }
 
-/// Three voters led by n1, and n4 and n5 outside.
+/// Returns a group of three voters led by n1, plus the non-members n4 and n5.
 pub(crate) fn with_two_outside() -> Rig {
     let mut rig = Rig::joined_by(3, 2, plain());
     rig.elect_among(1, &[1, 2, 3]);
     rig
 }
 
-/// Thesis §4.1.
-/// After raft-rs #221.
+/// Tests a rule from §4.1 of the Raft thesis. The scenario comes from another Raft implementation:
+/// raft-rs #221.
 #[test]
 fn a_configuration_is_in_force_from_append_and_undone_by_a_cut() {
-    // Append, not commit or apply, decides.
+    // A configuration takes effect when it is appended, not when it is committed or applied.
     let mut rig = with_two_outside();
     rig.at(2).slow_apply = true;
     rig.carry(1, add_learner(4));
@@ -54,7 +56,7 @@ fn a_configuration_is_in_force_from_append_and_undone_by_a_cut() {
     assert_eq!((committed.voters().len(), index.0), (3, 2));
     assert_eq!(rig.voters_at(3).0, [1, 2, 3]);
     rig.lose_all();
-    // n3 wins without it and cuts it off at n2 and at n1.
+    // n3 wins an election without the configuration entry, and the entry is removed from n2 and n1.
     rig.at(2).disk.log.pop();
     rig.crash(2, 0);
     rig.restart(2);
@@ -69,10 +71,10 @@ fn a_configuration_is_in_force_from_append_and_undone_by_a_cut() {
     assert_eq!(told[told.len() - 2..], [(3, false), (2, true)], "the cut was told");
 }
 
-/// Thesis §4.1.
+/// Tests a rule from §4.1 of the Raft thesis.
 #[test]
 fn a_change_ends_when_a_majority_of_the_new_configuration_holds_it() {
-    // Nothing is told before that.
+    // The operation does not complete before a majority of the new configuration has the entry.
     let mut rig = with_two_outside();
     rig.carry(1, add_learner(4));
     rig.run(100 * MS);
@@ -84,7 +86,8 @@ fn a_change_ends_when_a_majority_of_the_new_configuration_holds_it() {
     rig.deliver(|e| e.to.0 == 2);
     rig.deliver(|e| e.to.0 == 1);
     assert_eq!(rig.ended(1, ticket), Some(Ok(index)), "three of four");
-    // 4 → 3: the one that leaves does not count.
+    // When the group shrinks from four voters to three, the removed voter's acknowledgement does
+    // not count.
     let ticket = rig.begin_change(1, remove(4));
     rig.deliver(|e| e.to.0 == 4);
     rig.deliver(|e| e.from.0 == 4);
@@ -97,16 +100,17 @@ fn a_change_ends_when_a_majority_of_the_new_configuration_holds_it() {
     assert!(rig.applied(1).iter().any(|(_, ticket)| *ticket == Some(write.0)));
 }
 
-/// Thesis §4.1.
+/// Tests a rule from §4.1 of the Raft thesis.
 #[test]
 fn one_change_at_a_time() {
-    // Redpanda #17675.
+    // See Redpanda #17675.
     let mut rig = with_two_outside();
     rig.begin_change(1, add_learner(4));
     let refused = rig.change(1, add_learner(5));
     assert_eq!(refused, Err(ChangeError::ChangeInProgress { index: LogIndex(2) }));
     rig.deliver_all();
-    // Two joiners that are not heard yet: one is promoted after the other.
+    // Add two nodes that are unreachable at first. When they come up, they are promoted one at a
+    // time.
     rig.at(4).up = false;
     rig.at(5).up = false;
     rig.run(1_000 * MS);
@@ -121,7 +125,7 @@ fn one_change_at_a_time() {
     assert_eq!(rig.voters_at(1).0, [1, 2, 3, 4, 5]);
 }
 
-/// After Redpanda #17675.
+/// The scenario comes from another Raft implementation: Redpanda #17675.
 #[test]
 fn a_second_promotion_waits_for_the_first_to_be_committed() {
     let mut rig = with_two_outside();
@@ -135,10 +139,11 @@ fn a_second_promotion_waits_for_the_first_to_be_committed() {
     assert_eq!(rig.voters_at(1).0, [1, 2, 3, 4], "two of four are no majority");
 }
 
-/// Thesis §4.1.
+/// Tests a rule from §4.1 of the Raft thesis.
 #[test]
 fn no_change_before_an_entry_of_the_own_term_is_committed() {
-    // The schedule of 2015 (Ongaro, raft-dev): two leaders of four, each changing one server.
+    // This rule prevents the bug that Ongaro reported on raft-dev in 2015, in which two leaders of
+    // a four-node group each change one server.
     let mut rig = Rig::joined_by(4, 1, plain());
     rig.expire(1);
     rig.deliver(is_request);
@@ -151,7 +156,7 @@ fn no_change_before_an_entry_of_the_own_term_is_committed() {
     assert!(rig.change(1, add_learner(5)).is_ok());
 }
 
-/// Thesis §4.1.
+/// Tests a rule from §4.1 of the Raft thesis.
 #[test]
 fn commands_go_on_beside_a_change() {
     let mut rig = with_two_outside();
@@ -164,10 +169,11 @@ fn commands_go_on_beside_a_change() {
     assert_eq!(rig.voters_at(4).0, [1, 2, 3, 4]);
 }
 
-/// Thesis §4.1.
+/// Tests a rule from §4.1 of the Raft thesis.
 #[test]
 fn votes_are_judged_without_the_own_configuration() {
-    // Three voters and a fourth; one is dead, and n4 does not know that it votes.
+    // The group has four voters, one of which is down. n4 must grant its vote although it does not
+    // yet know that it is a voter.
     let mut rig = with_two_outside();
     rig.carry(1, add_learner(4));
     rig.run(100 * MS);
@@ -180,17 +186,17 @@ fn votes_are_judged_without_the_own_configuration() {
     rig.lose_all();
     rig.elect_among(2, &[2, 3, 4]);
     assert_eq!(rig.node(2).role(), Role::Leader);
-    // And a candidate from outside the voter's own configuration.
+    // A voter also grants its vote to a candidate that is not in the voter's own configuration.
     let mut rig = Rig::joined_by(3, 1, plain());
     rig.tell(4, 2, 1, request_vote(0, 0)).unwrap();
     let sent: Vec<_> = rig.sent_by(2).into_iter().map(|e| e.message).collect();
     assert!(sent.contains(&vote(true)), "{sent:?}");
 }
 
-/// Thesis §4.1.
+/// Tests a rule from §4.1 of the Raft thesis.
 #[test]
 fn only_voters_of_the_counters_configuration_count() {
-    // Acknowledgements and votes of learners and strangers count nowhere.
+    // Acknowledgements and votes from learners and non-members count towards no quorum.
     let mut rig = with_two_outside();
     rig.carry(1, add_learner(4));
     rig.run(60 * MS);
@@ -212,7 +218,7 @@ fn only_voters_of_the_counters_configuration_count() {
     assert_eq!(rig.node(2).role(), Role::Leader);
 }
 
-/// Thesis §4.1.
+/// Tests a rule from §4.1 of the Raft thesis.
 #[test]
 fn a_new_leader_goes_on_with_what_it_finds() {
     let mut rig = with_two_outside();
@@ -228,10 +234,11 @@ fn a_new_leader_goes_on_with_what_it_finds() {
     assert_eq!(rig.ended(1, ticket), None, "the boot that promised an answer is over");
 }
 
-/// Seen in RaftedValue.
+/// The scenario comes from another Raft implementation: RaftedValue.
 #[test]
 fn a_change_of_a_lost_reign_ends_as_its_entry_does() {
-    // Kept, superseded, or unknown; then a retry says how it is.
+    // After a leader change, the change is committed, superseded or of unknown outcome. A retry
+    // reveals the current state.
     let mut rig = with_two_outside();
     let kept = rig.begin_change(1, add_learner(4));
     rig.deliver(|e| e.to.0 == 2);
@@ -253,7 +260,8 @@ fn a_change_of_a_lost_reign_ends_as_its_entry_does() {
 
 #[test]
 fn a_change_can_state_what_it_expects() {
-    // Compare and set, by index or by voters; but what is so already is no mismatch.
+    // A precondition on the configuration index or the voters makes a change a compare-and-set. A
+    // change that has already taken effect is not reported as a mismatch.
     let mut rig = with_two_outside();
     rig.carry(1, add_learner(4));
     let ask = |expect, action| ConfigChange { expect: Some(expect), action, force: false };
@@ -273,7 +281,7 @@ fn a_change_can_state_what_it_expects() {
 
 #[test]
 fn refusals_come_in_the_order_of_the_rules_and_change_nothing() {
-    // Every error is reached.
+    // This test triggers every error.
     let mut rig = with_two_outside();
     assert_eq!(
         rig.change(2, add_learner(4)),
@@ -281,7 +289,7 @@ fn refusals_come_in_the_order_of_the_rules_and_change_nothing() {
     );
     assert_eq!(rig.change(4, add_learner(4)), Err(ChangeError::NotInGroup));
     rig.begin_change(1, add_learner(4));
-    // In progress comes before the comparison and before what is wrong with the action.
+    // `ChangeInProgress` takes precedence over a failed precondition and over an invalid action.
     let wrong = ConfigChange {
         expect: Some(ConfigExpect::Index(LogIndex(77))),
         action: remove(1),
@@ -322,10 +330,10 @@ fn a_change_can_be_asked_for_as_a_plain_input() {
     assert!(matches!(issued, raft_core::Issued::Operation(_)));
 }
 
-/// Seen in RaftedValue.
+/// The scenario comes from another Raft implementation: RaftedValue.
 #[test]
 fn a_joiner_votes_only_once_it_is_caught_up() {
-    // A group of one, and a joiner that dies at each step.
+    // In a single-node group, the joining node crashes at each step of the process in turn.
     for alive in 0..4 {
         let mut rig = Rig::joined_by(1, 2, with(|o| o.ready_lag_max = 2));
         rig.elect(1);
@@ -353,7 +361,7 @@ fn a_joiner_votes_only_once_it_is_caught_up() {
 
 #[test]
 fn a_learner_is_promoted_on_condition_only_when_ready() {
-    // Not heard, then lagging in apply, then ready.
+    // The learner first has not replied, then lags in applying entries, and finally is ready.
     let mut rig = Rig::joined_by(3, 1, with(|o| o.ready_lag_max = 3));
     rig.elect_among(1, &[1, 2, 3]);
     rig.at(4).slow_apply = true;
@@ -383,16 +391,17 @@ fn a_learner_is_promoted_on_condition_only_when_ready() {
     assert_eq!(rig.node(1).peer_readiness(NodeId(4)), Some(Readiness::Ready));
     rig.carry(1, if_ready);
     assert_eq!(rig.voters_at(4).0, [1, 2, 3, 4]);
-    // Later silence takes readiness away again.
+    // A member that stops replying is no longer ready.
     rig.at(4).up = false;
     rig.run(1_000 * MS);
     assert_eq!(rig.node(1).peer_readiness(NodeId(4)), Some(Readiness::Unheard));
 }
 
-/// Seen in WARaft.
+/// The scenario comes from another Raft implementation: WARaft.
 #[test]
 fn a_change_that_would_cost_the_quorum_is_refused_unless_forced() {
-    // Against counting by hand: every set of answering voters, each change.
+    // Compare with a direct count of the quorum, for every set of responsive voters and every
+    // change.
     let mut refusals = 0;
     for up in 0..8_u64 {
         let mut rig = Rig::joined_by(4, 1, plain());
@@ -435,10 +444,10 @@ fn a_change_that_would_cost_the_quorum_is_refused_unless_forced() {
     assert!(refusals > 3, "{refusals}");
 }
 
-/// After openraft #584.
+/// The scenario comes from another Raft implementation: openraft #584.
 #[test]
 fn a_promotion_forgets_no_match() {
-    // MONO: learner to voter under load.
+    // Match indexes must not decrease when a learner is promoted under load.
     let mut rig = with_two_outside();
     rig.carry(1, add_learner(4));
     for _ in 0..5 {
@@ -451,10 +460,10 @@ fn a_promotion_forgets_no_match() {
     assert_eq!(rig.progress(1, 2).0, before.0);
 }
 
-/// Seen in WARaft.
+/// The scenario comes from another Raft implementation: WARaft.
 #[test]
 fn another_life_under_the_same_id_inherits_nothing() {
-    // Match, promise and grants go with the life that gave them.
+    // A match index, vote promise or vote belongs only to the incarnation that sent it.
     let mut rig = Rig::joined_by(3, 1, plain());
     rig.elect_among(1, &[1, 2, 3]);
     let pinned = |life| ConfigAction::AddLearner {
@@ -480,8 +489,8 @@ fn another_life_under_the_same_id_inherits_nothing() {
 
 #[test]
 fn a_life_that_reads_of_an_earlier_one_goes_on_answering_who_names_it() {
-    // It catches up by a log in which its predecessor was added; the leader knows it by name, so
-    // the log goes on to where it does too.
+    // n4 catches up through a log entry that added an earlier incarnation of n4. The leader
+    // addresses the current incarnation, so a later entry must add that incarnation too.
     let mut rig = Rig::joined_by(3, 1, plain());
     rig.elect_among(1, &[1, 2, 3]);
     let earlier =
@@ -504,14 +513,15 @@ fn a_life_that_reads_of_an_earlier_one_goes_on_answering_who_names_it() {
     };
     let read = raft_core::AppendResult::Matched { matched: LogIndex(2) };
     assert_eq!(reply.result, read);
-    // It says how far it has read, and gives no vote until then.
+    // n4 acknowledges the entries that it has received, but does not vote until it has the entry
+    // that adds its current incarnation.
     assert_eq!(rig.tell(2, 4, 9, request_vote(1, 9)), Err(Rejected::Quarantined));
 }
 
-/// After RethinkDB #5289, NATS #5939, #6503.
+/// The scenario comes from other Raft implementations: RethinkDB #5289, NATS #5939, #6503.
 #[test]
 fn a_disk_whose_place_was_given_to_another_life_is_quarantined() {
-    // No votes, no acknowledgements, no campaign.
+    // A quarantined node does not vote, acknowledge entries or campaign.
     let mut rig = Rig::joined_by(3, 1, plain());
     rig.elect_among(1, &[1, 2, 3]);
     let other =
@@ -519,7 +529,7 @@ fn a_disk_whose_place_was_given_to_another_life_is_quarantined() {
     rig.begin_change(1, other);
     let mut envelopes = rig.take(|e| e.to.0 == 2);
     rig.deliver_all();
-    // The entry reaches the old disk all the same, by hand.
+    // Deliver the entry to the old incarnation anyway, by rewriting the envelope.
     let mut envelope = envelopes.remove(0);
     envelope.to = NodeId(4);
     envelope.to_incarnation = Incarnation(0);
@@ -541,10 +551,10 @@ fn a_disk_whose_place_was_given_to_another_life_is_quarantined() {
     assert_eq!(rig.node(4).lifecycle(), raft_core::Lifecycle::Quarantined, "also after a restart");
 }
 
-/// Seen in WARaft.
+/// The scenario comes from another Raft implementation: WARaft.
 #[test]
 fn a_restart_takes_the_newest_of_the_log() {
-    // Seen in RaftedValue: an old configuration preferred.
+    // RaftedValue had a bug in which a restart preferred an older configuration.
     let mut rig = with_two_outside();
     rig.carry(1, add_voter(4));
     rig.carry(1, add_learner(5));

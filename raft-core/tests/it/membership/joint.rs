@@ -1,7 +1,7 @@
-//! Joint configurations: two majorities at once, left when committed (thesis §4.3).
+//! Tests of joint consensus (thesis §4.3), in which decisions need two majorities until the joint
+//! configuration is committed and left.
 //!
-//! Set up, act, check: the old half is n1 to n3, the new one n4 to n6 unless said otherwise. Thesis
-//! §4.3.
+//! Unless a test states otherwise, the old voters are n1 to n3 and the new voters are n4 to n6.
 
 use raft_core::{
     Change, ChangeError, ConfigAction, ConfigChange, ConfigLevel, Input, LogIndex, Membership,
@@ -18,7 +18,7 @@ pub(crate) fn replace(voters: &[u64], explicit_leave: bool) -> ConfigAction {
     ConfigAction::ReplaceVoters { voters, explicit_leave }
 }
 
-/// n1 leads {1,2,3}; n4 to n6 are learners and caught up.
+/// Returns a group in which n1 leads the voters n1 to n3, and n4 to n6 are caught-up learners.
 fn halves() -> Rig {
     let mut rig = Rig::joined_by(3, 3, plain());
     rig.elect_among(1, &[1, 2, 3]);
@@ -29,7 +29,8 @@ fn halves() -> Rig {
     rig
 }
 
-/// The same with the joint entry appended at n1 and nothing delivered.
+/// Returns a group in which n1 has appended, but not replicated, a joint configuration that
+/// replaces the voters n1 to n3 with n4 to n6.
 fn joint(explicit: bool) -> Rig {
     let mut rig = halves();
     rig.begin_change(1, replace(&[4, 5, 6], explicit));
@@ -37,10 +38,10 @@ fn joint(explicit: bool) -> Rig {
     rig
 }
 
-/// Thesis §4.3.
+/// Tests a rule from §4.3 of the Raft thesis.
 #[test]
 fn both_majorities_commit_the_joint_entry_then_the_new_one_alone() {
-    // The new-only entry is appended when the joint one is committed, and no earlier.
+    // The leader appends the final configuration exactly when the joint configuration commits.
     let mut rig = joint(false);
     let index = rig.node(1).last().index;
     rig.deliver(|e| [2, 3].contains(&e.to.0));
@@ -53,7 +54,7 @@ fn both_majorities_commit_the_joint_entry_then_the_new_one_alone() {
     rig.deliver(|e| e.from.0 == 5);
     assert_eq!((rig.commit(1), rig.node(1).last().index), (index.0, index.next()));
     assert_eq!(rig.voters_at(1), (vec![4, 5, 6], vec![]));
-    // The new-only entry commits by n4 to n6 alone.
+    // The final configuration commits with the acknowledgements of n4 to n6 alone.
     rig.lose_all();
     rig.at(2).up = false;
     rig.at(3).up = false;
@@ -67,10 +68,10 @@ fn both_majorities_commit_the_joint_entry_then_the_new_one_alone() {
     assert_eq!(rig.node(1).membership(), Membership::Removed);
 }
 
-/// Thesis §4.2.2.
+/// Tests a rule from §4.2.2 of the Raft thesis.
 #[test]
 fn a_leader_outside_leads_until_it_is_decided_and_counts_for_nothing() {
-    // Its term does not change, and what it decided it still says.
+    // The outgoing leader keeps its term, and still reports the changes that it has committed.
     let mut rig = joint(false);
     let mut ticket = None;
     for (of, _) in &rig.at(1).operations {
@@ -101,10 +102,11 @@ fn a_leader_outside_leads_until_it_is_decided_and_counts_for_nothing() {
     assert_eq!(rig.office(1), (Role::Follower, 1, Some(1)), "it never campaigns");
 }
 
-/// Thesis §4.3.
+/// Tests a rule from §4.3 of the Raft thesis.
 #[test]
 fn joint_counting_equals_two_slow_counts() {
-    // A majority of the union is none. Three old voters, nine new ones, three shared.
+    // A majority of the union of both voter sets is not enough. There are three old voters and nine
+    // new ones, which include the old three.
     let mut rig = Rig::joined_by(3, 6, plain());
     rig.elect_among(1, &[1, 2, 3]);
     for id in 4..=9 {
@@ -116,7 +118,7 @@ fn joint_counting_equals_two_slow_counts() {
     let index = rig.node(1).last().index.0;
     let base = (rig.node(1).clone(), rig.at(1).machine);
     for set in 0..256_u64 {
-        // n1 holds it itself; bit i is n(i+2).
+        // n1 has the entry itself. Bit `i` of `set` specifies whether node `i + 2` acknowledges it.
         (rig.at(1).node, rig.at(1).machine) = base.clone();
         let acks: Vec<u64> = (2..=9).filter(|id| set >> (id - 2) & 1 == 1).collect();
         for id in &acks {
@@ -130,7 +132,7 @@ fn joint_counting_equals_two_slow_counts() {
     }
 }
 
-/// After CCF #3948, #4018.
+/// The scenario comes from another Raft implementation: CCF #3948, #4018.
 #[test]
 fn votes_in_a_joint_configuration_need_both_halves() {
     let mut rig = joint(true);
@@ -153,10 +155,10 @@ fn votes_in_a_joint_configuration_need_both_halves() {
     assert_eq!(rig.voters_at(4), (vec![4, 5, 6], vec![]));
 }
 
-/// After etcd #12136, matrixcube #72.
+/// The scenario comes from other Raft implementations: etcd #12136, matrixcube #72.
 #[test]
 fn a_new_leader_leaves_the_joint_configuration_it_finds() {
-    // The leader crashes after the joint entry is committed, and before it leaves.
+    // The leader crashes before it has replicated the entry that leaves the joint configuration.
     for told in [false, true] {
         let mut rig = joint(false);
         rig.deliver(|e| e.to.0 != 1);
@@ -175,7 +177,7 @@ fn a_new_leader_leaves_the_joint_configuration_it_finds() {
     }
 }
 
-/// After etcd #12582.
+/// The scenario comes from another Raft implementation: etcd #12582.
 #[test]
 fn a_joint_configuration_is_left_once() {
     let mut rig = joint(false);
@@ -191,7 +193,7 @@ fn a_joint_configuration_is_left_once() {
     assert_eq!(configurations(&mut rig, 4), 5, "three learners, joint, new");
 }
 
-/// Thesis §4.3.
+/// Tests a rule from §4.3 of the Raft thesis.
 #[test]
 fn no_change_while_joint() {
     let mut rig = joint(true);
@@ -214,10 +216,10 @@ fn no_change_while_joint() {
     assert_eq!(rig.ended(1, raft_core::OperationTicket(4)), Some(Ok(index.next())));
 }
 
-/// After openraft 6c0ccaf3.
+/// The scenario comes from another Raft implementation: openraft 6c0ccaf3.
 #[test]
 fn a_group_of_one_does_not_commit_a_joint_entry_alone() {
-    // After openraft beb0302b too: only learners attached.
+    // Before the change, the only other members are learners (see also openraft beb0302b).
     let mut rig = Rig::joined_by(1, 2, plain());
     rig.elect(1);
     rig.begin_change(1, add_learner(2));
@@ -230,7 +232,7 @@ fn a_group_of_one_does_not_commit_a_joint_entry_alone() {
     assert_eq!(rig.voters_at(1), (vec![1, 2, 3], vec![]));
 }
 
-/// After braft #410.
+/// The scenario comes from another Raft implementation: braft #410.
 #[test]
 fn commit_never_jumps_over_an_entry_that_its_own_half_lacks() {
     let mut rig = joint(true);
@@ -266,10 +268,11 @@ fn a_joint_change_is_guarded_in_both_halves() {
     assert_eq!(rig.voters_at(4), (vec![4, 5, 6], vec![]));
 }
 
-/// Thesis §4.3.
+/// Tests a rule from §4.3 of the Raft thesis.
 #[test]
 fn the_halves_never_decide_alone() {
-    // Crash the leader after each delivery of a change; afterwards each half tries by itself.
+    // Crash the leader after each message of the change in turn. Then let the old and the new
+    // voters each try to make progress alone.
     for steps in 0..30 {
         let mut rig = joint(false);
         for _ in 0..steps {
@@ -303,10 +306,11 @@ fn the_halves_never_decide_alone() {
     }
 }
 
-/// Thesis §4.2.4.
+/// Tests a rule from §4.2.4 of the Raft thesis.
 #[test]
 fn a_change_survives_its_leader_at_every_step() {
-    // Afterwards all see the change completed or undone, and writes go on.
+    // Afterwards all nodes must agree that the change is either complete or reverted, and writes
+    // must succeed.
     for steps in 0..40 {
         let mut rig = joint(false);
         for _ in 0..steps {
@@ -339,7 +343,8 @@ fn a_change_survives_its_leader_at_every_step() {
 
 #[test]
 fn a_candidate_that_is_told_of_a_change_counts_anew() {
-    // A truncation or an append makes it a follower first; the tally itself is by the present seat.
+    // A candidate becomes a follower before its log can change, so votes are always counted against
+    // its current configuration.
     let mut rig = halves();
     rig.begin_change(1, promote(4));
     rig.deliver_all();
@@ -356,7 +361,8 @@ fn a_candidate_that_is_told_of_a_change_counts_anew() {
     assert!(rig.net.iter().all(|e| !matches!(e.message, Message::VoteReply(_))));
 }
 
-/// n1 and n2 hold data, n3 is a witness; n2 is to make way for n4, which dies once both halves know.
+/// Returns a group that is stuck in a joint configuration. n1 and n2 store data and n3 is a
+/// witness. n4 is replacing n2, but crashes after both voter sets have the joint entry.
 fn stranded() -> (Rig, raft_core::OperationTicket) {
     let mut rig = Rig::joined_by(3, 1, with(|_| ()));
     rig.elect_among(1, &[1, 2, 3]);
@@ -381,7 +387,7 @@ fn a_joint_change_whose_new_voter_died_is_taken_back() {
     assert_eq!(rig.ended(1, back), Some(Ok(index)));
     assert_eq!(rig.ended(1, ticket), Some(Err(OperationFailure::Overruled)));
     assert_eq!(rig.voters_at(2), (vec![1, 2, 3], vec![]));
-    // The dead one is a learner, and can go.
+    // After the revert, the crashed node is a learner and can be removed.
     rig.carry(1, crate::membership::changes::remove(4));
     let write = rig.propose(1, "after");
     rig.run(100 * MS);
@@ -389,8 +395,9 @@ fn a_joint_change_whose_new_voter_died_is_taken_back() {
     assert_eq!(rig.servers[1].machine, rig.servers[0].machine);
 }
 
-/// Both halves must have committed the joint configuration and an entry of this leadership: else an
-/// earlier leader may have left it for the new half, which would decide by itself.
+/// A leader may revert a joint configuration only after both voter sets have committed that
+/// configuration and an entry of the leader's term. Otherwise an earlier leader may already have
+/// switched to the new voters, which could then commit entries on their own.
 #[test]
 fn a_joint_change_is_taken_back_only_where_that_is_safe() {
     let mut rig = joint(true);
@@ -403,7 +410,7 @@ fn a_joint_change_is_taken_back_only_where_that_is_safe() {
         Err(ChangeError::ChangeInProgress { index }),
         "the old half, and nothing else"
     );
-    // n4 has left it at a time when nobody hears of that.
+    // n4 leaves the joint configuration, but no other node receives that entry.
     rig.elect(4);
     rig.begin_change(4, ConfigAction::LeaveJoint);
     assert_eq!(rig.voters_at(4), (vec![4, 5, 6], vec![]));

@@ -1,6 +1,5 @@
-//! Leaving: what a node that is voted out learns, and what it may still do (thesis §4.2.2, §4.2.3).
-//!
-//! Set up, act, check. Thesis §4.2.
+//! Tests of member removal: how a removed node learns of its removal, and what it may still do
+//! (thesis §4.2.2, §4.2.3).
 
 use raft_core::{
     AppendEntries, ChangeError, ConfigAction, Configuration, Input, Lifecycle, LogIndex,
@@ -22,7 +21,8 @@ fn is_not_member(envelope: &raft_core::Envelope) -> bool {
 
 #[test]
 fn a_removed_node_learns_it_from_its_own_log() {
-    // The leader goes on until the removal is known to be decided, then stops.
+    // The leader replicates to the removed node until that node knows that its removal is
+    // committed, and then stops.
     let mut rig = led();
     let write = rig.carry(1, remove(3));
     assert_eq!(rig.node(3).membership(), Membership::Removed);
@@ -39,11 +39,12 @@ fn a_removed_node_learns_it_from_its_own_log() {
 
 #[test]
 fn a_disk_that_is_not_believed_is_sent_to_with_the_heartbeats_alone() {
-    // Found by the soak: what it was sent and what it answered followed each other without a pause.
+    // Regression test: the leader and a node with an untrusted disk must not exchange appends and
+    // replies in a tight loop.
     let mut rig = led();
     rig.crash(3, 0);
     for id in [1, 2] {
-        // Nobody remembers the old disk.
+        // Restart the other nodes so that they forget the incarnation of n3's old disk.
         rig.crash(id, 0);
         rig.restart(id);
     }
@@ -61,8 +62,8 @@ fn a_disk_that_is_not_believed_is_sent_to_with_the_heartbeats_alone() {
 
 #[test]
 fn nobody_is_told_of_a_removal_that_was_undone_since_it_asked() {
-    // Found by reading: the answer was owed by an old commit index and named the newest one, so a
-    // voter took itself for removed, and its host may end it for that.
+    // Regression test: a `NotMember` reply was triggered by an old commit index but carried the
+    // newest one. A voter then considered itself removed, and its host might have shut it down.
     let mut rig = Rig::new(5);
     rig.elect(1);
     rig.carry(1, remove(5));
@@ -74,7 +75,7 @@ fn nobody_is_told_of_a_removal_that_was_undone_since_it_asked() {
     rig.run(200 * MS);
     rig.carry(1, promote(5));
     rig.at(2).up = true;
-    // Both arrive before the node is asked for work.
+    // Deliver both messages before the node is polled.
     let last = rig.node(5).last();
     let ask = pre_vote(9, 1, 1, (last.term.0, last.index.0));
     let news = Message::AppendEntries(AppendEntries {
@@ -118,7 +119,8 @@ fn a_departing_peer_is_sent_to_until_it_answers_or_for_a_bounded_time() {
 
 #[test]
 fn a_removed_node_that_missed_it_is_told_when_it_asks_for_votes() {
-    // With and without Pre-Vote, however high its term, the leader stays.
+    // With or without Pre-Vote, and however high the removed node's term is, the leader is not
+    // disrupted.
     for pre_vote in [true, false] {
         let mut rig = Rig::with(4, with(|o| o.pre_vote = pre_vote));
         rig.elect(1);
@@ -141,7 +143,8 @@ fn a_removed_node_that_missed_it_is_told_when_it_asks_for_votes() {
 
 #[test]
 fn a_node_believes_its_removal_only_on_evidence_newer_than_its_log() {
-    // `NotMember` with a commit index at or above its configuration's.
+    // A node accepts `NotMember` only if the commit index in it is at least the index of the node's
+    // own configuration.
     let mut rig = with_two_outside();
     rig.carry(1, add_voter(4));
     let newest = 3;
@@ -156,7 +159,7 @@ fn a_node_believes_its_removal_only_on_evidence_newer_than_its_log() {
     rig.pass(5_000 * MS);
     rig.step(4, Input::Tick).unwrap();
     assert_eq!(rig.node(4).role(), Role::Follower);
-    // Added again, it is a member again.
+    // A node that is added again becomes a member again.
     rig.lose_all();
     rig.carry(1, remove(4));
     rig.carry(1, add_voter(4));
@@ -184,22 +187,24 @@ fn only_those_are_told_whom_the_committed_configuration_leaves_out() {
     rig.begin_change(1, add_learner(4));
     rig.deliver(|e| e.to.0 == 2);
     rig.lose_all();
-    // n4 is in n2's log, and not committed there; n5 is nowhere.
+    // n4 is a member only in an uncommitted configuration in n2's log. n5 is in no configuration.
     for from in [3, 4, 5] {
         rig.tell(from, 2, 1, pre_vote(9, 1, 1, (1, 9))).unwrap();
         let told = rig.take(is_not_member).len();
         assert_eq!(told, usize::from(from != 3), "n{from}");
         rig.lose_all();
     }
-    // Who is no member itself knows it as well: what is committed is so for everybody.
+    // A non-member also sends `NotMember`, because a committed configuration is valid on every
+    // node.
     rig.tell(5, 4, 1, pre_vote(9, 1, 1, (1, 9))).unwrap();
     assert_eq!(rig.take(is_not_member).len(), 1);
 }
 
-/// Thesis §4.2.2.
+/// Tests a rule from §4.2.2 of the Raft thesis.
 #[test]
 fn a_leader_on_its_way_out_may_be_elected_to_finish_it() {
-    // Fig. 4.6: n2, n1 leaves, only n1 has the configuration without it.
+    // Thesis Fig. 4.6: n1 is leaving a two-node group, and only n1 has the configuration that
+    // excludes it.
     let mut rig = Rig::new(2);
     rig.elect(1);
     let only_two = ConfigAction::ReplaceVoters { voters: vec![NodeId(2)], explicit_leave: false };
@@ -220,7 +225,7 @@ fn a_leader_on_its_way_out_may_be_elected_to_finish_it() {
     assert!(rig.applied(2).iter().any(|(_, ticket)| *ticket == Some(write.0)));
 }
 
-/// Thesis §4.2.2.
+/// Tests a rule from §4.2.2 of the Raft thesis.
 #[test]
 fn a_leader_asked_to_go_hands_over_first() {
     let mut rig = led();
@@ -237,7 +242,7 @@ fn a_leader_asked_to_go_hands_over_first() {
     assert_eq!(rig.node(1).membership(), Membership::Removed);
 }
 
-/// After etcd #11038, raft-rs #584.
+/// The scenario comes from other Raft implementations: etcd #11038, raft-rs #584.
 #[test]
 fn a_leader_voted_out_stops_leading_and_a_write_goes_on_elsewhere() {
     let mut rig = led();
@@ -272,7 +277,7 @@ fn the_last_voter_but_one_leaves_and_a_group_of_one_goes_on() {
 
 #[test]
 fn strangers_and_the_departed_are_forgotten() {
-    // Bounded: a group whose members come and go for ever remembers a few of them.
+    // A node remembers only a bounded number of former members, however many come and go.
     let mut rig = Rig::new(3);
     rig.elect(1);
     for round in 0..40 {
@@ -306,8 +311,8 @@ fn strangers_and_the_departed_are_forgotten() {
 
 #[test]
 fn who_was_added_by_an_entry_that_is_lost_learns_it_in_an_idle_group() {
-    // Found by the simulator: the entry stood above all that was decided since, so nobody was
-    // believed who said that it had come to nothing.
+    // Regression test: the lost entry that added n4 had a higher index than anything committed
+    // since, so n4 rejected every `NotMember` as outdated.
     let mut rig = with_two_outside();
     for _ in 0..5 {
         rig.propose(1, "x");

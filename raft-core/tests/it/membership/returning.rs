@@ -1,5 +1,5 @@
-//! Members that come back with an empty disk, or another one: they are brought up, and nobody counts on
-//! their vote before they can give it.
+//! Tests of members that return with an empty or replaced disk. They must be caught up, and no
+//! quorum may rely on their vote before they are able to vote.
 
 use raft_core::{
     ChangeError, ConfigAction, Configuration, Incarnation, Input, Lifecycle, Membership, Message,
@@ -14,7 +14,8 @@ use crate::{
 
 #[test]
 fn a_wiped_member_under_its_old_incarnation_has_no_vote_before_it_is_level() {
-    // n1 founded the group alone; what it is sent first says so.
+    // n1 bootstrapped the group alone, so the first configuration that it receives after the wipe
+    // lists it as the only voter.
     let mut rig = Rig::joined_by(1, 2, plain());
     rig.elect_among(1, &[1]);
     for id in [2, 3] {
@@ -51,7 +52,8 @@ fn a_wiped_member_under_its_old_incarnation_has_no_vote_before_it_is_level() {
     assert_eq!(rig.node(1).membership(), Membership::Voter);
 }
 
-/// n3 leaves a group of three, led by n1, and comes back with its disk or with an empty one.
+/// Removes n3 from a three-node group led by n1, and starts adding it again. If `wiped` is set, n3
+/// returns with an empty disk.
 fn comes_back(wiped: bool) -> (Rig, OperationTicket) {
     let mut rig = steady(Options::default());
     rig.propose(1, "x");
@@ -80,7 +82,7 @@ fn a_member_that_returns_is_refused_if_its_disk_was_emptied() {
     assert_eq!(rig.node(3).membership(), Membership::Learner);
     let promote = ConfigAction::Promote { node: NodeId(3), if_ready: false };
     assert_eq!(rig.change(1, promote), Err(ChangeError::NotReady(Readiness::Emptied)));
-    // As the reason says: under an incarnation never used before.
+    // Follow the error's advice: add the node again with a new incarnation.
     rig.carry(1, remove(3));
     rig.crash(3, 0);
     rig.restart_on_new_disk(3, Incarnation(999));
@@ -115,7 +117,8 @@ fn what_a_member_said_before_it_held_anything_does_not_empty_its_disk() {
     rig.run(500 * MS);
     assert!(matches!(rig.ended(1, ticket), Some(Ok(_))));
     rig.carry(1, remove(third));
-    // It comes back with the disk it had, and a copy of its first words is still under way.
+    // The node returns with its existing disk, while a delayed message from when that disk was
+    // still empty is in flight.
     let ticket = rig.begin_change(1, add_voter(third));
     rig.receive(late.expect("it was empty once")).unwrap();
     rig.run(1_000 * MS);
@@ -140,7 +143,7 @@ fn a_new_disk_that_nobody_announced_says_so() {
 
 #[test]
 fn a_leader_with_a_replaced_disk_takes_in_others() {
-    // The newest snapshot is of the time of its first disk.
+    // The newest snapshot was taken before the disk of n2 was replaced.
     let mut rig = Rig::joined_by(1, 1, plain());
     rig.elect_among(1, &[1]);
     rig.carry(1, add_voter(2));
@@ -165,8 +168,9 @@ fn a_leader_with_a_replaced_disk_takes_in_others() {
     assert_eq!(rig.node(third).membership(), Membership::Voter);
 }
 
-/// n1 leads n2. n3 was a learner and is removed; its disk, 103, has made way for an empty one, 999.
-/// n1 has a snapshot of index 1, and both have one of index 2, which names the old disk.
+/// Returns a group in which n1 leads n2. The learner n3 has been removed, and its disk
+/// (incarnation 103) has been replaced by an empty one (incarnation 999). n1 has a snapshot at
+/// index 1. Both n1 and n2 have a snapshot at index 2, whose configuration lists incarnation 103.
 fn with_a_new_disk() -> Rig {
     let mut rig = Rig::joined_by(2, 1, plain());
     rig.elect_among(1, &[1, 2]);
@@ -185,7 +189,8 @@ fn third_as_learner(incarnation: u64, witness: bool) -> ConfigAction {
     ConfigAction::AddLearner { node: NodeId(3), incarnation: Incarnation(incarnation), witness }
 }
 
-/// n1 brings up n3 as far as the snapshot that names its old disk; what follows is lost.
+/// Runs until n3 has received the snapshot that lists its old incarnation, then drops all messages
+/// in flight.
 fn give_the_snapshot(rig: &mut Rig) {
     for _ in 0..100 {
         rig.tick(1);
@@ -240,7 +245,8 @@ fn who_returns_unstated_is_brought_up_though_it_took_what_was_meant_for_its_old_
     let mut rig = with_a_new_disk();
     let early = rig.at(1).disk.older[0].clone();
     rig.stage(3, early, 1, 1).unwrap();
-    // The first makes it level, the second names the old disk.
+    // The first append makes n3 consider itself caught up. The second carries the configuration
+    // that lists its old incarnation.
     for entries in [entries(1, &[]), rig.entries_of(1, 2, 2)] {
         let mut old = envelope(1, 3, 1, append((1, 1), &[], 1, 1));
         let Message::AppendEntries(append) = &mut old.message else { unreachable!() };
@@ -253,7 +259,7 @@ fn who_returns_unstated_is_brought_up_though_it_took_what_was_meant_for_its_old_
     third_is_brought_up(&mut rig);
 }
 
-/// n3 hears heartbeats and answers them, and gets no entry.
+/// Runs ten heartbeat rounds in which n3 receives and answers heartbeats but gets no entries.
 fn starve(rig: &mut Rig, leader: u64) {
     for _ in 0..10 {
         rig.tick(leader);
@@ -275,7 +281,8 @@ fn nobody_counts_on_a_voter_that_knows_its_seat_and_is_not_level() {
     starve(&mut rig, 1);
     rig.begin_change(1, ConfigAction::Refresh);
     starve(&mut rig, 1);
-    // It holds its seat and has run nothing, as one says that may not vote yet.
+    // n3 acknowledges the entry that adds it but reports applied index 0, which is how a node
+    // signals that it cannot vote yet.
     let mut behind = envelope(3, 1, 1, matched(seat, 1));
     behind.from_incarnation = Incarnation(999);
     rig.receive(behind).unwrap();

@@ -1,6 +1,6 @@
-//! Witnesses: votes without data.
+//! Tests of witnesses, which are voters that store no application data.
 //!
-//! Set up, act, check: n1 and n2 hold data, n3 does not, unless said otherwise.
+//! Unless a test states otherwise, n1 and n2 store data and n3 is a witness.
 
 use raft_core::{
     AppendReply, AppendResult, Change, ChangeError, ConfigAction, EntryKind, Incarnation, Input,
@@ -18,7 +18,7 @@ fn add_witness(node: u64) -> ConfigAction {
     ConfigAction::AddVoter { node: NodeId(node), incarnation: Incarnation(0), witness: true }
 }
 
-/// n1 and n2 found the group; n3 joins as a witness and votes.
+/// Returns a group that n1 and n2 bootstrapped and that n3 has joined as a voting witness.
 fn with_witness(options: Options) -> Rig {
     let mut rig = Rig::joined_by(2, 2, options);
     rig.elect_among(1, &[1, 2]);
@@ -29,7 +29,7 @@ fn with_witness(options: Options) -> Rig {
     rig
 }
 
-/// The kinds in a node's log on disk.
+/// Returns the kind of each entry in the durable log of node `id`.
 fn kinds(rig: &mut Rig, id: u64) -> Vec<EntryKind> {
     rig.at(id).disk.log.iter().map(|(_, entry)| entry.kind).collect()
 }
@@ -73,8 +73,8 @@ fn a_witness_votes_and_acknowledges_and_never_leads() {
     let asks = |e: &raft_core::Envelope| matches!(e.message, Message::PreVote(_));
     assert!(rig.sent_by(3).iter().all(asks), "whether it is still a member, and no more");
     rig.lose_all();
-    // Its log is longer than n2's: without n1 nobody can lead and lose the write (TiKV RFC #31,
-    // dragonboat #106).
+    // The witness's log is longer than n2's, so without n1 no node can be elected and the write
+    // cannot be lost (TiKV RFC #31, dragonboat #106).
     rig.at(2).up = true;
     rig.expire(2);
     rig.deliver_among(&[2, 3]);
@@ -83,7 +83,7 @@ fn a_witness_votes_and_acknowledges_and_never_leads() {
     rig.run(3_000 * MS);
     assert_eq!(rig.commit(2), rig.commit(1));
     assert!(rig.node(1).role() == Role::Leader || rig.node(2).role() == Role::Leader);
-    // And it elects whoever holds the log.
+    // The witness votes for a data node whose log is up to date.
     let leader = if rig.node(1).role() == Role::Leader { 1 } else { 2 };
     let other = 3 - leader;
     rig.crash(leader, 0);
@@ -91,8 +91,7 @@ fn a_witness_votes_and_acknowledges_and_never_leads() {
     rig.elect_among(other, &[other, 3]);
 }
 
-/// Seen in WARaft.
-/// After TiKV RFC #31, dragonboat #106.
+/// The scenario comes from other Raft implementations: WARaft, TiKV RFC #31, dragonboat #106.
 #[test]
 fn with_the_option_a_witness_gets_only_what_two_data_disks_have() {
     let mut rig = with_witness(with(|o| {
@@ -107,7 +106,8 @@ fn with_the_option_a_witness_gets_only_what_two_data_disks_have() {
     rig.at(2).up = true;
     rig.run(200 * MS);
     assert_eq!(rig.node(3).last().index, before.next());
-    // Nor what the leader itself has not written yet: two disks are to have it.
+    // The witness also does not get an entry that the leader has not persisted yet, because two
+    // data nodes must have it first.
     rig.at(1).slow_disk = true;
     rig.propose(1, "x");
     rig.run(100 * MS);
@@ -119,7 +119,7 @@ fn with_the_option_a_witness_gets_only_what_two_data_disks_have() {
     rig.ack(1);
     rig.run(100 * MS);
     assert_eq!(rig.node(3).last().index, before.plus(2));
-    // Whatever was acknowledged is on the surviving data voter, at every crash of the leader.
+    // Whenever the leader might crash, every acknowledged write is durable on the other data voter.
     for round in 0..5 {
         let write = rig.propose(1, "y");
         for _ in 0..round {
@@ -132,7 +132,7 @@ fn with_the_option_a_witness_gets_only_what_two_data_disks_have() {
         }
         rig.run(100 * MS);
     }
-    // A lone data voter does not wait for another.
+    // If there is only one data voter, it does not wait for a second copy.
     let mut rig = Rig::joined_by(1, 2, with(|o| o.witness_after_data_copy = true));
     rig.elect(1);
     rig.carry(1, add_witness(2));
@@ -144,7 +144,7 @@ fn with_the_option_a_witness_gets_only_what_two_data_disks_have() {
 
 #[test]
 fn to_witness_is_decided_only_when_every_data_quorum_left_holds_it() {
-    // With two data voters left of three, both must have it.
+    // Two data voters remain after the change, so both must have the entry.
     let mut rig = led();
     rig.propose(1, "x");
     rig.run(100 * MS);
@@ -162,7 +162,8 @@ fn to_witness_is_decided_only_when_every_data_quorum_left_holds_it() {
     assert!(kinds(&mut rig, 3)[3].is_stub() && !kinds(&mut rig, 3)[1].is_stub());
     assert!(rig.applied(3).iter().all(|(at, _)| *at <= index.0));
     assert_eq!(rig.node(3).applied().0, rig.commit(3));
-    // The last data voter but the leader may go too: then nothing is left to wait for.
+    // The last data voter other than the leader can become a witness too. The change then needs no
+    // second data copy to commit.
     let last = rig.carry(1, to_witness(2));
     assert_eq!(rig.commit(1), last);
 }
@@ -179,7 +180,7 @@ fn to_witness_is_refused_if_the_data_voters_left_do_not_answer() {
 
 #[test]
 fn a_witness_to_be_keeps_its_data_until_that_is_decided() {
-    // The change is cut off: n3 has applied everything and may lead.
+    // Only n3 receives the change. It is uncommitted, so n3 keeps its data and can still lead.
     let mut rig = led();
     rig.propose(1, "x");
     rig.run(100 * MS);
@@ -189,8 +190,8 @@ fn a_witness_to_be_keeps_its_data_until_that_is_decided() {
     rig.at(1).up = false;
     assert_eq!(rig.node(3).membership(), Membership::Witness);
     assert_eq!(rig.applied(3).last(), Some(&(2, None)));
-    // It alone has the longer log, so it leads to finish it; which must wait
-    // until both data voters that would be left hold it.
+    // n3 has the longest log, so it becomes leader to finish the change. The change cannot commit
+    // until both remaining data voters have it.
     rig.run(1_000 * MS);
     assert_eq!((rig.node(3).role(), rig.commit(3)), (Role::Leader, 2));
     rig.at(1).up = true;
@@ -241,7 +242,8 @@ fn a_witness_that_restarts_describes_its_snapshot_with_the_groups_settings() {
 
 #[test]
 fn a_disk_with_stubs_is_never_data_until_it_has_a_full_snapshot() {
-    // It does not acknowledge, and asks for a snapshot.
+    // A former witness does not acknowledge entries as a data member, and asks for a snapshot
+    // instead.
     for reboots in [false, true] {
         let mut rig = with_witness(plain());
         rig.propose(1, "x");
@@ -272,8 +274,9 @@ fn a_disk_with_stubs_is_never_data_until_it_has_a_full_snapshot() {
 
 #[test]
 fn a_former_witness_helps_before_it_has_data_and_gets_what_is_committed() {
-    // Found by the simulator: it was to vote with data, and a disk that was needed failed. Nobody could
-    // be elected without its vote, nor commit what it wanted a snapshot of.
+    // Regression test: a former witness was becoming a data voter when another required disk
+    // failed. Without its vote no leader could be elected, and the entry for which it wanted a
+    // snapshot could not be committed.
     let mut rig = Rig::joined_by(3, 1, plain());
     rig.elect_among(1, &[1, 2, 3]);
     rig.carry(1, add_witness(4));
@@ -342,7 +345,7 @@ fn a_witness_behind_the_leaders_log_gets_a_snapshot_without_data() {
     let meta = rig.node(3).snapshot().unwrap().clone();
     assert!(meta.lacks_data() && meta.size_bytes == 0);
     assert_eq!(rig.node(3).membership(), Membership::Witness);
-    // The same disk as a data member wants data, also after a restart.
+    // When the same disk is added as a data member, the node asks for data, even after a restart.
     rig.carry(1, remove(3));
     rig.crash(3, 0);
     rig.restart(3);
@@ -361,7 +364,8 @@ fn a_witness_behind_the_leaders_log_gets_a_snapshot_without_data() {
 
 #[test]
 fn a_leader_with_nothing_newer_to_send_makes_something_newer() {
-    // Who stands on stubs up to the commit index of an idle group would wait for ever.
+    // A former witness whose stubs reach the commit index needs a newer snapshot. In an idle group
+    // it would wait forever unless the leader appends an entry.
     let mut rig = with_witness(plain());
     rig.propose(1, "x");
     rig.run(100 * MS);
@@ -390,7 +394,8 @@ fn a_leader_with_nothing_newer_to_send_makes_something_newer() {
 
 #[test]
 fn who_acknowledged_and_then_asks_for_a_snapshot_gets_one() {
-    // A later leader does not know from when the acknowledgements of a former witness count.
+    // A later leader cannot know from which index on a former witness has real data, so a snapshot
+    // request overrides earlier acknowledgements.
     let mut rig = with_witness(plain());
     rig.propose(1, "x");
     rig.run(100 * MS);
@@ -420,7 +425,7 @@ fn a_member_that_was_not_told_of_its_stubs_halts_instead_of_applying_them() {
     let disk = &mut rig.at(4).disk;
     disk.log = log.into_iter().take(2).collect();
     disk.hard.term = raft_core::Term(1);
-    // A driver that does not look at kinds.
+    // Simulate a driver that does not report the stubs in its log at boot.
     rig.restart_with(4, |boot| boot.stubs = raft_core::LogIndex(0)).unwrap();
     rig.tell(1, 4, 1, append((1, 2), &[], 2, 1)).unwrap();
     let halted = rig.node(4).halted();
@@ -430,7 +435,8 @@ fn a_member_that_was_not_told_of_its_stubs_halts_instead_of_applying_them() {
 
 #[test]
 fn a_leader_that_is_voted_out_leaves_its_data_with_somebody_who_stays() {
-    // Two witnesses alone would commit its removal, and nobody who stays could lead any more.
+    // The two witnesses alone could commit the leader's removal, after which no remaining node
+    // would have the data to lead.
     let mut rig = Rig::joined_by(1, 3, with(|o| o.request_timeout_ns = 60 * MS));
     rig.elect_among(1, &[1]);
     rig.carry(1, add_learner(4));
@@ -462,7 +468,8 @@ fn a_leader_that_is_voted_out_leaves_its_data_with_somebody_who_stays() {
 
 #[test]
 fn a_witness_on_its_way_out_is_never_ahead_of_every_data_disk() {
-    // If its removal is undone its vote is needed, and it would refuse it to all who can lead.
+    // If the witness's removal were reverted, its vote would be needed, and with the longest log it
+    // would reject every node that can lead.
     let mut rig = with_witness(plain());
     rig.at(2).up = false;
     rig.carry(1, remove(2));
@@ -484,13 +491,15 @@ fn a_witness_on_its_way_out_is_never_ahead_of_every_data_disk() {
 
 #[test]
 fn one_that_is_to_become_a_data_member_is_not_counted_before_it_holds_data() {
-    // It does not acknowledge before, so a majority with it may be none.
+    // The node does not acknowledge entries until it has data, so a quorum that relies on it would
+    // not work.
     let mut rig = with_witness(plain());
     rig.at(1).slow_takes = true;
     rig.at(2).up = false;
     rig.carry(1, remove(2));
     rig.carry(1, remove(3));
-    // Under the same disk, which holds stubs. Nothing is left to vote with but n1 and this one.
+    // Add n3 again with its old disk, which contains stubs. After a promotion, n1 and n3 would be
+    // the only voters.
     rig.carry(1, add_learner(3));
     rig.run(100 * MS);
     assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined, "it waits for a snapshot");
@@ -498,8 +507,9 @@ fn one_that_is_to_become_a_data_member_is_not_counted_before_it_holds_data() {
     assert_eq!(refused, Err(ChangeError::WouldBreakQuorum { responsive: 1, needed: 2 }));
 }
 
-/// n3, a witness that was away, is to hold data and was brought a full snapshot from before the entry that
-/// says so. Returns the rig with n3 at the last entry before its removal.
+/// Returns a group in which n3, a witness that was offline, is being re-added as a data member. It
+/// has received a full snapshot that predates that change, and its log ends just before the entry
+/// that removed it.
 fn brought_data() -> (Rig, u64) {
     let mut rig = with_witness(with(|o| {
         (o.pre_vote, o.check_quorum, o.commit_notice_ns) = (false, false, 0);
@@ -552,7 +562,7 @@ fn a_witness_that_was_brought_data_does_not_drop_it_by_its_own_snapshot() {
     assert_eq!(rig.node(3).membership(), Membership::Learner);
     assert_eq!(rig.node(3).lifecycle(), Lifecycle::Running);
     rig.carry(1, promote(3));
-    // It counts as a copy: n1 and n3 decide this alone.
+    // n3 counts as a data copy, so n1 and n3 can commit without n2.
     rig.at(2).up = false;
     rig.propose(1, "z");
     rig.run(100 * MS);
@@ -588,7 +598,7 @@ fn an_older_snapshot_that_comes_late_is_not_published_over_a_newer_one() {
     let term = rig.node(1).term().0;
     rig.at(3).slow_disk = true;
     rig.stage(3, newer.clone(), 1, term).unwrap();
-    // The same leader sent it before, and its way was longer.
+    // This older snapshot was sent first by the same leader, but arrives later.
     rig.stage(3, older, 1, term).unwrap();
     rig.ack(3);
     assert_eq!(rig.node(3).snapshot().map(|meta| meta.index()), Some(newer.meta.index()));
@@ -606,7 +616,7 @@ fn a_former_witness_that_leads_sends_a_snapshot_where_its_log_has_stubs() {
     rig.run(5_000 * MS);
     assert_eq!(rig.node(3).membership(), Membership::Voter);
     assert!(kinds(&mut rig, 3).iter().any(|kind| kind.is_stub()), "the log keeps them");
-    // What it sends from here on it reads from its disk.
+    // Restart n3, so that it has to read the entries that it sends from its disk.
     rig.crash(3, 0);
     rig.restart(3);
     rig.run(1_000 * MS);
@@ -628,7 +638,8 @@ fn what_is_read_back_for_a_witness_ends_where_the_second_data_disk_does() {
     let safe = rig.node(2).durable();
     rig.propose(1, "on one");
     rig.lose_all();
-    // After a restart n1 has both on its disk alone. n2 votes, and writes nothing more.
+    // After a restart, n1 has both entries, but only on its own disk. n2 votes for n1 and then
+    // completes no more writes.
     rig.crash(1, 0);
     rig.restart(1);
     rig.expire(1);

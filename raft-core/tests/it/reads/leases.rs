@@ -1,6 +1,4 @@
-//! Leases (thesis §6.4.1) and the promises they stand on.
-//!
-//! Set up, act, check. Thesis §6.4.1.
+//! Tests of leader leases (thesis §6.4.1) and of the vote promises on which they are based.
 
 use raft_core::{
     AppendReply, AppendResult, CampaignError, ConfigAction, Configuration, ConfigurationParts,
@@ -13,7 +11,8 @@ use crate::rig::*;
 const LEASE: ReadRequest =
     ReadRequest { level: ReadLevel::Lease, min_index: LogIndex::ZERO, deadline: None };
 
-/// Leases on, clocks taken as perfect: then a lease is as long as the promise.
+/// Returns options with leases enabled and no allowance for clock drift, so that a lease lasts as
+/// long as the vote promise.
 fn leased() -> Options {
     with(|o| {
         o.lease = true;
@@ -21,7 +20,7 @@ fn leased() -> Options {
     })
 }
 
-/// Three nodes with leases, n1 leads; everything that was under way is lost.
+/// Returns a three-node group with leases in which n1 leads and no messages are in flight.
 fn led() -> Rig {
     let mut rig = Rig::with(3, leased());
     rig.elect(1);
@@ -34,13 +33,15 @@ fn lease(rig: &Rig, id: u64) -> Result<Instant, NoLease> {
     rig.node(id).lease()
 }
 
-/// An answer to `round` that states `promise_ns`.
+/// Builds a successful append reply for `round` that carries a vote promise of `promise_ns`
+/// nanoseconds.
 fn promised(matched: u64, round: u64, promise_ns: u64) -> Message {
     let result = AppendResult::Matched { matched: LogIndex(matched) };
     Message::AppendReply(AppendReply { round, result, promise_ns, ..AppendReply::default() })
 }
 
-/// Begins a heartbeat round at n1 and returns its number and when it began; nothing arrives.
+/// Starts a heartbeat round at n1 without delivering it, and returns the round's number and start
+/// time.
 fn begin_round(rig: &mut Rig) -> (u64, Instant) {
     rig.tick(1);
     let sent = rig.sent_by(1);
@@ -50,7 +51,8 @@ fn begin_round(rig: &mut Rig) -> (u64, Instant) {
 
 #[test]
 fn the_only_voter_left_is_bound_to_a_leader_that_has_not_yet_left() {
-    // Found by the soak: it took itself for free, and its leader had a lease by its word alone.
+    // Regression test: the sole remaining voter considered itself free to campaign, while the
+    // outgoing leader held a lease based on that voter's promise alone.
     let mut rig = led();
     let voters = vec![NodeId(2)];
     rig.begin_change(1, ConfigAction::ReplaceVoters { voters, explicit_leave: false });
@@ -64,16 +66,16 @@ fn the_only_voter_left_is_bound_to_a_leader_that_has_not_yet_left() {
     assert_eq!(held, Err(CampaignError::LeaseHeld { until: now.plus(150 * MS) }));
     assert!(until <= now.plus(150 * MS));
     assert!(matches!(rig.at(2).node.forget_leader(now), Err(CampaignError::LeaseHeld { .. })));
-    // Once that is decided nobody else counts on it.
+    // Once the change is committed, no other node relies on the promise.
     rig.deliver_all();
     assert_eq!(rig.node(1).role(), Role::Follower);
     rig.at(2).node.campaign(now, Term(0)).unwrap();
 }
 
-/// Thesis §6.4.1.
+/// Tests a rule from §6.4.1 of the Raft thesis.
 #[test]
 fn a_lease_ends_exactly_at_its_bound() {
-    // Judged at the read, not at the next tick.
+    // Expiry is checked when the read arrives, not at the next tick.
     let mut rig = led();
     let (round, began) = begin_round(&mut rig);
     rig.pass(30 * MS);
@@ -93,16 +95,16 @@ fn a_lease_ends_exactly_at_its_bound() {
     assert_eq!(rig.node(1).status().lease, Err(NoLease::Expired { at: until }));
 }
 
-/// Thesis §6.4.1.
+/// Tests a rule from §6.4.1 of the Raft thesis.
 #[test]
 fn a_late_answer_does_not_prolong_a_lease() {
-    // From sending, not from arriving.
+    // The lease is measured from when the heartbeat was sent, not from when the reply arrived.
     let mut rig = led();
     let (round, began) = begin_round(&mut rig);
     rig.pass(151 * MS);
     rig.tell(2, 1, 1, promised(1, round, 150 * MS)).unwrap();
     assert_eq!(lease(&rig, 1), Err(NoLease::Expired { at: began.plus(150 * MS) }));
-    // An answer of another term is none.
+    // A reply from another term does not extend the lease.
     let mut rig = led();
     let (round, _) = begin_round(&mut rig);
     let before = lease(&rig, 1);
@@ -119,7 +121,8 @@ fn leases_are_off_by_default() {
     assert_eq!(rig.step(1, Input::ReadWith(LEASE)), Err(Rejected::LeaseUnavailable));
     assert_eq!(lease(&rig, 2), Err(NoLease::NotLeader));
     assert_eq!(rig.step(2, Input::ReadWith(LEASE)), Err(Rejected::NotLeader));
-    // And nobody states a promise that an operator may break.
+    // With leases disabled, followers send no vote promise, because an operator could make them
+    // break it.
     rig.tick(1);
     rig.deliver(|e| e.from.0 == 1);
     for envelope in rig.take(|e| e.to.0 == 1) {
@@ -129,7 +132,8 @@ fn leases_are_off_by_default() {
 
 #[test]
 fn a_lease_needs_an_entry_of_the_own_term() {
-    // Answers that refuse feed it and are not enough.
+    // A reply that rejects an append carries a vote promise too, but there is no lease until an
+    // entry of the leader's term commits.
     let mut rig = Rig::with(3, leased());
     rig.begin(1, 3, None, &[1, 3]);
     rig.expire(1);
@@ -148,7 +152,7 @@ fn a_lease_needs_an_entry_of_the_own_term() {
 
 #[test]
 fn the_quorums_shortest_promise_counts_and_clock_errors_shorten_it() {
-    // The margin is the leader's alone.
+    // Only the leader applies the margin for clock drift.
     let mut rig = Rig::with(5, with(|o| (o.lease, o.clock_error_ppm) = (true, 100_000)));
     rig.elect(1);
     rig.run(400 * MS);
@@ -169,7 +173,7 @@ fn the_quorums_shortest_promise_counts_and_clock_errors_shorten_it() {
 
 #[test]
 fn while_joint_both_halves_must_have_promised() {
-    // Learners never count.
+    // Promises from learners never count.
     let mut rig = Rig::with(6, leased());
     let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
     rig.voters = Configuration::from_parts(ConfigurationParts {
@@ -205,10 +209,10 @@ fn a_sole_voter_always_has_its_lease() {
     assert_eq!(rig.at(1).ready.len(), 1);
 }
 
-/// Seen in RaftedValue.
+/// The scenario comes from another Raft implementation: RaftedValue.
 #[test]
 fn nodes_that_hold_nothing_are_no_evidence() {
-    // Neither for a lease nor for check-quorum.
+    // A `NeedSnapshot` reply counts neither towards a lease nor towards check-quorum.
     let mut rig = led();
     let start = rig.now;
     while rig.office(1).0 == Role::Leader {
@@ -229,7 +233,7 @@ fn nodes_that_hold_nothing_are_no_evidence() {
     }
 }
 
-/// After sofa-jraft #24, #26.
+/// The scenario comes from another Raft implementation: sofa-jraft #24, #26.
 #[test]
 fn a_clock_that_goes_back_voids_the_lease() {
     let mut rig = led();
@@ -241,7 +245,8 @@ fn a_clock_that_goes_back_voids_the_lease() {
     rig.step(1, Input::Tick).unwrap();
     assert_eq!(lease(&rig, 1), Err(NoLease::ClockWentBack));
     assert_eq!(rig.step(1, Input::ReadWith(LEASE)), Err(Rejected::LeaseUnavailable));
-    // A round begun meanwhile began at nobody knows what time.
+    // A round that starts while the clock is behind has no reliable start time, so it cannot earn a
+    // lease.
     rig.step(1, Input::Read).unwrap();
     rig.now = high;
     rig.deliver_all();
@@ -255,7 +260,8 @@ fn a_clock_that_goes_back_voids_the_lease() {
 
 #[test]
 fn a_refused_input_of_an_older_time_leaves_the_lease_as_it_is() {
-    // Two threads of a driver read the clock and step in the other order; one brings garbage.
+    // Two driver threads read the clock and then call `step` in the opposite order. The input with
+    // the older time is invalid.
     let mut rig = led();
     rig.tick(1);
     rig.deliver_all();
@@ -276,7 +282,8 @@ fn a_refused_input_of_an_older_time_leaves_the_lease_as_it_is() {
         rig.step(1, Input::ReadWith(LEASE)).unwrap();
     }
     assert_eq!(rig.node(1).status().clock_regressions, 4, "it is counted all the same");
-    // Whoever asked for the lease by that clock was told no, and is not told yes for asking again.
+    // A lease read with the older time is rejected and does invalidate the lease, so a retry cannot
+    // succeed until the lease is renewed.
     rig.now = Instant(high.0 - MS);
     assert_eq!(rig.step(1, Input::ReadWith(LEASE)), Err(Rejected::LeaseUnavailable));
     rig.now = high;
@@ -284,7 +291,7 @@ fn a_refused_input_of_an_older_time_leaves_the_lease_as_it_is() {
     assert_eq!(lease(&rig, 1), Err(NoLease::NotEarned));
 }
 
-/// After openraft #1747, etcd #12704, raft-rs #141.
+/// The scenario comes from other Raft implementations: openraft #1747, etcd #12704, raft-rs #141.
 #[test]
 fn there_is_no_lease_while_leadership_is_handed_over() {
     let mut rig = led();
@@ -297,7 +304,8 @@ fn there_is_no_lease_while_leadership_is_handed_over() {
     assert_eq!(rig.step(1, Input::ReadWith(LEASE)), Err(Rejected::Transferring));
 }
 
-/// A transfer to n2 that was given up: its `TimeoutNow` is in our hands, n2 has heard nothing.
+/// Returns a group in which n1 has aborted a transfer to n2, and the undelivered `TimeoutNow`. n2
+/// knows nothing of the transfer.
 fn given_up() -> (Rig, Envelope) {
     let mut rig = led();
     let request = TransferRequest { to: Some(NodeId(2)), replace: false };
@@ -312,14 +320,15 @@ fn given_up() -> (Rig, Envelope) {
     (rig, late)
 }
 
-/// Seen in WARaft.
-/// After openraft #1747, etcd #12704, raft-rs #141.
+/// The scenario comes from other Raft implementations: WARaft, openraft #1747, etcd #12704, raft-rs
+/// #141.
 #[test]
 fn a_transfer_given_up_keeps_the_lease_away_until_its_target_can_win_no_more() {
     let (mut rig, late) = given_up();
     let alive = Err(NoLease::TransferAlive { to: NodeId(2) });
     assert_eq!(lease(&rig, 1), alive, "a majority would still elect it");
-    // An entry behind the end of the log that it was told is committed: a majority refuses it.
+    // The leader commits an entry after the position in `TimeoutNow`, so a majority would reject
+    // the target and the lease is safe again.
     for _ in 0..20 {
         rig.tick(1);
         rig.deliver_among(&[1, 3]);
@@ -329,15 +338,16 @@ fn a_transfer_given_up_keeps_the_lease_away_until_its_target_can_win_no_more() {
     rig.deliver_among(&[2, 3]);
     assert_eq!(rig.office(2).0, Role::Candidate, "n3 holds more");
     let (mut rig, late) = given_up();
-    // It arrives: the target wins past the promises of n3, and n1 has served nothing by lease.
+    // If the late `TimeoutNow` arrives, the target wins despite n3's vote promise. That is safe,
+    // because n1 serves no lease reads.
     let mut other = given_up().0;
     other.lose_all();
     other.receive(late.clone()).unwrap();
     other.deliver_among(&[2, 3]);
     assert_eq!((other.office(2).0, other.office(1).0), (Role::Leader, Role::Leader));
     assert!(lease(&other, 1).is_err());
-    // The target hears of it, with the next probe of a peer that was silent: the lease is back, and
-    // the message does nothing.
+    // The target learns of the abort from the leader's next probe. The lease then returns, and the
+    // late `TimeoutNow` has no effect.
     for _ in 0..40 {
         rig.tick(1);
         rig.deliver_all();
@@ -347,10 +357,11 @@ fn a_transfer_given_up_keeps_the_lease_away_until_its_target_can_win_no_more() {
     assert_eq!(rig.office(2), (Role::Follower, 1, Some(1)));
 }
 
-/// Seen in WARaft.
+/// The scenario comes from another Raft implementation: WARaft.
 #[test]
 fn a_restart_of_the_target_does_not_revive_a_void_transfer() {
-    // Ours: what it was told is gone from its memory, and an old heartbeat may come first.
+    // After a restart the target has forgotten that the transfer was aborted, and an old heartbeat
+    // may arrive before a new one.
     let (mut rig, late) = given_up();
     let old_heartbeat = envelope(1, 2, 1, append((1, 1), &[], 1, 1));
     rig.tick(1);
@@ -361,7 +372,8 @@ fn a_restart_of_the_target_does_not_revive_a_void_transfer() {
     rig.receive(old_heartbeat).unwrap();
     rig.receive(late).unwrap();
     assert_eq!(rig.office(2).0, Role::Follower, "its log goes on past where the message says");
-    // A refusal is memory too: the lease waits for the longer log.
+    // A target also forgets on restart that it rejected a transfer, so the leader has no lease
+    // until the log has grown.
     let mut rig = led();
     rig.step(2, Input::SetEligibility { priority: 10, can_lead: false }).unwrap();
     let request = TransferRequest { to: Some(NodeId(2)), replace: false };
@@ -396,7 +408,7 @@ fn the_entry_that_ends_a_transfer_is_nobodys_proposal() {
 
 #[test]
 fn a_promise_outlives_shorter_settings() {
-    // The promise given is the promise kept.
+    // A vote promise keeps the duration that it had when it was made.
     let mut rig = Rig::with(3, leased());
     let mut shorter = Options::default();
     (shorter.lease, shorter.election_min_ns, shorter.heartbeat_ns) = (true, 20 * MS, 5 * MS);
@@ -414,7 +426,7 @@ fn a_promise_outlives_shorter_settings() {
     assert_eq!(rig.tell(3, 1, 2, request_vote(1, 9)), Err(Rejected::LeaderAlive));
     rig.pass(MS);
     rig.tell(3, 1, 2, request_vote(1, 9)).unwrap();
-    // From the next heartbeat on the shorter one is given and stated.
+    // Later heartbeats use the new, shorter promise.
     let mut rig = Rig::with(3, leased());
     rig.tell(2, 1, 1, append((0, 0), &[], 0, 1)).unwrap();
     rig.lose_all();
@@ -423,7 +435,8 @@ fn a_promise_outlives_shorter_settings() {
 
 #[test]
 fn switching_leases_off_frees_nobody_from_what_was_stated() {
-    // They may be on again before the promise is over, and the leader remembers it.
+    // Leases may be re-enabled before the promise expires, and the leader would then still rely on
+    // the promise.
     let mut rig = Rig::with(3, leased());
     rig.tell(2, 1, 1, append((0, 0), &[], 0, 1)).unwrap();
     rig.lose_all();
@@ -434,11 +447,13 @@ fn switching_leases_off_frees_nobody_from_what_was_stated() {
     if let Message::AppendEntries(append) = &mut message {
         append.entries = raft_core::Entries::collect([(at(1, 1), settings)]).unwrap();
     }
-    // This answer still states a promise: it was heard before the entry in it was committed.
+    // This reply still carries a promise, because the append was received before its settings entry
+    // was committed.
     let until = rig.now.plus(150 * MS);
     rig.tell(2, 1, 1, message).unwrap();
     assert!(!rig.node(1).options().lease, "in force by commit");
-    // Heard since: as quiet as before, but nobody builds on it.
+    // For later heartbeats the follower still withholds its vote, but it sends no promise, so no
+    // lease depends on them.
     rig.pass(140 * MS);
     rig.tell(2, 1, 1, append((1, 1), &[], 1, 3)).unwrap();
     assert_eq!(as_reply(&rig.sent_by(1).last().unwrap().message).promise_ns, 0);
@@ -462,10 +477,10 @@ fn a_promise_is_stated_only_when_it_is_on_disk() {
     assert_eq!(rig.at(1).disk.hard.promise_ns, 150 * MS);
 }
 
-/// Seen in WARaft.
+/// The scenario comes from another Raft implementation: WARaft.
 #[test]
 fn a_restarted_voter_keeps_the_promise_it_may_have_given() {
-    // After cockroach #23105: the lease holder is cut off from n2, n3 restarts, n2 campaigns.
+    // The leaseholder is partitioned from n2, n3 restarts, and n2 campaigns (see cockroach #23105).
     let mut rig = led();
     rig.tick(1);
     rig.deliver_all();
@@ -486,10 +501,11 @@ fn a_restarted_voter_keeps_the_promise_it_may_have_given() {
     assert!(rig.ids().iter().any(|id| rig.office(*id).0 == Role::Leader));
 }
 
-/// After al8n/sailing tests, cockroach #23105.
+/// The scenario comes from other Raft implementations: al8n/sailing tests, cockroach #23105.
 #[test]
 fn a_voter_taken_into_another_term_keeps_its_promise() {
-    // Ours: any message of a higher term is believed, and in the new term the vote is still free.
+    // Any message with a higher term moves the voter into that term, in which it has not voted yet.
+    // The promise must still hold.
     let mut rig = led();
     rig.tick(1);
     rig.deliver_all();
@@ -519,14 +535,15 @@ fn no_request_shortens_a_promise() {
     rig.now = until;
     rig.step(3, Input::ForgetLeader).unwrap();
     rig.step(3, ask.clone()).unwrap();
-    // After a restart nobody knows whether leases were on.
+    // After a restart the node cannot know whether leases were enabled, so it honours the persisted
+    // promise.
     let mut rig = Rig::with(3, Options::default());
     rig.at(3).disk.hard.promise_ns = 90 * MS;
     rig.restart(3);
     assert_eq!(rig.step(3, ask.clone()), Err(Rejected::LeaseHeld));
     rig.pass(90 * MS);
     rig.step(3, ask.clone()).unwrap();
-    // A sole voter promised nobody.
+    // A sole voter has no leader to which it could have made a promise.
     let mut rig = Rig::with(1, leased());
     rig.at(1).disk.hard.promise_ns = 90 * MS;
     rig.restart(1);

@@ -1,6 +1,5 @@
-//! Read levels: at followers, through the log, local, with a least index.
-//!
-//! Set up, act, check. Thesis §6.4.
+//! Tests of follower reads, reads through the log, local reads and minimum read indexes (thesis
+//! §6.4).
 
 use raft_core::{
     Configuration, ConfigurationParts, EntryKind, Envelope, Input, LogIndex, Message, NodeId,
@@ -50,10 +49,10 @@ fn question(envelope: &Envelope) -> RoundId {
 
 const LINEAR: ReadLevel = ReadLevel::Linearizable;
 
-/// Thesis §6.4.
+/// Tests a rule from §6.4 of the Raft thesis.
 #[test]
 fn a_follower_reads_at_the_index_its_leader_names() {
-    // And its commit index is its own business.
+    // The read index in the leader's reply does not advance the follower's commit index.
     let mut rig = led();
     rig.at(3).slow_apply = true;
     rig.propose(1, "x");
@@ -79,7 +78,7 @@ fn a_follower_reads_at_the_index_its_leader_names() {
 
 #[test]
 fn a_leader_answers_a_question_only_after_a_round_begun_since() {
-    // For reads of others: same rules, same rounds.
+    // The leader confirms follower reads with the same rules and heartbeat rounds as its own reads.
     let mut rig = led();
     rig.tick(1);
     rig.deliver(|e| e.from.0 == 1);
@@ -92,7 +91,7 @@ fn a_leader_answers_a_question_only_after_a_round_begun_since() {
     assert_eq!(rig.take(is_answer).len(), 0, "an older round proves nothing");
     rig.deliver_all();
     assert_eq!(rig.at(3).ready.len(), 1);
-    // A deposed leader answers nothing.
+    // A deposed leader does not respond with a read index.
     let mut rig = led();
     read(&mut rig, 3, level(LINEAR)).unwrap();
     rig.deliver(is_question);
@@ -110,7 +109,7 @@ fn one_question_stands_for_all_reads_that_came_before_it() {
     }
     rig.drain(3);
     assert_eq!(rig.net.len(), 1);
-    // More reads while it is under way: they wait for the next one.
+    // Reads that arrive while a `ReadIndex` request is in flight wait for the next request.
     for _ in 0..10 {
         read(&mut rig, 3, level(LINEAR)).unwrap();
     }
@@ -127,8 +126,8 @@ fn one_question_stands_for_all_reads_that_came_before_it() {
 
 #[test]
 fn a_lost_question_is_repeated_as_the_same_question() {
-    // A new one each time would start the leader's round anew, and a round longer than the
-    // patience would never end.
+    // A retry with a new id would restart the leader's confirmation round, so a round that takes
+    // longer than the retry interval would never complete.
     let mut rig = led();
     let ticket = read(&mut rig, 3, level(LINEAR)).unwrap();
     let first = question(&rig.take(is_question)[0]);
@@ -140,7 +139,7 @@ fn a_lost_question_is_repeated_as_the_same_question() {
         assert_eq!(again.len(), 1);
         assert_eq!(question(&again[0]), first);
     }
-    // Three copies, one round, one answer.
+    // Three copies of the request cause one confirmation round and one reply.
     let ask = Message::ReadIndex(ReadIndex { context: first });
     rig.tell(3, 1, 1, ask.clone()).unwrap();
     let round = rig.take(is_append);
@@ -175,7 +174,7 @@ fn answers_that_were_not_asked_for_count_nothing() {
     assert_eq!(rig.at(3).ready, []);
     rig.tell(1, 3, 1, answer(context)).unwrap();
     assert_eq!(rig.at(3).ready.len(), 1);
-    // Questions at the wrong place.
+    // A `ReadIndex` request to a follower, or from a non-member, is rejected.
     let ask = |context| Message::ReadIndex(ReadIndex { context });
     assert_eq!(rig.tell(2, 3, 1, ask(context)), Err(Rejected::NotLeader));
     assert_eq!(rig.tell(9, 1, 1, ask(context)), Err(Rejected::UnknownSender));
@@ -183,7 +182,7 @@ fn answers_that_were_not_asked_for_count_nothing() {
 
 #[test]
 fn reads_at_a_follower_fail_when_its_leader_changes_and_none_hangs() {
-    // Raft-rs #169, Ratis-2044.
+    // See raft-rs #169 and Ratis-2044.
     let lost = ReadFailure::LeadershipLost;
     let mut rig = led();
     let ticket = read(&mut rig, 3, level(LINEAR)).unwrap();
@@ -199,12 +198,12 @@ fn reads_at_a_follower_fail_when_its_leader_changes_and_none_hangs() {
         read(&mut rig, 3, level(LINEAR)),
         Err(ReadError::ElectionInProgress { term: Term(1) })
     );
-    // No leader known: nobody to ask.
+    // A follower that knows no leader rejects the read.
     let mut rig = led();
     rig.step(3, Input::ForgetLeader).unwrap();
     let none = Err(ReadError::NotLeader { hint: None });
     assert_eq!(read(&mut rig, 3, level(LINEAR)), none);
-    // Its questions get lost, its leader's heartbeats do not.
+    // The follower's `ReadIndex` requests are lost, but the leader's heartbeats arrive.
     let mut rig = led();
     let ticket = read(&mut rig, 3, level(LINEAR)).unwrap();
     let patience = rig.options.pending_after_loss_ns;
@@ -252,7 +251,7 @@ fn a_leader_that_hands_over_confirms_nothing_for_others() {
 
 #[test]
 fn a_read_through_the_log_waits_for_its_own_entry() {
-    // Other replicas see an entry that does nothing.
+    // On the other replicas, the read's entry is a no-op.
     let mut rig = led();
     let before = rig.propose(1, "a");
     let ticket = read(&mut rig, 1, level(ReadLevel::ThroughLog)).unwrap();
@@ -285,7 +284,7 @@ fn a_read_through_the_log_ends_with_the_lead() {
     rig.tell(2, 1, 2, append((1, 1), &[2], 2, 1)).unwrap();
     assert_eq!(rig.at(1).failed_reads, [(ticket, ReadFailure::LeadershipLost)]);
     assert_eq!((rig.at(1).ready.len(), rig.log(1)), (0, vec![1, 2]));
-    // During a transfer it is on its way like any write.
+    // A read that is already in the log continues during a leadership transfer, like a write.
     let mut rig = led();
     let ticket = read(&mut rig, 1, level(ReadLevel::ThroughLog)).unwrap();
     let request = TransferRequest { to: Some(NodeId(2)), replace: false };
@@ -316,10 +315,11 @@ fn a_local_read_says_how_old_it_may_be() {
     let ticket = read(&mut rig, 2, local).unwrap();
     assert_eq!(rig.at(2).ready, [(ticket, LogIndex(2), Term(1))]);
     assert_eq!(rig.at(2).freshness, [(ReadLevel::Local, Some(37 * MS))]);
-    // A leader's own age is that of its quorum: it may be deposed without knowing.
+    // A leader's staleness is the time since its last quorum contact, because it may have been
+    // deposed without knowing.
     read(&mut rig, 1, local).unwrap();
     assert_eq!(rig.at(1).freshness, [(ReadLevel::Local, Some(37 * MS))]);
-    // In an election too.
+    // Local reads also work during an election.
     rig.expire(3);
     assert_ne!(rig.office(3).0, Role::Follower);
     read(&mut rig, 3, local).unwrap();
@@ -371,7 +371,7 @@ fn who_holds_no_data_reads_nothing() {
 
 #[test]
 fn a_read_waits_for_the_least_index_asked_for() {
-    // On top of every level.
+    // A minimum index can be combined with every read level.
     for wanted in [ReadLevel::Local, LINEAR, ReadLevel::ThroughLog, ReadLevel::Lease] {
         let mut rig = Rig::with(3, with(|o| o.lease = true));
         rig.elect(1);
@@ -379,7 +379,7 @@ fn a_read_waits_for_the_least_index_asked_for() {
         let far = if wanted == ReadLevel::ThroughLog { 5 } else { 4 };
         let ticket = read(&mut rig, 1, not_before(wanted, far)).unwrap();
         let nearer = read(&mut rig, 1, not_before(ReadLevel::Local, far - 1)).unwrap();
-        // It holds up nobody behind it.
+        // A read that waits for its minimum index does not block later reads.
         let other = rig.read(1);
         rig.deliver_all();
         assert_eq!(rig.at(1).ready.iter().map(|ready| ready.0).collect::<Vec<_>>(), [other]);
@@ -392,7 +392,7 @@ fn a_read_waits_for_the_least_index_asked_for() {
         rig.deliver_all();
         assert_eq!(rig.at(1).ready[2..], [(ticket, LogIndex(far), Term(1))], "{wanted:?}");
     }
-    // At a follower that is behind.
+    // The minimum index also works on a lagging follower.
     let mut rig = led();
     let ticket = read(&mut rig, 3, not_before(LINEAR, 2)).unwrap();
     let local = read(&mut rig, 3, not_before(ReadLevel::Local, 2)).unwrap();
@@ -452,7 +452,7 @@ fn a_read_fails_at_its_deadline() {
     assert_eq!(rig.at(1).failed_reads.last(), Some(&(patient, ReadFailure::DeadlinePassed)));
     rig.step(1, Input::Applied(LogIndex(2))).unwrap();
     assert_eq!(rig.at(1).ready, [], "each ends once");
-    // At a follower.
+    // The deadline also applies to a follower read.
     let mut rig = led();
     let soon = rig.now.plus(10 * MS);
     let ticket = read(&mut rig, 3, by(soon)).unwrap();
@@ -480,7 +480,7 @@ fn reads_are_admitted_up_to_their_bound_at_every_level() {
     rig.step(1, Input::Applied(LogIndex(2))).unwrap();
     rig.step(1, Input::Applied(LogIndex(3))).unwrap();
     assert_eq!((rig.at(1).ready.len(), rig.node(1).queues().reads), (4, 0));
-    // A machine that is far behind.
+    // Reads are rejected while the state machine is far behind.
     let mut rig = Rig::with(3, with(|o| o.apply_queue_entries_max = 2));
     rig.elect(1);
     rig.run(60 * MS);

@@ -1,8 +1,8 @@
-//! The thesis's rules on stickiness, Pre-Vote, routing, check-quorum and reads (§4.2.3, §6.2,
-//! §6.4, §9.6).
+//! Tests of the thesis's rules on leader stickiness, Pre-Vote, request routing, check-quorum and
+//! reads (§4.2.3, §6.2, §6.4, §9.6).
 //!
-//! Set up, act, check. The defaults are on here: Pre-Vote and check-quorum. Ongaro, *Consensus:
-//! Bridging Theory and Practice* (2014).
+//! The tests use the default options, so Pre-Vote and check-quorum are enabled. The thesis is
+//! Ongaro, *Consensus: Bridging Theory and Practice* (2014).
 
 use raft_core::{
     BootError, EntryKind, Input, LogIndex, Message, NodeId, Options, Outcome, ProposeError,
@@ -11,7 +11,7 @@ use raft_core::{
 
 use crate::rig::*;
 
-/// Default options, n1 leads.
+/// Returns a three-node group with default options in which n1 leads.
 fn led() -> Rig {
     let mut rig = Rig::with(3, Options::default());
     rig.elect(1);
@@ -19,7 +19,7 @@ fn led() -> Rig {
     rig
 }
 
-/// The round of the pre-vote under way.
+/// Removes the in-flight Pre-Vote requests and returns their round id.
 fn asked_round(rig: &mut Rig) -> RoundId {
     let asked = rig.take(|e| matches!(e.message, Message::PreVote(_)));
     match asked[0].message {
@@ -28,7 +28,7 @@ fn asked_round(rig: &mut Rig) -> RoundId {
     }
 }
 
-/// Thesis §4.2.3.
+/// Tests a rule from §4.2.3 of the Raft thesis.
 #[test]
 fn a_voter_in_touch_ignores_requests() {
     let mut rig = Rig::with(3, Options::default());
@@ -42,10 +42,10 @@ fn a_voter_in_touch_ignores_requests() {
     assert_eq!((rig.office(1), rig.only_reply(1)), ((Role::Follower, 10, Some(3)), vote(true)));
 }
 
-/// Thesis §4.2.3.
+/// Tests a rule from §4.2.3 of the Raft thesis.
 #[test]
 fn a_leader_in_touch_ignores_requests_too() {
-    // Braft #366, sofa-jraft #15, DaosRaft #70; Howard and Abraham 2020.
+    // See braft #366, sofa-jraft #15, DaosRaft #70, and Howard and Abraham (2020).
     let mut rig = led();
     assert_eq!(rig.tell(3, 1, 9, request_vote(1, 9)), Err(Rejected::LeaderAlive));
     rig.tell(3, 1, 1, pre_vote(1, 1, 1, (1, 9))).unwrap();
@@ -60,7 +60,7 @@ fn a_leader_in_touch_ignores_requests_too() {
     assert_eq!(rig.office(1), (Role::Follower, 1, Some(1)), "silent quorum: same term, no lead");
 }
 
-/// Thesis §4.2.3.
+/// Tests a rule from §4.2.3 of the Raft thesis.
 #[test]
 fn the_promise_holds_across_a_restart() {
     let mut rig = Rig::with(3, Options::default());
@@ -72,7 +72,8 @@ fn the_promise_holds_across_a_restart() {
     rig.crash(1, 0);
     rig.restart(1);
     rig.pass(promise - 1);
-    // In a new term and in the present one, with check-quorum on or off.
+    // The persisted promise blocks votes in both a new term and the current term, whether or not
+    // check-quorum is enabled.
     assert_eq!(rig.tell(3, 1, 2, request_vote(0, 0)), Err(Rejected::LeaderAlive));
     assert_eq!(rig.tell(3, 1, 1, request_vote(0, 0)), Err(Rejected::LeaderAlive));
     rig.pass(1);
@@ -84,7 +85,7 @@ fn the_promise_holds_across_a_restart() {
     assert_eq!(rig.only_reply(1), vote(true), "no promise stored: judged at once");
 }
 
-/// Thesis §4.2.3.
+/// Tests a rule from §4.2.3 of the Raft thesis.
 #[test]
 fn shorter_timeouts_do_not_shorten_a_promise() {
     let mut rig = Rig::new(3);
@@ -98,7 +99,7 @@ fn shorter_timeouts_do_not_shorten_a_promise() {
     assert_eq!(rig.try_restart(1), Err(BootError::NumberRange));
 }
 
-/// Thesis §4.2.3.
+/// Tests a rule from §4.2.3 of the Raft thesis.
 #[test]
 fn a_node_stuck_in_a_higher_term_is_taken_back() {
     let mut rig = Rig::new(3);
@@ -111,7 +112,7 @@ fn a_node_stuck_in_a_higher_term_is_taken_back() {
     assert!(rig.ids().iter().all(|id| rig.office(*id).1 >= 6));
 }
 
-/// Thesis §6.2.
+/// Tests a rule from §6.2 of the Raft thesis.
 #[test]
 fn a_node_that_does_not_lead_names_who_does() {
     let mut rig = led();
@@ -128,7 +129,7 @@ fn a_node_that_does_not_lead_names_who_does() {
     assert_eq!(node.read(now), Err(ReadError::ElectionInProgress { term }));
 }
 
-/// Thesis §6.2.
+/// Tests a rule from §6.2 of the Raft thesis.
 #[test]
 fn the_hint_goes_with_the_term_or_an_own_election() {
     let mut rig = led();
@@ -139,7 +140,7 @@ fn the_hint_goes_with_the_term_or_an_own_election() {
     assert_eq!(rig.node(3).leader_hint(), None);
 }
 
-/// Thesis §6.2.
+/// Tests a rule from §6.2 of the Raft thesis.
 #[test]
 fn a_leader_without_a_quorum_steps_down() {
     let mut rig = led();
@@ -158,7 +159,7 @@ fn a_leader_without_a_quorum_steps_down() {
     rig.step(1, Input::Tick).unwrap();
     let unknown = Outcome::Unknown(UnknownReason::LeadershipLost);
     assert_eq!(rig.at(1).ends, [(ticket, 1, unknown)]);
-    // One peer at a time in touch is a quorum of three.
+    // In a three-node group, contact with one peer at a time is enough for a quorum.
     let mut rig = led();
     for turn in 0..40 {
         rig.tick(1);
@@ -171,10 +172,11 @@ fn a_leader_without_a_quorum_steps_down() {
     assert_eq!(sole.office(1), (Role::Leader, 1, Some(1)));
 }
 
-/// Seen in WARaft.
+/// The scenario comes from another Raft implementation: WARaft.
 #[test]
 fn a_late_answer_does_not_prolong_a_lead() {
-    // It counts from when its round was sent. (Refusals count too, as they do for reads.)
+    // Contact is dated from when the round was sent, not from when the reply arrived. Rejections
+    // count as contact too, as they do for reads.
     let mut rig = led();
     rig.tick(1);
     let start = rig.now;
@@ -191,10 +193,11 @@ fn a_late_answer_does_not_prolong_a_lead() {
     assert!(rig.now.since(start) <= rig.options.check_quorum_ns + MS, "{}", rig.now.since(start));
 }
 
-/// Thesis §6.4.
+/// Tests a rule from §6.4 of the Raft thesis.
 #[test]
 fn a_reign_opens_with_an_entry_of_its_own() {
-    // The thesis's no-op; here it tells the settings that the group was born with.
+    // The thesis uses a no-op. Here the first leader's entry records the group's initial settings
+    // instead.
     let mut rig = Rig::new(3);
     rig.begin(1, 3, None, &[1, 3]);
     rig.elect(1);
@@ -207,11 +210,11 @@ fn a_reign_opens_with_an_entry_of_its_own() {
     assert_eq!(kinds, [(at(4, 3), EntryKind::SETTINGS), (at(4, 4), EntryKind::COMMAND)]);
 }
 
-/// Thesis §6.4.
-/// After raft-rs #169, Ratis-2044.
+/// Tests a rule from §6.4 of the Raft thesis. The scenario comes from other Raft implementations:
+/// raft-rs #169, Ratis-2044.
 #[test]
 fn a_read_waits_for_the_own_term_to_commit() {
-    // The round alone is not enough.
+    // A confirmed heartbeat round alone is not enough.
     let mut rig = Rig::new(3);
     rig.begin(1, 3, None, &[1, 3]);
     rig.expire(1);
@@ -224,7 +227,7 @@ fn a_read_waits_for_the_own_term_to_commit() {
     assert_eq!(rig.at(1).ready, [(read, LogIndex(3), Term(4))]);
 }
 
-/// Thesis §6.4.
+/// Tests a rule from §6.4 of the Raft thesis.
 #[test]
 fn the_index_is_that_of_the_arrival() {
     let mut rig = led();
@@ -241,11 +244,11 @@ fn the_index_is_that_of_the_arrival() {
     assert_eq!(rig.at(1).ready, [(read, at_arrival, Term(1))]);
 }
 
-/// Thesis §6.4.
-/// After sofa-jraft #25; Jepsen on etcd and Consul, 2014.
+/// Tests a rule from §6.4 of the Raft thesis. The scenario comes from other Raft implementations:
+/// sofa-jraft #25, Jepsen on etcd and Consul, 2014.
 #[test]
 fn only_a_round_begun_after_the_read_confirms() {
-    // An answer to an older round proves nothing about now.
+    // A reply to a round that started before the read does not prove that the node is still leader.
     let mut rig = led();
     rig.pass(50 * MS);
     rig.step(1, Input::Tick).unwrap();
@@ -267,11 +270,11 @@ fn only_a_round_begun_after_the_read_confirms() {
     assert_eq!(sole.at(1).ready.len(), 1);
 }
 
-/// Thesis §6.4.
-/// After thesis §6.4, RedisRaft #22.
+/// Tests a rule from §6.4 of the Raft thesis. The scenario comes from another Raft implementation:
+/// RedisRaft #22.
 #[test]
 fn a_read_waits_for_apply() {
-    // Its own round and its own index, both.
+    // A read needs both a confirmed round and an applied read index.
     let mut rig = led();
     rig.at(1).slow_apply = true;
     rig.propose(1, "x");
@@ -283,7 +286,7 @@ fn a_read_waits_for_apply() {
     assert_eq!(rig.at(1).ready, [(read, LogIndex(2), Term(1))]);
 }
 
-/// Thesis §6.4.
+/// Tests a rule from §6.4 of the Raft thesis.
 #[test]
 fn a_thousand_reads_share_a_round() {
     let mut rig = led();
@@ -296,8 +299,8 @@ fn a_thousand_reads_share_a_round() {
     assert_eq!(rig.at(1).ready.len(), 1_000);
 }
 
-/// Thesis §6.4.
-/// After sofa-jraft #25; Jepsen on etcd and Consul, 2014.
+/// Tests a rule from §6.4 of the Raft thesis. The scenario comes from other Raft implementations:
+/// sofa-jraft #25, Jepsen on etcd and Consul, 2014.
 #[test]
 fn a_deposed_leader_answers_no_read() {
     let mut rig = led();
@@ -317,8 +320,8 @@ fn a_deposed_leader_answers_no_read() {
 
 #[test]
 fn a_read_is_confirmed_after_a_hundred_lost_rounds() {
-    // Found by reading: the number of open rounds was bounded by refusing to begin another, and
-    // a follower does not answer the same round twice.
+    // Regression test: the leader limited its pending rounds by not starting new ones. Reads then
+    // hung, because a follower does not reply to the same round twice.
     for check_quorum in [false, true] {
         let mut rig = Rig::with(3, with(|o| o.check_quorum = check_quorum));
         rig.elect(1);
@@ -333,7 +336,7 @@ fn a_read_is_confirmed_after_a_hundred_lost_rounds() {
     }
 }
 
-/// Thesis §9.6.
+/// Tests a rule from §9.6 of the Raft thesis.
 #[test]
 fn a_node_cut_off_keeps_its_term() {
     let mut rig = led();
@@ -344,10 +347,10 @@ fn a_node_cut_off_keeps_its_term() {
     assert_eq!(rig.office(3), (Role::PreCandidate, 1, rig.office(3).2));
 }
 
-/// Thesis §9.6.
+/// Tests a rule from §9.6 of the Raft thesis.
 #[test]
 fn asking_and_answering_change_nothing() {
-    // Both askers are told yes.
+    // Both pre-candidates are granted a pre-vote.
     let mut rig = Rig::with(5, Options::default());
     rig.begin(1, 5, None, &[1]);
     rig.pass(100 * MS);
@@ -362,7 +365,7 @@ fn asking_and_answering_change_nothing() {
     assert_eq!((rig.office(1).1, rig.at(1).writes.len()), (5, 0), "nor for the asker");
 }
 
-/// Thesis §9.6.
+/// Tests a rule from §9.6 of the Raft thesis.
 #[test]
 fn yes_needs_a_good_log_and_no_leader() {
     for (good_log, silent) in [(true, true), (true, false), (false, true), (false, false)] {
@@ -376,7 +379,7 @@ fn yes_needs_a_good_log_and_no_leader() {
         let want = good_log && silent;
         assert!(matches!(rig.only_reply(1), Message::PreVoteReply(r) if r.granted == want));
     }
-    // The one it believes to lead may ask at any time.
+    // The node that the voter considers leader is granted a pre-vote at any time.
     let mut rig = Rig::with(3, Options::default());
     rig.tell(3, 1, 5, append((0, 0), &[], 0, 1)).unwrap();
     rig.lose_all();
@@ -384,7 +387,7 @@ fn yes_needs_a_good_log_and_no_leader() {
     assert!(matches!(rig.only_reply(1), Message::PreVoteReply(r) if r.granted));
 }
 
-/// Thesis §9.6.
+/// Tests a rule from §9.6 of the Raft thesis.
 #[test]
 fn pre_votes_are_not_votes() {
     let mut rig = Rig::with(5, Options::default());
@@ -400,7 +403,7 @@ fn pre_votes_are_not_votes() {
     assert_eq!(rig.office(1).0, Role::Leader);
 }
 
-/// Thesis §9.6.
+/// Tests a rule from §9.6 of the Raft thesis.
 #[test]
 fn a_node_that_comes_back_follows_in_the_same_term() {
     let mut rig = led();
@@ -414,7 +417,7 @@ fn a_node_that_comes_back_follows_in_the_same_term() {
     );
 }
 
-/// Thesis §9.6.
+/// Tests a rule from §9.6 of the Raft thesis.
 #[test]
 fn answers_of_an_earlier_round_are_ignored() {
     let mut rig = Rig::with(3, Options::default());
@@ -433,10 +436,11 @@ fn asked_again(rig: &mut Rig) -> RoundId {
     asked_round(rig)
 }
 
-/// After etcd #8243, canonical/raft #279.
+/// The scenario comes from other Raft implementations: etcd #8243, canonical/raft #279.
 #[test]
 fn a_lagging_voter_helps_to_elect() {
-    // A granted answer counts whatever its term; a refused one teaches a higher.
+    // A granted pre-vote counts regardless of its term. A rejection makes the pre-candidate adopt a
+    // higher term.
     let mut rig = Rig::with(3, Options::default());
     rig.begin(1, 9, None, &[1]);
     rig.expire(1);
@@ -451,7 +455,7 @@ fn a_lagging_voter_helps_to_elect() {
     assert_eq!(rig.office(1).0, Role::Leader, "{:?}", rig.office(2));
 }
 
-/// After etcd #8334, #9586, raft-rs #84.
+/// The scenario comes from other Raft implementations: etcd #8334, #9586, raft-rs #84.
 #[test]
 fn a_node_that_lost_its_leader_helps_to_elect() {
     let mut rig = led();
@@ -461,7 +465,7 @@ fn a_node_that_lost_its_leader_helps_to_elect() {
     assert!(leads(2) || leads(3));
 }
 
-/// Thesis §9.6.
+/// Tests a rule from §9.6 of the Raft thesis.
 #[test]
 fn every_mix_of_switches_elects_after_silence() {
     for (pre, check) in [(false, false), (false, true), (true, false), (true, true)] {

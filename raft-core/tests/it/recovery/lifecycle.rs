@@ -1,7 +1,7 @@
-//! Lifecycle: blank, founded, disabled, quarantined.
+//! Tests of the node lifecycle states: blank, bootstrapped, disabled and quarantined.
 //!
-//! Who may not speak says nothing; what an operator decides is durable before it is
-//! told.
+//! A node that may not participate must send no messages, and an operator's decision must be
+//! durable before it is reported.
 
 use raft_core::{
     Bootstrap, BootstrapError, ClusterId, Configuration, ConfigurationParts, DisableReason,
@@ -11,9 +11,9 @@ use raft_core::{
 
 use crate::rig::*;
 
-// ---- blank and founded ---------------------------------------------------------------------
+// Blank nodes and bootstrap.
 
-/// Nodes on empty disks that know no cluster.
+/// Returns `n` nodes with empty disks that belong to no cluster.
 pub(crate) fn blanks(n: u64) -> Rig {
     let mut rig = Rig::with(0, plain());
     for _ in 0..n {
@@ -66,7 +66,7 @@ fn a_disk_without_a_group_is_quiet() {
 
 #[test]
 fn each_error_of_a_bootstrap_can_be_reached() {
-    // Seen in toniq Raft.
+    // The scenario comes from toniq Raft.
     let mut rig = blanks(3);
     let refused = |rig: &mut Rig, change: &dyn Fn(&mut Bootstrap)| {
         let mut bootstrap = founding(&[1, 2, 3]);
@@ -117,7 +117,7 @@ fn each_error_of_a_bootstrap_can_be_reached() {
         refused(&mut rig, &|b| b.configuration = witness.clone()),
         BootstrapError::SelfNotVoter
     );
-    // What is on the disk.
+    // Errors caused by the existing contents of the disk.
     let mut heard = envelope(2, 3, 4, append((0, 0), &[], 0, 1));
     heard.cluster = ClusterId(0);
     rig.receive(heard).unwrap();
@@ -182,7 +182,7 @@ fn equal_arguments_found_one_group_and_different_ones_two() {
     rig.propose(1, "x");
     rig.deliver_all();
     assert_eq!((1..=3).map(|id| rig.commit(id)).collect::<Vec<_>>(), [3, 3, 3]);
-    // Each argument is part of the identity.
+    // Every bootstrap argument affects the cluster id.
     let others: [fn(&mut Bootstrap); 6] = [
         |b| b.configuration = founding(&[1, 2]).configuration,
         |b| b.position = at(2, 1),
@@ -206,7 +206,7 @@ fn equal_arguments_found_one_group_and_different_ones_two() {
         assert!(!seen.contains(&rig.node(1).status().cluster));
         seen.push(rig.node(1).status().cluster);
     }
-    // And the two do not hear each other.
+    // Nodes that were bootstrapped with different arguments reject each other's messages.
     let mut other = founding(&[1, 2, 3, 4]);
     other.digest = 9;
     found(&mut rig, 4, other).unwrap();
@@ -232,7 +232,7 @@ fn an_empty_disk_takes_over_the_cluster_and_epoch_of_the_leader_it_hears() {
     assert_eq!(rig.at(1).disk.hard.cluster, ClusterId(77));
     heard.cluster = ClusterId(78);
     assert_eq!(rig.receive(heard), Err(Rejected::WrongCluster), "once");
-    // A disk that was told its cluster believes no other.
+    // A blank disk that was created with a cluster id rejects every other cluster.
     let mut rig = Rig::with(0, plain());
     rig.add_blank();
     let mut foreign = envelope(2, 1, 4, append((3, 9), &[], 9, 1));
@@ -256,7 +256,7 @@ fn first_data_is_published_and_installed_with_the_group() {
     assert_eq!(rig.node(1).status().snapshot, Some(at(1, 1)));
 }
 
-// ---- out of service ------------------------------------------------------------------------
+// Disabled nodes.
 
 pub(crate) fn disable(
     rig: &mut Rig,
@@ -276,7 +276,8 @@ fn enable(rig: &mut Rig, id: u64) -> Result<OperationTicket, LifecycleError> {
     result
 }
 
-/// Votes, appends and timeouts lead to nothing at n2.
+/// Asserts that node `id` rejects messages with `refusal`, and that neither messages nor timeouts
+/// change its state.
 fn is_dead(rig: &mut Rig, id: u64, refusal: Rejected) {
     let (office, log) = (rig.office(id), rig.log(id));
     rig.lose_all();
@@ -308,7 +309,7 @@ fn a_disabled_node_is_as_good_as_dead_until_it_is_enabled() {
     is_dead(&mut rig, 2, Rejected::Disabled);
     let error = LifecycleError::AlreadyDisabled { reason };
     assert_eq!(disable(&mut rig, 2, 8), Err(error));
-    // The reason survives a restart.
+    // The node stays disabled, with the same reason, after a restart.
     rig.crash(2, 0);
     rig.restart(2);
     assert_eq!(rig.node(2).status().disabled, Some(reason));
@@ -327,7 +328,7 @@ fn a_disabled_node_is_as_good_as_dead_until_it_is_enabled() {
 
 #[test]
 fn a_leader_that_is_disabled_leaves_and_sends_nothing_more() {
-    // After WARaft 1d0ebd5: leftovers after resigning.
+    // A leader that resigns must leave no work behind (see WARaft 1d0ebd5).
     let mut rig = led();
     rig.at(1).slow_disk = true;
     rig.propose(1, "x");
@@ -344,7 +345,7 @@ fn a_leader_that_is_disabled_leaves_and_sends_nothing_more() {
 
 #[test]
 fn a_crash_before_the_reason_is_durable_forgets_it_and_after_it_does_not() {
-    // After WARaft fb4f876.
+    // See WARaft fb4f876.
     for written in [0, 1] {
         let mut rig = led();
         rig.at(2).slow_disk = true;
@@ -377,7 +378,8 @@ fn operations_that_wait_for_the_disk_are_bounded() {
         let result = if round % 2 == 0 { disable(&mut rig, 2, round) } else { enable(&mut rig, 2) };
         match result {
             Ok(_) => accepted += 1,
-            // The first to be refused leaves the node in service, and then there is nothing to do.
+            // The first `Busy` error leaves the node enabled, so later `enable` calls fail with
+            // `AlreadyEnabled`.
             Err(LifecycleError::Busy) => assert_eq!(accepted, 16),
             Err(error) => assert_eq!((error, accepted), (LifecycleError::AlreadyEnabled, 16)),
         }
@@ -387,7 +389,8 @@ fn operations_that_wait_for_the_disk_are_bounded() {
     assert_eq!(rig.at(2).operations.len(), accepted);
 }
 
-/// An entry of a kind that only a node of level 1 knows, and what it says.
+/// Returns a skip entry for index `target`. Only nodes at protocol level 1 or higher understand
+/// this entry kind.
 fn skip_entry_of(target: u64) -> raft_core::Entry {
     let payload = vec![target as u8, 0].into();
     raft_core::Entry { kind: raft_core::EntryKind::SKIP, payload, ..Default::default() }
@@ -395,7 +398,7 @@ fn skip_entry_of(target: u64) -> raft_core::Entry {
 
 #[test]
 fn an_entry_that_is_not_understood_disables_durably_until_a_newer_version_runs() {
-    // Nothing of the append is believed, not even where it would cut.
+    // The node ignores the entire append, including the truncation that it would cause.
     let mut options = plain();
     options.level = 0;
     let mut rig = Rig::with(3, options);
@@ -431,7 +434,8 @@ fn entry_at(term: u64, index: u64) -> raft_core::Entry {
 
 #[test]
 fn a_node_enabled_before_it_was_durably_disabled_waits_for_both_writes() {
-    // Found by the soak: it took part, and then the first write said that it does not.
+    // Regression test: the node resumed participating, and the first write then recorded on disk
+    // that it was disabled.
     let mut rig = led();
     rig.at(3).slow_disk = true;
     disable(&mut rig, 3, 7).unwrap();
@@ -479,7 +483,7 @@ fn a_configuration_of_a_newer_format_disables_too() {
     assert_eq!((rig.node(2).disabled(), rig.log(2)), (Some(reason), vec![1]));
 }
 
-/// Seen in WARaft.
+/// The scenario comes from another Raft implementation: WARaft.
 #[test]
 fn a_quarantined_node_gives_nothing_for_ever() {
     let mut rig = led();

@@ -1,7 +1,8 @@
-//! Disks that lost what they had acknowledged, and disks that only look like it.
+//! Tests of disks that have lost acknowledged entries, and of disks that only appear to have.
 //!
-//! The hard state names a position that was durable when it was written. A log that
-//! ends below it cannot come from a crash; one that was cut or replaced since says so itself.
+//! The hard state records a log position that was durable when the hard state was written. A crash
+//! cannot leave a log that ends before that position, and a truncation or snapshot installation
+//! updates the position.
 
 use raft_core::{Input, Rejected, Role, Term};
 
@@ -10,11 +11,10 @@ use crate::{
     snapshots::receiving::{follower, image},
 };
 
-/// Seen in WARaft.
-/// After RethinkDB #5289, NATS #5939, #6503.
+/// The scenario comes from other Raft implementations: WARaft, RethinkDB #5289, NATS #5939, #6503.
 #[test]
 fn a_disk_that_lost_what_it_acknowledged_is_quarantined_for_ever() {
-    // No votes, no acknowledgements, no campaign, whatever a leader sends.
+    // The node does not vote, acknowledge entries or campaign, whatever a leader sends.
     let mut rig = Rig::new(3);
     rig.tell(1, 3, 5, append((0, 0), &[1, 1, 2, 5], 0, 1)).unwrap();
     rig.tell(1, 3, 6, append((2, 3), &[], 0, 1)).unwrap();
@@ -43,7 +43,7 @@ fn a_disk_that_lost_what_it_acknowledged_is_quarantined_for_ever() {
             rig.crash(3, 0);
         }
     }
-    // A disk that only was cut, or is covered by a snapshot, lost nothing.
+    // A log that was truncated by a leader or is covered by a snapshot has lost nothing.
     rig.at(3).disk = whole;
     rig.restart(3);
     rig.tell(2, 3, 7, append((1, 2), &[7], 0, 1)).unwrap();

@@ -1,6 +1,7 @@
-//! Unsafe recovery and forks: going on with what is left, never mixed up with what was.
+//! Tests of unsafe recovery and forks, which continue with the surviving nodes after a majority is
+//! lost.
 //!
-//! An operator's decision is a new epoch; of the old one nothing is heard any more.
+//! An operator's recovery starts a new epoch, and nodes reject all messages from the old epoch.
 
 use raft_core::{
     Boot, BootId, ClusterId, ConfigAction, DisableReason, Fork, ForkError, GroupId, Incarnation,
@@ -11,9 +12,10 @@ use raft_core::{
 
 use crate::{membership::changes::remove, recovery::lifecycle::disable, rig::*};
 
-// ---- unsafe recovery -----------------------------------------------------------------------
+// Unsafe recovery.
 
-/// Five nodes; n1 led and is gone with n2 and n5; n3 and n4 are left, n3 with the longer log.
+/// Returns a five-node group that has lost its leader n1 as well as n2 and n5. Of the survivors, n3
+/// has a longer log than n4.
 fn bereft() -> Rig {
     let mut rig = Rig::new(5);
     rig.elect(1);
@@ -29,7 +31,7 @@ fn bereft() -> Rig {
     rig
 }
 
-/// What is found on a server's disk.
+/// Inspects the disk of server `id`, as an operator does to plan a recovery.
 fn inspect(rig: &mut Rig, id: u64) -> Inspection {
     let voters = rig.voters.clone();
     raft_core::inspect(&rig.at(id).disk.boot(9, &voters)).unwrap()
@@ -80,7 +82,7 @@ fn two_of_five_go_on_by_a_plan_and_the_dead_cannot_come_back() {
     let status = rig.node(4).status();
     assert_eq!(status.configuration.voters(), [NodeId(3), NodeId(4)]);
     assert_eq!(status.configuration.parts().recoveries, [(plan.epoch, LogIndex(4))]);
-    // The others come back as they were.
+    // The lost nodes return with their old state.
     for id in [1, 2, 5] {
         rig.restart(id);
     }
@@ -94,7 +96,7 @@ fn two_of_five_go_on_by_a_plan_and_the_dead_cannot_come_back() {
         rig.node(id).status().rejections.iter().any(|(why, _)| *why == Rejected::WrongEpoch)
     };
     assert!(wrong(3, &rig) && wrong(4, &rig));
-    // And it all survives a restart.
+    // The recovered group survives a restart.
     for id in [3, 4] {
         rig.crash(id, 0);
         rig.restart(id);
@@ -107,7 +109,8 @@ fn two_of_five_go_on_by_a_plan_and_the_dead_cannot_come_back() {
 
 #[test]
 fn survivors_that_were_told_of_their_removal_go_on_by_a_plan() {
-    // n3 and n4 were away when the others removed them. They heard of it, and then the others died.
+    // n3 and n4 are removed while they are down. They learn of their removal, and then all other
+    // nodes fail.
     let mut rig = Rig::new(5);
     rig.elect(1);
     for id in [3, 4] {
@@ -148,7 +151,7 @@ fn survivors_that_were_told_of_their_removal_go_on_by_a_plan() {
 
 #[test]
 fn a_survivor_that_was_being_brought_up_votes_for_the_keeper() {
-    // n4 got a snapshot on an emptied disk, and the leader was lost before it was level.
+    // n4 received a snapshot on a wiped disk, and the leader was lost before n4 had caught up.
     let mut rig = bereft();
     rig.crash(4, 0);
     rig.at(4).disk.hard.newcomer = true;
@@ -162,8 +165,8 @@ fn a_survivor_that_was_being_brought_up_votes_for_the_keeper() {
 
 #[test]
 fn a_snapshot_of_the_old_epoch_is_refused_like_its_messages() {
-    // The old majority is alive after all, leads a higher term, and sends what it has by a channel
-    // of its own.
+    // The old majority is still alive, leads a higher term, and sends a snapshot over the separate
+    // snapshot transport.
     let mut rig = bereft();
     let old = rig.node(4).origin();
     let plan = plan(&mut rig, &[3, 4], 77);
@@ -178,7 +181,8 @@ fn a_snapshot_of_the_old_epoch_is_refused_like_its_messages() {
     let refused = rig.stage_of(4, image.clone(), (1, 9, old));
     assert_eq!(refused, Err(Rejected::WrongEpoch));
     assert_eq!((rig.office(4), rig.log(4), rig.node(4).status().configuration), before);
-    // A blank disk belongs to whoever leads it first, and then to nobody else.
+    // A blank node joins the epoch of the first leader that contacts it, and then rejects all other
+    // epochs.
     let blank = rig.add_blank();
     let new = rig.node(4).origin();
     rig.stage_of(blank, image.clone(), (3, 9, new)).unwrap();
@@ -198,7 +202,8 @@ fn a_plan_whose_keeper_died_before_it_began_is_replaced_by_another() {
     accept(&mut rig, 5, &second).unwrap();
     recover(&mut rig, 4, &second).unwrap();
     rig.elect_among(4, &[4, 5]);
-    // What the first keeper would do now is of an epoch that nobody is in.
+    // If the node that the first plan kept executes that plan now, it enters an epoch that no other
+    // node is in.
     rig.restart(3);
     recover(&mut rig, 3, &first).unwrap();
     let found = [3, 4].map(|id| inspect(&mut rig, id));
@@ -207,8 +212,8 @@ fn a_plan_whose_keeper_died_before_it_began_is_replaced_by_another() {
 
 #[test]
 fn nobody_without_the_decree_campaigns_in_its_epoch() {
-    // Found by thinking: a survivor that accepted, and is a majority of the old configuration with
-    // others that did, could have led the very term of the decree.
+    // Survivors that have accepted the plan can form a majority of the old configuration. They must
+    // not elect a leader in the term of the recovery entry.
     let mut rig = Rig::new(3);
     rig.elect(1);
     let plan = plan(&mut rig, &[1, 2, 3], 1);
@@ -287,7 +292,7 @@ fn two_operators_plans_cannot_mix_and_a_greater_number_replaces_one() {
     assert_ne!(rig.node(3).role(), Role::Leader, "the two do not hear each other");
     let found = [inspect(&mut rig, 3), inspect(&mut rig, 4)];
     assert_eq!(RecoveryPlan::choose(&found, 3), Err(PlanError::MixedIdentity(NodeId(4))));
-    // By hand, above both.
+    // Build a third plan manually, with an epoch and term that supersede both earlier plans.
     let term = rig.node(3).term().max(rig.node(4).term());
     let epoch = RecoveryEpoch { number: 2, plan_id: 3 };
     let last = rig.node(3).last();
@@ -329,8 +334,8 @@ fn a_crash_in_the_middle_of_a_recovery_leaves_all_of_it_or_nothing() {
 
 #[test]
 fn a_learner_may_be_all_that_is_left() {
-    // Found by reading: it was given a vote without its disk's life, and took itself for a wiped
-    // one; the group had a new epoch and could commit nothing in it.
+    // Regression test: recovery made a learner a voter without recording its incarnation. The node
+    // then treated its disk as wiped, and the group could not commit anything in the new epoch.
     for survivors in [&[1, 4][..], &[4]] {
         let mut rig = Rig::new(3);
         rig.elect(1);
@@ -365,7 +370,8 @@ fn a_learner_may_be_all_that_is_left() {
 
 #[test]
 fn a_disk_that_its_group_had_disowned_can_go_on_alone() {
-    // n1's second disk has the data of the others, who never heard that it was replaced.
+    // The replacement disk of n1 has the group's data, but the other nodes never learned its new
+    // incarnation.
     let mut rig = Rig::new(3);
     rig.elect(2);
     rig.propose(2, "x");
@@ -389,7 +395,7 @@ fn a_disk_that_its_group_had_disowned_can_go_on_alone() {
     assert_eq!(rig.node(1).configuration_in_force_ref().incarnation(NodeId(1)), Incarnation(999));
 }
 
-/// Seen in WARaft.
+/// The scenario comes from another Raft implementation: WARaft.
 #[test]
 fn a_sole_survivor_leads_at_once() {
     let mut rig = bereft();
@@ -427,12 +433,11 @@ fn a_plan_is_chosen_by_the_last_position_and_only_of_one_group() {
     assert_eq!(RecoveryPlan::choose(&with_stranger, 1), Err(PlanError::NotMember(NodeId(8))));
 }
 
-// ---- fork ----------------------------------------------------------------------------------
+// Forks.
 
-/// Seen in RaftedValue.
+/// The scenario comes from another Raft implementation: RaftedValue.
 #[test]
 fn a_copy_becomes_a_group_of_its_own_and_hears_nothing_of_the_old_one() {
-    // Seen in RaftedValue.
     let mut rig = bereft();
     let (options, voters, now) = (rig.options.clone(), rig.voters.clone(), rig.now);
     let copy = rig.at(3).disk.boot(50, &voters);
@@ -449,7 +454,7 @@ fn a_copy_becomes_a_group_of_its_own_and_hears_nothing_of_the_old_one() {
     old.to_incarnation = Incarnation(0);
     let refused = node.step(now, Input::Receive(Box::new(old)));
     assert_eq!(refused, Err(Rejected::WrongCluster));
-    // In the rig: the decree is appended, and it leads alone.
+    // Write the fork's configuration entry to the disk. The node then leads a single-node group.
     rig.at(3).disk.hard = forked.boot.hard_state.clone();
     rig.at(3).disk.log.push(forked.entry.clone());
     rig.restart(3);
@@ -460,7 +465,7 @@ fn a_copy_becomes_a_group_of_its_own_and_hears_nothing_of_the_old_one() {
     assert_eq!(status.configuration.voters(), [NodeId(3)]);
     assert_eq!(status.configuration.parts().recoveries, [(status.epoch, LogIndex(4))]);
     assert!(status.cluster != ClusterId(7) && status.cluster != ClusterId(0));
-    // Another plan is another cluster.
+    // A different plan id yields a different cluster id.
     let other = fork(&options, copy.clone(), Fork { plan_id: 5, ..to }).unwrap();
     assert_ne!(other.boot.hard_state.cluster, forked.boot.hard_state.cluster);
     let same = Fork { incarnation: copy.hard_state.incarnation, ..to };

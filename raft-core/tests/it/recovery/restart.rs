@@ -1,6 +1,7 @@
-//! A restart changes nothing: what a node knew and had agreed to follows from its disk.
+//! Tests that a restarted node recovers everything that it knew and had agreed to from its own
+//! disk.
 //!
-//! Set up, act, check. Nobody leads after the restarts, so nobody can tell a node anything anew.
+//! No leader is running after the restarts, so a node cannot relearn anything from a peer.
 
 use bytes::Bytes;
 use raft_core::{
@@ -47,7 +48,8 @@ fn a_group_has_one_set_of_settings_whatever_its_members_were_started_with() {
 
 #[test]
 fn a_decided_witness_holds_nobody_up() {
-    // While it is not decided, the change waits for every disk with data.
+    // An uncommitted conversion to witness waits for every data node, so the restarted node must
+    // remember that the change was committed.
     let mut rig = led();
     rig.carry(1, ConfigAction::ToWitness { node: NodeId(3) });
     rig.run(200 * MS);
@@ -135,7 +137,8 @@ fn a_label_that_nobody_told_is_looked_up_before_a_campaign() {
     assert_eq!(rig.node(2).last_label(), Some(41));
 }
 
-/// Whose driver does not tell the label of the last entry, 41, and who leads by request.
+/// Returns a group with a node that becomes leader on request, and whose driver did not supply the
+/// label (41) of the last entry at boot.
 fn leads_by_request(snapshot: bool) -> Rig {
     let mut options = plain();
     options.snapshot_keep_entries = 0;
@@ -210,7 +213,8 @@ fn what_a_store_keeps_below_its_snapshot_takes_no_room() {
 
 #[test]
 fn a_log_counts_as_grown_over_restarts() {
-    // A machine on disk is not handed the log again, so the hard state says how much came.
+    // A durable state machine does not replay the log after a restart, so the hard state records
+    // how much the log has grown.
     let mut rig = Rig::with(1, with(|o| (o.snapshot_entries, o.snapshot_growth) = (0, 1)));
     rig.elect(1);
     let payload: &'static str = "7".repeat(20_000).leak();

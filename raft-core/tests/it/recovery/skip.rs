@@ -1,7 +1,8 @@
-//! Skipping an entry at which the machine fails: stand still, agree, pass over it, start anew.
+//! Tests of skipping an entry on which the state machine fails. The nodes stop applying, commit a
+//! skip entry, rebuild their state machines and continue after the skipped entry.
 //!
-//! One command that makes every machine fail must not take the group down, and no
-//! replica may end up with another state than the rest.
+//! A command that makes every state machine fail must not stop the group permanently, and the
+//! replicas must not diverge.
 
 use raft_core::{
     AppendEntries, Capacity, DisableReason, EntryKind, HaltReason, Input, Lifecycle, LogIndex,
@@ -13,7 +14,7 @@ use crate::rig::*;
 
 const POISON: &str = "poison";
 
-/// Three nodes with a poisonous command at index 3, at which every machine stands still.
+/// Returns a three-node group in which every state machine has failed on the command at index 3.
 fn poisoned() -> Rig {
     poisoned_under(plain())
 }
@@ -60,7 +61,7 @@ fn nothing_is_skipped_while_leadership_is_handed_over() {
     skip(&mut rig, 2, 3, digest).unwrap();
 }
 
-/// Every node that halted for the skip makes its machine anew and boots.
+/// Restarts each node that halted because of the skip, with a fresh state machine.
 fn rebuild(rig: &mut Rig) {
     for id in rig.ids() {
         if rig.node(id).halted() == Some(HaltReason::SkipDecided { index: LogIndex(3) }) {
@@ -70,7 +71,8 @@ fn rebuild(rig: &mut Rig) {
     }
 }
 
-/// The machines of n1 and n2 fail at entry 3, and the group passes over it.
+/// Proposes a command at index 3 on which the state machines of n1 and n2 fail, and makes the group
+/// skip it.
 fn pass_over_the_third(rig: &mut Rig) {
     rig.propose(1, POISON);
     rig.run(100 * MS);
@@ -93,9 +95,9 @@ fn take_snapshots(rig: &mut Rig) {
 
 #[test]
 fn a_group_outlives_a_command_that_no_machine_can_apply() {
-    // Seen in toniq Raft.
+    // The scenario comes from toniq Raft.
     let mut rig = poisoned();
-    // It goes on electing and replicating, and takes nothing.
+    // The group still holds elections and replicates, but rejects proposals and reads.
     let now = rig.now;
     let failure = rig.node(1).apply_halted();
     let refused = rig.at(1).node.propose(now, "x".into());
@@ -119,7 +121,7 @@ fn a_group_outlives_a_command_that_no_machine_can_apply() {
     rig.propose(leader, "after");
     rig.deliver_all();
     assert!(rig.ids().iter().all(|id| rig.node(*id).apply_halted().is_none()));
-    // The skipped one was handed out alone and marked, everywhere.
+    // Every node emitted the skipped entry in a batch of its own, flagged as skipped.
     for id in rig.ids() {
         let marked: Vec<_> = rig.at(id).applies.iter().filter(|a| a.skipped).cloned().collect();
         assert!(!marked.is_empty());
@@ -160,7 +162,8 @@ fn a_skip_is_taken_only_where_the_machine_stands_and_only_of_that_entry() {
 
 #[test]
 fn no_snapshot_is_asked_for_where_the_machine_will_not_stand() {
-    // It was handed out up to the entry, and failed before it.
+    // The node has emitted the failing entry for apply, but the state machine will never reach that
+    // index.
     let mut rig = poisoned();
     rig.step(1, Input::TakeSnapshot).unwrap();
     rig.run(500 * MS);
@@ -170,8 +173,8 @@ fn no_snapshot_is_asked_for_where_the_machine_will_not_stand() {
 
 #[test]
 fn no_snapshot_stands_between_an_entry_and_its_skip() {
-    // Whoever starts from one, or is given one, could not tell whether the machine in it passed
-    // over the entry or applied it, and would have to take itself out.
+    // A node that starts from or receives such a snapshot could not tell whether the entry was
+    // applied or skipped in it, and would have to disable itself.
     let mut options = plain();
     (options.snapshot_entries, options.apply_inflight_entries_max) = (1, 1);
     let mut rig = poisoned_under(options);
@@ -180,7 +183,8 @@ fn no_snapshot_stands_between_an_entry_and_its_skip() {
     skip(&mut rig, 2, 3, digest).unwrap();
     rig.deliver_all();
     for id in rig.ids() {
-        // What was asked for behind the failing entry came to nothing.
+        // Discard the snapshot requests for indexes after the failing entry, which were never
+        // completed.
         rig.at(id).asked_takes.clear();
     }
     let mut taken = Vec::new();
@@ -245,7 +249,7 @@ fn an_entry_that_left_memory_is_read_back_for_its_digest() {
 
 #[test]
 fn a_replica_looks_ahead_and_waits_for_an_undecided_skip() {
-    // N3 was away; its machine never sees the entry.
+    // n3 was down, so its state machine never sees the failing entry.
     let mut rig = poisoned();
     rig.crash(3, 0);
     rig.restart(3);
@@ -320,7 +324,7 @@ fn an_entry_that_somebody_ran_is_not_skipped() {
 
 #[test]
 fn a_replica_that_applied_the_entry_is_made_anew_or_goes() {
-    // n1 does not hear that n3 ran it before it is skipped.
+    // The entry is skipped before n1 learns that n3 applied it successfully.
     for stands_on_it in [false, true] {
         let mut rig = poisoned();
         rig.crash(3, 0);
@@ -368,7 +372,7 @@ fn a_snapshot_from_between_an_entry_and_its_skip_is_of_a_machine_that_ran_it() {
     rig.deliver(|e| e.to.0 == 3);
     rig.lose_all();
     rig.crash(3, 0);
-    // The hard states of earlier releases do not say what is committed.
+    // Simulate a hard state from an earlier release, which does not record the committed position.
     rig.restart_with(3, |boot| boot.hard_state.committed = at(0, 0)).unwrap();
     let settings = *rig.node(3).settings();
     let meta = SnapshotMeta::empty(at(1, 3), rig.voters.clone(), settings, 0);
@@ -382,7 +386,8 @@ fn a_snapshot_from_between_an_entry_and_its_skip_is_of_a_machine_that_ran_it() {
 
 #[test]
 fn a_machine_at_work_on_the_entry_decides_when_it_is_done() {
-    // The skip is committed while the entry is being applied, and either way is open.
+    // The skip commits while the entry is being applied, and the apply may then either fail or
+    // succeed.
     for fails in [true, false] {
         let mut rig = poisoned();
         rig.crash(3, 0);
@@ -405,13 +410,14 @@ fn a_machine_at_work_on_the_entry_decides_when_it_is_done() {
             rig.at(3).poison = None;
             rig.step(3, Input::Applied(LogIndex(3))).unwrap();
         }
-        // It is made anew, without the entry.
+        // The node halts so that its state machine can be rebuilt without the entry.
         let halted = HaltReason::SkipDecided { index: LogIndex(3) };
         assert_eq!(rig.node(3).halted(), Some(halted));
     }
 }
 
-/// A disk with a committed skip of entry 3 at 5 and a machine on disk at `applied`.
+/// Boots a node whose log has a committed entry at index 5 that skips entry 3. Its durable state
+/// machine is at index `applied` and has skipped the entries in `skipped`.
 fn boot_with_skip(applied: u64, skipped: &[u64]) -> Node {
     let mut rig = poisoned();
     let digest = digest(&rig, 1, 3);
@@ -490,7 +496,7 @@ fn who_needs_a_snapshot_gets_one_from_a_machine_that_failed_again() {
     for id in rig.ids() {
         rig.at(id).poison = Some(POISON);
     }
-    // n3 is away, and lacks what the snapshots cover.
+    // n3 is down and lacks the entries that the snapshots cover.
     rig.crash(3, 0);
     rig.propose(1, "before");
     rig.run(100 * MS);
@@ -503,7 +509,7 @@ fn who_needs_a_snapshot_gets_one_from_a_machine_that_failed_again() {
     }
     rig.run(100 * MS);
     assert!(rig.node(1).apply_halted().is_none() && rig.node(2).apply_halted().is_none());
-    // Another one. Then n2 is lost, and n3 comes back.
+    // A second command fails. Then n2 is lost and n3 returns.
     let second = rig.node(1).last().index.next();
     rig.propose(1, POISON);
     rig.run(100 * MS);
@@ -531,7 +537,7 @@ fn what_is_skipped_is_sent_to_nobody_after_a_restart_behind_a_snapshot() {
     options.append_entries_max = 1;
     let mut rig = Rig::with(3, options);
     rig.elect(1);
-    // n3 could run it, and is away.
+    // The state machine of n3 could apply the command, but n3 is down.
     (rig.at(1).poison, rig.at(2).poison) = (Some(POISON), Some(POISON));
     rig.crash(3, 0);
     rig.propose(1, "before");

@@ -1,7 +1,8 @@
-//! Admission: who is refused and why, what waits, in what order it is appended, how it ends.
+//! Tests of proposal admission: which proposals are rejected or deferred, in which order they are
+//! appended, and how they complete.
 //!
-//! A refusal is definite, low never costs high its place, and whatever is counted up
-//! is counted down once.
+//! A rejected proposal never takes effect, low-priority proposals never displace high-priority
+//! ones, and every counter that is incremented is decremented exactly once.
 
 use std::collections::BTreeSet;
 
@@ -21,13 +22,13 @@ fn high(payload: &'static str) -> Proposal {
     Proposal { priority: Priority::High, ..low(payload) }
 }
 
-/// Proposes without settling.
+/// Proposes to node `id` without polling it.
 fn offer(rig: &mut Rig, id: u64, proposal: Proposal) -> Result<Ticket, ProposeError> {
     let now = rig.now;
     rig.at(id).node.propose_with(now, proposal)
 }
 
-/// n1 leads three under `change`d plain options.
+/// Returns a three-node group led by n1, using the basic Raft options as modified by `change`.
 fn leading(change: impl FnOnce(&mut Options)) -> Rig {
     let mut options = plain();
     change(&mut options);
@@ -36,13 +37,13 @@ fn leading(change: impl FnOnce(&mut Options)) -> Rig {
     rig
 }
 
-/// The payloads of the log above the opening no-op.
+/// Returns the payloads of all entries after the leader's first entry.
 fn payloads(rig: &Rig, id: u64) -> Vec<String> {
     let entries = rig.node(id).entries_from(LogIndex(2));
     entries.map(|(_, e)| String::from_utf8(e.payload.to_vec()).unwrap()).collect()
 }
 
-/// Seen in WARaft.
+/// The scenario comes from another Raft implementation: WARaft.
 #[test]
 fn a_node_that_does_not_lead_says_why() {
     let mut rig = led();
@@ -90,7 +91,7 @@ fn a_leader_says_which_bound_was_met() {
     }
     rig.drain(1);
     rig.deliver_all();
-    // The store.
+    // Proposals are rejected while the store is full.
     for capacity in [Capacity::ConfigOnly, Capacity::None] {
         rig.step(1, Input::Capacity(capacity)).unwrap();
         assert_eq!(offer(&mut rig, 1, high("x")), Err(ProposeError::CommitStalled));
@@ -98,7 +99,7 @@ fn a_leader_says_which_bound_was_met() {
         assert_eq!(rig.node(1).admits_changes(), capacity == Capacity::ConfigOnly);
     }
     rig.step(1, Input::Capacity(Capacity::All)).unwrap();
-    // The machine, by entries.
+    // Proposals are rejected while too many entries wait to be applied.
     rig.at(1).slow_apply = true;
     for _ in 0..5 {
         offer(&mut rig, 1, high("x")).unwrap();
@@ -132,7 +133,7 @@ fn a_machine_behind_by_bytes_closes_the_door_even_while_its_window_is_full() {
     assert_eq!((queues.applying, queues.unapplied, queues.unapplied_bytes), (2, 3, 12));
     let behind = ProposeError::ApplyQueueFull { entries: 3, bytes: 12 };
     assert_eq!(offer(&mut rig, 1, high("x")), Err(behind));
-    // What was charged is given back.
+    // Applying the entries releases the bytes that were counted against the limit.
     while rig.node(1).applied() < rig.node(1).commit() {
         let next = LogIndex(rig.node(1).applied().0 + 1);
         rig.step(1, Input::Applied(next)).unwrap();
@@ -151,7 +152,8 @@ fn high_stands_before_low_and_each_in_its_order() {
     assert!(first.is_deferred() && !direct.is_deferred());
     rig.drain(1);
     assert_eq!(payloads(&rig, 1), ["h1", "h2", "l1", "l2"]);
-    // Admitted names the log's ticket before it ends, and the end names that.
+    // `Admitted` maps the deferred ticket to a log ticket before the proposal completes, and the
+    // completion uses the log ticket.
     let (deferred, ticket, index) = rig.at(1).admitted[0];
     assert_eq!((deferred, index), (first, LogIndex(4)));
     assert!(!ticket.is_deferred());
@@ -194,7 +196,8 @@ fn low_waits_for_company_by_time_and_by_count() {
     assert!(rig.node(1).deadline().unwrap() > rig.now, "no deadline stays behind");
 }
 
-/// What a high proposal is told at each of many moments, with and without low ones before it.
+/// Returns the rejection, if any, of each of a series of high-priority proposals. If `with_low` is
+/// set, low-priority proposals precede them.
 fn highs(with_low: bool, change: fn(&mut Options)) -> Vec<Option<Rejected>> {
     let mut rig = leading(|o| {
         o.deferred_max = 3;
@@ -211,7 +214,7 @@ fn highs(with_low: bool, change: fn(&mut Options)) -> Vec<Option<Rejected>> {
         told.push(rig.step(1, Input::Propose("high".into())).err());
         rig.deliver_all();
         if round == 6 {
-            // Disk and machine catch up with all there is.
+            // Let the disk and the state machine catch up completely.
             rig.ack(1);
             rig.deliver_all();
             let commit = rig.node(1).commit();
@@ -223,7 +226,7 @@ fn highs(with_low: bool, change: fn(&mut Options)) -> Vec<Option<Rejected>> {
 
 #[test]
 fn low_never_costs_high_its_place() {
-    // The same answers, whatever low ones there are.
+    // High-priority proposals get the same results with and without low-priority ones.
     type Change = fn(&mut Options);
     let cases: [(Change, Rejected); 4] = [
         (|o| o.proposals_max = 4, Rejected::QueueFull),
@@ -241,7 +244,7 @@ fn low_never_costs_high_its_place() {
 
 #[test]
 fn counters_are_what_is_pending_after_every_step() {
-    // A random walk over every way in and out.
+    // Run a random walk over all the ways in which a proposal can be admitted and completed.
     let mut rig = leading(|o| {
         o.deferred_max = 4;
         o.proposals_max = 6;
@@ -329,8 +332,9 @@ fn a_candidate_may_keep_proposals_and_appends_them_when_it_wins() {
 
 #[test]
 fn what_a_candidate_kept_stands_before_what_comes_after_its_victory() {
-    // Found by reading: what was proposed between the victory and the next settle overtook it, and
-    // so did what fitted while the first that was kept did not.
+    // Regression test: a proposal that was buffered during the election was overtaken by proposals
+    // made between the election win and the next poll, and by later proposals that fitted when it
+    // did not.
     let mut options = plain();
     options.buffer_while_candidate = true;
     let mut rig = Rig::with(3, options);
@@ -348,7 +352,7 @@ fn what_a_candidate_kept_stands_before_what_comes_after_its_victory() {
 
 #[test]
 fn a_lost_election_refuses_what_was_kept() {
-    // Definite, and never in a log.
+    // The rejection is definite: the buffered proposals never reach a log.
     let mut options = plain();
     options.buffer_while_candidate = true;
     let mut rig = Rig::with(3, options);
@@ -362,7 +366,7 @@ fn a_lost_election_refuses_what_was_kept() {
     assert_eq!(rig.log(1), [1]);
 }
 
-/// After openraft #2096, summitdb #5.
+/// The scenario comes from other Raft implementations: openraft #2096, summitdb #5.
 #[test]
 fn a_lost_reign_refuses_what_was_not_appended() {
     let mut rig = leading(|o| o.batch_delay_ns = 7 * MS);
@@ -389,7 +393,7 @@ fn a_deadline_drops_what_is_not_appended_and_nothing_else() {
     rig.run(30 * MS);
     assert_eq!(payloads(&rig, 1), ["h", "stays"]);
     assert_eq!(rig.at(1).ends.len(), 1, "{appended} was applied");
-    // One that is due is dropped even if the tick comes late.
+    // A deferred proposal whose deadline has passed is dropped, even if no tick arrived in time.
     rig.step(1, Input::Capacity(Capacity::All)).unwrap();
     let at = rig.now.plus(5 * MS);
     let dropped = offer(&mut rig, 1, Proposal { deadline: Some(at), ..low("x") }).unwrap();
@@ -417,7 +421,7 @@ fn shutdown_ends_everything_once_with_the_right_kind() {
     let failure = raft_core::OperationFailure::Unknown(UnknownReason::Shutdown);
     assert_eq!(server.operations, [(operation, Err(failure))]);
     assert_eq!(server.halted, Some(HaltReason::Shutdown));
-    // And without a change of role before.
+    // Shutdown also rejects deferred proposals when no role change precedes it.
     let mut rig = leading(|o| o.batch_delay_ns = 7 * MS);
     let waits = offer(&mut rig, 1, low("l")).unwrap();
     rig.step(1, Input::Shutdown).unwrap();
@@ -426,7 +430,7 @@ fn shutdown_ends_everything_once_with_the_right_kind() {
 
 #[test]
 fn a_full_store_never_halves_what_a_leader_sends() {
-    // After every step the log is what is on disk and what open writes will put there.
+    // After every step, the in-memory log must equal the disk contents plus the pending writes.
     for slow in [false, true] {
         let mut rig = Rig::new(3);
         rig.begin(1, 2, None, &[1, 1, 2, 2]);
@@ -440,7 +444,8 @@ fn a_full_store_never_halves_what_a_leader_sends() {
             disk.publish(&write).unwrap();
         }
         let terms: Vec<u64> = disk.log.iter().map(|(p, _)| p.term.0).collect();
-        // A full store is given room: what a snapshot covers is gone, but for the last position.
+        // To free space in a full store, the entries that a snapshot covers are compacted, and only
+        // the last position is kept.
         let covered = usize::from(rig.node(1).log_base().index.0 > 0);
         assert_eq!(terms, rig.log(1)[covered..]);
     }
@@ -463,7 +468,7 @@ fn a_label_goes_on_through_entries_without_one_and_over_changes_of_leader() {
     rig.crash(1, 0);
     rig.elect_among(2, &[2, 3]);
     assert_eq!(rig.node(2).last_label(), Some(42), "its no-op carries the label on");
-    // And over a restart, and a cut.
+    // The label also survives a restart and follows a truncation.
     rig.restart(1);
     assert_eq!(rig.node(1).last_label(), Some(42));
     let mut rig = Rig::new(3);
@@ -490,9 +495,9 @@ fn plain_proposals_wait_too_where_a_candidate_keeps_them() {
     offer(&mut rig, 1, low("z")).expect("the other queue is not full");
 }
 
-// ---- silence -------------------------------------------------------------------------------
+// Unresponsive peers.
 
-/// n1 leads; n3 is cut off.
+/// Returns a three-node group in which n1 leads and n3 has crashed.
 fn with_a_dead_peer() -> Rig {
     let mut rig = leading(|o| {
         o.heartbeat_ns = 10 * MS;
@@ -503,7 +508,8 @@ fn with_a_dead_peer() -> Rig {
     rig
 }
 
-/// What is sent to n3 at each of `beats` heartbeats, while n2 answers everything.
+/// Returns the number of messages sent to n3 in each of `beats` heartbeat intervals, while n2
+/// replies normally.
 fn sent_to_the_dead(rig: &mut Rig, beats: u64) -> Vec<usize> {
     let mut sent = Vec::new();
     for _ in 0..beats {
@@ -551,7 +557,7 @@ fn a_dead_peer_costs_no_memory() {
 
 #[test]
 fn the_first_word_of_a_silent_peer_is_answered_at_once() {
-    // And back to streaming.
+    // The leader then resumes streaming entries to the peer.
     let mut rig = with_a_dead_peer();
     sent_to_the_dead(&mut rig, 30);
     rig.propose(1, "x");

@@ -1,6 +1,7 @@
-//! The contract between node and driver: lanes, gates, acknowledgements, tickets, queues.
+//! Tests of the contract between a node and its driver: output ordering, persistence before
+//! sending, acknowledgements, tickets and queue limits.
 //!
-//! What a driver may do wrong or late, and what must not come of it.
+//! The tests also check that late or incorrect driver reports do no harm.
 
 use raft_core::{
     BootError, HaltReason, Input, Instant, LogIndex, Node, NodeId, Note, Options, Outcome,
@@ -15,17 +16,19 @@ fn leader() -> Rig {
     rig
 }
 
-/// n1 of three with a slow disk.
+/// Returns a three-node group in which the writes of n1 complete only when the test acknowledges
+/// them.
 fn slow() -> Rig {
     let mut rig = Rig::new(3);
     rig.at(1).slow_disk = true;
     rig
 }
 
-/// After NodeDB #161.
+/// The scenario comes from another Raft implementation: NodeDB #161.
 #[test]
 fn every_gate_is_shut_before_and_open_right_after() {
-    // Each: what makes it owed; what then leaves once the disk has it.
+    // Each case has a message type, an action that triggers the message, and the number of messages
+    // that are sent once the write is durable.
     type Act = fn(&mut Rig);
     let gates: [(&str, Act, usize); 6] = [
         (
@@ -82,7 +85,7 @@ fn every_gate_is_shut_before_and_open_right_after() {
 
 #[test]
 fn an_append_reply_says_what_is_durable_and_again_when_that_rises() {
-    // Thesis §3.8.
+    // See §3.8 of the Raft thesis.
     let mut rig = slow();
     rig.tell(2, 1, 1, append((0, 0), &[1], 0, 1)).unwrap();
     rig.ack(1);
@@ -97,7 +100,8 @@ fn an_append_reply_says_what_is_durable_and_again_when_that_rises() {
 
 #[test]
 fn a_disk_slower_than_the_timeout_still_lets_its_node_be_elected() {
-    // Found by reading: each timeout began another term, whose vote was again not durable in time.
+    // Regression test: each election timeout started a new term, whose vote was again not durable
+    // before the next timeout.
     let mut rig = slow();
     rig.expire(1);
     for _ in 0..20 {
@@ -120,7 +124,7 @@ fn a_parked_grant_is_dropped_with_its_term() {
 
 #[test]
 fn an_acknowledgement_above_a_hole_promises_nothing() {
-    // Acknowledgements out of order: only the complete prefix counts.
+    // When writes are acknowledged out of order, only the complete prefix counts as durable.
     let mut rig = slow();
     rig.tell(2, 1, 1, append((0, 0), &[1], 0, 1)).unwrap();
     rig.tell(2, 1, 1, append((1, 1), &[1], 0, 1)).unwrap();
@@ -141,12 +145,13 @@ fn acknowledgements_doubled_foreign_and_never_issued() {
     let before = rig.node(1).status();
     rig.step(1, Input::Persisted(first)).unwrap();
     assert_eq!(rig.node(1).status(), before, "a duplicate is ignored");
-    // From before the restart.
+    // An acknowledgement from before a restart is rejected.
     rig.crash(1, 0);
     rig.restart(1);
     assert_eq!(rig.step(1, Input::Persisted(first)), Err(Rejected::ForeignAck));
     assert_eq!(rig.step(1, Input::PersistFailed(first)), Err(Rejected::ForeignAck));
-    // Never issued: the same boot run differently is the only way to make one.
+    // To get an acknowledgement that was never issued, let the node issue a write and then roll the
+    // node back to an earlier clone.
     let twin = rig.node(1).clone();
     rig.expire(1);
     let future = rig.last_ack(1);
@@ -160,7 +165,8 @@ fn acknowledgements_doubled_foreign_and_never_issued() {
 
 #[test]
 fn a_failed_write_halts_for_this_boot() {
-    // Also right after a cut. Nothing is sent or persisted after it (the rig asserts).
+    // The failed write includes a truncation. The test harness checks that nothing is sent or
+    // persisted after the halt.
     let mut rig = Rig::new(3);
     rig.begin(1, 2, None, &[1, 2, 2]);
     rig.at(1).slow_disk = true;
@@ -220,7 +226,7 @@ fn a_full_write_window_gathers_and_a_full_tail_refuses() {
     assert_eq!(refused, Err(ProposeError::CommitStalled), "what is not committed stays");
     rig.deliver_all();
     rig.propose(1, "room again");
-    // A follower takes the prefix that fits, and the rest later.
+    // A follower accepts the prefix that fits into its in-memory log, and the rest later.
     let mut rig = Rig::with(3, options);
     rig.at(1).slow_disk = true;
     rig.tell(2, 1, 1, append((0, 0), &[1; 4], 0, 1)).unwrap();
@@ -262,7 +268,8 @@ fn every_queue_is_bounded_with_a_typed_refusal() {
     rig.read(1);
 }
 
-/// n1 led term 1 and proposed twice to nobody; then it was deposed.
+/// Returns a group in which n1 led term 1, appended two proposals that it never replicated, and was
+/// deposed. Also returns the first ticket.
 fn deposed() -> (Rig, Ticket) {
     let mut rig = leader();
     let ticket = rig.propose(1, "a");
@@ -274,7 +281,7 @@ fn deposed() -> (Rig, Ticket) {
     (rig, ticket)
 }
 
-/// After openraft #2096, summitdb #5.
+/// The scenario comes from other Raft implementations: openraft #2096, summitdb #5.
 #[test]
 fn a_ticket_ends_in_apply_even_after_the_lead_is_lost() {
     let (mut rig, ticket) = deposed();
@@ -287,7 +294,8 @@ fn a_ticket_ends_in_apply_even_after_the_lead_is_lost() {
 
 #[test]
 fn a_cut_ends_no_ticket_and_another_term_at_its_index_does() {
-    // Another voter may still hold the entry; only commit decides.
+    // Truncation does not complete a ticket, because another voter may still have the entry. Only a
+    // commit at that index does.
     let (mut rig, ticket) = deposed();
     rig.tell(2, 1, 2, append((1, 1), &[2, 2], 1, 2)).unwrap();
     assert_eq!((rig.log(1), rig.at(1).ends.len()), (vec![1, 2, 2], 0));
@@ -331,8 +339,7 @@ fn halt_and_shutdown_end_everything_that_is_open() {
     }
 }
 
-/// Seen in toniq Raft.
-/// Seen in WARaft.
+/// The scenario comes from other Raft implementations: toniq Raft, WARaft.
 #[test]
 fn a_new_reign_never_answers_for_an_old_one() {
     let (mut rig, old) = deposed();
@@ -356,7 +363,8 @@ fn a_new_reign_never_answers_for_an_old_one() {
 
 #[test]
 fn what_a_slow_machine_holds_is_bounded_in_bytes() {
-    // Found by reading: the limit held for each output, not for all that were under way.
+    // Regression test: the limit was applied to each apply batch instead of to all batches in
+    // flight.
     let options = with(|o| {
         o.pre_vote = false;
         o.apply_inflight_bytes_max = 10;
@@ -464,7 +472,7 @@ fn impossible_disks_do_not_boot() {
 
 #[test]
 fn equal_steps_give_equal_outputs() {
-    // A run is its list of steps.
+    // Equal sequences of inputs must always produce equal outputs.
     let run = |options: Options| {
         let mut rig = Rig::with(3, options);
         rig.run(1_000 * MS);

@@ -1,6 +1,5 @@
-//! Entries the core itself acts on, from a leader that is mistaken or means harm.
-//!
-//! Set up, act, check.
+//! Tests of control entries (configurations, settings and skips), including entries from a faulty
+//! or malicious leader.
 
 use raft_core::{
     Boot, BootError, ConfigAction, Entry, EntryKind, HaltReason, LogIndex, LogPosition, Message,
@@ -14,7 +13,8 @@ use crate::{
 
 #[test]
 fn what_a_leader_may_leave_open_is_bounded() {
-    // A hostile leader's configurations are taken up to a bound, and go on when they commit.
+    // A follower accepts only a bounded number of uncommitted configurations, and accepts more once
+    // they commit.
     let mut rig = Rig::new(3);
     let entry = |index: u64| {
         let kind = EntryKind::CONFIGURATION;
@@ -64,7 +64,8 @@ fn a_blank_configuration_halts_and_one_of_a_newer_format_disables() {
 
 #[test]
 fn settings_that_are_left_out_are_missed_too() {
-    // An older election timeout would be a shorter promise than the one a lease counts on.
+    // With outdated settings, the node could use a shorter election timeout and so break the vote
+    // promise on which a lease relies.
     let mut rig = Rig::new(3);
     rig.elect(1);
     let slow = with(|o| o.election_max_ns *= 2).settings();
@@ -79,7 +80,7 @@ fn settings_that_are_left_out_are_missed_too() {
 
 #[test]
 fn a_log_marker_is_still_missed_after_a_newer_one_was_cut_off() {
-    // Found by the simulator: the hard state then knew of none.
+    // Regression test: after the truncation, the hard state recorded no control entry at all.
     let mut rig = Rig::joined_by(3, 1, plain());
     rig.elect_among(1, &[1, 2, 3]);
     let slow = with(|o| o.election_max_ns *= 2).settings();
@@ -98,7 +99,7 @@ fn a_log_marker_is_still_missed_after_a_newer_one_was_cut_off() {
 
 #[test]
 fn a_node_that_was_not_told_of_a_configuration_halts_where_it_finds_it() {
-    // Else it would go on counting by the voters before it, and two majorities might not meet.
+    // The node would otherwise keep using the previous voters, so two majorities might not overlap.
     for told in [true, false] {
         let mut rig = Rig::new(5);
         rig.elect(1);
@@ -107,7 +108,8 @@ fn a_node_that_was_not_told_of_a_configuration_halts_where_it_finds_it() {
         rig.crash(2, 0);
         let refused = rig.restart_with(2, |boot| boot.marks.clear());
         assert_eq!(refused.err(), Some(BootError::MarkLeftOut { index }));
-        // The hard states of earlier releases do not say that there is one.
+        // Simulate a hard state from an earlier release, which does not record the position of
+        // control entries.
         let earlier = |boot: &mut Boot| {
             boot.hard_state.marker = LogPosition::ZERO;
             boot.marks.retain(|_| told);
@@ -119,8 +121,8 @@ fn a_node_that_was_not_told_of_a_configuration_halts_where_it_finds_it() {
     }
 }
 
-/// n1 leads three, with n4 and n5 outside. Machines fail at the second command, which is skipped
-/// below a change of settings and two of members: `(index, kind)` of each log marker.
+/// Returns a group of three voters and the servers n4 and n5, whose log contains settings changes,
+/// membership changes and a skipped command. Also returns the index and kind of each control entry.
 fn marked() -> (Rig, Vec<(u64, EntryKind)>) {
     let mut rig = Rig::joined_by(3, 2, plain());
     rig.elect_among(1, &[1, 2, 3]);
@@ -140,18 +142,20 @@ fn marked() -> (Rig, Vec<(u64, EntryKind)>) {
         rig.crash(id, 0);
         rig.restart(id);
     }
-    // Who joins is given a snapshot, so that it does not run what is skipped; n2 takes none.
+    // A joining node receives a snapshot, so that it does not apply the skipped command. n2 takes
+    // no snapshot.
     rig.elect_among(3, &[1, 2, 3]);
     rig.run(1_000 * MS);
     rig.carry(3, add_voter(5));
     let log = &rig.at(2).disk.log;
-    // The first leader tells the settings that all begin with: those are missed by nobody.
+    // Exclude the first entry. It only records the initial settings, so boot does not require it.
     let marks = log.iter().skip(1).filter(|(_, entry)| entry.kind.is_mark());
     let marks = marks.map(|(at, entry)| (at.index.0, entry.kind)).collect();
     (rig, marks)
 }
 
-/// After a driver that gave the newest configuration alone: two leaders took writes.
+/// Regression test: a driver passed only the newest configuration at boot, after which two leaders
+/// accepted writes.
 #[test]
 fn each_log_marker_that_is_left_out_is_missed() {
     let (mut rig, marks) = marked();
@@ -181,7 +185,8 @@ fn each_log_marker_that_is_left_out_is_missed() {
     assert_eq!(rig.at(2).machine, machine);
 }
 
-/// What a snapshot covers need not be told, whichever of the two was written last.
+/// The driver may omit control entries that a snapshot covers, whether the snapshot or the hard
+/// state was written last.
 #[test]
 fn log_markers_below_a_snapshot_are_missed_by_nobody() {
     let (mut rig, marks) = marked();
@@ -198,7 +203,7 @@ fn log_markers_below_a_snapshot_are_missed_by_nobody() {
 
 #[test]
 fn what_is_read_back_is_compared_with_what_boot_was_told() {
-    // Hard states of earlier releases name the newest log marker, or none.
+    // A hard state from an earlier release records only the newest control entry, or none.
     let (mut rig, marks) = marked();
     rig.crash(2, 0);
     let disk = rig.at(2).disk.clone();

@@ -1,14 +1,14 @@
-//! The thesis's rules on crashes, persistence, time, batching and pipelining (§3.7 to §3.9, §8.1,
-//! §10.2).
+//! Tests of the thesis's rules on crashes, persistence, timing, batching and pipelining (§3.7 to
+//! §3.9, §8.1, §10.2).
 //!
-//! Set up, act, check; the disk acknowledges when the test says so. Ongaro, *Consensus: Bridging
+//! The tests control when each write is acknowledged. The thesis is Ongaro, *Consensus: Bridging
 //! Theory and Practice* (2014).
 
 use raft_core::{Input, ProgressState, Role, Ticket};
 
 use crate::rig::*;
 
-/// Thesis §3.7.
+/// Tests a rule from §3.7 of the Raft thesis.
 #[test]
 fn a_dead_peer_gets_a_bounded_number_of_messages() {
     let mut rig = led();
@@ -26,7 +26,7 @@ fn a_dead_peer_gets_a_bounded_number_of_messages() {
     assert_eq!(rig.log(3), rig.log(1));
 }
 
-/// Thesis §3.7.
+/// Tests a rule from §3.7 of the Raft thesis.
 #[test]
 fn a_crash_between_write_and_answer_is_harmless() {
     let mut rig = Rig::new(3);
@@ -46,9 +46,8 @@ fn a_crash_between_write_and_answer_is_harmless() {
     assert_eq!((rig.only_reply(1), rig.log(1)), (matched(1, 1), vec![1]));
 }
 
-/// Thesis §3.8.
-/// After hashicorp/raft #661, ClickHouse #111551, PySyncObj #84, #202, NodeDB #161, NodeDB #161;
-/// seen in WARaft.
+/// Tests a rule from §3.8 of the Raft thesis. The scenario comes from other Raft implementations:
+/// hashicorp/raft #661, ClickHouse #111551, PySyncObj #84, #202, NodeDB #161, WARaft.
 #[test]
 fn term_and_vote_are_one_write() {
     for survives in [0, 1] {
@@ -63,11 +62,11 @@ fn term_and_vote_are_one_write() {
     }
 }
 
-/// Thesis §3.8.
-/// After dragonboat #201, hiqlite #361, YugabyteDB #23453.
+/// Tests a rule from §3.8 of the Raft thesis. The scenario comes from other Raft implementations:
+/// dragonboat #201, hiqlite #361, YugabyteDB #23453.
 #[test]
 fn an_entry_counts_where_it_is_durable() {
-    // The leader counts itself no earlier than its disk.
+    // The leader counts its own copy of an entry only once that copy is durable.
     let mut rig = led();
     for id in [1, 3] {
         rig.at(id).slow_disk = true;
@@ -82,7 +81,7 @@ fn an_entry_counts_where_it_is_durable() {
     assert_eq!(rig.commit(1), 2);
 }
 
-/// Thesis §3.8.
+/// Tests a rule from §3.8 of the Raft thesis.
 #[test]
 fn commit_recovers_after_everybody_restarts() {
     let mut rig = led();
@@ -99,12 +98,12 @@ fn commit_recovers_after_everybody_restarts() {
     assert_eq!((rig.commit(2), rig.log(2)), (5, vec![1, 1, 1, 1, 2]));
 }
 
-/// Thesis §3.8.
-/// Seen in zraft_lib.
+/// Tests a rule from §3.8 of the Raft thesis. The scenario comes from another Raft implementation:
+/// zraft_lib.
 #[test]
 fn b_001_no_request_before_the_vote_is_durable() {
-    // The headline trace: A campaigns, crashes before its write, and comes back in the old term.
-    // Here nobody has heard of the first campaign, so term 5 still has one candidacy of A's.
+    // n1 campaigns, crashes before its vote is durable, and restarts in the old term. No peer has
+    // seen the first campaign, so n1 can safely campaign for term 5 again.
     let mut rig = Rig::new(3);
     for id in [1, 2, 3] {
         rig.begin(id, 4, None, &[1; 10]);
@@ -116,7 +115,8 @@ fn b_001_no_request_before_the_vote_is_durable() {
         rig.tick(1);
     }
     assert!(rig.net.iter().all(|e| e.term.0 == 4) && rig.net.is_empty());
-    // A grant that cannot be: even a quorum of peers does not elect without the own vote.
+    // Inject votes that no peer could have sent: even a quorum of peers does not elect n1 before
+    // its own vote is durable.
     let term = rig.office(1).1;
     rig.tell(2, 1, term, vote(true)).unwrap();
     rig.tell(3, 1, term, vote(true)).unwrap();
@@ -139,7 +139,7 @@ fn a_request_waits_for_the_position_it_states() {
     assert_eq!(rig.take(is_request).len(), 2);
 }
 
-/// Thesis §3.9.
+/// Tests a rule from §3.9 of the Raft thesis.
 #[test]
 fn a_majority_goes_on_and_a_minority_does_not() {
     let mut rig = Rig::new(5);
@@ -153,7 +153,7 @@ fn a_majority_goes_on_and_a_minority_does_not() {
     assert_eq!((rig.commit(3), rig.commit(1)), (3, 1));
 }
 
-/// Thesis §8.1.
+/// Tests a rule from §8.1 of the Raft thesis.
 #[test]
 fn a_sole_voter_commits_when_durable() {
     let mut rig = Rig::new(1);
@@ -166,8 +166,8 @@ fn a_sole_voter_commits_when_durable() {
     assert_eq!(rig.applied(1).last(), Some(&(2, Some(ticket.0))));
 }
 
-/// Thesis §8.1.
-/// After braft #119, #132.
+/// Tests a rule from §8.1 of the Raft thesis. The scenario comes from another Raft implementation:
+/// braft #119, #132.
 #[test]
 fn a_crash_around_a_cut_leaves_a_legal_log() {
     for survive in 0..=2 {
@@ -183,7 +183,7 @@ fn a_crash_around_a_cut_leaves_a_legal_log() {
     }
 }
 
-/// Thesis §10.2.1.
+/// Tests a rule from §10.2.1 of the Raft thesis.
 #[test]
 fn followers_may_commit_what_the_leader_has_not_on_disk() {
     let mut rig = led();
@@ -200,7 +200,7 @@ fn followers_may_commit_what_the_leader_has_not_on_disk() {
     assert_eq!((rig.log(1), rig.node(1).applied().0), (vec![1, 1, 2], 3));
 }
 
-/// Thesis §10.2.2.
+/// Tests a rule from §10.2.2 of the Raft thesis.
 #[test]
 fn a_batch_is_one_write_and_one_message() {
     let mut rig = led();
@@ -224,7 +224,7 @@ fn a_batch_is_one_write_and_one_message() {
     assert_eq!(sizes, [2, 1, 1]);
 }
 
-/// Thesis §10.2.2.
+/// Tests a rule from §10.2.2 of the Raft thesis.
 #[test]
 fn next_moves_on_with_sending_up_to_the_window() {
     let options = with(|o| {
@@ -247,7 +247,7 @@ fn next_moves_on_with_sending_up_to_the_window() {
     assert_eq!(firsts(&mut rig), [8, 10], "two answered, two more");
 }
 
-/// Thesis §10.2.2.
+/// Tests a rule from §10.2.2 of the Raft thesis.
 #[test]
 fn what_was_lost_is_sent_again() {
     let mut rig = led();
@@ -262,7 +262,7 @@ fn what_was_lost_is_sent_again() {
     assert_eq!(rig.log(2).len(), 2);
     rig.deliver_all();
     assert_eq!(rig.log(2), [1, 1, 1, 1], "the refusal of the third brings the second");
-    // All lost, answers too: the heartbeat finds out.
+    // If all appends and replies are lost, the next heartbeat detects the missing entries.
     rig.propose(1, "x");
     rig.lose_all();
     rig.run(120 * MS);
@@ -270,7 +270,7 @@ fn what_was_lost_is_sent_again() {
     assert_eq!(rig.node(1).peers().next().unwrap().state, ProgressState::Replicate);
 }
 
-/// Thesis §10.2.2.
+/// Tests a rule from §10.2.2 of the Raft thesis.
 #[test]
 fn any_order_of_arrival_is_safe() {
     for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
@@ -287,9 +287,9 @@ fn any_order_of_arrival_is_safe() {
     }
 }
 
-/// A network that reorders a whole window makes the follower refuse nearly each message of it. The
-/// leader fell back once for each refusal and sent the window anew each time: with a backlog of a
-/// hundred entries the simulator saw a hundred thousand appends for them.
+/// If the network reorders a whole window of appends, the follower rejects nearly all of them. The
+/// leader must resend the window once, not once per rejection, which would take about 100,000
+/// appends for a backlog of 100 entries.
 #[test]
 fn a_reordered_window_is_sent_again_once_not_once_for_each_refusal() {
     const WINDOW: usize = 40;
@@ -320,7 +320,7 @@ fn a_reordered_window_is_sent_again_once_not_once_for_each_refusal() {
     assert_eq!(rig.log(2), rig.log(1), "the heartbeats find what is still missing");
 }
 
-/// Thesis §10.2.2.
+/// Tests a rule from §10.2.2 of the Raft thesis.
 #[test]
 fn a_full_window_does_not_hold_up_heartbeats() {
     let mut rig = Rig::with(3, with(|o| o.inflight_messages_max = 1));

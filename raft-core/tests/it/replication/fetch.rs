@@ -1,12 +1,14 @@
-//! Entries read back from disk: asked for once, believed only if they fit, asked again if lost.
+//! Tests of reading log entries back from the store. A node requests entries once, validates the
+//! response, and repeats a request that was lost.
 //!
-//! The store may be busy, broken, slow, wrong, or never have heard the question.
+//! The store may be busy, broken or slow, return wrong entries, or never receive the request.
 
 use raft_core::{FetchFailure, HaltReason, Input, LogIndex, Rejected};
 
 use crate::rig::*;
 
-/// n1 leads with a long log on disk that n2 lacks, and reads it back by hand.
+/// Returns a group in which the leader n1 must read entries from its store to catch up n2. The test
+/// completes these reads manually.
 fn fetching() -> Rig {
     let options = with(|o| {
         *o = plain();
@@ -26,7 +28,7 @@ fn fetching() -> Rig {
     rig
 }
 
-/// After openraft #1795.
+/// The scenario comes from another Raft implementation: openraft #1795.
 #[test]
 fn a_read_entry_travels_on_and_a_busy_store_is_asked_later() {
     let mut rig = fetching();
@@ -42,18 +44,20 @@ fn a_read_entry_travels_on_and_a_busy_store_is_asked_later() {
     let sent = rig.take(|e| is_append(e) && e.to.0 == 2);
     assert_eq!(as_append(&sent[0].message).entries.first(), Some(LogIndex(1)));
     assert_eq!(rig.progress(1, 2).1, 7, "what was read and what is in memory");
-    // An answer to a closed request is stale.
+    // A response to a request that has already completed is rejected as stale.
     let late = Input::EntriesReadFailed { id: ask.id, failure: FetchFailure::Broken };
     assert_eq!(rig.step(1, late), Err(Rejected::Stale));
 }
 
 #[test]
 fn a_lost_request_for_entries_is_asked_again_under_its_id() {
-    // Found by reading: outputs may be lost, and this one was waited for without end.
+    // Regression test: a driver may drop this output, and the node then waited for the response
+    // forever.
     let mut rig = fetching();
     let ask = rig.at(1).fetches[0];
     rig.pass(rig.options.election_max_ns);
-    rig.tell(2, 1, 3, matched(0, 1)).unwrap(); // else it counts as silent, and nothing is read
+    // Without this reply, n2 would count as unresponsive and no entries would be read for it.
+    rig.tell(2, 1, 3, matched(0, 1)).unwrap();
     rig.step(1, Input::Tick).unwrap();
     assert_eq!(rig.at(1).fetches[1], ask);
     let entries = rig.entries_on_disk(1, ask);
@@ -64,7 +68,7 @@ fn a_lost_request_for_entries_is_asked_again_under_its_id() {
 
 #[test]
 fn a_busy_store_that_is_no_longer_needed_leaves_no_deadline_behind() {
-    // Found by reading: the deadline stayed in the past and a driver span on it.
+    // Regression test: the node's deadline stayed in the past, which made the driver busy-loop.
     let mut rig = fetching();
     let ask = rig.at(1).fetches[0];
     rig.fail_read(1, ask, FetchFailure::Busy);
@@ -77,7 +81,8 @@ fn a_busy_store_that_is_no_longer_needed_leaves_no_deadline_behind() {
 
 #[test]
 fn entries_overtaken_by_an_acknowledgement_are_not_sent() {
-    // Found by reading: they went out after the wrong position and pulled next below match.
+    // Regression test: the fetched entries were sent with the wrong previous position, which moved
+    // the next index below the match index.
     let mut rig = fetching();
     let ask = rig.at(1).fetches[0];
     let entries = rig.entries_on_disk(1, ask);
@@ -95,8 +100,8 @@ fn entries_overtaken_by_an_acknowledgement_are_not_sent() {
 
 #[test]
 fn a_read_that_a_late_answer_overtook_ends_with_the_log_it_is_of() {
-    // Found by reading: next had moved on, so the request stayed open while its entries were
-    // compacted, and the leader halted for whatever its store said of them.
+    // Regression test: the next index had advanced, so the request stayed pending while its entries
+    // were compacted. The leader then halted on the store's response.
     for dropped in [false, true] {
         let mut rig = fetching();
         let ask = rig.at(1).fetches[0];
@@ -143,10 +148,10 @@ fn a_cut_closes_the_requests_it_touches() {
     assert_eq!(rig.node(1).halted(), None);
 }
 
-/// Thesis §3.8.
+/// Tests a rule from §3.8 of the Raft thesis.
 #[test]
 fn a_restarted_machine_gets_every_entry_again_in_order() {
-    // The entries come back from disk, in any portions.
+    // The entries are read back from the store in batches of any size.
     let options = with(|o| {
         o.pre_vote = false;
         o.apply_inflight_bytes_max = 7;
@@ -162,7 +167,8 @@ fn a_restarted_machine_gets_every_entry_again_in_order() {
 
 #[test]
 fn a_machine_that_tells_of_each_command_does_not_cost_a_read_for_each() {
-    // Found by counting: once the window had been full, each report opened it by one entry.
+    // Regression test: once the apply window was full, each applied entry triggered a separate read
+    // of one entry.
     let mut options = plain();
     (options.tail_entries_max, options.append_entries_max) = (8, 8);
     (options.apply_inflight_entries_max, options.snapshot_entries) = (16, 0);

@@ -1,8 +1,8 @@
-//! Hostile and mistaken input: refused, counted, and never a panic.
+//! Tests that hostile or incorrect input is rejected and counted, and never causes a panic.
 //!
-//! Whatever a peer says, the node either takes it by the rules or refuses it with a
-//! reason and is unchanged (the rig compares). A halt is for what its own storage or a committed
-//! entry contradicts, never for a peer's mistake.
+//! A node either handles a peer's message according to the protocol, or rejects it with a reason
+//! and stays unchanged, which the test harness verifies. A node halts only on a contradiction with
+//! its own storage or with a committed entry, not because of any other mistake by a peer.
 
 use raft_core::{
     AppendEntries, AppendReply, AppendResult, BootId, ClusterId, Envelope, GroupId, HaltReason,
@@ -35,7 +35,7 @@ fn in_role(role: Role) -> Rig {
     rig
 }
 
-/// Every kind of message with every combination of a few strange numbers.
+/// Returns messages of every type with all combinations of a few extreme field values.
 fn strange_messages() -> Vec<Message> {
     let mut all = Vec::new();
     for a in HUGE {
@@ -79,8 +79,9 @@ fn strange_messages() -> Vec<Message> {
 
 #[test]
 fn no_message_panics_in_any_role_and_term() {
-    // Seen in toniq Raft and zraft_lib. The rig checks after each step: invariants, what never
-    // falls, and that a refusal changed nothing.
+    // After each step, the test harness checks the invariants, that monotonic values do not
+    // decrease, and that a rejected input changed nothing. The scenario comes from toniq Raft and
+    // zraft_lib.
     for role in [Role::Follower, Role::PreCandidate, Role::Candidate, Role::Leader] {
         let fresh = in_role(role);
         for term in [0, 3, 4, 5, 6, 1 << 62, u64::MAX] {
@@ -105,7 +106,7 @@ fn no_message_panics_in_any_role_and_term() {
 
 #[test]
 fn an_envelope_of_somebody_else_is_refused_with_its_reason() {
-    // A reply whose sender differs is the sender check.
+    // The cases include a reply from the wrong sender.
     type Spoil = fn(&mut Envelope);
     let wrong: [(Spoil, Rejected); 8] = [
         (|e| e.cluster = ClusterId(8), Rejected::WrongCluster),
@@ -122,13 +123,14 @@ fn an_envelope_of_somebody_else_is_refused_with_its_reason() {
             let mut rig = Rig::new(3);
             let mut envelope = envelope(2, 1, 6, message);
             spoil(&mut envelope);
-            // Into node 1, whatever the envelope says.
+            // Deliver the envelope to n1, regardless of its recipient field.
             assert_eq!(rig.step(1, Input::Receive(Box::new(envelope))), Err(reason));
             assert_eq!(rig.node(1).status().rejections, [(reason, 1)]);
             assert!(rig.net.is_empty());
         }
     }
-    // A stranger may lead or ask, since its configuration may be newer; it answers nothing.
+    // A non-member may send appends and vote requests, because its configuration may be newer. Its
+    // replies are rejected.
     for (message, accepted) in [
         (append((0, 0), &[5], 1, 1), true),
         (request_vote(1, 1), true),
@@ -141,7 +143,7 @@ fn an_envelope_of_somebody_else_is_refused_with_its_reason() {
     }
 }
 
-/// After RethinkDB #5289, NATS #5939, #6503.
+/// The scenario comes from other Raft implementations: RethinkDB #5289, NATS #5939, #6503.
 #[test]
 fn a_wiped_disk_does_not_speak_for_the_old_one() {
     let mut rig = Rig::new(3);
@@ -149,8 +151,8 @@ fn a_wiped_disk_does_not_speak_for_the_old_one() {
     let mut other_life = envelope(2, 1, 1, append((0, 0), &[], 0, 2));
     other_life.from_incarnation = Incarnation(999);
     assert_eq!(rig.receive(other_life.clone()), Err(Rejected::WrongIncarnation));
-    // Of a later term it may be the leader, by a configuration that is not known here yet; but what
-    // it answers is not counted as the old one's.
+    // In a later term, the new incarnation may be leader under a configuration that n1 does not
+    // have yet. Its replies still do not count as those of the old incarnation.
     rig.lose_all();
     other_life.term = Term(2);
     rig.receive(other_life).unwrap();
@@ -189,7 +191,7 @@ fn a_malformed_message_does_not_even_bring_its_term() {
 
 #[test]
 fn a_leader_that_takes_back_what_it_said_is_refused() {
-    // Found by reading: this used to be an assertion, so one forged append stopped the process.
+    // Regression test: this check was an assertion, so one forged append could crash the process.
     let mut rig = Rig::new(3);
     rig.tell(2, 1, 5, append((0, 0), &[1, 1, 5, 5], 1, 1)).unwrap();
     for forged in [
@@ -211,8 +213,8 @@ fn a_leader_that_takes_back_what_it_said_is_refused() {
 
 #[test]
 fn no_entry_is_of_a_term_in_which_nobody_led() {
-    // Found by reading: where an empty log was followed calmly one was taken, and no boot would have
-    // accepted the disk any more.
+    // Regression test: the fast path accepted an entry of term 0 into an empty log, after which the
+    // node could not boot from its disk.
     let mut rig = Rig::with(3, Options::default());
     for round in 1..=2 {
         rig.tell(1, 2, 1, append((0, 0), &[], 0, round)).unwrap();
@@ -221,10 +223,11 @@ fn no_entry_is_of_a_term_in_which_nobody_led() {
     assert!(rig.log(2).is_empty());
 }
 
-/// Thesis §3.6.3.
+/// Tests a rule from §3.6.3 of the Raft thesis.
 #[test]
 fn a_committed_entry_is_never_removed() {
-    // An older term is refused, the current one halts; the log stays.
+    // A conflicting append from an older term is rejected, and one from the current term halts the
+    // node. In both cases the log is unchanged.
     let mut rig = Rig::new(3);
     rig.begin(1, 5, None, &[1, 1, 5]);
     rig.tell(2, 1, 6, append((5, 3), &[6], 3, 1)).unwrap();
@@ -264,7 +267,7 @@ fn an_answer_that_claims_too_much_is_refused() {
 
 #[test]
 fn a_thousand_doubled_refusals_leave_next_above_match() {
-    // Seen in toniq Raft and WARaft.
+    // The scenario comes from toniq Raft and WARaft.
     let mut rig = in_role(Role::Leader);
     for n in 0..1_000 {
         let _any = rig.tell(3, 1, 5, refused(n % 4, (0, 0), 1));
@@ -277,7 +280,7 @@ fn a_thousand_doubled_refusals_leave_next_above_match() {
 
 #[test]
 fn an_entry_of_an_unknown_kind_disables_instead_of_being_skipped() {
-    // From a peer, and from the own disk after a downgrade.
+    // The unknown entry can come from a peer, or from the node's own disk after a downgrade.
     let strange = |index| {
         let entry = raft_core::Entry { kind: raft_core::EntryKind(200), ..Default::default() };
         (LogPosition::new(Term(1), LogIndex(index)), entry)
@@ -303,7 +306,8 @@ fn an_entry_of_an_unknown_kind_disables_instead_of_being_skipped() {
 
 #[test]
 fn settings_that_no_leader_writes_disable_instead_of_binding_for_centuries() {
-    // A promise of 370 years would be on disk, and no boot accepts such a disk.
+    // These settings would persist a vote promise that lasts for centuries, and the node could not
+    // boot from such a disk.
     let mut settings = *Rig::new(3).node(1).settings();
     settings.election_min_ns = u64::MAX / 2;
     let kind = raft_core::EntryKind::SETTINGS;

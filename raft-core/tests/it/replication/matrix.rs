@@ -1,12 +1,12 @@
-//! The whole matrix: every state a server can be in, every kind of message, every relation of terms.
+//! Tests every combination of node state, message type and term relation.
 //!
-//! The thesis says what a follower does with a vote request and what a leader does with an append;
-//! what a disabled learner does with a late answer it leaves to the reader. Here each of those
-//! cells is carried out and written down in a table that people read. Nothing in it is chosen by
-//! hand: a state is reached by inputs, a cell is what the server then did. Thesis Fig. 3.1 and Fig.
-//! 3.3, §3.10, §4.1, §4.2.3, §6.4, §9.6.
+//! The thesis specifies the common cases, such as a follower that receives a vote request, but not
+//! rare ones, such as a disabled learner that receives a late reply. This test executes every
+//! combination and records the observed behaviour in a human-readable table. Each state is reached
+//! through ordinary inputs, and no cell is written by hand. Thesis Fig. 3.1 and Fig. 3.3, §3.10,
+//! §4.1, §4.2.3, §6.4, §9.6.
 //!
-//! `UPDATE_EXPECT=1` rewrites `testdata/matrix/messages.table`; each changed line is to be read.
+//! `UPDATE_EXPECT=1` rewrites `testdata/matrix/messages.table`. Review every line that changes.
 
 use std::{collections::BTreeSet, fmt::Write as _, fs, path::PathBuf};
 
@@ -21,7 +21,7 @@ use crate::{
     rig::*,
 };
 
-/// How the term of a message relates to the receiver's.
+/// The term of a message compared with the receiver's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Relation {
     Lower,
@@ -41,8 +41,8 @@ impl Relation {
     }
 }
 
-/// What may be said to a server in `scene` by a message of `term`, with a name for each. A kind has
-/// as many rows as it has meanings.
+/// Returns the labelled messages of `term` that are sent to the node in `scene`. A message type has
+/// one row for each of its meaningful variants.
 fn sayings(scene: &Scene, term: Term) -> Vec<(&'static str, Message)> {
     let node = scene.rig.node(1);
     let last = node.last();
@@ -53,7 +53,7 @@ fn sayings(scene: &Scene, term: Term) -> Vec<(&'static str, Message)> {
     };
     let request = |last, authorised_by| Message::RequestVote(RequestVote { last, authorised_by });
     let vote = |granted| Message::VoteReply(VoteReply { granted });
-    // A candidate's log ends below its campaign's term.
+    // A candidate's last entry must be from a term before the one in which it campaigns.
     let as_long = if last.term < term { last } else { at(3, last.index.0) };
     let follows = |(of, index): (u64, u64), terms: &[u64]| {
         let Message::AppendEntries(mut append) = append((of, index), &[], 3, 1) else { panic!() };
@@ -96,9 +96,9 @@ fn sayings(scene: &Scene, term: Term) -> Vec<(&'static str, Message)> {
     ]
 }
 
-// ---- one cell ------------------------------------------------------------------------------
+// Running one cell of the table.
 
-/// What a message says, short.
+/// Formats a message briefly for the table.
 fn in_short(message: &Message) -> String {
     let name = message.name();
     let yes = |granted| if granted { "yes" } else { "no" };
@@ -125,7 +125,8 @@ fn in_short(message: &Message) -> String {
     }
 }
 
-/// Messages of the receiver: what, and to whom.
+/// Formats the messages that the node sent, with their recipients. Returns `None` if it sent
+/// nothing.
 fn in_short_sent(sent: &[Envelope]) -> Option<String> {
     let mut words: Vec<(String, Vec<String>)> = Vec::new();
     for envelope in sent {
@@ -140,7 +141,7 @@ fn in_short_sent(sent: &[Envelope]) -> Option<String> {
     (!told.is_empty()).then(|| format!("sends {}", told.join(" and ")))
 }
 
-/// What is different now.
+/// Describes each difference between the node's state before and after a message.
 fn changes(before: &Node, after: &Node) -> Vec<String> {
     let mut all = Vec::new();
     if after.role() != before.role() {
@@ -189,7 +190,8 @@ fn changes(before: &Node, after: &Node) -> Vec<String> {
     all
 }
 
-/// Carries one cell out and says what happened.
+/// Runs one cell of the table. Returns the message type, the row label and a description of what
+/// happened.
 fn cell(state: State, row: usize, relation: Relation) -> (&'static str, &'static str, String) {
     let mut scene = state.scene();
     let term = relation.to(scene.rig.node(1).term());
@@ -221,7 +223,7 @@ fn cell(state: State, row: usize, relation: Relation) -> (&'static str, &'static
     (kind, label, text)
 }
 
-/// What the thesis asks of every cell alike, whatever the table says.
+/// Asserts the rules of the thesis that hold for every cell, independently of the recorded table.
 fn check_cell(
     state: State,
     (kind, relation, text): (&str, Relation, &str),
@@ -235,7 +237,8 @@ fn check_cell(
         assert!(text.starts_with("refused: "), "{what}: who is out of service hears nothing");
     }
     if relation == Relation::Lower {
-        // A message of an older term changes nothing here.
+        // A message from an older term must not change the node, except for the three types whose
+        // term does not matter.
         let news = kind == "NotMember" || kind == "PreVote" || kind == "PreVoteReply";
         let same = changes(before, after).is_empty();
         assert!(same || news, "{what}: changed by an older term");
@@ -257,7 +260,7 @@ fn check_cell(
     }
 }
 
-// ---- the table -----------------------------------------------------------------------------
+// Building the table.
 
 fn table(state: State) -> String {
     let rows = sayings(&state.scene(), Term(5)).len();

@@ -1,7 +1,8 @@
-//! The states of the matrix: each reached by inputs, none put together by hand.
+//! The node states of the message matrix. Each state is reached through ordinary inputs.
 //!
-//! Role, membership and lifecycle are three axes. The walks over them below are exhaustive matches:
-//! whoever adds a value has to say which state shows it. Thesis Fig. 3.3, §4.2.1.
+//! A state combines a role, a membership and a lifecycle state. The completeness check matches
+//! exhaustively on all three, so a new variant does not compile until some state covers it. Thesis
+//! Fig. 3.3, §4.2.1.
 
 use raft_core::{
     BootId, Configuration, ConfigurationParts, DisableReason, Entries, Entry, EntryKind, Input,
@@ -10,16 +11,17 @@ use raft_core::{
 
 use crate::rig::*;
 
-/// Who speaks to n1.
+/// The node that sends the tested message to n1.
 pub(crate) const SENDER: u64 = 2;
 const OTHER: u64 = 3;
 
-/// A server that is about to hear something, and what it said before.
+/// A node that is about to receive the tested message, and the ids of its earlier requests.
 pub(crate) struct Scene {
     pub(crate) rig: Rig,
-    /// Its open question (a round of pre-votes, a read), or what would be its first.
+    /// The id of the node's pending Pre-Vote round or `ReadIndex` request, or the id that its first
+    /// request would have.
     pub(crate) context: RoundId,
-    /// The newest round of appends it sent.
+    /// The number of the latest append round that the node sent.
     pub(crate) round: u64,
 }
 
@@ -55,7 +57,8 @@ states! {
     Halted: "a leader that was shut down",
 }
 
-/// Entries without data, which a witness keeps too.
+/// Builds no-op entries with the given `terms` after index `before`. A witness stores such entries
+/// unchanged.
 pub(crate) fn noops(before: u64, terms: &[u64]) -> Entries {
     let noop = |(offset, term): (usize, &u64)| {
         let entry = Entry { kind: EntryKind::NOOP, ..Entry::default() };
@@ -64,7 +67,8 @@ pub(crate) fn noops(before: u64, terms: &[u64]) -> Entries {
     Entries::collect(terms.iter().enumerate().map(noop)).unwrap()
 }
 
-/// n1 of three in term `term` with a log of 1 1 3, after a restart.
+/// Returns a three-node group in which n1 has restarted in `term`, with entries of the terms 1, 1
+/// and 3.
 fn begun(term: u64, change: impl FnOnce(&mut Rig)) -> Rig {
     let mut rig = Rig::with(3, with(|o| o.commit_notice_ns = 0));
     change(&mut rig);
@@ -91,7 +95,7 @@ fn heard_from(leader: u64) -> Rig {
     rig
 }
 
-/// Asks everybody in term 4 and, as a candidate or leader, goes on to term 5.
+/// Returns a group in which n1 has campaigned until it reached `role`, and is in term 5.
 fn campaigning(role: Role) -> Rig {
     let mut rig = begun(if role == Role::PreCandidate { 5 } else { 4 }, |_| ());
     rig.expire(1);
@@ -106,7 +110,7 @@ fn campaigning(role: Role) -> Rig {
 }
 
 impl State {
-    /// n1 in this state, everything it said until then lost.
+    /// Returns a group in which n1 is in this state and no messages are in flight.
     pub(crate) fn scene(self) -> Scene {
         let mut rig = match self {
             Self::FollowerFree => begun(5, |_| ()),
@@ -174,7 +178,7 @@ impl State {
         Scene { rig, context: scene, round }
     }
 
-    /// Where it stands on the three axes.
+    /// Returns the role, membership and lifecycle state of a node in this state.
     pub(crate) const fn offices(self) -> (Role, Membership, Lifecycle) {
         use Lifecycle::Running;
         use Membership::Voter;
@@ -191,12 +195,12 @@ impl State {
             Self::Removed => (Role::Follower, Membership::Removed, Running),
             Self::Disabled => (Role::Follower, Voter, Lifecycle::Disabled),
             Self::Quarantined => (Role::Follower, Voter, Lifecycle::Quarantined),
-            // What it led is over with it.
+            // A halted leader reports itself as a follower.
             Self::Halted => (Role::Follower, Voter, Lifecycle::Halted),
         }
     }
 
-    /// Every value of every axis is shown by some state.
+    /// Asserts that every role, membership and lifecycle state occurs in at least one state.
     pub(crate) fn check_complete() {
         let shown = |of: &dyn Fn((Role, Membership, Lifecycle)) -> bool| {
             Self::ALL.iter().any(|state| of(state.offices()))

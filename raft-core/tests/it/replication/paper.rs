@@ -1,13 +1,13 @@
-//! The thesis's rules on replication and commit (§3.5, §3.6).
+//! Tests of the thesis's rules on log replication and commitment (§3.5, §3.6).
 //!
-//! Set up, act, check. Logs are written as the terms of their entries. Ongaro, *Consensus: Bridging
+//! A log is written as the list of its entries' terms. The thesis is Ongaro, *Consensus: Bridging
 //! Theory and Practice* (2014).
 
 use raft_core::{AppendResult, Input, LogIndex, Message, Rejected, Role};
 
 use crate::rig::*;
 
-/// Thesis §3.5.
+/// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn a_command_becomes_an_entry_sent_to_all() {
     let mut rig = led();
@@ -20,7 +20,7 @@ fn a_command_becomes_an_entry_sent_to_all() {
     assert!(sent.iter().all(|e| as_append(&e.message).entries.last() == Some(at(1, 2))));
 }
 
-/// Thesis §3.5.
+/// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn success_is_told_by_apply_alone() {
     let mut rig = led();
@@ -32,7 +32,7 @@ fn success_is_told_by_apply_alone() {
     assert!(rig.applied(2).iter().all(|(_, t)| t.is_none()), "followers hold no tickets");
 }
 
-/// Thesis §3.5.
+/// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn a_peer_that_was_away_is_brought_up() {
     let mut rig = led();
@@ -43,7 +43,7 @@ fn a_peer_that_was_away_is_brought_up() {
     assert_eq!((rig.log(3), rig.commit(3)), (vec![1, 1], 2));
 }
 
-/// Thesis §3.5.
+/// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn an_append_says_what_it_follows() {
     let mut rig = Rig::new(3);
@@ -62,7 +62,7 @@ fn an_append_says_what_it_follows() {
     assert!(rig.take(is_append).iter().all(|e| as_append(&e.message).previous == at(0, 0)));
 }
 
-/// Thesis §3.5.
+/// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn an_append_after_nothing_known_is_refused() {
     for (log, previous) in [(&[1, 1][..], (2, 3)), (&[1, 1], (2, 2)), (&[], (1, 1)), (&[2], (1, 1))]
@@ -79,7 +79,7 @@ fn an_append_after_nothing_known_is_refused() {
     }
 }
 
-/// Thesis §3.5.
+/// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn a_conflict_removes_itself_and_all_after_it() {
     let mut rig = Rig::new(3);
@@ -91,11 +91,11 @@ fn a_conflict_removes_itself_and_all_after_it() {
     assert_eq!(cut, Some(LogIndex(3)));
 }
 
-/// Thesis §3.5.
-/// Seen in RaftedValue.
+/// Tests a rule from §3.5 of the Raft thesis. The scenario comes from another Raft implementation:
+/// RaftedValue.
 #[test]
 fn an_old_append_never_cuts_a_matching_tail() {
-    // RaftOS #26, CCF #5991, NATS #7424; seen in toniq Raft.
+    // See RaftOS #26, CCF #5991, NATS #7424 and toniq Raft.
     let mut rig = Rig::new(3);
     rig.tell(2, 1, 1, append((0, 0), &[1; 10], 0, 1)).unwrap();
     for old in [append((1, 2), &[1, 1, 1], 0, 1), append((1, 2), &[], 0, 1)] {
@@ -105,10 +105,11 @@ fn an_old_append_never_cuts_a_matching_tail() {
     assert_eq!(rig.at(1).writes.len(), 1, "nothing was written for it");
 }
 
-/// Thesis §3.5.
+/// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn commit_stops_at_what_this_leader_verified() {
-    // An unverified tail stays uncommitted. Commit never falls.
+    // Entries that this leader has not confirmed stay uncommitted, and the commit index never
+    // decreases.
     let mut rig = Rig::new(3);
     rig.begin(1, 3, None, &[1, 1, 1, 1, 1, 2, 2, 2, 2]);
     rig.tell(2, 1, 3, append((1, 5), &[], 9, 1)).unwrap();
@@ -117,17 +118,17 @@ fn commit_stops_at_what_this_leader_verified() {
     assert_eq!(rig.commit(1), 5);
 }
 
-/// Thesis §3.5.
+/// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn success_names_what_was_verified() {
-    // A longer tail than what was sent is not acknowledged.
+    // The follower does not acknowledge entries beyond those that the leader sent.
     let mut rig = Rig::new(3);
     rig.begin(1, 3, None, &[1, 1, 1, 2, 2, 2]);
     rig.tell(2, 1, 3, append((1, 1), &[1], 0, 1)).unwrap();
     assert_eq!(rig.only_reply(1), matched(2, 1));
 }
 
-/// Thesis §3.5.
+/// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn a_reign_starts_with_next_after_the_log_and_no_match() {
     let mut rig = Rig::new(3);
@@ -137,10 +138,10 @@ fn a_reign_starts_with_next_after_the_log_and_no_match() {
     assert_eq!([rig.progress(1, 2), rig.progress(1, 3)], [(0, 8), (0, 8)]);
 }
 
-/// Thesis §3.5.
+/// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn match_only_rises() {
-    // RaftOS #25, PySyncObj #167; PySyncObj #167, WRaft #118, etcd-io/raft #149; seen in WARaft.
+    // See RaftOS #25, PySyncObj #167, WRaft #118, etcd-io/raft #149 and WARaft.
     let mut rig = led();
     for _ in 0..5 {
         rig.propose(1, "x");
@@ -153,10 +154,10 @@ fn match_only_rises() {
     }
 }
 
-/// Thesis §3.5.
+/// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn a_late_refusal_is_ignored() {
-    // Also "a rejection below match is stale".
+    // A rejection at or below the match index is stale.
     let mut rig = led();
     rig.propose(1, "x");
     rig.deliver_all();
@@ -166,10 +167,10 @@ fn a_late_refusal_is_ignored() {
     assert_eq!(rig.progress(1, 2), before);
 }
 
-/// Thesis §3.5.
+/// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn every_log_of_figure_3_6_becomes_the_leaders() {
-    // At most one refusal for each conflicting term.
+    // Each conflicting term may cost at most one rejection.
     let leader = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
     let followers: [&[u64]; 6] = [
         &[1, 1, 1, 4, 4, 5, 5, 6, 6],
@@ -203,7 +204,7 @@ fn every_log_of_figure_3_6_becomes_the_leaders() {
     }
 }
 
-/// Thesis §3.5.
+/// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn one_probe_until_the_match_is_known() {
     let mut rig = Rig::new(3);
@@ -220,11 +221,12 @@ fn one_probe_until_the_match_is_known() {
     assert_eq!(flow.iter().map(|e| as_append(&e.message).entries.len()).sum::<u64>(), 3);
 }
 
-/// Thesis §3.5.
-/// After openraft d60f1e85, async-raft #143.
+/// Tests a rule from §3.5 of the Raft thesis. The scenario comes from other Raft implementations:
+/// openraft d60f1e85, async-raft #143.
 #[test]
 fn commit_is_what_a_majority_holds() {
-    // After hashicorp/raft 163a55f; n2 and n3 silent do not hinder five.
+    // Try each combination of match indexes, including silent followers (see hashicorp/raft
+    // 163a55f).
     for n in [1, 2, 3, 4, 5, 7] {
         for code in 0..3_u64.pow(n as u32 - 1).min(243) {
             let mut rig = Rig::new(n);
@@ -245,7 +247,7 @@ fn commit_is_what_a_majority_holds() {
     }
 }
 
-/// Thesis §3.5.
+/// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn heartbeats_carry_the_commit_index() {
     let mut rig = Rig::with(3, with(|o| o.pre_vote = false));
@@ -257,7 +259,7 @@ fn heartbeats_carry_the_commit_index() {
     assert_eq!((rig.commit(2), rig.commit(3)), (2, 2));
 }
 
-/// Thesis §3.5.
+/// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn applies_are_contiguous_and_windowed() {
     let options = with(|o| {
@@ -279,7 +281,7 @@ fn applies_are_contiguous_and_windowed() {
     assert_eq!(rig.step(1, Input::Applied(LogIndex(9))), Err(Rejected::AppliedTooFar));
 }
 
-/// Thesis §3.5.
+/// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn one_entry_a_message_is_enough() {
     let options = with(|o| {
@@ -296,7 +298,8 @@ fn one_entry_a_message_is_enough() {
     assert_eq!((rig.log(2), rig.commit(3)), (rig.log(1), 11));
 }
 
-/// Fig. 3.7 at (c): S1 leads term 4, the entry of term 2 is on a majority.
+/// Builds the state of thesis Fig. 3.7 (c): S1 leads term 4, and the entry of term 2 is on a
+/// majority.
 fn figure_3_7_c() -> Rig {
     let mut rig = Rig::new(5);
     rig.begin(1, 3, None, &[1, 2]);
@@ -313,7 +316,7 @@ fn figure_3_7_c() -> Rig {
     rig.tell(2, 1, 4, matched(2, 1)).unwrap();
     rig.tell(3, 1, 4, refused(2, (1, 1), 1)).unwrap();
     rig.lose_all();
-    // S3 takes the entry of term 2, and no more.
+    // S3 receives the entry of term 2, but not the entry of term 4.
     rig.tell(1, 3, 4, append((1, 1), &[2], 0, 1)).unwrap();
     rig.deliver(|e| e.from.0 == 3);
     rig.lose_all();
@@ -321,20 +324,20 @@ fn figure_3_7_c() -> Rig {
     rig
 }
 
-/// Thesis §3.6.2.
+/// Tests a rule from §3.6.2 of the Raft thesis.
 #[test]
 fn an_old_entry_on_a_majority_is_not_committed() {
-    // LogCabin #44, PySyncObj #169, CCF #4472, NATS #6944.
+    // See LogCabin #44, PySyncObj #169, CCF #4472 and NATS #6944.
     let mut rig = figure_3_7_c();
     assert_eq!(rig.commit(1), 0);
     rig.tell(4, 1, 4, matched(2, 1)).unwrap();
     assert_eq!(rig.commit(1), 0, "four of five hold it, still not");
 }
 
-/// Thesis §3.6.2.
+/// Tests a rule from §3.6.2 of the Raft thesis.
 #[test]
 fn an_own_entry_commits_all_before_it() {
-    // RaftOS #30.
+    // See RaftOS #30.
     let mut rig = figure_3_7_c();
     rig.tell(2, 1, 4, matched(3, 1)).unwrap();
     assert_eq!(rig.commit(1), 0);
@@ -342,7 +345,7 @@ fn an_own_entry_commits_all_before_it() {
     assert_eq!(rig.commit(1), 3);
 }
 
-/// Thesis §3.6.2.
+/// Tests a rule from §3.6.2 of the Raft thesis.
 #[test]
 fn an_old_entry_on_a_majority_may_be_overwritten() {
     let mut rig = figure_3_7_c();
@@ -360,7 +363,7 @@ fn an_old_entry_on_a_majority_may_be_overwritten() {
     assert_eq!((rig.log(1), rig.commit(1)), (rig.log(5), rig.commit(5)));
 }
 
-/// Thesis §3.6.2.
+/// Tests a rule from §3.6.2 of the Raft thesis.
 #[test]
 fn entries_keep_their_term() {
     let mut rig = Rig::new(3);
@@ -369,7 +372,7 @@ fn entries_keep_their_term() {
     assert_eq!(rig.log(2), [1, 2, 5]);
 }
 
-/// Thesis §3.6.3.
+/// Tests a rule from §3.6.3 of the Raft thesis.
 #[test]
 fn a_log_with_falling_terms_is_refused() {
     let mut rig = Rig::new(3);

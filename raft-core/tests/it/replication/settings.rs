@@ -1,6 +1,4 @@
-//! Settings of the group: replicated, versioned, in force from commit.
-//!
-//! Set up, act, check.
+//! Tests of group settings, which are replicated and versioned, and take effect when they commit.
 
 use raft_core::{Change, ChangeError, ConfigAction, LogIndex, OptionsError, Role, Settings, Term};
 
@@ -70,7 +68,7 @@ fn contradictions_are_refused_before_anything_is_appended() {
 
 #[test]
 fn a_restarted_node_has_the_groups_settings_whatever_its_options_say() {
-    // Also of a snapshot: see the tests of snapshots.
+    // The snapshot tests cover settings that are restored from a snapshot.
     let mut rig = led();
     let action = changed(&rig, |s| s.heartbeat_ns = 20 * MS);
     rig.carry(1, action);
@@ -93,7 +91,8 @@ fn a_restarted_node_has_the_groups_settings_whatever_its_options_say() {
 
 #[test]
 fn a_shorter_timeout_does_not_shorten_a_promise_already_given() {
-    // The longest promise is on disk, and binds after it shrank.
+    // The longest vote promise is persisted, and still applies after the timeout has been
+    // shortened.
     let mut rig = Rig::with(3, with(|o| o.lease = true));
     rig.elect(1);
     rig.run(100 * MS);
@@ -102,7 +101,7 @@ fn a_shorter_timeout_does_not_shorten_a_promise_already_given() {
     let action = changed(&rig, |s| (s.election_min_ns, s.heartbeat_ns) = (40 * MS, 10 * MS));
     rig.begin_change(1, action);
     rig.deliver_all();
-    // The heartbeat that told n2 of the commit is the last thing it hears.
+    // The last message that n2 receives is the heartbeat that commits the new settings.
     rig.run(20 * MS);
     assert_eq!(rig.node(2).options().election_min_ns, 40 * MS);
     assert!(rig.at(2).disk.hard.promise_ns >= promise, "what is stored never falls in a boot");

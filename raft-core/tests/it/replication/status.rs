@@ -1,6 +1,6 @@
-//! What a node shows of itself: status, health, counters, single entries.
+//! Tests of a node's status, health, counters and entry lookups, in every role.
 //!
-//! One value from one moment, in every role.
+//! A status is a consistent view of the node at one point in time.
 
 use raft_core::{Input, Lifecycle, LogIndex, Look, Membership, Node, NodeId, Role};
 
@@ -8,8 +8,6 @@ use crate::{
     recovery::lifecycle::{blanks, found, founding},
     rig::*,
 };
-
-// ---- status --------------------------------------------------------------------------------
 
 #[test]
 fn one_look_shows_everything() {
@@ -43,7 +41,7 @@ fn one_look_shows_everything() {
     let status = rig.node(2).status();
     assert_eq!(status.votes, [NodeId(2)]);
     assert_eq!(status.contact, None);
-    // It answers after a halt too.
+    // The status is still available after the node has halted.
     rig.step(3, Input::Shutdown).unwrap();
     let told = rig.node(3).status().to_string();
     assert!(told.ends_with("halted: the driver shut the node down"), "{told}");
@@ -94,7 +92,8 @@ fn live_lagging_and_stale_are_told_apart() {
     rig.step(3, Input::Read).unwrap_err();
     let all = health(&rig, 3);
     assert!(!all.live && all.lagging && all.stale, "{all:?}");
-    // A leader without its quorum, where nothing makes it step down.
+    // A leader without a quorum is not live, even if check-quorum is disabled and it does not step
+    // down.
     rig.restart(1);
     rig.elect(1);
     rig.lose_all();
@@ -115,7 +114,7 @@ fn who_lacks_the_log_is_lagging_by_its_leaders_word() {
         rig.propose(1, "x");
         rig.deliver_all();
     }
-    // Its snapshot is on its way; heartbeats say meanwhile what it lacks.
+    // While the snapshot is in flight, heartbeats tell n3 how far behind it is.
     rig.slow_parcels = true;
     rig.restart(3);
     rig.run(200 * MS);
@@ -151,7 +150,7 @@ fn an_entry_is_looked_at_without_waiting() {
 
 #[test]
 fn a_hint_that_names_no_member_is_no_hint() {
-    // 2.8.
+    // The sender n9 acts as leader but is not in n2's configuration.
     let mut rig = Rig::with(3, plain());
     rig.tell(9, 2, 4, append((0, 0), &[], 0, 1)).unwrap();
     assert_eq!(rig.node(2).leader_hint(), None);
@@ -161,7 +160,7 @@ fn a_hint_that_names_no_member_is_no_hint() {
 
 #[test]
 fn a_node_that_halted_is_not_shown_as_a_leader_or_candidate() {
-    // Whoever routes by the role must not be sent to a node that answers nobody.
+    // A client that routes by role must not be directed to a halted node.
     let seen = |rig: &Rig| {
         let status = rig.node(1).status();
         let nothing = status.peers.is_empty()
@@ -186,7 +185,7 @@ fn a_node_that_halted_is_not_shown_as_a_leader_or_candidate() {
             rig.deliver_all();
         }
         assert_eq!(rig.node(1).role(), role);
-        // At once, and also once the halt was handed out.
+        // Check the status both before and after the `Halted` output has been polled.
         rig.step_only(1, Input::Shutdown).unwrap();
         seen(&rig);
         rig.drain(1);

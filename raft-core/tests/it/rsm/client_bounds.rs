@@ -1,4 +1,5 @@
-//! What a caller, an outage or a setting costs the other callers of a client: nothing.
+//! Tests that one caller of a client, an outage or a change of limits does not affect the client's
+//! other callers.
 
 use raft_core::{
     Instant, LogIndex, NodeId, Options, ReadRequest,
@@ -19,10 +20,10 @@ const SECOND: u64 = 1_000 * MS;
 
 type Client = SessionClient<Plain<Sum>, u64>;
 
-/// How a request ended.
+/// The result of a client request.
 type RequestResult = Result<Answer<u64, u64>, Failure>;
 
-/// What a client wants done at one moment, and has to tell.
+/// The requests, results and session endings that a client emits at one point in time.
 #[derive(Default)]
 struct Turn {
     asked: Vec<(Tag, Request<u64, ()>)>,
@@ -87,7 +88,7 @@ fn a_session_is_opened_and_closed_beside_as_many_reads_as_there_may_be() {
     let opened = Response::Opened { session, ttl_ns: 10 * SECOND, window: 8 };
     sut.answer(now, *open, Answer::Written(opened));
 
-    // The write waits for a read to end, and is not refused.
+    // The write is not rejected. It waits until a read completes.
     let Turn { asked: none, told, .. } = turn(&mut sut, now);
     assert_eq!((none.len(), told.len()), (0, 0));
     sut.answer(now, asked[0].0, Answer::Read { answer: 0, index: LogIndex(3) });
@@ -108,7 +109,8 @@ fn an_index_that_a_caller_made_up_breaks_no_server() {
     town.open();
     town.call(0, 1);
     let how = |index| ReadRequest { min_index: LogIndex(index), ..ReadRequest::default() };
-    // Just above the log, where a server waits for a while, and far above.
+    // Use a minimum index just beyond the log, for which a server waits for a while, and one far
+    // beyond it.
     for index in [1_000, 1 << 50] {
         let start = town.world.now;
         town.clients[0].read(7, how(index), (), start.plus(5 * SECOND));
@@ -122,7 +124,7 @@ fn an_index_that_a_caller_made_up_breaks_no_server() {
         assert_eq!(town.told.pop(), Some((0, 7, Err(Failure::TimedOut))));
     }
 
-    // A follower may be behind: the leader is to say.
+    // A follower may be lagging, so it redirects the request to the leader.
     let leader = town.world.leader();
     let host = &mut town.world.hosts[(leader + 1) % 3];
     let tag = Tag { call: CallId(1), attempt: 1 };
@@ -171,7 +173,7 @@ fn a_command_that_waits_for_the_window_ends_with_its_session() {
     assert_eq!(ended, [SessionEnd::Expired]);
 }
 
-/// Whatever times it is given, a client has done all at some point of each moment.
+/// Polling a client at a fixed time must terminate, however short its timeouts are.
 #[test]
 fn no_time_is_too_short_for_a_client() {
     let now = Instant(SECOND);

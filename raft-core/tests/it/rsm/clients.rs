@@ -1,4 +1,4 @@
-//! Clients over a network that loses, with servers that restart.
+//! Tests of clients on a lossy network, with servers that restart.
 
 use std::collections::BTreeSet;
 
@@ -24,21 +24,22 @@ type RequestOf<M> =
 type AnswerOf<M> =
     Answer<<M as raft_core::rsm::Machine>::Reply, <M as raft_core::rsm::Machine>::Answer>;
 
-/// Clients with sessions, their servers, and what is under way between them.
+/// A test cluster with session clients and the requests in flight between the clients and the
+/// servers.
 pub(crate) struct Town<M: Format> {
     pub(crate) world: World<M>,
     pub(crate) clients: Vec<SessionClient<M, u64>>,
-    /// Those that do nothing and hear nothing.
+    /// The clients that are paused: they are not polled and receive nothing.
     pub(crate) asleep: BTreeSet<usize>,
-    /// Those that neither reach a server nor hear one.
+    /// The clients that are partitioned from all servers.
     pub(crate) cut_off: BTreeSet<usize>,
-    /// What callers were told, in order.
+    /// The results that callers have received, in order, with the client and the caller id.
     pub(crate) told: Vec<(usize, u64, Result<AnswerOf<M>, Failure>)>,
     pub(crate) ended: Vec<(usize, SessionEnd)>,
-    /// Watches that fired, by client and number.
+    /// The watches that have fired, each with its client and its watch number.
     pub(crate) fired: Vec<(usize, u64, Fired)>,
     requests: Vec<(usize, NodeId, Tag, RequestOf<M>)>,
-    /// Answers lost, of a hundred.
+    /// The percentage of responses that are lost.
     pub(crate) loss: u64,
     pub(crate) lost: u32,
 }
@@ -52,7 +53,7 @@ where
         Self::of(3, options, clients, make)
     }
 
-    /// The same with so many servers.
+    /// Creates a cluster of `nodes` servers and `clients` clients.
     pub(crate) fn of(nodes: u64, options: Options, clients: usize, make: fn() -> M) -> Self {
         let mut sut = Self {
             world: World::new(nodes, options, make),
@@ -70,7 +71,7 @@ where
         sut
     }
 
-    /// Another client comes, and opens its session.
+    /// Adds a client, which starts opening its session.
     pub(crate) fn join(&mut self) {
         let now = self.world.now;
         let nodes = self.world.hosts.len() as u64;
@@ -125,7 +126,7 @@ where
         self.world.turn();
     }
 
-    /// Runs until so many callers were told.
+    /// Runs until `count` results in total have been delivered to callers.
     pub(crate) fn until_told(&mut self, count: usize) {
         for _ in 0..200_000 {
             if self.told.len() >= count {
@@ -136,14 +137,14 @@ where
         panic!("{} of {count} were told", self.told.len());
     }
 
-    /// Waits until every client has its session.
+    /// Runs until every client has an open session.
     pub(crate) fn open(&mut self) {
         while self.clients.iter().any(|client| client.session().is_none()) {
             self.turn();
         }
     }
 
-    /// One command of a client, and what it is told.
+    /// Submits `command` through `client`, runs until it completes, and returns the reply.
     pub(crate) fn call(&mut self, client: usize, command: M::Command) -> M::Reply {
         let before = self.told.len();
         self.clients[client].write(0, command, None);
@@ -154,7 +155,8 @@ where
         }
     }
 
-    /// One question of a client, watched. Returns the watch and the answer.
+    /// Submits `query` with a watch through `client`, and returns the watch number and the query's
+    /// result.
     pub(crate) fn watch(&mut self, client: usize, query: M::Query) -> (u64, M::Answer) {
         let before = self.told.len();
         let until = self.world.now.plus(20 * SECOND);
@@ -166,7 +168,7 @@ where
         }
     }
 
-    /// A server fails and starts again: lines to it break.
+    /// Restarts the server at `at` and breaks all client connections to it.
     pub(crate) fn restart(&mut self, at: usize) {
         self.world.restart(at).unwrap();
         let id = NodeId(at as u64 + 1);
@@ -193,7 +195,7 @@ fn a_write_that_was_applied_though_its_answer_was_lost_is_executed_once() {
     }
     town.clients[0].write(1, 5, None);
     town.turn();
-    // From here on every answer is lost, and then the leader with it.
+    // From here on all responses are lost, and then the leader restarts.
     town.loss = 100;
     while town.world.hosts.iter().all(|host| host.replica.machine().0 != Sum(5)) {
         town.world.turn();
@@ -292,7 +294,8 @@ fn a_session_that_expired_while_a_write_was_under_way_says_unknown() {
     }
     town.clients[0].write(1, 1, None);
     town.turn();
-    // The client's line is dead for longer than the session lives; the group goes on.
+    // The client receives no responses for longer than its session's lifetime, while the group
+    // keeps running.
     town.loss = 100;
     town.wait(15 * SECOND);
     town.loss = 0;
@@ -312,7 +315,7 @@ fn a_session_that_is_not_opened_in_time_is_closed_when_it_is_found_after_all() {
     town.world.leader();
     town.join();
     town.loss = 100;
-    // The request arrives, and its answer does not.
+    // The group executes the request, but the client never receives the response.
     let open = Write::Open { nonce: 77, ttl_ns: 3_000 * SECOND };
     let Response::Opened { session, .. } = town.world.write(&open) else { panic!("it opens") };
     town.wait(21 * SECOND);
@@ -323,7 +326,7 @@ fn a_session_that_is_not_opened_in_time_is_closed_when_it_is_found_after_all() {
     assert_eq!(town.world.write(&Write::Close { session }), Response::Closed { was_live: false });
 }
 
-/// Whoever only reads costs the group no session.
+/// A client that only reads does not open a session.
 #[test]
 fn a_session_is_opened_when_something_needs_it() {
     type Client = SessionClient<Plain<Sum>, u64>;
@@ -340,7 +343,7 @@ fn a_session_is_opened_when_something_needs_it() {
     assert!(matches!(sent(&mut sut)[..], [(_, Request::Read(..))]));
     assert_eq!(sut.session(), None);
 
-    // A watch waits for the session as a write does, unless it is taken back before.
+    // Like a write, a watch waits for the session to open, unless the watch is cancelled first.
     let watch = sut.watch(2, (), now.plus(SECOND));
     let dropped = sut.watch(3, (), now.plus(SECOND));
     sut.unwatch(now, dropped);
@@ -363,12 +366,12 @@ fn a_session_is_opened_when_something_needs_it() {
     assert!(watches && writes && asked.len() == 2, "{asked:?}");
 }
 
-/// A client of three servers whose session is open, answered by the first.
+/// Returns a client of three servers whose session has been opened by the first server.
 pub(crate) fn opened() -> SessionClient<Plain<Sum>, u64> {
     opened_for(60 * SECOND)
 }
 
-/// The same, with a session that outlives its client for so long.
+/// Returns a client of three servers with an open session whose time to live is `ttl_ns`.
 pub(crate) fn opened_for(ttl_ns: u64) -> SessionClient<Plain<Sum>, u64> {
     let peers = Peers::new((1..=3).map(NodeId), 300 * MS).unwrap();
     let now = Instant(0);
@@ -388,7 +391,8 @@ pub(crate) fn sent_to(sut: &mut SessionClient<Plain<Sum>, u64>, now: Instant) ->
     }
 }
 
-/// The network may have made a copy of it that ran before.
+/// A write that is rejected because its session has ended has an unknown outcome, because a
+/// duplicate of it may have been executed earlier.
 #[test]
 fn a_write_whose_session_is_over_may_have_run() {
     let (mut sut, now) = (opened(), Instant(1));
@@ -399,7 +403,8 @@ fn a_write_whose_session_is_over_may_have_run() {
     assert_eq!(result, Err(Failure::Unknown));
 }
 
-/// The answer to the end of a session may overtake that to a write.
+/// The response to closing a session may overtake the response to an earlier write, which must not
+/// be reported as definitely failed.
 #[test]
 fn a_write_that_was_answered_when_its_session_closed_did_not_fail() {
     let (mut sut, now) = (opened(), Instant(1));
@@ -413,7 +418,7 @@ fn a_write_that_was_answered_when_its_session_closed_did_not_fail() {
     assert_ne!(result, Err(Failure::SessionOver));
 }
 
-/// A late answer does not say who keeps the watch now.
+/// A late response from a former leader does not show which server holds the watch now.
 #[test]
 fn a_watch_that_a_lost_leader_armed_is_not_taken_for_another_ones() {
     let mut sut = opened();
@@ -436,7 +441,8 @@ fn a_watch_that_a_lost_leader_armed_is_not_taken_for_another_ones() {
     assert_eq!((lost, fired), (watch, Fired::LeaderChanged));
 }
 
-/// Two answers may come before anybody looks what is to be done.
+/// The client must remember which server holds a watch, even if another response arrives before the
+/// client is polled.
 #[test]
 fn whoever_armed_a_watch_is_known_after_other_answers() {
     let (mut sut, now) = (opened(), Instant(1));
@@ -454,7 +460,7 @@ fn whoever_armed_a_watch_is_known_after_other_answers() {
     assert_eq!(fired(&mut sut, now), [(watch, Fired::LeaderChanged)]);
 }
 
-/// The end of a session fires all of its watches, but not one that was taken back.
+/// The end of a session fires all of its watches, except those that have been cancelled.
 #[test]
 fn a_watch_that_is_taken_back_while_the_session_closes_is_silent() {
     let (mut sut, now) = (opened(), Instant(1));
@@ -484,7 +490,7 @@ fn what_was_asked_on_a_connection_that_broke_is_asked_elsewhere() {
     assert_ne!(sent_to(&mut sut, now).0, first);
 }
 
-/// Does all that the client wants done, and returns the watches that fired.
+/// Polls the client until it has no more actions, and returns the watches that fired.
 pub(crate) fn fired(sut: &mut SessionClient<Plain<Sum>, u64>, now: Instant) -> Vec<(u64, Fired)> {
     let actions = std::iter::from_fn(|| sut.poll(now)).filter_map(|action| match action {
         SessionAction::Fired { watch, fired } => Some((watch, fired)),
@@ -509,7 +515,7 @@ fn a_light_write_is_repeated_only_while_it_is_certain_that_nothing_happened() {
         Some(Action::Done { result, repeated, .. }) => (result, repeated),
         _ => panic!("it is done"),
     };
-    // Refused for certain: the next one is asked.
+    // After a definite rejection, the client retries on another server.
     sut.ask(write(), Repeat::Unsafe, deadline);
     let (to, tag) = sent(&mut sut, now);
     assert_eq!(to, 1);
@@ -519,7 +525,8 @@ fn a_light_write_is_repeated_only_while_it_is_certain_that_nothing_happened() {
     sut.unreachable(now, tag);
     let (to, tag) = sent(&mut sut, now);
     assert_eq!(to, 2);
-    // Nobody knows: it ends, and a safe one goes on.
+    // If the outcome is unknown, a request that is unsafe to repeat fails, and one that is safe to
+    // repeat is retried.
     sut.lost(now, tag);
     assert_eq!(done(&mut sut, now), (Err(Failure::Unknown), false));
     let later = now.plus(SECOND);
@@ -528,10 +535,10 @@ fn a_light_write_is_repeated_only_while_it_is_certain_that_nothing_happened() {
     assert!(sut.poll(later).is_none());
     let (_, second) = sent(&mut sut, later.plus(SECOND));
     assert!(second > first);
-    // The answer to the first attempt is as good.
+    // A late response to the first attempt also completes the request.
     sut.answer(later, first, Answer::Written(Response::Reply(4)));
     assert_eq!(done(&mut sut, later), (Ok(Answer::Written(Response::Reply(4))), true));
-    // An election is not a failure, and the deadline is one for all attempts.
+    // The client keeps retrying during an election, and one deadline covers all attempts.
     let start = later.plus(5 * SECOND);
     sut.ask(Request::Read(ReadRequest::default(), ()), Repeat::Unsafe, Some(start.plus(SECOND)));
     let mut now = start;
@@ -574,7 +581,7 @@ fn when_all_fail_the_caller_is_told_who_and_how() {
     assert_eq!(troubles, [(NodeId(1), Trouble::Unreachable), (NodeId(2), Trouble::OutOfService)]);
 }
 
-/// A server as the creator of a group finds it.
+/// The state of a server as seen by the creator of a group.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Site {
     Empty,
@@ -582,8 +589,8 @@ enum Site {
     Member,
 }
 
-/// Creates a group over three sites, where each step in `failing` fails once: `done` tells whether it
-/// was carried out all the same.
+/// Creates a group on three servers. The step in `failing` fails once, and its flag specifies
+/// whether the step took effect despite the failure.
 fn create(
     sites: &mut [Site; 3],
     mut failing: Option<(u64, CreateStep, bool)>,
@@ -658,7 +665,7 @@ fn a_group_is_not_created_over_what_belongs_to_somebody() {
     assert_eq!(sut.poll(), None);
 }
 
-/// One address is enough to find all.
+/// A client that knows one server can discover all members.
 #[test]
 fn a_client_learns_who_the_members_are() {
     let mut world = World::new(3, Options::default(), || Plain(Sum(0)));
@@ -691,7 +698,7 @@ fn a_node_joins_through_any_member_and_asking_again_is_harmless() {
     let mut world = World::new(3, Options::default(), || Plain(Sum(0)));
     world.write(&Write::Run(1));
     let leader = world.leader();
-    // The last of three was a member from the start; a fourth one is new, and never answers.
+    // Node 3 is already a member. Node 4 is new and never responds.
     let peers = Peers::new((1..=3).map(NodeId), 300 * MS).unwrap();
     let mut sut = LightSession::<Plain<Sum>>::new(peers, SECOND);
     let mut ask = |world: &mut World<Plain<Sum>>, node: u64, incarnation| {
@@ -719,7 +726,7 @@ fn a_node_joins_through_any_member_and_asking_again_is_harmless() {
     };
     let member = ask(&mut world, 3, Incarnation(0));
     assert!(matches!(member, Ok(Answer::Changed { already: true, .. })), "{member:?}");
-    // Whoever vanishes while it joins costs nothing: the group goes on, and another try is made.
+    // A node that disappears while joining does not block the group, and the join can be retried.
     assert_eq!(ask(&mut world, 4, Incarnation(104)), Err(Failure::Unknown));
     assert_eq!(world.write(&Write::Run(1)), Response::Reply(2));
     assert_eq!(ask(&mut world, 4, Incarnation(104)), Err(Failure::Unknown));
@@ -727,7 +734,7 @@ fn a_node_joins_through_any_member_and_asking_again_is_harmless() {
         world.hosts[leader].replica.node().configuration_in_force_ref().parts().voters.len()
     };
     assert_eq!(voters(&world), 3);
-    // Once it is there it catches up, and votes.
+    // Once the node is running, it catches up and becomes a voter.
     world.start_another();
     let mut joined = Err(Failure::Unknown);
     for _ in 0..10 {

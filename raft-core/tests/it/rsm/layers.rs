@@ -1,4 +1,4 @@
-//! Faults that other layers of this kind had, each in its smallest form.
+//! Minimal reproductions of bugs that other replicated state machine libraries have had.
 
 use raft_core::{
     Instant, LogIndex, NodeId, Options, ReadLevel, ReadRequest, Term,
@@ -18,7 +18,7 @@ use crate::{
 
 const SECOND: u64 = 1_000 * MS;
 
-/// Nobody answers for a group of one, so nothing may wait for an answer.
+/// A single-node group has no peers, so no feature may wait for a peer's reply.
 #[test]
 fn keys_sessions_and_watches_work_in_a_group_of_one() {
     let mut town = Town::of(1, Options::default(), 2, Kv::default);
@@ -61,7 +61,8 @@ fn questions_change_no_state_at_any_replica() {
     assert!(world.assert_equal() == before);
 }
 
-/// Each client counts from 1: replies are kept by session, not by number.
+/// Every client numbers its requests from 1, so cached replies must be keyed by session as well as
+/// by number.
 #[test]
 fn equal_numbers_of_two_sessions_never_meet() {
     let mut world = World::new(1, Options::default(), || Plain(Sum(0)));
@@ -84,7 +85,7 @@ fn equal_numbers_of_two_sessions_never_meet() {
     assert_eq!(world.write(&add(two, 7)), Response::Replayed(12));
 }
 
-/// The answer to its first question was lost: the client asks again, and is given the same session.
+/// A client whose response to opening a session was lost retries and gets the same session.
 #[test]
 fn a_client_whose_session_was_opened_unheard_gets_that_one() {
     let mut town = Town::new(Options::default(), 0, || Plain(Sum(0)));
@@ -103,7 +104,9 @@ fn a_client_that_is_cut_off_for_less_than_its_time_keeps_its_session_and_keys() 
     town.call(0, KvCommand::Set(Change::put_ephemeral("here", "0")));
     let session = town.clients[0].session();
     town.asleep.insert(0);
-    town.wait(6 * SECOND); // of ten, of which a third may have passed
+    // The session lasts ten seconds, of which up to a third may have passed since the last
+    // keep-alive.
+    town.wait(6 * SECOND);
     let there = town.world.read(|| KvQuery::get("here"));
     assert!(matches!(there, KvAnswer::Item(Some(_))));
     town.asleep.clear();
@@ -112,7 +115,8 @@ fn a_client_that_is_cut_off_for_less_than_its_time_keeps_its_session_and_keys() 
     assert_eq!(town.ended, []);
 }
 
-/// Whoever says first that the keeper of a watch has gone, and whatever it says itself: told once.
+/// A watch fires exactly once, in whichever order the client learns that its server is gone and
+/// receives that server's own events.
 #[test]
 fn a_watch_fires_once_in_whatever_order_its_end_is_heard() {
     for order in 0..24_usize {
@@ -161,7 +165,7 @@ fn a_watch_fires_once_in_whatever_order_its_end_is_heard() {
     }
 }
 
-/// Whoever joins a group of one counts when it has caught up, and not before.
+/// A node that joins a single-node group counts towards the quorum only after it has caught up.
 #[test]
 fn a_node_that_vanishes_while_it_joins_does_not_stop_a_group_of_one() {
     let mut tried = 0;
@@ -172,7 +176,7 @@ fn a_node_that_vanishes_while_it_joins_does_not_stop_a_group_of_one() {
         world.start_another();
         (0..alive).for_each(|_| world.turn());
         world.hosts[1].up = false;
-        // What it sent is still on its way.
+        // Deliver the messages that the node sent before it stopped.
         (0..3).for_each(|_| world.turn());
         if world.voters() == 2 {
             break;

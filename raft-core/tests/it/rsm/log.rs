@@ -1,4 +1,5 @@
-//! One log is one state, in whatever batches it is applied and from whatever snapshot.
+//! Tests that a log always produces the same state, regardless of how it is batched and of the
+//! snapshot from which the replica starts.
 
 use bytes::Bytes;
 use raft_cluster::Random;
@@ -14,7 +15,8 @@ use crate::{
     rsm::world::World,
 };
 
-/// Keeps all it was told: equal states mean equal replies, in equal order, at equal times.
+/// A state machine that records every call, so that equal states imply the same commands in the
+/// same order at the same times.
 #[derive(Default, Serialize, Deserialize)]
 struct Diary {
     live: Vec<SessionId>,
@@ -29,7 +31,7 @@ impl Machine for Diary {
     fn apply(&mut self, at: &Applying, command: u64) -> (u64, usize) {
         self.live.extend(at.session.filter(|session| !self.live.contains(session)));
         self.lines.push((at.index.0, at.now_ns, at.session, command));
-        // What a command finds depends on who is still there.
+        // The reply depends on which sessions are still live.
         (at.now_ns, self.live.len())
     }
     fn query(&self, (): ()) {}
@@ -39,7 +41,7 @@ impl Machine for Diary {
     }
 }
 
-/// A log with sessions that come, repeat themselves and expire.
+/// Generates a log in which sessions open, repeat requests and expire.
 fn lively(seed: u64) -> MemoryLog {
     let mut world = World::new(1, Options::default(), || Serde(Diary::default()));
     world.random = Random::new(seed);
@@ -68,14 +70,15 @@ fn lively(seed: u64) -> MemoryLog {
     world.hosts.swap_remove(0).disk.log
 }
 
-/// Runs the log to its end. Returns the state there, and the snapshots taken on the way.
+/// Applies the entire log. Returns the final state and the snapshots that were taken during the
+/// replay.
 fn replay(
     mut log: MemoryLog,
     image: Option<Bytes>,
     options: Options,
 ) -> (Bytes, Vec<(SnapshotMeta, Bytes)>) {
     let boot = log.boot(BootId(1_000), 1);
-    let end = boot.last.next(); // the opening entry of its own term
+    let end = boot.last.next(); // The replica appends one more entry when it becomes leader.
     let machine = Serde(Diary::default());
     let mut sut = Replica::boot(options, boot, machine, image, Instant(0)).unwrap();
     let mut snapshots = Vec::new();

@@ -1,4 +1,4 @@
-//! The machines that are ready to use.
+//! Tests of the state machines that the crate provides.
 
 use std::collections::BTreeMap;
 
@@ -95,7 +95,7 @@ fn a_transaction_is_one_change_or_none() {
     };
     assert_eq!(changed.len(), 2);
     assert!(matches!(transact(both, moves()), KvReply::Transacted { held: false, .. }));
-    // One change of it is not allowed: nothing of it happens.
+    // If one change in a transaction is not allowed, none of its changes takes effect.
     let refused = transact(vec![], vec![Change::put("c", "1"), Change::put_ephemeral("d", "1")]);
     assert_eq!(refused, KvReply::Refused(KvRefusal::NeedsSession));
     assert_eq!(kv.query(KvQuery::Count), KvAnswer::Count(2));
@@ -112,7 +112,8 @@ fn a_transaction_is_one_change_or_none() {
     assert_eq!(kv.apply(&at, many), refused(KvRefusal::TooMany));
 }
 
-/// Against a plain map, with sessions that end, and an image now and then.
+/// Compares the key-value store with a `BTreeMap`, with session endings and occasional snapshot
+/// round trips.
 #[test]
 fn it_is_a_map_whose_ephemeral_keys_go_with_their_owners() {
     let (mut kv, mut model) = (Kv::default(), BTreeMap::<Bytes, (Bytes, Option<SessionId>)>::new());
@@ -282,7 +283,7 @@ fn a_lock_that_was_handed_over_is_claimed_once_even_across_a_snapshot() {
     assert_eq!(sut.to_bytes(), Locks::default().to_bytes());
 }
 
-/// Against plain lists, with an image now and then.
+/// Compares the lock queues with simple vectors, with occasional snapshot round trips.
 #[test]
 fn whoever_leaves_a_queue_for_a_lock_changes_no_place_but_those_behind() {
     let (mut sut, mut model) = (Locks::default(), BTreeMap::<Bytes, Vec<SessionId>>::new());
@@ -326,7 +327,7 @@ fn whoever_leaves_a_queue_for_a_lock_changes_no_place_but_those_behind() {
 #[test]
 fn a_key_has_one_shard_for_ever() {
     let shards = core::num::NonZeroU64::new(1_000).unwrap();
-    // FNV-1a of 64 bits: its published results for "" and "a", modulo 1000.
+    // The expected values are the published 64-bit FNV-1a hashes of "" and "a", modulo 1000.
     assert_eq!(shard(b"", shards), 0xcbf2_9ce4_8422_2325 % 1_000);
     assert_eq!(shard(b"a", shards), 0xaf63_dc4c_8601_ec8c % 1_000);
 }

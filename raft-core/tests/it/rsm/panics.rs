@@ -1,4 +1,5 @@
-//! Machines that panic: whoever waits is told, and the group goes on.
+//! Tests of state machines that panic. Waiting callers must get a response, and the group must be
+//! able to continue.
 
 use std::{
     cell::Cell,
@@ -19,22 +20,23 @@ use crate::rig::{MS, hard_state, with};
 
 const SECOND: u64 = 1_000 * MS;
 
-/// A command, or a question, at which it panics.
+/// The command or query on which the state machine panics.
 const POISON: u64 = 13;
-/// From this command of a session on, the end of that makes it panic.
+/// A command that makes the state machine panic later, when the command's session ends.
 const POISON_AT_END: u64 = 14;
 
-/// Counts commands, and whose session ended.
+/// A state machine that counts commands and records which sessions have ended.
 #[derive(Default)]
 struct PanickingMachine {
     count: u64,
     poisoned: Vec<SessionId>,
     ended: Vec<SessionId>,
-    /// So often it panics over a snapshot. No part of the state.
+    /// The number of snapshot attempts that will still panic. This is not part of the replicated
+    /// state.
     unwritable: Cell<u32>,
 }
 
-/// As `panic!`, and silent.
+/// Panics without printing a message.
 fn panic() -> ! {
     resume_unwind(Box::new(()))
 }
@@ -80,20 +82,20 @@ impl Codec for PanickingMachine {
     }
 }
 
-/// Drives a group of one by hand, catching what the machine throws.
+/// A driver for a single-node group that catches panics from the state machine.
 struct Single {
     replica: Replica<Plain<PanickingMachine>>,
     log: MemoryLog,
     boots: u64,
     now: Instant,
     options: Options,
-    /// What came out, but for what a disk does.
+    /// The events that the replica has emitted, except storage requests.
     events: Vec<String>,
     saved: u32,
 }
 
 impl Single {
-    /// It leads.
+    /// Creates the group and runs it until its node is leader.
     fn new(options: Options) -> Self {
         let voters = Configuration::new([NodeId(1)]).unwrap();
         let mut log = MemoryLog::new(hard_state(1), voters);
@@ -171,8 +173,8 @@ impl Single {
         }
     }
 
-    /// The operator agrees to pass over wherever the machine stands still. How often he had to within
-    /// the next `nanos`.
+    /// Runs for `nanos`, acting as an operator who skips every entry on which the state machine
+    /// fails. Returns the number of skips.
     fn skip_for(&mut self, nanos: u64) -> u32 {
         let (until, mut skipped) = (self.now.plus(nanos), 0);
         while self.now < until {
@@ -219,7 +221,7 @@ fn a_poisonous_command_stops_the_machine_and_is_skipped_by_agreement() {
     }
     assert_eq!(sut.machine().count, 2, "5 and 6 ran, each once, and nothing half");
     assert_eq!(sut.replica.stopped(), None);
-    // Whoever repeats it is told so, and it does not run.
+    // A retry of the skipped command gets the response `Skipped` and is not executed.
     while sut.replica.write(sut.now, &poison()).is_err() {
         sut.turn();
     }
@@ -229,7 +231,8 @@ fn a_poisonous_command_stops_the_machine_and_is_skipped_by_agreement() {
     assert_eq!((sut.machine().count, sut.replica.stopped()), (2, None));
 }
 
-/// Nobody wrote the entry at which a session expires, and there will be others.
+/// A session expiry has no client command that could be removed, and would recur at later entries,
+/// so one skip must end the session without calling the state machine.
 #[test]
 fn a_session_at_whose_end_the_machine_panics_ends_without_it() {
     let mut sut = Single::new(Options::default());
@@ -244,7 +247,7 @@ fn a_session_at_whose_end_the_machine_panics_ends_without_it() {
 #[test]
 fn it_takes_no_other_session_along() {
     let mut sut = Single::new(Options::default());
-    // All are over at one entry, and the one to blame is in their midst.
+    // All four sessions expire at the same entry, and the third one causes the panic.
     let sessions = [1, 2, 3, 4].map(|nonce| sut.open(nonce, 2 * SECOND));
     sut.in_session(sessions[2], POISON_AT_END);
     for session in sessions {
@@ -266,7 +269,8 @@ fn a_session_that_is_closed_can_be_to_blame_too() {
     assert!(sut.events.last().unwrap().ends_with("Closed { was_live: false })"));
 }
 
-/// What it held would else be held for ever.
+/// A session that expires at a skipped entry must end at a later entry, because its resources would
+/// otherwise never be released.
 #[test]
 fn a_session_that_is_over_at_a_skipped_command_ends_behind_it() {
     let mut sut = Single::new(Options::default());

@@ -1,4 +1,4 @@
-//! Leaders tell their hosts of the commands that ran.
+//! Tests that leaders report applied commands to their host application.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +36,8 @@ fn a_leader_tells_of_each_command_that_ran_and_nobody_else_does() {
     assert!(told.eq([(5, 5, None), (2, 7, Some(session))]));
 }
 
-/// The host of the old leader may have heard nothing of what the others have run.
+/// A new leader reports the latest commands again, because the old leader's host may never have
+/// learned of them.
 #[test]
 fn a_new_leader_tells_the_newest_again_and_nothing_of_before_its_start() {
     let mut world = world(3);
@@ -67,7 +68,8 @@ fn a_new_leader_tells_the_newest_again_and_nothing_of_before_its_start() {
     assert_eq!(world.ran.len(), before + 1);
 }
 
-/// Leaders that hang, hand over and fail behind a bad network.
+/// Leaders stall, transfer leadership and crash on a lossy network. Each command must be reported
+/// at least once, and at most once per node.
 #[test]
 fn each_command_is_told_by_somebody_and_by_nobody_twice() {
     let mut world = world(50);

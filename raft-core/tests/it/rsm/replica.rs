@@ -1,4 +1,4 @@
-//! A machine of one's own: typed from command to reply, through restarts, snapshots and upgrades.
+//! Tests of `Replica` with custom typed state machines, across restarts, snapshots and upgrades.
 
 use bytes::Bytes;
 use raft_core::{
@@ -151,7 +151,7 @@ fn a_group_can_be_founded_with_a_state() {
     assert_eq!(replica.unwrap().machine().0.0, ["first"]);
 }
 
-/// What a machine must not be given behind the replica's back.
+/// A replica rejects inputs that would bypass it, such as raw proposals and apply reports.
 #[test]
 fn raw_proposals_and_made_up_reports_are_refused() {
     let mut world = World::new(1, Options::default(), || Serde(Stack::default()));
@@ -168,7 +168,7 @@ fn raw_proposals_and_made_up_reports_are_refused() {
     assert_eq!(world.write(&push("a")), Response::Reply(None));
 }
 
-/// Counts; fails at 99, as the host's fault.
+/// A counter that reports a host failure on the command 99.
 #[derive(Default, Serialize, Deserialize)]
 struct FailingCounter(u64);
 
@@ -193,8 +193,8 @@ impl Machine for FailingCounter {
     }
 }
 
-/// A write on one disk only, whose place another one took: that is certain. One that a new leader may
-/// still have is not.
+/// A write whose log position was taken by another entry has definitely failed. A write that a new
+/// leader may still commit has an unknown outcome.
 #[test]
 fn superseded_and_unknown_are_told_apart() {
     let mut world = World::new(3, Options::default(), || Serde(Stack::default()));
@@ -205,8 +205,8 @@ fn superseded_and_unknown_are_told_apart() {
         world.hosts[*at].up = false;
     }
     let ticket = world.propose(old, &push("lost")).unwrap();
-    world.turn(); // what it sends is lost
-    // It still waits when the others go on without it.
+    world.turn(); // The leader's appends are lost.
+    // The write is still pending when the other nodes elect a new leader.
     world.hosts[old].up = false;
     for at in &others {
         world.hosts[*at].up = true;
@@ -217,7 +217,7 @@ fn superseded_and_unknown_are_told_apart() {
         world.turn();
     }
     assert!(matches!(world.written[&(old, ticket)], Ended::Outcome(Outcome::Superseded)));
-    // Nobody decides this one in time.
+    // This write is neither committed nor overwritten before the leader gives up on it.
     let leader = world.leader();
     for at in (0..3).filter(|at| *at != leader) {
         world.hosts[at].up = false;
@@ -237,7 +237,8 @@ fn superseded_and_unknown_are_told_apart() {
 fn a_failure_of_the_host_stops_one_node_and_others_lead() {
     let mut world = World::new(3, Options::default(), || Serde(FailingCounter::default()));
     let first = world.leader();
-    // All hosts fail here; what counts is that each steps back and none blames the command.
+    // Every host fails on this command. Each must give up leadership, and none may treat the
+    // command itself as faulty.
     let ticket = world.propose(first, &Write::Run(99)).unwrap();
     while !world.written.contains_key(&(first, ticket)) {
         world.turn();
@@ -250,7 +251,7 @@ fn a_failure_of_the_host_stops_one_node_and_others_lead() {
     assert_ne!(world.hosts[first].replica.node().role(), Role::Leader);
 }
 
-/// Counts, until its host cannot any more.
+/// A state machine that sums its commands, and reports a host failure once `broken` is set.
 #[derive(Default, Serialize, Deserialize)]
 struct Fragile {
     sum: u64,
@@ -279,7 +280,8 @@ impl Machine for Fragile {
     }
 }
 
-/// The group goes on without it, and cuts its logs: what it has then is a snapshot.
+/// The group continues without the stopped replica and compacts its logs, so the replica recovers
+/// from a snapshot.
 #[test]
 fn a_machine_that_stopped_goes_on_from_a_later_snapshot() {
     let mut world = World::new(3, short_logs(), || Serde(Fragile::default()));
@@ -305,7 +307,8 @@ fn a_machine_that_stopped_goes_on_from_a_later_snapshot() {
     assert_eq!(world.hosts[behind].replica.machine().0.sum, 23);
 }
 
-/// A machine that fails and works again changes nothing about who is to lead.
+/// A state machine that fails and recovers must not override the leader eligibility that an
+/// operator set in the meantime.
 #[test]
 fn what_an_operator_says_meanwhile_holds_when_the_machine_works_again() {
     for can_lead in [false, true] {
@@ -335,7 +338,7 @@ fn what_an_operator_says_meanwhile_holds_when_the_machine_works_again() {
     }
 }
 
-/// What a disk does for a group of one.
+/// Executes a storage request of a single-node group against `log`, and reports the result.
 fn serve<M: Format>(sut: &mut Replica<M>, log: &mut MemoryLog, now: Instant, event: Event<M>) {
     let fact = match event {
         Event::Output(Output::Persist(write)) => {
@@ -348,7 +351,7 @@ fn serve<M: Format>(sut: &mut Replica<M>, log: &mut MemoryLog, now: Instant, eve
     sut.step(now, fact).unwrap();
 }
 
-/// Version 2 of a counter can also subtract, and keeps how often it was asked.
+/// A counter whose code version is `CODE`. Version 2 adds a command and counts the changes.
 #[derive(Default, Serialize, Deserialize)]
 struct Tally<const CODE: u32> {
     sum: i64,
@@ -372,7 +375,8 @@ impl<const CODE: u32> Machine for Tally<CODE> {
             TallyCommand::Add(more) => self.sum += more,
             TallyCommand::Double => self.sum *= 2,
         }
-        // New behaviour begins where the group agreed on it, not where new code was started.
+        // New behaviour depends on the group's agreed version, not on the version of the running
+        // code.
         self.changes += u64::from(at.version >= 2);
         self.sum
     }
@@ -405,7 +409,8 @@ fn a_command_of_a_newer_version_waits_until_the_group_agreed() {
     assert_eq!(world.hosts[0].replica.machine().0.changes, 1, "counted since version 2 only");
 }
 
-/// The same log by old code and by new code: the old one stops where the group went on without it.
+/// Runs one log with old and with new code. The old code must stop at the entry that raises the
+/// version.
 #[test]
 fn old_code_stops_at_a_newer_version_and_new_code_goes_on_from_its_disk() {
     let mut world = World::new(1, short_logs(), || Serde(Tally::<2>::default()));
@@ -447,7 +452,8 @@ fn a_state_that_older_code_wrote_is_read_by_its_own_rule() {
     assert_eq!(sut.0.sum, 7);
 }
 
-/// Two threads that share nothing: the machine's half can stand still for ever.
+/// The protocol half and the state machine half share no state, so the protocol keeps running while
+/// the state machine is stalled.
 #[test]
 fn a_machine_that_hangs_does_not_hang_the_protocol() {
     let mut world = World::new(1, Options::default(), || Plain(Sum(0)));
@@ -477,7 +483,8 @@ fn a_machine_that_hangs_does_not_hang_the_protocol() {
         }
         now
     };
-    // Nothing of the machine moves, and the node wins its term, commits and takes more.
+    // While the state machine is stalled, the node wins an election, commits entries and accepts
+    // more writes.
     while tickets.len() < 3 {
         let now = turn(&mut protocol, &mut jobs);
         tickets.extend(protocol.write(now, &Write::Run(10)));
@@ -485,7 +492,7 @@ fn a_machine_that_hangs_does_not_hang_the_protocol() {
     let now = turn(&mut protocol, &mut jobs);
     assert!(protocol.node().commit() > protocol.node().applied());
     assert_eq!(machine.applied().0, 0);
-    // It wakes up.
+    // The state machine resumes.
     jobs.into_iter().for_each(|job| machine.run(job));
     let mut replies = Vec::new();
     while let Some(event) = machine.poll() {
@@ -525,7 +532,7 @@ impl raft_core::rsm::Codec for Sum {
     }
 }
 
-/// The table in the documentation of `Serde`, line by line.
+/// Tests each row of the table in the documentation of `Serde`.
 mod serde_attributes {
     use super::*;
     use raft_core::{
@@ -616,7 +623,7 @@ mod serde_attributes {
         }
     }
 
-    /// Written and read, as a command is.
+    /// Encodes and decodes `value` in the way that a command is.
     fn round<T: Serialize + serde::de::DeserializeOwned>(value: &T) -> Result<T, FormatError> {
         let mut out = Vec::new();
         Serde::<Holds<T>>::write_command(value, &mut out).map_err(|_| FormatError::Unsupported)?;
@@ -637,7 +644,8 @@ mod serde_attributes {
         Serde::<Holds<Inner>>::write_command(&Inner { a: 5 }, &mut older).unwrap();
         let read = Serde::<Holds<Grown>>::read_command(&mut Reader::new(&older.into()));
         assert_eq!(read, Err(CursorError::Short.into()), "there is no default");
-        // Read wrongly: the first byte that is there is taken for the one that is not.
+        // These values decode incorrectly, because the bytes after an omitted field are read in its
+        // place.
         assert_ne!(
             round(&Skipping { gone: None, a: 0, b: 7 }).ok(),
             Some(Skipping { gone: None, a: 0, b: 7 })
@@ -654,7 +662,7 @@ fn a_command_that_is_none_has_no_effect_anywhere() {
         let entry = Entry { kind: EntryKind::COMMAND, payload, ..Entry::default() };
         (LogPosition::new(Term(1), LogIndex(index)), entry)
     };
-    // A command whose bytes are cut, an empty one, a whole one.
+    // The entries hold a truncated command, an empty payload and a valid command.
     let entries = [entry(1, &[1, 1, 0x80]), entry(2, &[]), entry(3, &[1, 1, 4])];
     let mut hard = hard_state(1);
     hard.term = Term(1);

@@ -1,4 +1,4 @@
-//! How long a client believes in its session, when nobody tells it that it is over.
+//! Tests of how long a client considers its session valid when it gets no response from the group.
 
 use std::fmt::Write as _;
 
@@ -15,9 +15,10 @@ use crate::{rig::MS, rsm::clients::Town, rsm::replica::Sum};
 
 const TTL: u64 = 16_000 * MS;
 
-/// Runs a script against a client of one server, and writes it down with what came out. A line has the
-/// time in milliseconds, a call, and behind the arrow what the client wanted. Its requests are numbered;
-/// `answer 2` answers the second one.
+/// Runs `script` against a client of one server, and returns the script with the actual results.
+///
+/// Each line has a time in milliseconds, a call and, after the arrow, the client's actions.
+/// Requests are numbered, and `answer 2` responds to the second request.
 fn run(script: &str) -> String {
     let peers = Peers::new([NodeId(1)], 100 * MS).unwrap();
     let time = (Instant(0), Instant(TTL));
@@ -35,7 +36,7 @@ fn run(script: &str) -> String {
                 sut.answer(now, tag, Answer::Written(response));
             }
             Some(("write", caller)) => sut.write(caller, 5, None),
-            _ => {} // poll
+            _ => {} // Any other call only polls the client.
         }
         write!(out, "{call} ->").unwrap();
         while let Some(action) = sut.poll(now) {
@@ -71,7 +72,8 @@ fn check(script: &str) {
     assert!(found == script, "it is now\n{found}");
 }
 
-/// The group heard of the session at 6,000 or later, and keeps it until 22,000 at least.
+/// The group received the keep-alive at 6,000 ms or later, so it keeps the session until at least
+/// 22,000 ms. The client must give up before then.
 #[test]
 fn a_session_that_nobody_answers_ends_at_its_client_before_the_group_ends_it() {
     check(
@@ -97,7 +99,7 @@ fn a_client_that_was_only_slow_is_told_so_at_its_next_call() {
 15000 write Ann -> Ann is told Err(SessionOver); ended: Expired;
 ",
     );
-    // Unless an answer has waited for it that proves more.
+    // A response that is delivered late can still extend the session.
     check(
         "\
     0 poll     -> 1: open;
@@ -109,7 +111,8 @@ fn a_client_that_was_only_slow_is_told_so_at_its_next_call() {
     );
 }
 
-/// It is not known which of the repeated requests the group had heard.
+/// The client cannot know which attempt of a retried request the group received, so it measures the
+/// session's lifetime from the first attempt.
 #[test]
 fn an_answer_to_an_older_attempt_counts_from_the_first() {
     check(
@@ -128,7 +131,7 @@ fn an_answer_to_an_older_attempt_counts_from_the_first() {
     );
 }
 
-/// The world's servers go on; one client is cut off from all of them.
+/// The servers keep running while the lock holder is partitioned from all of them.
 #[test]
 fn a_lock_is_never_given_away_before_its_holder_was_told() {
     let mut town = Town::new(Options::default(), 2, || Plain(Locks::default()));

@@ -1,4 +1,4 @@
-//! Sessions: a write happens once, whatever is lost, repeated or late.
+//! Tests that sessions execute each write exactly once, despite lost, repeated and late messages.
 
 use raft_core::{
     Options, ReadLevel, ReadRequest,
@@ -39,13 +39,13 @@ fn refused(refusal: Refusal) -> Response<u64> {
     Response::Refused(refusal)
 }
 
-/// Also in a group of one: it has no peers that could answer for it.
+/// Includes a single-node group, in which the restarted node itself must have the cached reply.
 #[test]
 fn a_write_whose_answer_was_lost_is_replayed_by_the_next_leader() {
     for nodes in [1, 3, 5] {
         let mut world = counter(nodes, Options::default());
         let session = open(&mut world, 7);
-        // The very first write: nothing was ever acknowledged.
+        // This is the session's first write, so it acknowledges no earlier reply.
         assert_eq!(world.write(&add(session, 1, 0)), Response::Reply(1));
         let first = world.leader();
         world.restart(first).unwrap();
@@ -128,7 +128,7 @@ fn a_storm_of_retries_over_a_bad_network_adds_each_number_once() {
     world.loss = 20;
     let mut replayed = 0;
     for serial in 1..=200 {
-        // Each is sent to whoever leads, three times over, and its answers are partly lost.
+        // Send each write to the leader three times, with message loss and occasional restarts.
         for _ in 0..3 {
             let at = world.leader();
             let _refused = world.propose(at, &add(session, serial, serial - 1));
@@ -162,7 +162,7 @@ fn a_session_ends_in_an_idle_group_when_its_time_is_over_and_not_before() {
     let session = open(&mut world, 8);
     let before = world.leader();
     let last = world.hosts[before].replica.node().last().index;
-    // Nobody writes anything: the leader itself says that time has passed.
+    // Without client writes, the leader itself appends an entry to advance the replicated time.
     world.wait(11 * SECOND);
     let after = world.hosts[before].replica.node().last().index;
     assert_eq!(after.since(last), 1, "one entry, when it was due");
@@ -200,14 +200,15 @@ fn a_leader_without_a_majority_writes_the_time_once() {
     assert_eq!(world.hosts[leader].replica.node().last().index.since(last), 1);
 }
 
-/// Clocks an hour apart, and leaders that change: only time with a working leader counts.
+/// Clocks differ by hours and leaders change. Only time under a working leader counts towards
+/// session expiry.
 #[test]
 fn clocks_that_disagree_end_no_session() {
     let mut world = counter(3, Options::default());
     for (at, skew) in [3_600 * SECOND, 0, 7_200 * SECOND].into_iter().enumerate() {
         world.hosts[at].skew_ns = skew;
     }
-    // They notice the jump, and whoever led does no longer.
+    // The nodes observe the clock jump, and the current leader loses leadership.
     world.wait(2 * SECOND);
     let session = open(&mut world, 7);
     for serial in 1..=6 {
@@ -217,7 +218,7 @@ fn clocks_that_disagree_end_no_session() {
         assert_eq!(world.write(&add(session, serial, serial - 1)), Response::Reply(serial));
         world.hosts[leader].up = true;
     }
-    // An outage of a day, too, in which nobody leads.
+    // A day-long outage without a leader does not expire the session either.
     for host in &mut world.hosts[..2] {
         host.up = false;
     }
@@ -251,7 +252,7 @@ fn limits_are_the_groups_and_hold_through_a_snapshot() {
         refused(Refusal::TooManySessions)
     );
     assert_eq!(world.write(&add(session, 1, 0)), Response::Reply(1));
-    // One byte of replies is kept, and the first one took it.
+    // The reply cache holds only one byte, which the first reply has used.
     assert_eq!(world.write(&add(session, 2, 0)), Response::Reply(2));
     let digest = SnapshotDigest::of(&[2]);
     assert_eq!(world.write(&add(session, 2, 0)), Response::ReplyLost { digest });
@@ -264,7 +265,7 @@ fn limits_are_the_groups_and_hold_through_a_snapshot() {
     let highest = 3;
     assert_eq!(world.write(&add(session, 4, 0)), refused(Refusal::WindowExceeded { highest }));
     let at = world.leader();
-    // A session must outlive an election.
+    // The minimum session lifetime must be longer than an election timeout.
     let election = Options::default().election_max_ns;
     for (window, ttl_min_ns, refused) in [
         (0, SECOND, Some(WriteError::Limits(LimitsError::Zero))),
@@ -276,7 +277,7 @@ fn limits_are_the_groups_and_hold_through_a_snapshot() {
     }
 }
 
-/// Its commands are odd numbers.
+/// A state machine whose commands are valid only if they are odd numbers.
 struct OddOnlyMachine;
 
 #[derive(Clone, Copy)]

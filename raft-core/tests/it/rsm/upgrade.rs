@@ -1,4 +1,4 @@
-//! An application is upgraded while it works: old and new code in one group.
+//! Tests of rolling upgrades, in which old and new application code run in the same group.
 
 use raft_core::{
     Options, Role, Term,
@@ -12,7 +12,7 @@ use crate::{
     rsm::world::{Ended, World},
 };
 
-/// What version 1 was.
+/// Version 1 of the state machine.
 #[derive(Default, Serialize, Deserialize)]
 struct Old {
     sum: u64,
@@ -37,7 +37,7 @@ impl Machine for Old {
     }
 }
 
-/// Version 2 can also begin anew, and knows how often it did.
+/// Version 2 of the state machine, which adds a reset command and counts the resets.
 #[derive(Default, Serialize, Deserialize)]
 struct New {
     sum: u64,
@@ -84,13 +84,14 @@ fn short_logs() -> Options {
     })
 }
 
-/// Three nodes, each of which runs the one code or the other: it is up in one of two worlds.
+/// A three-node group with mixed code versions. Each node runs in exactly one of two test clusters,
+/// one per version.
 struct MixedCluster {
     old: World<Serde<Old>>,
     new: World<Serde<New>>,
 }
 
-/// Who leads in a world, and in which term.
+/// Returns the term and index of the running leader with the highest term in `world`, if any.
 fn leader<M: Format>(world: &World<M>) -> Option<(Term, usize)> {
     let leads = |(at, host): (usize, &crate::rsm::world::Host<M>)| {
         let node = host.replica.node();
@@ -99,7 +100,7 @@ fn leader<M: Format>(world: &World<M>) -> Option<(Term, usize)> {
     world.hosts.iter().enumerate().filter_map(leads).max()
 }
 
-/// Starts a node of one world in the other, on the disk that it has.
+/// Restarts node `at` with the other code version, on its existing disk.
 fn switch<A: Format, B: Format>(from: &mut World<A>, to: &mut World<B>, at: usize) {
     (from.hosts[at].up, to.hosts[at].up) = (false, true);
     core::mem::swap(&mut from.hosts[at].disk, &mut to.hosts[at].disk);
@@ -125,7 +126,7 @@ impl MixedCluster {
         self.new.deliver();
     }
 
-    /// Adds 1, whatever code leads. The sum.
+    /// Adds 1 through the current leader, whichever version it runs, and returns the sum.
     fn add(&mut self) -> u64 {
         for _ in 0..100_000 {
             let (old, new) = (leader(&self.old), leader(&self.new));
@@ -148,7 +149,8 @@ impl MixedCluster {
         panic!("nobody takes it")
     }
 
-    /// Waits for the end of a write.
+    /// Runs until `ended` returns the result of a write, and returns its reply. Returns `None` on a
+    /// timeout.
     fn told<M: Format<Reply = u64>>(
         &mut self,
         mut ended: impl FnMut(&mut Self) -> Option<Ended<M>>,
@@ -163,7 +165,8 @@ impl MixedCluster {
         None
     }
 
-    /// A node is away while the others go on, so that it is sent a snapshot. The sum.
+    /// Stops node `at` while the others commit enough writes that it needs a snapshot, then lets it
+    /// catch up. Returns the sum.
     fn leave_behind(&mut self, at: usize) -> u64 {
         let up = (self.old.hosts[at].up, self.new.hosts[at].up);
         (self.old.hosts[at].up, self.new.hosts[at].up) = (false, false);
@@ -189,14 +192,14 @@ fn nodes_are_switched_one_by_one_and_the_group_goes_on() {
     let mut sum = mixed.add();
     for at in 0..3 {
         switch(&mut mixed.old, &mut mixed.new, at);
-        // Each is once away, so each leads sometime, and is sent snapshots by whoever does.
+        // Stop each node in turn, so that each version both sends and receives snapshots.
         for behind in 0..3 {
             let next = mixed.leave_behind(behind);
             assert_eq!(next, sum + 12);
             sum = next;
         }
         if at == 1 {
-            // The new code is taken back, and started again.
+            // Roll one node back to the old code, and then upgrade it again.
             switch(&mut mixed.new, &mut mixed.old, 0);
             sum = mixed.leave_behind(2);
             switch(&mut mixed.old, &mut mixed.new, 0);
@@ -216,7 +219,8 @@ fn nodes_are_switched_one_by_one_and_the_group_goes_on() {
     assert_eq!(world.hosts[0].replica.machine().0.resets, 1);
 }
 
-/// A node that does not know yet what the group does must not speak for it.
+/// A node that has not yet learned the group's version must not permanently reject a command that
+/// the version allows.
 #[test]
 fn what_the_groups_version_allows_is_refused_by_nobody_for_good() {
     let mut town = Town::new(Options::default(), 1, || Serde(New::default()));
@@ -229,7 +233,7 @@ fn what_the_groups_version_allows_is_refused_by_nobody_for_good() {
     }
     assert_eq!(town.world.hosts[0].replica.machine().0.resets.max(20), 21);
 
-    // One that does not lead names the leader.
+    // A follower redirects to the leader instead of checking the version itself.
     let leader = town.world.leader();
     let other = (leader + 1) % 3;
     town.restart(other);

@@ -1,5 +1,5 @@
-//! The first steps that documents of other systems take, on servers held in memory: see "Coming from
-//! another system" in docs/APPLICATIONS.md.
+//! Runs the introductory examples of other systems on in-memory servers. See
+//! `docs/APPLICATIONS.md`.
 
 use raft_core::{
     Boot, BootId, ClusterId, Input, Instant, Membership, Options, Output, Role,
@@ -16,7 +16,7 @@ use crate::{
     recovery::lifecycle::founding, rig::hard_state, rsm::clients::Town, rsm::world::World,
 };
 
-/// A node is started, found to belong to nobody, made a group of its own, and keeps a key.
+/// Starts a blank node, bootstraps it as a single-node group, and stores a key.
 #[test]
 fn one_node_is_founded_and_keeps_a_key() {
     let mut hard = hard_state(1);
@@ -57,7 +57,7 @@ fn one_node_is_founded_and_keeps_a_key() {
     assert_eq!((&item.value[..], item.modified), (&b"1000"[..], modified));
 }
 
-/// Three peers; a key that is not there is an answer, and no failure.
+/// Runs a three-node group. Reading a missing key returns `None` and is not an error.
 #[test]
 fn three_nodes_elect_a_leader_and_answer_for_keys() {
     let mut world = World::new(3, Options::default(), Kv::default);
@@ -68,7 +68,7 @@ fn three_nodes_elect_a_leader_and_answer_for_keys() {
     assert_eq!(world.read(|| KvQuery::get("age")), KvAnswer::Item(None));
 }
 
-/// A group of one that two others join; it goes on when one of them dies.
+/// Two nodes join a single-node group, which keeps working when one of the three fails.
 #[test]
 fn a_queue_is_shared_by_two_that_join_and_outlives_one() {
     let mut world = World::new(1, Options::default(), Queue::default);
@@ -88,7 +88,8 @@ fn a_queue_is_shared_by_two_that_join_and_outlives_one() {
     assert_eq!(world.write(&pop), popped("c"));
 }
 
-/// Two sessions: one watches, the other writes; what is temporary goes with its session.
+/// One session watches a key that another session writes. An ephemeral key is deleted when its
+/// session ends.
 #[test]
 fn a_session_is_told_of_a_change_and_takes_its_keys_along() {
     let mut town = Town::new(Options::default(), 2, Kv::default);

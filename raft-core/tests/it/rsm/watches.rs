@@ -1,4 +1,4 @@
-//! Watches: told once, in order, whoever fails.
+//! Tests that watches fire exactly once and in order, despite failures.
 
 use raft_core::{
     LogIndex, NodeId, Options, ReadLevel, ReadRequest, TransferRequest,
@@ -38,7 +38,7 @@ fn a_watch_fires_once_at_the_first_change_of_what_it_asked_for() {
     let range = KvQuery::Range { from: "b".into(), to: Some("d".into()), limit: 9 };
     let (two, _) = town.watch(0, range);
     let (all, _) = town.watch(1, KvQuery::Count);
-    // A change that does not happen, a key beside the range.
+    // Neither a failed change nor a key outside the watched range fires a watch.
     let missed = KvCommand::cas(Expect::Present, Change::put("a", "x"));
     assert!(matches!(town.call(1, missed), KvReply::Mismatch { current: None }));
     town.call(1, KvCommand::delete("a"));
@@ -55,7 +55,7 @@ fn a_watch_fires_once_at_the_first_change_of_what_it_asked_for() {
         town.fired[1..].iter().map(|(_, watch, fired)| (*watch, changed(fired))).collect();
     let written = |key| Some((key, Cause::Written));
     assert_eq!(fired, [(one, written(&b"a"[..])), (two, written(&b"c"[..]))]);
-    // Taken back, it is silent.
+    // A cancelled watch does not fire.
     let (three, _) = town.watch(0, KvQuery::get("a"));
     town.clients[0].unwatch(town.world.now, three);
     town.wait(SECOND);
@@ -118,12 +118,13 @@ fn only_a_leader_arms_for_a_live_session_and_a_strong_read() {
     let nobody = WatchId { session: raft_core::rsm::SessionId(99), number: 1 };
     assert_eq!(why(leader, nobody), Some(NotArmed::NeedsSession));
     assert_eq!(why((leader + 1) % 3, watch), Some(NotArmed::NotLeading));
-    // A local read cannot even ask for a watch.
+    // A local read cannot request a watch.
     let how = ReadRequest { level: ReadLevel::Local, ..ReadRequest::default() };
     assert!(world.hosts[leader].replica.read_with(world.now, how, KvQuery::Count).is_ok());
 }
 
-/// A network may bring the question of a watch once more, long after its answer.
+/// The network may deliver a duplicate of a watch request long after the response. No change may be
+/// missed as a result.
 #[test]
 fn a_question_that_comes_again_leaves_no_gap() {
     let mut town = town(1);
@@ -140,7 +141,7 @@ fn a_question_that_comes_again_leaves_no_gap() {
     town.world.wait(SECOND);
     let answer = town.world.hosts[leader].desk.poll().map(|(_, answer)| answer);
     assert!(matches!(answer, Some(Answer::Read { .. })), "{answer:?}");
-    // The key changes before the leader may answer again.
+    // The key changes before the leader responds to the duplicate request.
     let now = town.world.now_at(leader);
     town.world.hosts[leader].replica.propose(now, put("a")).unwrap();
     town.world.drain(leader);
@@ -192,7 +193,8 @@ fn a_leader_that_hands_over_or_fails_ends_its_watches() {
     assert_eq!(town.fired.len(), 2, "the old ones are silent");
 }
 
-/// Loss, restarts and new leaders: no watch fires twice, and each has fired when its session ends.
+/// With message loss, restarts and leader changes, no watch fires twice, and every watch has fired
+/// by the end of its session.
 #[test]
 fn every_watch_fires_exactly_once_by_the_end_of_its_session() {
     let mut town = town(3);
@@ -225,7 +227,7 @@ fn every_watch_fires_exactly_once_by_the_end_of_its_session() {
     assert!(town.world.hosts[0].replica.applied() > LogIndex(100));
 }
 
-/// No connection breaks, and an answer does not arrive.
+/// The watch event is lost although no connection breaks.
 #[test]
 fn a_watch_whose_event_is_lost_fires_all_the_same() {
     let mut town = town(2);
@@ -247,7 +249,8 @@ fn a_watch_whose_event_is_lost_fires_all_the_same() {
     );
 }
 
-/// The question came again after the event: it is armed, and not since the answer that the client has.
+/// A duplicate request re-arms the watch after it has fired. The client must not mistake the new
+/// watch for the one that it originally armed.
 #[test]
 fn a_watch_that_was_armed_anew_is_not_taken_for_the_one_before() {
     let mut town = town(1);

@@ -1,7 +1,7 @@
-//! Replicas of any machine on disks held in memory, with a network that loses messages.
+//! A test cluster of replicas of any state machine, with in-memory disks and a lossy network.
 //!
-//! A disk keeps all that was written, so a crash loses memory, messages and answers. What power
-//! loss does to a disk is shown elsewhere, for the node alone.
+//! A disk keeps everything that was written, so a crash loses only volatile state, messages and
+//! responses. Power failures are covered by the tests of the node.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use raft_core::{
 
 use crate::rig::{MS, hard_state};
 
-/// What of one server outlives a crash.
+/// The state of one server that survives a crash.
 pub(crate) struct Disk {
     pub(crate) log: MemoryLog,
     pub(crate) images: Vec<(SnapshotMeta, Bytes)>,
@@ -42,10 +42,10 @@ impl Disk {
 pub(crate) struct Host<M: Format> {
     pub(crate) replica: Replica<M>,
     pub(crate) disk: Disk,
-    /// Requests of clients, by client and tag.
+    /// The handler of client requests, which are keyed by client and tag.
     pub(crate) desk: Desk<M, (usize, Tag)>,
     pub(crate) up: bool,
-    /// How far its clock is ahead of the others'.
+    /// The time by which this server's clock is ahead of the cluster's clock, in nanoseconds.
     pub(crate) skew_ns: u64,
 }
 
@@ -83,10 +83,10 @@ impl Mail {
     }
 }
 
-/// How a write ended, by the node that took it.
+/// The result of a write, as reported by the node that accepted it.
 pub(crate) enum Ended<M: Format> {
     Response(Response<M::Reply>),
-    /// Superseded, refused or unknown.
+    /// The write was superseded or rejected, or its outcome is unknown.
     Outcome(raft_core::Outcome),
 }
 
@@ -94,18 +94,20 @@ pub(crate) struct World<M: Format> {
     pub(crate) hosts: Vec<Host<M>>,
     pub(crate) now: Instant,
     pub(crate) random: Random,
-    /// Messages lost, of a hundred.
+    /// The percentage of messages that are lost.
     pub(crate) loss: u64,
     pub(crate) written: BTreeMap<(usize, Ticket), Ended<M>>,
     pub(crate) answered: BTreeMap<(usize, ReadTicket), M::Answer>,
     pub(crate) not_armed: BTreeMap<(usize, ReadTicket), NotArmed>,
     pub(crate) stops: Vec<(usize, Stop)>,
     pub(crate) loaded: u32,
-    /// Sessions whose end a leader told.
+    /// The number of session endings that leaders have reported.
     pub(crate) ended: u32,
-    /// Commands that leaders told of: by which node, and in which of its boots.
+    /// The applied commands that leaders have reported, each with the reporting node and its boot
+    /// number.
     pub(crate) ran: Vec<(usize, u64, Ran<M>)>,
-    /// How many of them a new leader tells again, if they are to be told.
+    /// The number of recent commands that a new leader reports again, or `None` if commands are not
+    /// reported.
     again: Option<usize>,
     options: Options,
     make: fn() -> M,
@@ -136,7 +138,7 @@ impl<M: Format> World<M> {
         }
     }
 
-    /// Starts one more node, which belongs to no group yet.
+    /// Starts an additional node that belongs to no group yet.
     pub(crate) fn start_another(&mut self) {
         let id = self.hosts.len() as u64 + 1;
         let nobody = Configuration::default();
@@ -144,7 +146,7 @@ impl<M: Format> World<M> {
         self.hosts.push(host);
     }
 
-    /// Asks the leader to take a node in.
+    /// Asks the leader to add `node` to the group.
     pub(crate) fn ask_to_join(&mut self, node: u64) {
         let at = self.leader();
         let now = self.now_at(at);
@@ -154,12 +156,12 @@ impl<M: Format> World<M> {
         self.drain(at);
     }
 
-    /// How many vote, as the first node sees it.
+    /// Returns the number of voters in the first node's configuration.
     pub(crate) fn voters(&self) -> usize {
         self.hosts[0].replica.node().configuration_in_force_ref().parts().voters.len()
     }
 
-    /// Starts one more node, and waits until it votes.
+    /// Starts an additional node and runs until it is a voter.
     pub(crate) fn join(&mut self, node: u64) {
         self.start_another();
         for _ in 0..100 {
@@ -172,13 +174,13 @@ impl<M: Format> World<M> {
         panic!("it does not join");
     }
 
-    /// Leaders tell of commands from now on.
+    /// Makes leaders report applied commands. A new leader reports the last `again` commands again.
     pub(crate) fn tell_commands(&mut self, again: usize) {
         self.again = Some(again);
         self.hosts.iter_mut().for_each(|host| host.replica.tell_commands(again));
     }
 
-    /// The time on a server's own clock.
+    /// Returns the time on the local clock of server `at`.
     pub(crate) fn now_at(&self, at: usize) -> Instant {
         self.now.plus(self.hosts[at].skew_ns)
     }
@@ -189,7 +191,7 @@ impl<M: Format> World<M> {
         self.drain(at);
     }
 
-    /// Does all that a replica asks for.
+    /// Polls the replica at `at` and handles all of its events.
     pub(crate) fn drain(&mut self, at: usize) {
         let now = self.now_at(at);
         while let Some(event) = self.hosts[at].replica.poll() {
@@ -262,7 +264,7 @@ impl<M: Format> World<M> {
         let _stale = host.replica.step(now, fact);
     }
 
-    /// Starts a node again from its disk: memory and unheard answers are gone.
+    /// Restarts node `at` from its disk. Its volatile state and undelivered responses are lost.
     pub(crate) fn restart(&mut self, at: usize) -> Result<(), StartError> {
         let now = self.now_at(at);
         let host = &mut self.hosts[at];
@@ -270,7 +272,7 @@ impl<M: Format> World<M> {
         host.replica = Replica::boot(self.options.clone(), boot, (self.make)(), image, now)?;
         host.desk = Desk::new(&self.options);
         self.again.into_iter().for_each(|again| host.replica.tell_commands(again));
-        // Tickets count from the start of each boot.
+        // Forget the node's results, because ticket numbers restart with each boot.
         self.written.retain(|(node, _), _| *node != at);
         self.answered.retain(|(node, _), _| *node != at);
         Ok(())
@@ -295,13 +297,13 @@ impl<M: Format> World<M> {
         }
     }
 
-    /// Delivers what is under way, or lets time pass to the next deadline.
+    /// Delivers the in-flight messages or, if there are none, advances time to the next deadline.
     pub(crate) fn turn(&mut self) {
         self.pass_time(self.due().unwrap_or(self.now));
         self.deliver();
     }
 
-    /// When something happens next, if anything does.
+    /// Returns the time of the next event, if any.
     pub(crate) fn due(&self) -> Option<Instant> {
         if !self.net.is_empty() {
             return Some(self.now);
@@ -309,7 +311,7 @@ impl<M: Format> World<M> {
         self.hosts.iter().filter(|host| host.up).filter_map(Host::deadline).min()
     }
 
-    /// Lets it be this time, unless something is under way.
+    /// Advances the clock to `time` and ticks all running nodes, unless messages are in flight.
     pub(crate) fn pass_time(&mut self, time: Instant) {
         if self.net.is_empty() {
             self.now = self.now.max(time);
@@ -321,14 +323,15 @@ impl<M: Format> World<M> {
         }
     }
 
-    /// Gives the other world what is under way to nodes that are up there.
+    /// Moves the in-flight messages whose recipients are running in `other` to that cluster's
+    /// network.
     pub(crate) fn forward<N: Format>(&mut self, other: &mut World<N>) {
         let theirs = |mail: &mut Mail| other.hosts[mail.to().0 as usize - 1].up;
         let mail: Vec<Mail> = self.net.extract_if(.., theirs).collect();
         other.net.extend(mail);
     }
 
-    /// Lets time pass.
+    /// Runs the cluster for `nanos`.
     pub(crate) fn wait(&mut self, nanos: u64) {
         let until = self.now.plus(nanos);
         while self.now < until {
@@ -361,7 +364,7 @@ impl<M: Format> World<M> {
         Ok(ticket)
     }
 
-    /// Writes at the leader and waits for the response.
+    /// Submits `write` to the leader, retrying if necessary, and returns the response.
     pub(crate) fn write(&mut self, write: &Write<M::Command>) -> Response<M::Reply> {
         loop {
             let at = self.leader();
@@ -378,7 +381,7 @@ impl<M: Format> World<M> {
         }
     }
 
-    /// Asks the leader, and waits for the answer.
+    /// Runs a query at the leader, retrying if necessary, and returns the result.
     pub(crate) fn read(&mut self, query: impl Fn() -> M::Query) -> M::Answer {
         loop {
             let at = self.leader();
@@ -396,7 +399,8 @@ impl<M: Format> World<M> {
         }
     }
 
-    /// Everything replicated at each node that is up, as bytes; all at the same index.
+    /// Runs until all running nodes have applied the same index, and returns the serialised
+    /// replicated state of each.
     pub(crate) fn images(&mut self) -> Vec<Bytes> {
         for _ in 0..10_000 {
             let up = || self.hosts.iter().filter(|host| host.up);
@@ -410,7 +414,8 @@ impl<M: Format> World<M> {
         panic!("the nodes do not come level")
     }
 
-    /// The same once, asserting that they are equal.
+    /// Runs until all running nodes have caught up, asserts that their replicated states are equal,
+    /// and returns that state.
     #[track_caller]
     pub(crate) fn assert_equal(&mut self) -> Bytes {
         let mut images = self.images();

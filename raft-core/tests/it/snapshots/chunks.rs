@@ -1,8 +1,8 @@
-//! Chunked transfer: over a network that does everything, between sides that crash.
+//! Tests of chunked snapshot transfer over an unreliable network, with crashes of either side.
 //!
-//! Whatever is lost, doubled, damaged or reordered, the receiver reports a snapshot once and only
-//! if every byte is right; and without such trouble the transfer ends. Thesis §5.1 with departure
-//! D7.
+//! Despite lost, duplicated, corrupt or reordered chunks, the receiver must report a snapshot once,
+//! and only if every byte is correct. Without faults, the transfer must complete. This extends
+//! thesis §5.1, in that chunks of different snapshots are never mixed.
 
 use bytes::Bytes;
 use raft_cluster::Random;
@@ -28,7 +28,7 @@ fn options() -> ChunkOptions {
     ChunkOptions { chunk_bytes: 64, window: 4, resend_ns: 10 * MS, ..ChunkOptions::default() }
 }
 
-/// A request as a leader makes it, for the bytes of [`data`].
+/// Returns a leader's request to send a snapshot whose contents are [`data`].
 fn request(term: u64) -> SendSnapshot {
     let mut rig = Rig::with(3, crate::snapshots::sending::eager());
     rig.elect(1);
@@ -45,7 +45,7 @@ fn request(term: u64) -> SendSnapshot {
     send
 }
 
-/// Two sides, what is between them, and the receiver's disk.
+/// A sender and a receiver, the messages in flight between them, and the receiver's disk.
 struct Pair {
     sender: ChunkSender,
     receiver: ChunkReceiver,
@@ -53,11 +53,11 @@ struct Pair {
     now: Instant,
     to_receiver: Vec<ChunkMessage>,
     to_sender: Vec<ChunkMessage>,
-    /// Reads not yet answered.
+    /// The sender's pending reads, as offset and length.
     reads: Vec<(u64, u32)>,
-    /// Writes not yet done: stage, offset, bytes.
+    /// The receiver's pending writes, as stage, offset and bytes.
     writes: Vec<(StageId, u64, Bytes)>,
-    /// `run` does no write.
+    /// Whether the receiver's store is stalled, so that `run` completes no writes.
     store_hangs: bool,
     finishes: Vec<StageId>,
     stage: Option<(StageId, Vec<u8>)>,
@@ -168,7 +168,8 @@ impl Pair {
         self.tell_receiver(ReceiverInput::Message { from: NodeId(1), message });
     }
 
-    /// Everything that waits, until nothing does; time passes only if nothing else happens.
+    /// Completes all pending work and delivers all messages until the transfer ends. Time advances
+    /// only when nothing else is pending.
     fn run(&mut self) {
         self.drain();
         for _ in 0..10_000 {
@@ -194,7 +195,7 @@ impl Pair {
         panic!("the transfer never ends");
     }
 
-    /// The receiver's process dies; of what was written, `lost` bytes are gone.
+    /// Crashes and restarts the receiver. The last `lost` bytes that it wrote are lost.
     fn restart_receiver(&mut self, lost: usize) {
         self.boots += 1;
         self.writes.clear();
@@ -224,8 +225,8 @@ fn a_snapshot_arrives_whole_and_is_told_once() {
 
 #[test]
 fn what_the_node_did_not_take_is_taken_again() {
-    // Found by reading: while another snapshot waited for its write the node threw this one away,
-    // and whenever it was offered again the receiver said that it was here.
+    // Regression test: the node discarded this snapshot because another one was waiting to be
+    // written, but the receiver answered every later offer as if the snapshot had been delivered.
     let mut pair = Pair::new();
     pair.run();
     let origin = pair.send.origin;
@@ -304,7 +305,7 @@ fn a_hostile_network_delays_a_transfer_and_never_spoils_it() {
     );
 }
 
-/// After NATS #6459.
+/// The scenario comes from another Raft implementation: NATS #6459.
 #[test]
 fn a_restarted_receiver_goes_on_where_its_disk_ends() {
     let mut pair = Pair::new();
@@ -336,7 +337,8 @@ fn a_restarted_receiver_goes_on_where_its_disk_ends() {
     assert_eq!(pair.discarded, 0);
 }
 
-/// As always while data comes in, the last pieces are being written when the term ends.
+/// Chunks are still being written when the term ends, as is normal during a transfer. They must not
+/// be lost.
 #[test]
 fn what_is_being_written_outlives_a_change_of_leader() {
     let mut pair = Pair::new();
@@ -371,7 +373,8 @@ fn what_is_being_written_outlives_a_change_of_leader() {
 
 #[test]
 fn bytes_of_another_snapshot_are_never_mixed_in() {
-    // D7: another leader's snapshot of the same position, with other bytes; then the same bytes.
+    // Another leader offers a snapshot at the same position, first with different bytes and then
+    // with the same bytes.
     let mut pair = Pair::new();
     pair.drain();
     let stream = pair.sender.stream();
@@ -394,7 +397,7 @@ fn bytes_of_another_snapshot_are_never_mixed_in() {
     let newest = StreamId { term: Term(3), ..newer };
     pair.hear(ChunkMessage::Offer { stream: newest, meta: Box::new(meta.clone()) });
     assert_eq!((pair.receiver.progress(), pair.discarded), (Some((newest, 0)), 1));
-    // A newer leader may have an older snapshot than the one that was begun.
+    // A newer leader may offer an older snapshot than the one in progress.
     let position = LogPosition::new(meta.position.term, meta.position.index.prev());
     meta.position = position;
     let lower = StreamId { term: Term(4), position, ..newest };
@@ -402,7 +405,7 @@ fn bytes_of_another_snapshot_are_never_mixed_in() {
     assert_eq!((pair.receiver.progress(), pair.discarded), (Some((lower, 0)), 2));
 }
 
-/// After openraft 2eccb9e1.
+/// The scenario comes from another Raft implementation: openraft 2eccb9e1.
 #[test]
 fn a_late_chunk_opens_nothing() {
     let mut pair = Pair::new();
@@ -422,7 +425,7 @@ fn a_late_chunk_opens_nothing() {
 
 #[test]
 fn a_whole_that_is_not_what_was_described_is_thrown_away() {
-    // Every chunk passes its own check, the whole does not.
+    // Every chunk has a valid checksum, but the digest of the whole snapshot does not match.
     let mut pair = Pair::new();
     pair.send.meta.digest ^= 1;
     pair.sender = ChunkSender::new(options(), NodeId(1), pair.send.clone(), pair.now);
@@ -460,13 +463,13 @@ fn a_receiver_refuses_what_it_cannot_take_now_or_ever() {
     pair.receiver = ChunkReceiver::new(small, BootId(1), 0, None);
     assert_eq!(refusal(&mut pair), ChunkRefusal::TooLarge);
 
-    // What is committed already needs no bytes at all.
+    // No data is transferred if the receiver has already committed the snapshot's index.
     let mut pair = Pair::new();
     pair.tell_receiver(ReceiverInput::Known { origin, term: Term(1), commit: LogIndex(9) });
     pair.run();
     assert_eq!((pair.ended.clone(), pair.received.len()), (vec![Ok(())], 0));
 
-    // A second leader waits until the first one has been silent for long.
+    // A second leader has to wait until the first one has been silent for the idle timeout.
     let mut pair = Pair::new();
     pair.drain();
     let offer = pair.to_receiver.remove(0);
@@ -512,7 +515,7 @@ fn a_sender_gives_up_in_silence_and_at_the_end_of_its_term() {
         let stream = pair.sender.stream();
         assert_eq!(pair.to_receiver.pop(), Some(ChunkMessage::Cancel { stream }));
     }
-    // A disk that gives fewer bytes than described is not believed.
+    // The sender fails if its disk returns fewer bytes than the metadata specifies.
     let mut pair = Pair::new();
     pair.drain();
     let (stream, session) = (pair.sender.stream(), 1);
@@ -523,7 +526,7 @@ fn a_sender_gives_up_in_silence_and_at_the_end_of_its_term() {
 
 #[test]
 fn a_sender_gives_up_on_who_answers_and_takes_nothing() {
-    // Its store hangs, or it takes smaller chunks than are made.
+    // Either the receiver's store is stalled, or the sender's chunks exceed the receiver's limit.
     for (store_hangs, chunk_bytes) in [(true, 64), (false, 128)] {
         let mut pair = Pair::new();
         pair.store_hangs = store_hangs;
@@ -573,7 +576,7 @@ fn forged_chunks_are_bounded_and_change_nothing() {
     let other = StreamId { leader: NodeId(3), ..stream };
     pair.hear(ChunkMessage::Cancel { stream: other });
     assert_eq!(pair.receiver, before, "a leader speaks for itself alone");
-    // Chunks far ahead fill no memory.
+    // Chunks far ahead of the expected offset are not buffered.
     for offset in 1..200 {
         let bytes = Bytes::from(vec![7; 1]);
         let checksum = SnapshotDigest::of_chunk(offset, &bytes);

@@ -1,4 +1,5 @@
-//! Between a snapshot's publication and its installation: a crash, or a driver that takes its time.
+//! Tests of the interval between publishing a snapshot and installing it in the state machine, with
+//! a crash or a slow driver in between.
 
 use raft_cluster::{Checks, Cluster, Contents, Disk, Image, Server, hard_state};
 use raft_core::{
@@ -6,7 +7,8 @@ use raft_core::{
     SnapshotMeta, Term,
 };
 
-/// A sole voter with a snapshot of index 3, entries up to 5, and a machine on disk at `applied`.
+/// Boots a sole voter with a snapshot at index 3, entries up to index 5, and a durable state
+/// machine at index `applied`.
 fn booted(applied: u64) -> Cluster {
     let at = |index| LogPosition::new(Term(2), LogIndex(index));
     let voters = Configuration::new([NodeId(1)]).unwrap();
@@ -23,7 +25,8 @@ fn booted(applied: u64) -> Cluster {
     cluster
 }
 
-/// Lets time pass, makes writes durable and gives entries back; says what the machine is handed.
+/// Ticks the node `ticks` times, completing its writes and log reads. Returns a description of each
+/// apply and install that it emitted.
 fn run(cluster: &mut Cluster, ticks: usize) -> Vec<String> {
     for _ in 0..ticks {
         cluster.drain(1).unwrap();
@@ -60,7 +63,7 @@ fn an_install_that_failed_or_was_lost_is_handed_out_again() {
     let mut cluster = booted(1);
     assert_eq!(run(&mut cluster, 5), ["install 3"]);
     for _ in 0..3 {
-        // Told twice before anybody asks for it: handed out once.
+        // Two failure reports before the next poll cause only one new install.
         cluster.step_only(1, Input::ApplyFailed(LogIndex(3))).unwrap().unwrap();
         cluster.step_only(1, Input::ApplyFailed(LogIndex(3))).unwrap().unwrap();
         assert_eq!(run(&mut cluster, 1), ["install 3"]);

@@ -1,11 +1,11 @@
-//! Limits in bytes: what is kept below a snapshot, for a slow peer, and behind a snapshot that is on
-//! its way to somebody.
+//! Tests of the byte limits on log entries that are retained before a snapshot, for a slow peer,
+//! and during a snapshot transfer.
 
 use raft_core::{Capacity, Input, LogIndex, NodeId, ProgressState, Rejected};
 
 use crate::{rig::*, snapshots::sending::eager};
 
-/// A command of a hundred bytes; a snapshot comes after each three of them.
+/// A command of 100 bytes. The tests take a snapshot after every three entries.
 const COMMAND: &str = "0123456789012345678901234567890123456789012345678901234567890123456789\
                        012345678901234567890123456789";
 
@@ -45,7 +45,7 @@ fn what_is_kept_for_a_member_that_is_away_has_a_limit_in_bytes() {
     assert!((9..=18).contains(&kept), "{kept} entries of 100 bytes are kept of 1,500");
 }
 
-/// n3 was away, and a snapshot travels to it slowly.
+/// Returns a group in which n3 has fallen behind and a snapshot for it is in flight.
 fn with_a_transfer(retained_bytes: u64) -> Rig {
     let mut rig = led(|o| (o.retained_entries_max, o.retained_bytes_max) = (5, retained_bytes));
     rig.slow_parcels = true;
@@ -58,7 +58,8 @@ fn with_a_transfer(retained_bytes: u64) -> Rig {
     rig
 }
 
-/// After reports of followers that need one snapshot after the other under load.
+/// The leader must retain the entries that are written during a transfer, because a follower under
+/// load would otherwise need one snapshot after another.
 #[test]
 fn what_is_written_while_a_snapshot_travels_is_there_when_it_arrives() {
     let mut rig = with_a_transfer(1 << 20);
@@ -80,7 +81,7 @@ fn close_to_the_limit_writes_are_taken_slowly_and_beyond_it_the_transfer_has_los
     let mut rig = with_a_transfer(4_000);
     let command = || Input::Propose(bytes::Bytes::from_static(COMMAND.as_bytes()));
     let mut taken = Vec::new();
-    // Ten tries between two heartbeats.
+    // Try ten proposals per heartbeat interval.
     for _ in 0..40 {
         let mut of_ten = 0;
         for _ in 0..10 {
@@ -100,7 +101,7 @@ fn close_to_the_limit_writes_are_taken_slowly_and_beyond_it_the_transfer_has_los
     assert!(base(&rig, 1) > 9, "what comes after the first snapshot is gone");
 }
 
-/// How many of ten commands of n1 are taken between two heartbeats.
+/// Proposes ten commands to n1 within one heartbeat interval, and returns how many were accepted.
 fn taken_of_ten(rig: &mut Rig) -> usize {
     let command = || Input::Propose(bytes::Bytes::from_static(COMMAND.as_bytes()));
     let mut taken = 0;
@@ -133,7 +134,7 @@ fn a_member_that_is_level_again_is_one_like_others() {
     rig.slow_parcels = false;
     rig.run(200 * MS);
     assert_eq!(rig.progress(1, 3).0, rig.node(1).last().index.0, "it is level");
-    // Its disk hangs, and it answers.
+    // The disk of n3 stalls, but n3 still replies.
     rig.at(3).slow_disk = true;
     let taken: Vec<_> = (0..4).map(|_| taken_of_ten(&mut rig)).collect();
     assert_eq!(taken, [10; 4]);
@@ -146,7 +147,8 @@ fn a_transfer_that_failed_takes_no_room() {
     let mut rig = with_a_transfer(4_000);
     let id = rig.parcels.remove(0).send.id;
     rig.step(1, Input::SnapshotSendFailed { id, failure: raft_core::SendFailure::Failed }).unwrap();
-    // Its disk is full, say: it is asked again after a second.
+    // The transfer may have failed because the follower's disk is full, for example. The leader
+    // retries after one second.
     let taken: Vec<_> = (0..10).map(|_| taken_of_ten(&mut rig)).collect();
     assert_eq!(taken, [10; 10]);
     let kept = rig.node(1).last().index.0 - base(&rig, 1);
@@ -155,7 +157,7 @@ fn a_transfer_that_failed_takes_no_room() {
 
 #[test]
 fn rare_snapshots_leave_a_transfer_its_room() {
-    // More is written between two snapshots than is kept for anybody.
+    // More is written between two snapshots than the retention limit allows.
     let mut rig = led(|o| {
         (o.retained_entries_max, o.retained_bytes_max) = (5, 4_000);
         o.snapshot_entries = 60;
@@ -200,7 +202,8 @@ fn a_snapshot_comes_by_bytes_however_few_the_entries_are() {
     assert_eq!(base(&rig, 2), 33);
 }
 
-/// After a follower that took one snapshot when its store was nearly full, and then kept 200 MB.
+/// Regression test: a follower whose store was nearly full took only one snapshot and then
+/// accumulated 200 MB of log.
 #[test]
 fn pressure_makes_room_as_long_as_it_lasts() {
     let large: &'static str = "7".repeat(10_000).leak();

@@ -1,7 +1,8 @@
-//! Snapshots in: judged, published by one write, installed; crashes at every boundary.
+//! Tests of receiving snapshots: validation, publication in a single write, installation, and
+//! crashes between these steps.
 //!
-//! n3 follows n1 and has a short log of its own. A snapshot arrives in every state that matters, in
-//! and out of date, and power fails between any two writes. Thesis §5.1 (InstallSnapshot).
+//! n3 follows n1 and has a short log. Current and outdated snapshots arrive in every relevant
+//! state, and the power fails between any two writes. Thesis §5.1 (InstallSnapshot).
 
 use raft_core::{
     AppendResult, ClusterId, Configuration, ConfigurationParts, Envelope, GroupId, Input,
@@ -15,7 +16,7 @@ fn voters(n: u64) -> Configuration {
     Configuration::new((1..=n).map(NodeId)).unwrap()
 }
 
-/// A snapshot at (term, index) with some data.
+/// Builds a snapshot with some data at the given term and index.
 pub(crate) fn image(term: u64, index: u64) -> Image {
     let settings = plain().settings();
     let mut meta = SnapshotMeta::empty(at(term, index), voters(3), settings, 0);
@@ -26,7 +27,8 @@ pub(crate) fn image(term: u64, index: u64) -> Image {
     Image { meta, machine: Machine { applied: index, hash: 1_000 + index } }
 }
 
-/// n3 in term 5, follower of n1, with entries of `log` verified, the first `commit` committed.
+/// Returns a group in which n3 follows n1 in term 5. Its log has the terms in `log`, matches the
+/// leader's, and is committed up to `commit`.
 pub(crate) fn follower(log: &[u64], commit: u64) -> Rig {
     let mut rig = Rig::new(3);
     rig.tell(1, 3, 5, append((0, 0), log, commit, 1)).unwrap();
@@ -47,10 +49,10 @@ fn matches_told(sent: &[Envelope]) -> Vec<u64> {
     .collect()
 }
 
-/// Thesis §5.1.
+/// Tests a rule from §5.1 of the Raft thesis.
 #[test]
 fn a_snapshot_of_what_is_committed_is_thrown_away_and_the_match_told_again() {
-    // Late, doubled, older than the commit index.
+    // The snapshot is late or duplicated, so its index is at most the commit index.
     for index in [1, 3, 4] {
         let mut rig = follower(&[1, 1, 2, 2, 5, 5], 4);
         let before = rig.node(3).status();
@@ -66,10 +68,11 @@ fn a_snapshot_of_what_is_committed_is_thrown_away_and_the_match_told_again() {
     }
 }
 
-/// Thesis §5.1.
+/// Tests a rule from §5.1 of the Raft thesis.
 #[test]
 fn the_suffix_stays_exactly_if_the_log_holds_the_position() {
-    // The thesis's own example: log 1..10, commit 4, snapshot at 6.
+    // The example from the thesis: the log has entries 1 to 10, the commit index is 4, and the
+    // snapshot is at index 6.
     let log = [1, 1, 2, 2, 2, 2, 2, 2, 2, 2];
     for (term, kept) in [(2, true), (3, false)] {
         let mut rig = Rig::new(3);
@@ -83,7 +86,7 @@ fn the_suffix_stays_exactly_if_the_log_holds_the_position() {
         assert_eq!((rig.node(3).last(), rig.commit(3), rig.node(3).applied().0), (last, 6, 6));
         assert_eq!((rig.at(3).machine.hash, rig.at(3).installs.len()), (1_006, 1));
         assert_eq!(matches_told(&rig.sent_by(3)), [6], "what lies above is not verified");
-        // From disk it is the same.
+        // A restart recovers the same state.
         rig.crash(3, 0);
         rig.restart(3);
         assert_eq!((rig.node(3).last(), rig.commit(3)), (last, 6));
@@ -92,7 +95,8 @@ fn the_suffix_stays_exactly_if_the_log_holds_the_position() {
 
 #[test]
 fn a_cut_that_is_not_yet_written_is_never_made_under_a_snapshot() {
-    // The entries that the snapshot covers replaced others, and both came before the next write.
+    // An append that truncates the log and a snapshot that covers the new entries both arrive
+    // before the next write is issued.
     let mut rig = Rig::new(3);
     rig.begin(3, 4, None, &[3, 3, 3, 3]);
     let envelope = envelope(1, 3, 5, append((0, 0), &[4, 4, 5], 0, 1));
@@ -111,7 +115,8 @@ fn a_cut_that_is_not_yet_written_is_never_made_under_a_snapshot() {
 
 #[test]
 fn what_a_write_appends_lies_above_what_it_publishes() {
-    // One write is open, and two entries wait for the next: the snapshot covers the first of them.
+    // One write is pending and two entries wait for the next write. The snapshot covers the first
+    // of the two.
     let mut rig = Rig::with(
         3,
         with(|o| {
@@ -143,10 +148,11 @@ fn what_an_install_covers_is_not_applied_and_what_follows_is() {
     assert_eq!((rig.log(3), rig.node(3).applied().0), (vec![4, 5, 5], 8));
 }
 
-/// Thesis §5.1.
+/// Tests a rule from §5.1 of the Raft thesis.
 #[test]
 fn every_term_against_every_role() {
-    // Refused with the own term, adopted, or taken; and afterwards all goes on.
+    // A snapshot from an older term is rejected with the node's term, and any other is accepted.
+    // The node must keep working afterwards.
     for role in [Role::Follower, Role::PreCandidate, Role::Candidate, Role::Leader] {
         for term in [3, 4, 5, 9] {
             let mut rig = Rig::with(
@@ -196,7 +202,7 @@ fn every_term_against_every_role() {
     }
 }
 
-/// Thesis §5.1.
+/// Tests a rule from §5.1 of the Raft thesis.
 #[test]
 fn what_no_leader_can_have_sent_is_refused_and_changes_nothing() {
     let mut rig = follower(&[1, 1, 2], 2);
@@ -234,7 +240,8 @@ fn what_no_leader_can_have_sent_is_refused_and_changes_nothing() {
 
 #[test]
 fn settings_of_the_group_need_not_suit_a_nodes_own_options() {
-    // This one promises nothing, as check-quorum is off here; the group has leases all the same.
+    // Check-quorum is disabled on this node, so it makes no vote promises. It must still accept
+    // group settings that enable leases.
     let mut rig = follower(&[1, 1, 2], 2);
     let mut image = image(4, 6);
     image.meta.settings.lease = true;
@@ -246,7 +253,7 @@ fn settings_of_the_group_need_not_suit_a_nodes_own_options() {
 
 #[test]
 fn nothing_is_told_installed_or_compacted_before_the_write_that_publishes() {
-    // One write holds snapshot, log and hard state.
+    // A single write contains the snapshot, the log entries and the hard state.
     let mut rig = follower(&[1, 1, 2], 2);
     rig.at(3).slow_disk = true;
     rig.stage(3, image(4, 6), 1, 6).unwrap();
@@ -262,8 +269,8 @@ fn nothing_is_told_installed_or_compacted_before_the_write_that_publishes() {
     assert_eq!(matches_told(&rig.sent_by(3)), [7]);
 }
 
-/// n3 with a slow disk and three open writes: entries 4 to 6 of a leader that is gone, a snapshot
-/// of the next one that replaces them, and entries after it.
+/// Returns a group in which n3 has three pending writes: entries 4 to 6 from a former leader, a
+/// snapshot from the next leader that replaces them, and entries after that snapshot.
 fn three_writes() -> Rig {
     let mut rig = follower(&[1, 1, 2], 2);
     rig.at(3).slow_disk = true;
@@ -276,7 +283,8 @@ fn three_writes() -> Rig {
 
 #[test]
 fn every_order_of_acknowledgements_and_every_crash_keeps_what_was_told() {
-    // What was told is on disk, in every prefix that a crash may leave.
+    // Whichever prefix of the writes survives a crash, it must contain everything that the node has
+    // acknowledged.
     let orders = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
     let mut ends = std::collections::BTreeSet::new();
     for order in orders {
@@ -308,7 +316,7 @@ fn every_order_of_acknowledgements_and_every_crash_keeps_what_was_told() {
             }
         }
     }
-    // Exactly the four prefixes, and nothing between.
+    // The possible states after a crash are exactly the four prefixes of the writes.
     let want = [
         (vec![1, 1, 2], 2, 5),
         (vec![1, 1, 2, 5, 5, 5], 2, 5),
@@ -320,7 +328,8 @@ fn every_order_of_acknowledgements_and_every_crash_keeps_what_was_told() {
 
 #[test]
 fn what_an_earlier_leader_vouched_for_does_not_bind_a_later_one() {
-    // Found by a test of something else: the snapshot was refused until a heartbeat had come.
+    // Regression test: the new leader's snapshot was rejected until a heartbeat from that leader
+    // had arrived.
     let mut rig = follower(&[1, 1, 2, 5], 2);
     rig.stage(3, image(3, 4), 2, 6).unwrap();
     assert_eq!((rig.node(3).last(), rig.at(3).installs.len()), (at(3, 4), 1));
@@ -328,8 +337,8 @@ fn what_an_earlier_leader_vouched_for_does_not_bind_a_later_one() {
 
 #[test]
 fn a_store_may_publish_in_steps_if_the_hard_state_comes_first() {
-    // The leader's term is known from the snapshot alone, and the log that it replaces is longer,
-    // on disk, and below the mark.
+    // The node learns the leader's term only from the snapshot. The log that the snapshot replaces
+    // is longer, durable, and covered by the position recorded in the hard state.
     for step in 0..=2 {
         let mut rig = Rig::new(3);
         rig.begin(3, 5, None, &[1, 1, 2, 2, 2, 2, 2, 2, 2]);
@@ -345,7 +354,8 @@ fn a_store_may_publish_in_steps_if_the_hard_state_comes_first() {
             disk.hard = write.hard_state().unwrap().clone();
         }
         if step > 1 {
-            // What was left to be done is found noted beside the snapshot.
+            // After the crash, the store finds a record of the unfinished publication and completes
+            // it.
             disk.snapshot = Some(image);
             disk.log.clear();
         }
@@ -358,7 +368,7 @@ fn a_store_may_publish_in_steps_if_the_hard_state_comes_first() {
 #[test]
 fn a_cut_after_a_publication_lowers_its_mark_and_never_below_it() {
     let mut rig = three_writes();
-    // n1 is back with another entry 10, before any of it is durable.
+    // n1 becomes leader again and replaces entry 10 before any of the writes is durable.
     rig.tell(1, 3, 7, append((6, 9), &[7], 8, 1)).unwrap();
     assert_eq!(rig.log(3), [4, 6, 7]);
     rig.ack_nth(3, 0).unwrap();
@@ -372,7 +382,8 @@ fn a_cut_after_a_publication_lowers_its_mark_and_never_below_it() {
 
 #[test]
 fn a_second_snapshot_may_come_at_every_stage_of_the_first() {
-    // While it waits for its write it is not replaced; later the newer one follows it.
+    // The first snapshot is not replaced before its write has been issued. After that, the newer
+    // snapshot is installed after it.
     for acked in [false, true] {
         for executed in [false, true] {
             let mut rig = follower(&[1, 1, 2], 2);
@@ -400,7 +411,8 @@ fn a_second_snapshot_may_come_at_every_stage_of_the_first() {
             assert_eq!(rig.node(3).snapshot().unwrap().index().0, 12);
         }
     }
-    // Two before any settle: the second is thrown away, and the leader hears how far we are.
+    // If two snapshots arrive before the node is polled, it discards the second and reports its
+    // position to the leader.
     let mut rig = follower(&[1, 1, 2], 2);
     for (stage, image) in [(91, image(4, 8)), (92, image(5, 12))] {
         rig.at(3).disk.stages.insert(stage, image.clone());
@@ -417,7 +429,7 @@ fn a_second_snapshot_may_come_at_every_stage_of_the_first() {
     assert_eq!((rig.at(3).discards.clone(), rig.commit(3)), (vec![StageId(92)], 8));
 }
 
-/// After openraft eed681d5.
+/// The scenario comes from another Raft implementation: openraft eed681d5.
 #[test]
 fn an_older_apply_that_ends_after_an_install_moves_nothing_back() {
     let mut rig = follower(&[1, 1, 2], 0);
@@ -448,7 +460,8 @@ fn an_open_read_for_apply_is_overtaken_by_a_snapshot() {
 
 #[test]
 fn proposals_that_a_snapshot_covers_end_as_unknown() {
-    // Nobody here can say any more how they ended.
+    // The node can no longer determine whether the proposals that the snapshot covers were
+    // committed.
     let mut rig = led();
     let first = rig.propose(1, "a");
     let _second = rig.propose(1, "b");
@@ -457,17 +470,17 @@ fn proposals_that_a_snapshot_covers_end_as_unknown() {
     rig.stage(1, image(1, 3), 2, 4).unwrap();
     let unknown = Outcome::Unknown(UnknownReason::CoveredBySnapshot);
     assert_eq!(rig.at(1).ends, [(first, 2, unknown)]);
-    // The third is above it and stays in the log: it may still be committed.
+    // The third proposal is after the snapshot and stays in the log, so it may still commit.
     rig.tell(2, 1, 4, append((1, 4), &[4], 5, 1)).unwrap();
     assert_eq!(rig.applied(1).last(), Some(&(5, None)));
     assert!(rig.applied(1).contains(&(4, Some(third.0))));
     assert_eq!(rig.at(1).ends.len(), 1);
 }
 
-/// Seen in RaftedValue.
+/// The scenario comes from another Raft implementation: RaftedValue.
 #[test]
 fn configuration_settings_and_clock_are_the_snapshots() {
-    // An uncommitted configuration that the snapshot purged is in force no more.
+    // An uncommitted configuration stops being effective when a snapshot discards its entry.
     let mut rig = follower(&[1, 1, 2], 2);
     let mut lost = append((2, 3), &[5], 2, 2);
     if let Message::AppendEntries(append) = &mut lost {
@@ -487,7 +500,7 @@ fn configuration_settings_and_clock_are_the_snapshots() {
     let told = rig.at(3).configs.last().unwrap().clone();
     assert_eq!((told.configuration, told.index.0, told.committed), (voters(4), 3, true));
     assert_eq!(rig.node(3).options().heartbeat_ns, 33 * MS);
-    // It leads, and still runs by them; a restart changes nothing.
+    // The node keeps the snapshot's settings after a restart and as leader.
     rig.crash(3, 9);
     rig.restart(3);
     assert_eq!(rig.node(3).options().heartbeat_ns, 33 * MS);
@@ -500,7 +513,7 @@ fn configuration_settings_and_clock_are_the_snapshots() {
     assert!(stamp >= 80, "the replicated clock never goes back: {stamp}");
 }
 
-/// After Redpanda #19964.
+/// The scenario comes from another Raft implementation: Redpanda #19964.
 #[test]
 fn a_configuration_above_the_snapshot_stays_in_force() {
     let mut rig = follower(&[1, 1, 2], 1);
@@ -514,14 +527,16 @@ fn a_configuration_above_the_snapshot_stays_in_force() {
     rig.stage(3, image(2, 3), 1, 5).unwrap();
     assert_eq!((rig.log(3), rig.commit(3)), (vec![1, 1, 2, 5], 3));
     assert_eq!(rig.node(3).status().configuration, voters(5));
-    // Cut off, the snapshot's is in force again.
+    // When the newer configuration is truncated, the snapshot's configuration becomes effective
+    // again.
     rig.tell(2, 3, 6, append((2, 3), &[6], 3, 1)).unwrap();
     assert_eq!(rig.node(3).status().configuration, voters(3));
 }
 
 #[test]
 fn a_group_without_snapshot_takes_a_blank_learner_in() {
-    // Its log begins with the configuration the disks were born with: only that is sent ahead.
+    // The leader's log starts at the initial configuration, so the learner needs only that
+    // configuration before the entries.
     let mut rig = Rig::new(3);
     let four = rig.add_blank();
     let with_learner = Configuration::from_parts(ConfigurationParts {
@@ -596,7 +611,7 @@ fn a_blank_learner_of_a_compacted_group_gets_its_snapshot() {
 
 #[test]
 fn a_witness_keeps_descriptions_only() {
-    // Its own snapshots have no data, and it is sent none.
+    // A witness takes snapshots without data and is sent only snapshot metadata.
     let mut rig = Rig::with(
         3,
         with(|o| {
@@ -646,7 +661,7 @@ fn a_description_that_claims_data_is_refused() {
     let mut meta = image(4, 6).meta;
     meta.size_bytes = 0;
     let install = |meta| Message::InstallMeta(InstallMeta { meta: Box::new(meta), round: 2 });
-    // Of an older term it is answered with ours.
+    // The node responds to a snapshot from an older term with its own term.
     rig.tell(1, 3, 4, install(image(4, 6).meta)).unwrap();
     assert_eq!(rig.only_reply(3), stale_term());
     rig.tell(1, 3, 5, install(meta)).unwrap();
@@ -655,7 +670,7 @@ fn a_description_that_claims_data_is_refused() {
 
 #[test]
 fn a_young_group_takes_no_snapshot() {
-    // With the default policy.
+    // Use the default snapshot policy.
     let mut rig = Rig::with(3, Options::default());
     rig.elect(1);
     for _ in 0..50 {

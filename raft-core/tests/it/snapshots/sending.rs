@@ -1,7 +1,8 @@
-//! Snapshots out: taken by policy or on request, compacted behind, sent to those who need them.
+//! Tests of taking snapshots by policy or on request, compacting the log, and sending snapshots to
+//! peers.
 //!
-//! The machine of the rig remembers all it was given, and refuses to be captured anywhere but where
-//! it stands. Thesis §5.
+//! The test state machine hashes everything that it applies, and fails if a snapshot is requested
+//! at any index other than its applied index. Thesis §5.
 
 use raft_core::{
     AppendResult, Entry, EntryKind, HaltReason, Input, LogIndex, Message, NodeId, ProgressState,
@@ -10,7 +11,7 @@ use raft_core::{
 
 use crate::rig::*;
 
-/// A snapshot every three entries; nothing is kept behind it.
+/// Returns options that take a snapshot every three entries and retain no entries before it.
 pub(crate) fn eager() -> raft_core::Options {
     let mut options = plain();
     options.snapshot_entries = 3;
@@ -19,14 +20,15 @@ pub(crate) fn eager() -> raft_core::Options {
     options
 }
 
-/// n1 leads three with these options, its no-op everywhere.
+/// Returns a three-node group with `options` in which n1 leads and its first entry is on all nodes.
 fn led_with(options: raft_core::Options) -> Rig {
     let mut rig = Rig::with(3, options);
     rig.elect(1);
     rig
 }
 
-/// n1 and n2 went on to index 9 and compacted; n3 was away since index 1.
+/// Returns a group in which n1 and n2 have committed and compacted up to index 9, while n3 is still
+/// at index 1.
 pub(crate) fn one_behind() -> Rig {
     let mut rig = led_with(eager());
     rig.slow_parcels = true;
@@ -41,7 +43,7 @@ pub(crate) fn one_behind() -> Rig {
 
 #[test]
 fn a_snapshot_is_taken_every_n_entries_and_the_log_goes_behind_it() {
-    // The rig's machine checks the place.
+    // The test state machine checks that each snapshot is requested at its applied index.
     let mut rig = led_with(eager());
     for _ in 0..5 {
         rig.propose(1, "x");
@@ -59,7 +61,7 @@ fn a_snapshot_is_taken_every_n_entries_and_the_log_goes_behind_it() {
 
 #[test]
 fn a_snapshot_is_taken_when_the_log_outgrows_the_last_one() {
-    // A small snapshot counts as 64 KiB.
+    // For the growth policy, a small snapshot counts as 64 KiB.
     let mut options = plain();
     options.snapshot_entries = 0;
     options.snapshot_growth = 2;
@@ -80,7 +82,8 @@ fn a_snapshot_is_taken_when_the_log_outgrows_the_last_one() {
 
 #[test]
 fn one_snapshot_at_a_time_in_the_background() {
-    // Applies go on meanwhile, and the image is of its own index.
+    // Entries are applied while the snapshot is being written, and the snapshot still holds the
+    // state at its own index.
     let mut rig = led_with(eager());
     rig.at(1).slow_takes = true;
     for _ in 0..9 {
@@ -96,7 +99,7 @@ fn one_snapshot_at_a_time_in_the_background() {
     assert_eq!(rig.at(1).asked_takes[1].1.index().0, 10, "the next one follows at once");
 }
 
-/// Seen in RaftedValue.
+/// The scenario comes from another Raft implementation: RaftedValue.
 #[test]
 fn a_snapshot_that_failed_is_taken_again_later_and_the_log_stays() {
     let mut rig = led_with(eager());
@@ -120,7 +123,7 @@ fn a_snapshot_that_failed_is_taken_again_later_and_the_log_stays() {
 
 #[test]
 fn a_description_that_nobody_filled_in_is_refused() {
-    // A follower would be told that there is no data to send.
+    // With unfilled metadata, a follower would be told that the snapshot has no data.
     let mut rig = Rig::with(1, with(|o| o.snapshot_entries = 2));
     rig.at(1).slow_takes = true;
     rig.elect(1);
@@ -142,7 +145,7 @@ fn a_report_under_a_foreign_or_closed_id_is_refused() {
         rig.propose(1, "x");
         rig.deliver_all();
     }
-    // The first request of another node, and of an earlier boot of this one.
+    // Reports for the first snapshot request of another node, or of an earlier boot, are rejected.
     let (foreign, _) = rig.at(2).takes.pop_front().unwrap();
     let (own, _) = rig.at(1).takes[0];
     assert_eq!(rig.step(1, Input::SnapshotFailed(foreign)), Err(Rejected::StaleSnapshot));
@@ -171,7 +174,7 @@ fn a_snapshot_is_taken_on_request_and_refused_with_a_reason() {
     assert_eq!(rig.at(1).node.take_snapshot(now), Err(TakeSnapshotError::Halted));
 }
 
-/// An append of one entry of `kind` after (1, `before`).
+/// Builds an append with one entry of `kind` after the entry with term 1 and index `before`.
 fn append_mark(before: u64, kind: EntryKind, payload: bytes::Bytes, commit: u64) -> Message {
     let mut message = append((before.min(1), before), &[1], commit, before);
     let entry = Entry { kind, payload, stamp: before * 10, label: before * 100 };
@@ -181,11 +184,11 @@ fn append_mark(before: u64, kind: EntryKind, payload: bytes::Bytes, commit: u64)
     message
 }
 
-/// Seen in RaftedValue.
+/// The scenario comes from another Raft implementation: RaftedValue.
 #[test]
 fn a_snapshot_describes_its_own_index_and_not_a_later_one() {
-    // Configuration and settings of entries that are committed and not yet applied, or not
-    // committed at all, are not in it.
+    // The snapshot must not contain the configuration or settings of later entries, whether or not
+    // they are committed.
     let mut options = plain();
     options.snapshot_entries = 4;
     options.machine_id = 5;
@@ -207,7 +210,7 @@ fn a_snapshot_describes_its_own_index_and_not_a_later_one() {
         (EntryKind::CONFIGURATION, voters(5).encode()),
     ];
     for (before, (kind, payload)) in payloads.into_iter().enumerate() {
-        // The last two are committed, yet their turn at the machine comes later.
+        // The last two entries will be committed, but are applied only after the snapshot.
         let message = append_mark(before as u64, kind, payload, 4);
         rig.tell(1, 3, 1, message).unwrap();
     }
@@ -219,7 +222,7 @@ fn a_snapshot_describes_its_own_index_and_not_a_later_one() {
     assert_eq!((taken.stamp, taken.label, taken.machine_id), (30, 300, 5));
     let status = rig.node(3).status();
     assert_eq!((status.commit.0, status.configuration), (6, voters(5)));
-    // From disk alone the node is the same again.
+    // A restart recovers the same state from disk.
     while let Some(input) = (!rig.at(3).lane.is_empty()).then(|| rig.execute_next(3)).flatten() {
         rig.step(3, input).unwrap();
     }
@@ -252,7 +255,7 @@ fn a_slow_peer_holds_the_log_back_up_to_a_bound() {
     }
     let held = rig.node(1).last().index.since(rig.node(1).log_base().index);
     assert!((20..=23).contains(&held), "the bound and at most an eighth: {held}");
-    // Many small gains are one step.
+    // Small advances of the compaction point are combined into a few compactions.
     assert!(rig.at(1).compactions.len() < 5, "{:?}", rig.at(1).compactions);
     assert_eq!(rig.at(1).sends.len(), 0);
 }
@@ -270,17 +273,18 @@ fn a_window_below_the_snapshot_is_kept() {
         (rig.node(1).snapshot().unwrap().index().0, rig.at(1).compactions.clone()),
         (6, vec![1, 4])
     );
-    // Boot from a snapshot with entries kept below it.
+    // Boot from a snapshot for which some covered entries were retained.
     rig.crash(1, 0);
     rig.restart(1);
     assert_eq!(rig.node(1).log_base(), at(1, 5), "whose own term is all that is known of it");
     assert_eq!((rig.node(1).last(), rig.commit(1)), (at(1, 6), 6));
 }
 
-/// Thesis §5.
+/// Tests a rule from §5 of the Raft thesis.
 #[test]
 fn a_peer_gets_entries_down_to_the_base_and_a_snapshot_below() {
-    // The border is the position before the next entry.
+    // The leader can send entries as long as it knows the term of the entry before the peer's next
+    // index.
     for (matched_at, state) in
         [(9, ProgressState::Replicate), (8, ProgressState::Snapshot), (1, ProgressState::Snapshot)]
     {
@@ -301,10 +305,11 @@ fn a_peer_gets_entries_down_to_the_base_and_a_snapshot_below() {
     }
 }
 
-/// After openraft #1828.
+/// The scenario comes from another Raft implementation: openraft #1828.
 #[test]
 fn a_leader_with_a_log_compacted_to_its_end_finds_a_stranger_out() {
-    // No traffic: a probe at the base itself is enough.
+    // Without any proposals, a probe at the compaction point is enough to detect that the peer
+    // needs a snapshot.
     let mut rig = one_behind();
     rig.lose_all();
     rig.elect_among(2, &[1, 2]);
@@ -314,10 +319,10 @@ fn a_leader_with_a_log_compacted_to_its_end_finds_a_stranger_out() {
     assert_eq!(rig.servers[2].machine, rig.servers[1].machine);
 }
 
-/// Thesis §5.1.
+/// Tests a rule from §5.1 of the Raft thesis.
 #[test]
 fn after_the_snapshot_the_peer_goes_on_with_entries() {
-    // Thesis §5, §5.1; seen in RaftedValue.
+    // See §5 and §5.1 of the Raft thesis, and RaftedValue.
     let mut rig = one_behind();
     rig.run(100 * MS);
     assert_eq!((rig.parcels.len(), rig.commit(3)), (1, 1));
@@ -333,10 +338,11 @@ fn after_the_snapshot_the_peer_goes_on_with_entries() {
     assert_eq!(rig.at(1).sends.len(), 1);
 }
 
-/// Thesis §5.1.
+/// Tests a rule from §5.1 of the Raft thesis.
 #[test]
 fn heartbeats_go_on_while_a_snapshot_travels() {
-    // Ten timeouts long: nobody campaigns, and the send is asked for again in case it was lost.
+    // The transfer lasts ten election timeouts. No node campaigns, and the leader repeats its send
+    // request in case it was lost.
     let mut options = eager();
     options.check_quorum = true;
     let mut rig = Rig::with(3, options);
@@ -374,7 +380,7 @@ fn sends_are_limited_and_a_peer_that_failed_is_left_alone_for_longer_each_time()
     assert_eq!(to(&mut rig), [4, 5], "the other one's turn");
     let stale = rig.step(1, Input::SnapshotSendFailed { id: first, failure });
     assert_eq!(stale, Err(Rejected::StaleSnapshot));
-    // Delivered, and of no use: n5 lost it. The next one waits too.
+    // The snapshot was delivered, but n5 lost it. The next transfer is delayed too.
     let second = rig.at(1).sends[1].id;
     rig.step(1, Input::SnapshotSent(second)).unwrap();
     rig.run(500 * MS);
@@ -414,14 +420,15 @@ fn terms_near_their_bound_ask_for_a_snapshot_and_a_full_index_takes_no_more() {
     let mut options = plain();
     options.term_runs_max = 1_024;
     let mut rig = Rig::with(3, options);
-    // Nothing of it is committed: no snapshot can help, and the leader has to wait.
+    // No entry is committed, so no snapshot can free space in the term table, and the leader has to
+    // wait.
     let terms: Vec<u64> = (1..=1_026).collect();
     rig.tell(1, 3, 1_026, append((0, 0), &terms, 0, 1)).unwrap();
     assert_eq!((&rig.log(3)[..], rig.at(3).halted), (&terms[..1_024], None));
     assert_eq!(rig.only_reply(3), matched(1_024, 1));
     rig.tick(3);
     assert_eq!(rig.office(3).0, Role::Follower, "it could not write the first entry of a term");
-    // Once some of it is, one is taken by itself, and there is room.
+    // Once some entries are committed, the follower takes a snapshot on its own, which frees space.
     rig.tell(1, 3, 1_026, append((1_024, 1_024), &terms[1_024..], 3, 2)).unwrap();
     assert_eq!(rig.at(3).asked_takes[0].1.position, at(3, 3));
     assert_eq!(rig.node(3).log_base(), at(3, 3));
@@ -445,7 +452,8 @@ fn leaders_that_committed_nothing_do_not_use_up_a_small_room_for_terms() {
 
 #[test]
 fn compaction_closes_the_reads_it_overtakes() {
-    // A peer's entries were asked for from disk, and the log went on without them.
+    // The leader has requested entries for a peer from its store, and compaction then removes those
+    // entries.
     let mut rig = led_with(with(|o| {
         *o = eager();
         o.tail_entries_max = 2;
@@ -471,14 +479,15 @@ fn compaction_closes_the_reads_it_overtakes() {
     assert_eq!(rig.node(1).halted(), None);
 }
 
-/// Thesis §5.
+/// Tests a rule from §5 of the Raft thesis.
 #[test]
 fn an_append_from_below_the_base_counts_from_the_base_on() {
-    // Nothing is appended twice, nothing committed is cut.
+    // No entry is appended twice, and no committed entry is truncated.
     let mut rig = one_behind();
     rig.lose_all();
     assert_eq!(rig.node(2).log_base().index.0, 9);
-    // A doubled first append, an append that straddles the base, and one that ends below it.
+    // The cases are a duplicate of the first append, appends that end before the compaction point,
+    // and one that spans it.
     let cases = [
         ((0, 0), vec![1; 9], 9),
         ((1, 1), vec![1; 4], 9),
@@ -491,7 +500,7 @@ fn an_append_from_below_the_base_counts_from_the_base_on() {
         let told = as_reply(&rig.sent_by(2).pop().unwrap().message).result;
         assert_eq!(told, AppendResult::Matched { matched: LogIndex(last) });
     }
-    // At the base the consistency check works as ever.
+    // At the compaction point itself, the consistency check works as usual.
     rig.tell(1, 2, 1, append((1, 9), &[1, 1, 1], 0, 70)).unwrap();
     assert_eq!(rig.node(2).last(), at(1, 12));
 }
@@ -508,14 +517,14 @@ fn an_append_that_contradicts_what_is_compacted_halts() {
 
 #[test]
 fn a_blank_disk_asks_for_a_snapshot_and_confirms_nothing() {
-    // Its answers feed neither quorum nor lease.
+    // The replies of a blank node count towards neither a quorum nor a lease.
     let mut rig = led();
     let four = rig.add_blank();
     rig.tell(1, four, 1, append((0, 0), &[1], 1, 5)).unwrap();
     let reply = as_reply(&rig.only_reply(four));
     assert_eq!((reply.result, reply.promise_ns), (AppendResult::NeedSnapshot, 0));
     assert_eq!((rig.log(four).len(), rig.commit(four)), (0, 0));
-    // At the leader such an answer from a voter counts for no round.
+    // Even from a voter, a `NeedSnapshot` reply does not confirm a read round.
     rig.at(2).up = false;
     rig.at(3).up = false;
     let read = rig.read(1);
@@ -545,7 +554,7 @@ fn a_disk_is_looked_at_without_starting_anything() {
     assert_eq!((seen.first.0, seen.last, seen.snapshot), (6, at(1, 7), Some(at(1, 6))));
     assert_eq!((seen.configuration.clone(), seen.configuration_index.0), (rig.voters.clone(), 0));
     assert_eq!((seen.membership, seen.lost_data), (raft_core::Membership::Voter, false));
-    // It says beforehand what a boot would find.
+    // `inspect` predicts that a boot will detect lost data.
     let mut lost = boot;
     lost.hard_state.mark = at(1, 8);
     assert!(raft_core::inspect(&lost).unwrap().lost_data);
@@ -555,8 +564,8 @@ fn a_disk_is_looked_at_without_starting_anything() {
 
 #[test]
 fn a_machine_that_kept_its_state_goes_on_where_it_stands() {
-    // `applied` above the snapshot; what lies between is not applied again, and
-    // the next snapshot describes what was committed before the boot too.
+    // The state machine boots with an applied index after the snapshot. Those entries are not
+    // applied again, and the next snapshot still includes the settings committed before the boot.
     let mut options = plain();
     options.snapshot_entries = 4;
     let mut rig = Rig::with(3, options);
@@ -604,7 +613,7 @@ fn a_transfer_to_a_learner_takes_no_voters_place() {
     rig.run(100 * MS);
     let learner = rig.add_blank();
     rig.carry(1, crate::membership::changes::add_learner(learner));
-    // The transfer to n3 fails. The learner gets the only place, and keeps it.
+    // The transfer to n3 fails. The learner takes the only transfer slot and does not release it.
     let (id, failure) = (rig.parcels.remove(0).send.id, SendFailure::Failed);
     rig.step(1, Input::SnapshotSendFailed { id, failure }).unwrap();
     rig.run(5_000 * MS);

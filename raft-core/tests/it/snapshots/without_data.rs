@@ -1,4 +1,5 @@
-//! A machine that a snapshot without data has emptied: it answers nothing until it is filled again.
+//! Tests that a node whose state machine was emptied by a snapshot without data serves no reads
+//! until it has installed a full snapshot.
 
 use raft_core::{
     ConfigAction, Input, InstallMeta, LogIndex, Membership, Message, NodeId, Options, ReadError,
@@ -11,13 +12,14 @@ use crate::{
     rig::*,
 };
 
-/// Asks node 3 for what it has from `min_index` on, and does not poll.
+/// Requests a local read with `min_index` at node 3, without polling the node.
 fn read(rig: &mut Rig, min_index: LogIndex) -> Result<ReadTicket, ReadError> {
     let (now, read) = (rig.now, ReadRequest { level: ReadLevel::Local, min_index, deadline: None });
     rig.at(3).node.read_with(now, read)
 }
 
-/// A snapshot of the leader with an entry that node 3 lacks.
+/// Makes the leader take a snapshot that includes an entry that node 3 lacks, and returns the
+/// snapshot's metadata.
 fn snapshot(rig: &mut Rig) -> SnapshotMeta {
     rig.propose(1, "x");
     rig.deliver_among(&[1, 2]);
@@ -26,20 +28,21 @@ fn snapshot(rig: &mut Rig) -> SnapshotMeta {
     rig.node(1).snapshot().unwrap().clone()
 }
 
-/// Node 3 is sent a snapshot without data that still names it a voter.
+/// Sends node 3 a snapshot without data whose configuration still lists it as a voter.
 fn empty(rig: &mut Rig, meta: SnapshotMeta) {
     let meta = Box::new(meta.without_data());
     rig.receive(envelope(1, 3, 1, Message::InstallMeta(InstallMeta { meta, round: 1 }))).unwrap();
 }
 
-/// Node 3 is sent a new snapshot with data.
+/// Sends node 3 a new snapshot with data.
 fn fill(rig: &mut Rig) {
     let meta = snapshot(rig);
     let image = rig.at(1).disk.image(&meta).unwrap();
     rig.stage(3, image, 1, 1).unwrap();
 }
 
-/// A group whose node 3 was emptied, and whose machine takes its time from now on.
+/// Returns a group in which the state machine of node 3 has been emptied and applies only when the
+/// test says so.
 fn emptied() -> Rig {
     let mut rig = steady(Options::default());
     let meta = snapshot(&mut rig);

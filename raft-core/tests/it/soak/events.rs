@@ -274,7 +274,7 @@ impl Soak {
 
     fn next_arrival(&mut self) -> Verdict {
         let (now, random) = (self.cluster.now, &mut self.random);
-        // Mostly fast, sometimes lost, doubled, or later than every timeout.
+        // Most messages arrive quickly. Some are lost, duplicated, or delayed beyond every timeout.
         self.cluster.net.schedule(|| {
             let longest = match random.below(12) {
                 0 => return Vec::new(),

@@ -199,8 +199,8 @@ fn random_runs_with_snapshots_all_the_time_never_fork() {
     require(&soak(profiles::snapshots, 300), 10, &situations);
 }
 
-/// Thesis §6.4.1.
-/// Seen in RaftedValue.
+/// Tests a rule from §6.4.1 of the Raft thesis. The scenario comes from another Raft
+/// implementation: RaftedValue.
 #[test]
 fn no_lease_overlaps_a_later_leader_while_clocks_keep_their_bound() {
     let result = soak(|_| profiles::leases(100_000), 24);
@@ -209,8 +209,8 @@ fn no_lease_overlaps_a_later_leader_while_clocks_keep_their_bound() {
     require(&result, 200, &["leader elected"]);
 }
 
-/// Thesis §6.4.1.
-/// Seen in RaftedValue.
+/// Tests a rule from §6.4.1 of the Raft thesis. The scenario comes from another Raft
+/// implementation: RaftedValue.
 #[test]
 fn clocks_beyond_their_bound_are_found_out() {
     // Shows that the test above can fail.

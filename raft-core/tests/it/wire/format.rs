@@ -1,4 +1,4 @@
-//! The wire format from outside: frames, versions, records, and every way to damage them.
+//! Black-box tests of the wire format: frames, versions, records, and the detection of corruption.
 
 use bytes::Bytes;
 use raft_core::{
@@ -27,7 +27,7 @@ fn frame(envelope: &Envelope, version: u8) -> Vec<u8> {
     out
 }
 
-/// A checksum, computed from docs/WIRE.md.
+/// Computes a frame checksum, implemented independently from the specification in `docs/WIRE.md`.
 pub(crate) fn checksum(head: &[u8], body: &[u8]) -> u64 {
     const FIRST: u64 = 0x9e37_79b9_7f4a_7c15;
     const SECOND: u64 = 0xd1b5_4a32_d192_ed03;
@@ -51,13 +51,14 @@ pub(crate) fn checksum(head: &[u8], body: &[u8]) -> u64 {
     sum ^ (sum >> 32)
 }
 
-/// Puts right what a frame's checksum says after a change elsewhere.
+/// Recomputes the checksum of a frame that has been modified.
 fn seal(frame: &mut [u8]) {
     let sum = checksum(&frame[..16], &frame[24..]);
     frame[16..24].copy_from_slice(&sum.to_le_bytes());
 }
 
-/// Changes a good frame, puts length and checksum right, and reads it.
+/// Encodes `envelope`, modifies the frame with `spoil`, repairs its length and checksum, and
+/// decodes it.
 fn spoilt(envelope: &Envelope, spoil: impl FnOnce(&mut Vec<u8>)) -> Result<(), DecodeError> {
     let mut bytes = frame(envelope, 1);
     spoil(&mut bytes);
@@ -80,7 +81,7 @@ fn every_message_comes_back_as_it_was_in_every_version_that_can_say_it() {
 
 #[test]
 fn version_0_leaves_out_what_promises_something_and_nothing_else() {
-    // What is left out reads as the answer that promises least.
+    // A field that version 0 omits decodes to the value that guarantees the least.
     for message in samples() {
         let envelope = said(message);
         let mut out = vec![7];
@@ -120,7 +121,7 @@ fn what_version_0_cannot_say_is_refused_by_name() {
     let unsaid = NotInVersion::Entry { index: LogIndex(42), kind: 5, version: 0 };
     let told = wire::encode(&skip(EntryKind::SKIP), 0, &mut Vec::new());
     assert_eq!(told, Err(EncodeError::NotInVersion(unsaid)));
-    // A frame that says it all the same contradicts itself.
+    // A version 0 frame that contains such an entry anyway is rejected.
     let mut bytes = frame(&skip(EntryKind::SKIP), 1);
     bytes[4] = 0;
     seal(&mut bytes);
@@ -129,7 +130,8 @@ fn what_version_0_cannot_say_is_refused_by_name() {
 
 #[test]
 fn an_entry_kind_that_nobody_knows_reaches_the_log_and_is_never_dropped() {
-    // The log stops at it; a codec that skipped it would fork the machine.
+    // The node must see the unknown entry and stop at it. If the codec skipped it, the replicas
+    // would diverge.
     for version in [0, 1] {
         let message = AppendEntries {
             entries: entries(&[EntryKind::COMMAND, EntryKind(77), EntryKind::NOOP]),
@@ -143,7 +145,7 @@ fn an_entry_kind_that_nobody_knows_reaches_the_log_and_is_never_dropped() {
 
 #[test]
 fn a_damaged_byte_anywhere_is_seen() {
-    // YugabyteDB #22344.
+    // See YugabyteDB #22344.
     for message in samples() {
         let good = frame(&said(message), 1);
         for at in 0..good.len() {
@@ -172,7 +174,7 @@ fn nothing_shorter_or_longer_is_accepted_under_a_good_checksum() {
         let good = frame(&envelope, 1);
         for cut in 24..good.len() {
             assert!(spoilt(&envelope, |bytes| bytes.truncate(cut)).is_err(), "cut at {cut}");
-            // The envelope's length put right as well: now a field is missing.
+            // Also repair the envelope's length, so that the only fault is a missing field.
             let shorter = |bytes: &mut Vec<u8>| {
                 bytes.truncate(cut.max(28));
                 let len = u32::try_from(bytes.len() - 28).unwrap();
@@ -190,7 +192,7 @@ fn nothing_shorter_or_longer_is_accepted_under_a_good_checksum() {
             spoilt(&envelope, longer),
             Err(DecodeError::Field { part: "Envelope.length", fault: CursorError::Trailing, .. })
         ));
-        // The same from a sender of a newer release: what it adds is passed over.
+        // Trailing bytes from a sender with a newer version are ignored.
         let newer = |bytes: &mut Vec<u8>| {
             longer(bytes);
             bytes[5] = 2;
@@ -289,7 +291,8 @@ fn several_envelopes_share_a_frame_and_one_unsayable_does_not_spoil_it() {
 fn a_batch_takes_what_its_receiver_takes() {
     let heartbeat = said(every_kind().swap_remove(4));
     let one = frame(&heartbeat, 0).len() - 24;
-    // By number, by length, and one that is too long by itself.
+    // The cases hit the envelope count limit, hit the byte limit, and have a single envelope that
+    // is too large.
     let limits = |envelopes_max, bytes| Limits { envelopes_max, body_bytes_max: bytes as u32 };
     for (limits, fits) in [(limits(3, 1 << 20), 3), (limits(9, 2 * one + 1), 2), (limits(9, 9), 0)]
     {
@@ -303,7 +306,7 @@ fn a_batch_takes_what_its_receiver_takes() {
             assert_eq!(peers.decode(out.into()).unwrap().into_iter().count(), fits);
         }
     }
-    // Without `Peers` the limits are those that a receiver has if nobody changes them.
+    // Without `Peers`, a batch uses the default limits of a receiver.
     let mut out = Vec::new();
     let mut batch = wire::Batch::begin(0, 1, &mut out).unwrap();
     let vote = said(every_kind().swap_remove(3));
@@ -348,7 +351,8 @@ fn two_nodes_speak_the_newest_version_both_read() {
     }
 }
 
-/// A cluster of two that talks: who reads what after each frame.
+/// Encodes message number `message` with `from` and decodes it with `to`. Returns the version of
+/// the frame.
 fn say(from: &mut Peers, to: &mut Peers, message: usize) -> Result<u8, DecodeError> {
     let mut out = Vec::new();
     from.encode(&said(every_kind().swap_remove(message)), &mut out).unwrap();
@@ -358,16 +362,18 @@ fn say(from: &mut Peers, to: &mut Peers, message: usize) -> Result<u8, DecodeErr
 #[test]
 fn an_upgrade_and_a_way_back_cost_frames_and_nothing_else() {
     let (mut ours, mut theirs) = (Peers::new(1), Peers::new(0));
-    // `said` is from 2 to 3: both directions are spoken by it, as far as versions go.
+    // The test envelope is always from n2 to n3. It serves for both directions, because only the
+    // versions matter.
     assert_eq!(say(&mut ours, &mut theirs, 3), Ok(0), "nobody was heard: the oldest");
     assert_eq!(say(&mut theirs, &mut ours, 3), Ok(0));
     ours.learn(NodeId(3), 0);
     assert_eq!(say(&mut ours, &mut theirs, 3), Ok(0));
-    // The peer is upgraded; its next frame says so.
+    // The peer is upgraded and announces the new version in its next frame.
     let mut theirs = Peers::new(1);
     ours.learn(NodeId(3), 1);
     assert_eq!(say(&mut ours, &mut theirs, 3), Ok(1));
-    // It goes back. What is still said in version 1 is refused and counted, until it speaks.
+    // The peer is downgraded. It rejects and counts version 1 frames until the sender learns of the
+    // downgrade.
     let mut theirs = Peers::new(0);
     let refused = Err(DecodeError::Version { found: 1, speaks: 1 });
     assert_eq!(say(&mut ours, &mut theirs, 3), refused);
@@ -388,7 +394,8 @@ fn a_peer_that_went_back_and_never_speaks_unasked_is_found() {
     assert!(!read[..first].contains(&true), "it may be away for a moment");
     let found = read[first..].iter().filter(|read| **read).count();
     assert_eq!(found, 3, "every third: {read:?}");
-    // One that was only away reads all of it, and is spoken to as before once it answers.
+    // A peer that was only offline can decode both versions, and gets version 1 again once it
+    // responds.
     let mut theirs = Peers::new(1);
     let versions: Vec<u8> =
         (0..3).map(|_| say(&mut ours, &mut theirs, 3).expect("it reads both")).collect();
@@ -442,7 +449,7 @@ fn a_hard_state_is_written_in_the_oldest_format_that_can_say_it() {
 
 #[test]
 fn a_damaged_hard_state_is_never_an_older_one() {
-    // Flipped or cut anywhere, it is refused by name.
+    // A bit flip or truncation at any position must produce a decoding error.
     let mut fresh =
         HardState::new(hard_state().cluster, hard_state().group, NodeId(1), Incarnation(1));
     for hard in [hard_state(), fresh.clone(), {
@@ -469,7 +476,7 @@ fn a_damaged_hard_state_is_never_an_older_one() {
 
 #[test]
 fn a_damaged_description_of_a_snapshot_is_refused() {
-    // Seen in zraft_lib.
+    // The scenario comes from zraft_lib.
     let mut blank = meta();
     blank.configuration = Configuration::default();
     for meta in [meta(), blank] {
@@ -485,10 +492,10 @@ fn a_damaged_description_of_a_snapshot_is_refused() {
     }
 }
 
-/// After braft #119, #132.
+/// The scenario comes from another Raft implementation: braft #119, #132.
 #[test]
 fn a_log_of_records_ends_where_a_write_was_cut_and_is_damaged_anywhere_else() {
-    // Only an end that was never written may be cut.
+    // Only a torn final write may be truncated. Any other damage is corruption.
     let all = entries(&[EntryKind::NOOP, EntryKind::COMMAND, EntryKind(200)]);
     let mut file = Vec::new();
     let mut ends = Vec::new();
@@ -542,7 +549,7 @@ fn entries_are_equal_by_what_they_are() {
     assert_ne!(Entries::from(run(5, &[1, 2, 4])), whole);
 }
 
-/// One of each kind of message of a snapshot transfer.
+/// Returns one message of each type that a chunked snapshot transfer uses.
 fn every_chunk_message() -> Vec<ChunkMessage> {
     let epoch = RecoveryEpoch { number: 1, plan_id: 300 };
     let stream = StreamId {

@@ -1,7 +1,7 @@
-//! Golden bytes: what each message and record looks like in each version, byte by byte.
+//! Golden-file tests of the exact encoding of each message and record in each version.
 //!
-//! `UPDATE_EXPECT=1` rewrites the files; a change in one that is not new is a new version of the
-//! format, and docs/WIRE.md says so.
+//! `UPDATE_EXPECT=1` rewrites the files. A change to an existing file is a new version of the
+//! format and must be documented in `docs/WIRE.md`.
 
 use std::{fmt::Write as _, fs, path::PathBuf};
 
@@ -25,7 +25,7 @@ fn at(term: u64, index: u64) -> LogPosition {
     LogPosition::new(Term(term), LogIndex(index))
 }
 
-/// An envelope in which every number is another one.
+/// Wraps `message` in an envelope whose fields all have distinct values.
 pub(crate) fn said(message: Message) -> Envelope {
     Envelope {
         cluster: ClusterId(0x0807_0605_0403_0201),
@@ -78,7 +78,7 @@ pub(crate) fn hard_state() -> HardState {
     hard
 }
 
-/// One message of every kind, in the order of their numbers.
+/// Returns one message of each type, in the order of their type numbers.
 pub(crate) fn every_kind() -> Vec<Message> {
     let (noop, command) = (EntryKind::NOOP, EntryKind::COMMAND);
     vec![
@@ -111,7 +111,7 @@ pub(crate) fn every_kind() -> Vec<Message> {
     ]
 }
 
-/// Further shapes of messages that have some.
+/// Returns named additional variants of the message types that have several shapes.
 pub(crate) fn further_shapes() -> Vec<(&'static str, Message)> {
     let reply = |result| AppendReply { round: 0x0b, result, ..AppendReply::default() };
     let refused = AppendResult::Refused { previous: LogIndex(41), hint: at(6, 38) };
@@ -143,7 +143,7 @@ pub(crate) fn further_shapes() -> Vec<(&'static str, Message)> {
     ]
 }
 
-/// `AppendEntries` as `append_entries`.
+/// Converts a name to snake case, such as `AppendEntries` to `append_entries`.
 fn snake(name: &str) -> String {
     let mut out = String::new();
     for c in name.chars() {
@@ -155,7 +155,7 @@ fn snake(name: &str) -> String {
     out
 }
 
-/// Sixteen bytes a line, the name at the first.
+/// Writes `bytes` in hex, sixteen per line, with `name` as a comment on the first line.
 fn line(out: &mut String, bytes: &[u8], name: &str) {
     let mut name = Some(name);
     for part in bytes.chunks(16) {
@@ -166,7 +166,8 @@ fn line(out: &mut String, bytes: &[u8], name: &str) {
     }
 }
 
-/// Splits `bytes` into named lines of the lengths given; returns what is left.
+/// Writes one named hex field for each `(name, length)` in `parts`, and returns the remaining
+/// bytes.
 fn lines<'a>(out: &mut String, mut bytes: &'a [u8], parts: &[(&str, usize)]) -> &'a [u8] {
     for (name, len) in parts {
         let (part, rest) = bytes.split_at(*len);
@@ -193,7 +194,7 @@ const RECORD: [(&str, usize); 5] = [
     ("Record.checksum", 8),
 ];
 
-/// Numbers of the variable-length spelling at the start of `bytes`.
+/// Returns the length of the variable-length integer at the start of `bytes`.
 fn number(bytes: &[u8]) -> usize {
     1 + bytes.iter().position(|byte| byte & 0x80 == 0).unwrap()
 }
@@ -238,7 +239,7 @@ fn explain_record(title: &str, record: &[u8], parts: &[(&str, Vec<u8>)]) -> Stri
     out
 }
 
-/// A number in its variable-length spelling (docs/WIRE.md, section 1).
+/// Encodes `number` as a variable-length integer, as specified in `docs/WIRE.md`.
 fn spelt(mut number: u64) -> Vec<u8> {
     let mut out = Vec::new();
     while number >= 0x80 {
@@ -249,10 +250,11 @@ fn spelt(mut number: u64) -> Vec<u8> {
     out
 }
 
-/// A name, a message, and the parts behind its stream.
+/// A name, a chunk message, and the encoded fields that follow its stream id.
 type Chunk = (String, ChunkMessage, Vec<(&'static str, Vec<u8>)>);
 
-/// Every message of a snapshot transfer: its name, itself, and what stands behind its stream.
+/// Returns each message of a chunked snapshot transfer, with its name and the encoded fields that
+/// follow its stream id.
 fn chunk_messages() -> Vec<Chunk> {
     let epoch = RecoveryEpoch { number: 1, plan_id: 300 };
     let origin = Origin { cluster: ClusterId(7), group: GroupId(1), epoch };
@@ -301,10 +303,11 @@ fn chunk_messages() -> Vec<Chunk> {
     all
 }
 
-/// A name, a record, and its fields.
+/// A name, an encoded journal record, and the record's named fields.
 type GoldenRecord = (&'static str, Vec<u8>, Vec<(&'static str, Vec<u8>)>);
 
-/// Records of the journal of a group of one: what it begins with, a vote, entries, a snapshot.
+/// Returns the journal records of a single-node group: the head record, a vote, entries and a
+/// snapshot.
 fn journal_records() -> Vec<GoldenRecord> {
     let hard = HardState::new(ClusterId(7), GroupId(300), NodeId(2), Incarnation(0x21));
     let mut journal = Journal::new(hard.clone(), Configuration::new([NodeId(2)]).unwrap(), 5);
@@ -320,7 +323,7 @@ fn journal_records() -> Vec<GoldenRecord> {
         (record.to_vec(), journal.synced(batch).unwrap())
     };
     let first = take(&mut journal).0;
-    // A number takes up to its first byte below 128.
+    // A variable-length integer ends at its first byte below 128.
     let file_bytes = first[16..].iter().position(|byte| *byte < 0x80).unwrap() + 1;
     let file = first[16..16 + file_bytes].to_vec();
     let head = vec![
@@ -380,7 +383,7 @@ fn journal_records() -> Vec<GoldenRecord> {
                 ("journal_vote", write(number, vec![0], vec![0], hard_state))
             }
             2 => {
-                // The other fields take a byte each.
+                // Each of the other fields is one byte long.
                 let entries = record[16 + file_bytes + 3..record.len() - 4].to_vec();
                 ("journal_entries", write(number, vec![0], entries, vec![0]))
             }
@@ -396,7 +399,7 @@ fn journal_records() -> Vec<GoldenRecord> {
     out
 }
 
-/// Every golden file: its name and what it should hold.
+/// Returns the name and the expected contents of every golden file.
 fn files() -> Vec<(String, String)> {
     let mut files = Vec::new();
     let named: Vec<(String, Message)> = every_kind()
@@ -460,7 +463,7 @@ fn files() -> Vec<(String, String)> {
     files
 }
 
-/// The bytes of a golden file.
+/// Parses the hex text of a golden file into bytes.
 fn bytes_of(text: &str) -> Vec<u8> {
     let hex = text.lines().map(|line| line.split('#').next().unwrap_or(""));
     hex.flat_map(str::split_whitespace).map(|h| u8::from_str_radix(h, 16).unwrap()).collect()

@@ -1,4 +1,4 @@
-//! A bank: money moves and never appears or disappears, whatever fails.
+//! An example bank application. Transfers must preserve the total balance under all failures.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A job queue: a job goes back to the queue if its worker disappears.
+//! An example job queue. A job returns to the queue if its worker disappears.
 
 use std::collections::{BTreeMap, VecDeque};
 

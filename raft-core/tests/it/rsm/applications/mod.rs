@@ -1,4 +1,4 @@
-//! Three small applications, written as somebody would who has only read the documentation.
+//! Three small example applications that use only the documented API.
 
 mod bank;
 mod jobs;

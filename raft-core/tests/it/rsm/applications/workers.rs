@@ -1,4 +1,5 @@
-//! A lock service: one worker at a time, and the next is told when it is its turn.
+//! An example lock service. One worker holds the lock at a time, and the next worker is notified
+//! when its turn comes.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,9 +16,10 @@ struct Devices(BTreeMap<String, Device>);
 
 #[derive(Default, Serialize, Deserialize)]
 struct Device {
-    /// Who uses it, then who waits.
+    /// The session that holds the device, followed by the waiting sessions.
     users: VecDeque<SessionId>,
-    /// Counts its users: the device refuses whoever comes with a lower number than the last.
+    /// A fencing token that increases with each holder. The device rejects a token that is lower
+    /// than the last one it has seen.
     turn: u64,
 }
 
@@ -86,12 +88,13 @@ fn the_printer_is_handed_on_and_its_old_user_is_known_by_its_turn() {
     assert_eq!(town.call(2, printer(Command::Use)), Place::Behind(2));
     let (turn, user) = town.watch(1, "printer".to_owned());
     assert_eq!(user, town.clients[0].session());
-    // The user's line is cut: it still thinks that the printer is its own.
+    // The holder becomes unresponsive while it still believes that it holds the printer.
     town.asleep.insert(0);
     town.fired.clear();
     town.wait(11_000 * MS);
     assert!(matches!(&town.fired[..], [(1, watch, Fired::Changed { .. })] if *watch == turn));
-    // What the old one sends now comes with a lower number, and is refused by the printer.
+    // The next holder gets a higher fencing token, so the printer would reject requests from the
+    // old holder.
     assert_eq!(town.call(1, printer(Command::Use)), Place::Yours { turn: 1 });
     town.call(1, printer(Command::Leave));
     assert_eq!(town.call(2, printer(Command::Use)), Place::Yours { turn: 2 });
