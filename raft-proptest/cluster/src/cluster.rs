@@ -43,7 +43,7 @@ pub struct Cluster {
     pub records_history: bool,
     pub(crate) checks: Checks,
     pub(crate) safety: Safety,
-    /// The number of snapshots staged so far, on any server.
+    /// The number of storage ids for snapshot data allocated so far, on any server.
     pub(crate) stages: u64,
 }
 
@@ -205,8 +205,8 @@ impl Cluster {
         Ok(result)
     }
 
-    /// Starts tracking a ticket that node `id` has issued. `read` is the request, if the ticket
-    /// belongs to a read with options.
+    /// Starts tracking a request that node `id` has accepted, by the handle in `issued`. `read` is
+    /// the request, if it is a read with options.
     pub(crate) fn track(
         &mut self,
         id: u64,
@@ -246,7 +246,7 @@ impl Cluster {
     /// Checks that no request to server `id` is still waiting for its result.
     ///
     /// # Errors
-    /// Returns the pending tickets.
+    /// Returns a message that lists the handles of the pending requests.
     pub fn check_requests_ended(&self, id: u64) -> Result<(), String> {
         self.server(id)?.requests.check_none_pending(id)
     }

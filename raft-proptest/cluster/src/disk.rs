@@ -37,7 +37,8 @@ pub struct Disk {
     pub snapshot: Option<Image>,
     /// The snapshots that `snapshot` has replaced.
     pub older: Vec<Image>,
-    /// Snapshots that were received but not yet published, by stage id.
+    /// Snapshots that were received but have not yet become the disk's current snapshot, by storage
+    /// id.
     pub stages: BTreeMap<u64, Image>,
     /// Writes after the completed prefix, each with a flag that is set once it has completed.
     pub pending: VecDeque<(Persist, bool)>,

@@ -140,7 +140,7 @@ impl Cluster {
     /// Returns the first violated invariant.
     pub fn receive(&mut self, mut envelope: Envelope) -> Response {
         let to = envelope.to.0;
-        // The wire format of protocol level 0 has no field for the applied index.
+        // The wire format of protocol version 0 has no field for the applied index.
         if let (0, Message::AppendReply(reply)) =
             (self.server(to)?.options.level, &mut envelope.message)
             && matches!(reply.result, AppendResult::Matched { .. })
@@ -181,7 +181,7 @@ impl Cluster {
         Err(format!("messages are still in flight after {ROUNDS_MAX} rounds of delivery"))
     }
 
-    /// Returns a stage id that no server has used yet.
+    /// Returns an id for storing snapshot data that no server has used yet.
     pub const fn next_stage(&mut self) -> StageId {
         self.stages += 1;
         StageId(self.stages)
@@ -209,8 +209,8 @@ impl Cluster {
         Ok(response)
     }
 
-    /// Stages a snapshot on its receiver, without notifying the sender. Returns `false` if the
-    /// receiver is down.
+    /// Stores a snapshot that is in transit on its receiver and reports it to that node, without
+    /// notifying the sender. Returns `false` if the receiver is down.
     ///
     /// # Errors
     /// Returns the first violated invariant.

@@ -13,13 +13,17 @@ pub struct History {
     pub writes: Vec<Persist>,
     /// Every `Apply`.
     pub applies: Vec<Apply>,
-    /// The ticket, index and term of every `ReadReady`.
+    /// The reads that the node reported as ready to serve (`Output::ReadReady`), each as its
+    /// request handle, read index and term.
     pub ready: Vec<(ReadTicket, LogIndex, Term)>,
-    /// The level and staleness of every `ReadReady`.
+    /// The consistency mode and the staleness in nanoseconds of each read that the node reported as
+    /// ready to serve (`Output::ReadReady`).
     pub freshness: Vec<(ReadLevel, Option<u64>)>,
     /// Every `ReadFailed`.
     pub failed_reads: Vec<(ReadTicket, ReadFailure)>,
-    /// The first ticket, count and outcome of every `Outcome`.
+    /// The proposals that ended without being applied on this node (`Output::Outcome`). Each item
+    /// is a range: the first proposal's handle, the number of proposals, and whether they may still
+    /// have taken effect.
     pub ends: Vec<(Ticket, u64, Outcome)>,
     /// The role and term of every `RoleChanged`.
     pub roles: Vec<(Role, u64)>,
@@ -39,7 +43,8 @@ pub struct History {
     pub configs: Vec<ConfigChanged>,
     /// Every `OperationEnded`.
     pub operations: Vec<(OperationTicket, Result<LogIndex, OperationFailure>)>,
-    /// The deferred ticket, new ticket and index of every `Admitted`.
+    /// The queued proposals that were later appended to the log (`Output::Admitted`), each as its
+    /// provisional handle, final handle and log index.
     pub admitted: Vec<(Ticket, Ticket, LogIndex)>,
     /// Every `LifecycleChanged`.
     pub lifecycles: Vec<(Lifecycle, Option<DisableReason>)>,

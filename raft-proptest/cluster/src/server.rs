@@ -124,7 +124,8 @@ impl Server {
     /// # Errors
     /// Fails only if the core cannot boot from an empty disk with the default options.
     pub fn new(disk: Disk, initial: Configuration, options: Options) -> Result<Self, String> {
-        // A blank node fills the field until the first boot, which may fail.
+        // A placeholder node with an empty disk fills the field until the first boot, which may
+        // fail.
         let blank = Disk::empty(hard_state(1)).boot(1, &Configuration::default());
         let node = Node::boot(Options::default(), blank, Instant(0))
             .map_err(|error| format!("a node cannot boot from an empty disk: {error}"))?;

@@ -25,7 +25,8 @@ impl Requests {
         }
     }
 
-    /// Adds a ticket of node `id`. A read must be served at `floor` or later.
+    /// Records a request that node `id` has accepted as pending. A read must be served at log index
+    /// `floor` or later.
     pub(crate) fn issue(&mut self, id: u64, issued: Issued, floor: LogIndex) -> Result<(), String> {
         let new = match issued {
             Issued::Nothing | Issued::Unchanged(_) => true,
@@ -39,7 +40,7 @@ impl Requests {
         }
     }
 
-    /// Removes the tickets that an output of node `id` ends.
+    /// Removes the pending requests whose results an output of node `id` reports.
     pub(super) fn end(&mut self, id: u64, output: &Output) -> Result<(), String> {
         match output {
             Output::Apply(apply) => match apply.first_ticket {

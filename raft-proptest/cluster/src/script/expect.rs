@@ -1,31 +1,34 @@
-//! Comparing what was said with what was expected, and saying what to do.
+//! Compares the output of a script with its expected output.
 //!
-//! A failure names the first line that differs, the rule the script guards, the
-//! command that runs it again, and the one that accepts the new words if they are right.
+//! A failure message shows the first line that differs, the invariants that the script tests, the
+//! command that reruns the script, and the command that accepts the new output.
 
 use super::parse::Script;
 
-/// How a script ended.
+/// The result of running a script.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It said what was expected.
+    /// The output matched the expected output.
     Passed,
-    /// It said something else and that is to be accepted: the file's new text.
+    /// The output differed and the caller asked to accept it. Holds the new text of the script
+    /// file.
     Rewrite(String),
-    /// It failed: the whole message, what to do included.
+    /// The script failed. Holds the complete failure message, including how to rerun the script.
     Failed(String),
 }
 
-/// What happened when a script ran.
+/// The output and the error, if any, of one run of a script.
 #[derive(Debug)]
 pub(super) struct Transcript {
-    /// What each block said; the last may be cut short by `broken`.
+    /// The output lines of each block. The output of the last block is incomplete if a command
+    /// failed.
     pub(super) outputs: Vec<Vec<String>>,
-    /// Line of the command that failed, the command, and why.
+    /// The line number, text and error message of the command that failed, if any.
     pub(super) broken: Option<(usize, String, String)>,
 }
 
-/// Judges what `script` said; `accept` asks for new expectations instead of a failure.
+/// Compares `transcript` with the expected output of `script`. If `accept` is set, a difference
+/// yields the updated script text instead of a failure.
 pub(super) fn compare(
     name: &str,
     script: &Script,
@@ -68,10 +71,10 @@ pub(super) fn compare(
     ))
 }
 
-/// Lines shown before a command that failed.
+/// The maximum number of preceding output lines that are shown when a command fails.
 const SHOWN_MAX: usize = 6;
 
-/// The invariants a story names.
+/// Returns the invariant ids (`inv:...`) that occur in a script's opening comment.
 pub(super) fn rules(story: &str) -> Vec<String> {
     let ids = story.split(|c: char| !c.is_ascii_alphanumeric() && c != ':' && c != '-');
     ids.filter(|id| id.len() > 4 && id.starts_with("inv:")).map(str::to_owned).collect()

@@ -1,7 +1,8 @@
-//! Messages made up by a script: one row per kind.
+//! Builds the messages that a script injects with the `forge` command.
 //!
-//! Whatever can arrive from a network can be written down here, also what no honest
-//! peer would send. Everything has a plain default, so a script names only what its story is about.
+//! A script can forge any message that could arrive from the network, including messages that a
+//! correct peer would never send. Fields have defaults, so a script specifies only those that
+//! matter to the test.
 
 use raft_core::{
     AppendEntries, AppendReply, AppendResult, BootId, ClusterId, Entries, Envelope, GroupId,
@@ -15,14 +16,15 @@ use super::{
     words::{entries_after, read_configuration},
 };
 
-/// A kind of message: its name, its words, and how to read them; the term is the envelope's.
+/// A message type that can be forged: its name, its usage string and its argument parser. The
+/// parser is passed the term of the envelope.
 pub(super) struct Kind {
     pub(super) name: &'static str,
     pub(super) usage: &'static str,
     read: fn(Term, &mut Args<'_>) -> Result<Message, String>,
 }
 
-/// Every kind of message.
+/// All message types that a script can forge.
 pub(super) const KINDS: &[Kind] = &[
     Kind {
         name: "PreVote",
@@ -160,7 +162,8 @@ fn read_index_reply(_: Term, args: &mut Args<'_>) -> Result<Message, String> {
     Ok(Message::ReadIndexReply(ReadIndexReply { context: context(args)?, index }))
 }
 
-/// The description of a snapshot, from `at=`, `config=`, `config-index=`, `machine=` and `size=`.
+/// Parses snapshot metadata from the arguments `at=`, `config=`, `config-index=`, `machine=` and
+/// `size=`.
 pub(super) fn snapshot_meta(args: &mut Args<'_>) -> Result<SnapshotMeta, String> {
     let position = position(args.value("at").ok_or("at= is missing")?)?;
     let members = read_configuration(args.value("config").ok_or("config= is missing")?)?;
@@ -183,7 +186,8 @@ fn not_member(_: Term, args: &mut Args<'_>) -> Result<Message, String> {
     Ok(Message::NotMember(NotMember { commit, configuration_index }))
 }
 
-/// A whole envelope: `n3->n2 RequestVote term=9 last=0/0`, with any part of its address changed.
+/// Parses a forged message such as `n3->n2 RequestVote term=9 last=0/0` into an envelope. Optional
+/// arguments override the addressing fields: cluster, group, epoch, recipient and incarnations.
 pub(super) fn envelope(from: u64, to: u64, args: &mut Args<'_>) -> Result<Envelope, String> {
     let name = args.word("the kind of message")?;
     let kind = KINDS.iter().find(|kind| kind.name == name).ok_or_else(|| {

@@ -1,9 +1,10 @@
-//! Scenario scripts: a small cluster of real nodes driven by a readable text file.
+//! Scenario scripts, which drive a small cluster of real nodes from a text file.
 //!
-//! A script tells one story. Blocks of commands are followed by what the cluster must say to them:
+//! A script describes one scenario. Each block of commands is followed by the output that the
+//! cluster must produce:
 //!
 //! ```text
-//! # A sole voter needs nobody, but it needs its disk (inv:persist-before-send, thesis §3.4).
+//! # A sole voter becomes leader once its vote is durable (inv:persist-before-send, thesis §3.4).
 //! cluster nodes=(1); expire n1 election
 //! ----
 //! n1 Follower -> Candidate term=1
@@ -15,23 +16,19 @@
 //! n1 persist entries=1/1:noop
 //! ```
 //!
-//! docs/FORMATS.md is the reference of the language. Where things are:
+//! The expected output covers all visible behaviour, one line per event, and nothing happens unless
+//! a command causes it. A change to the protocol therefore shows up as a readable diff.
 //!
-//! - `parse.rs` cuts a file into blocks and a command line into words;
-//! - `verb/` holds the commands, each one row of a table with its usage and its function;
-//! - `forge.rs` is the table of messages a script can make up;
-//! - `world.rs` holds the [`Cluster`](crate::Cluster), which checks the invariants;
-//! - `pattern.rs` selects messages in flight;
-//! - `turn.rs` gives a node one input, then prints and executes its outputs;
-//! - `print.rs` says every output, message, note and reason in words: an output without words fails
-//!   the script; `words.rs` writes and reads values;
-//! - `expect.rs` compares, rewrites, and says what to do.
+//! A test binary only needs to call [`run`]. docs/FORMATS.md is the reference for the language. The
+//! implementation is divided as follows:
 //!
-//! [`run`] is all that a test binary needs.
-//!
-//! Whoever changes the protocol should see in a diff of plain sentences what a
-//! cluster now does differently. So the expected text is the whole visible behaviour, one line per
-//! fact, and nothing happens that no command asked for.
+//! - `parse.rs` splits a file into blocks, and a command into words.
+//! - `verb/` defines the commands, and `forge.rs` the messages that a script can forge.
+//! - `world.rs` holds the [`Cluster`](crate::Cluster), which checks the invariants.
+//! - `pattern.rs` selects messages in flight.
+//! - `turn.rs` gives a node one input, and then prints and executes its outputs.
+//! - `print.rs` formats outputs and messages, and `words.rs` formats and parses values.
+//! - `expect.rs` compares the output with the expectation, and updates the file on request.
 
 mod expect;
 mod forge;

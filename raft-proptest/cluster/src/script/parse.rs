@@ -1,36 +1,36 @@
-//! Reading a script: a file into blocks, a command into words.
+//! Parses a script file into blocks, and a command into its arguments.
 //!
-//! A block is some lines, `----`, and the expected lines up to the next blank one.
-//! Everything before `----` is kept as it stands, so that rewriting expectations touches nothing
-//! else. A word that a command does not use is a mistake in the script, never ignored.
+//! A block consists of command lines, a `----` line, and the expected output up to the next blank
+//! line. The text before `----` is preserved verbatim, so that updating the expected output changes
+//! nothing else in the file. An argument that a command does not use is an error.
 
 use raft_core::{LogIndex, LogPosition, NodeId, Term};
 
-/// What stands between commands and expectations.
+/// The line that separates the commands of a block from their expected output.
 pub(super) const SEPARATOR: &str = "----";
 
-/// A whole file.
+/// A parsed script file.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Script {
     pub(super) blocks: Vec<Block>,
-    /// Comments after the last block.
+    /// The comment lines after the last block.
     tail: Vec<String>,
 }
 
-/// Commands and what they must say.
+/// A sequence of commands and their expected output.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Block {
-    /// Comments, blank lines and commands as they stand.
+    /// The comments, blank lines and commands before the separator, verbatim.
     lead: Vec<String>,
-    /// Commands with their line in the file, from 1.
+    /// The commands, each with its 1-based line number in the file.
     pub(super) commands: Vec<(usize, String)>,
     pub(super) expected: Vec<String>,
-    /// Line of the first expected one, from 1.
+    /// The 1-based line number of the first line of expected output.
     pub(super) expected_at: usize,
 }
 
 impl Script {
-    /// Cuts `text` into blocks.
+    /// Parses `text` into blocks. An error message starts with the line number.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut script = Self::default();
         let mut block = Block::default();
@@ -64,14 +64,15 @@ impl Script {
         Ok(script)
     }
 
-    /// The comment that opens the file: the story and the rules it guards.
+    /// Returns the comment at the top of the file, which describes the scenario and names the
+    /// invariants that it tests.
     pub(super) fn story(&self) -> String {
         let lead = self.blocks.first().map(|block| block.lead.as_slice()).unwrap_or_default();
         let lines = lead.iter().map_while(|line| line.strip_prefix('#')).map(str::trim);
         lines.collect::<Vec<_>>().join(" ")
     }
 
-    /// The file with these lines in place of what was expected.
+    /// Returns the text of the script with the expected output of each block replaced by `outputs`.
     pub(super) fn with_outputs(&self, outputs: &[Vec<String>]) -> String {
         let mut text = String::new();
         let mut put = |line: &str| {
@@ -94,7 +95,7 @@ impl Script {
     }
 }
 
-/// The words of one command after its name.
+/// The arguments of a command that have not been consumed yet, both positional and `key=value`.
 #[derive(Debug)]
 pub(super) struct Args<'a> {
     plain: Vec<&'a str>,
@@ -102,7 +103,7 @@ pub(super) struct Args<'a> {
 }
 
 impl<'a> Args<'a> {
-    /// Name and words of a command.
+    /// Splits `command` into its name and its arguments.
     pub(super) fn of(command: &'a str) -> (&'a str, Self) {
         let mut words = command.split_whitespace();
         let name = words.next().unwrap_or_default();
@@ -117,34 +118,36 @@ impl<'a> Args<'a> {
         (name, args)
     }
 
-    /// The next word, if there is one.
+    /// Consumes the next positional argument, if any.
     pub(super) fn next(&mut self) -> Option<&'a str> {
         self.plain.pop()
     }
 
-    /// The next word; `what` says what it should be.
+    /// Consumes the next positional argument. If none is left, returns an error that names `what`
+    /// as the expected argument.
     pub(super) fn word(&mut self, what: &str) -> Result<&'a str, String> {
         self.next().ok_or_else(|| format!("missing argument: expected {what}"))
     }
 
-    /// Takes `word` if it is among the words left.
+    /// Consumes the positional argument equal to `word`, and returns whether it was present.
     pub(super) fn take_word(&mut self, word: &str) -> bool {
         let at = self.plain.iter().position(|plain| *plain == word);
         at.is_some_and(|at| self.plain.remove(at) == word)
     }
 
-    /// The next word as a node.
+    /// Consumes the next positional argument and parses it as a node id.
     pub(super) fn node(&mut self) -> Result<u64, String> {
         node(self.word("a node")?)
     }
 
-    /// Takes the value given as `key=value`.
+    /// Consumes the argument `key=value`, if present, and returns its value.
     pub(super) fn value(&mut self, key: &str) -> Option<&'a str> {
         let at = self.named.iter().position(|(name, _)| *name == key)?;
         Some(self.named.remove(at).1)
     }
 
-    /// The value of `key` read by `read`, or `none`.
+    /// Consumes the argument named `key` and parses its value with `read`. Returns the default
+    /// `none` if the argument is absent.
     pub(super) fn get<T>(
         &mut self,
         key: &str,
@@ -154,12 +157,12 @@ impl<'a> Args<'a> {
         self.value(key).map_or(Ok(none), |value| read(value).map_err(|e| format!("{key}: {e}")))
     }
 
-    /// Takes whatever is left of `key=value`.
+    /// Consumes and returns all remaining `key=value` arguments.
     pub(super) fn rest(&mut self) -> Vec<(&'a str, &'a str)> {
         std::mem::take(&mut self.named)
     }
 
-    /// Refuses words that nobody used.
+    /// Returns an error if any argument has not been consumed.
     pub(super) fn finish(mut self) -> Result<(), String> {
         let named = self.named.iter().map(|(key, _)| *key);
         match self.plain.pop().or(named.into_iter().next()) {
@@ -169,7 +172,7 @@ impl<'a> Args<'a> {
     }
 }
 
-/// `7`.
+/// Parses a decimal number, or `max` for `u64::MAX`.
 pub(super) fn number(text: &str) -> Result<u64, String> {
     if text == "max" {
         return Ok(u64::MAX);
@@ -177,20 +180,20 @@ pub(super) fn number(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| format!("expected a number, found {text:?}"))
 }
 
-/// `n7`.
+/// Parses a node id such as `n7`. The `n` is optional.
 pub(super) fn node(text: &str) -> Result<u64, String> {
     number(text.strip_prefix('n').unwrap_or(text))
         .map_err(|_| format!("expected a node such as n1, found {text:?}"))
 }
 
-/// `none` or what `read` reads.
+/// Returns a parser that maps the text `none` to `None` and parses any other text with `read`.
 pub(super) fn option<T>(
     read: impl FnOnce(&str) -> Result<T, String>,
 ) -> impl FnOnce(&str) -> Result<Option<T>, String> {
     move |text| if text == "none" { Ok(None) } else { read(text).map(Some) }
 }
 
-/// `on` or `off`.
+/// Parses `on` as `true` and `off` as `false`.
 pub(super) fn switch(text: &str) -> Result<bool, String> {
     match text {
         "on" => Ok(true),
@@ -199,7 +202,8 @@ pub(super) fn switch(text: &str) -> Result<bool, String> {
     }
 }
 
-/// `1,2,3`, with or without parentheses, each read by `read`.
+/// Returns a parser for a comma-separated list such as `1,2,3`, optionally in parentheses. Each
+/// element is parsed with `read`.
 pub(super) fn list<T>(
     read: impl Fn(&str) -> Result<T, String>,
 ) -> impl FnOnce(&str) -> Result<Vec<T>, String> {
@@ -209,7 +213,7 @@ pub(super) fn list<T>(
     }
 }
 
-/// `term/index`.
+/// Parses a log position written as `term/index`.
 pub(super) fn position(text: &str) -> Result<LogPosition, String> {
     let (term, index) = text
         .split_once('/')
@@ -217,7 +221,7 @@ pub(super) fn position(text: &str) -> Result<LogPosition, String> {
     Ok(LogPosition::new(Term(number(term)?), LogIndex(number(index)?)))
 }
 
-/// `150ms`, `20us`, `3s`, `7ns` in nanoseconds.
+/// Parses a duration such as `150ms`, `20us`, `3s` or `7ns` into nanoseconds.
 pub(super) fn duration(text: &str) -> Result<u64, String> {
     const UNITS: [(&str, u64); 4] =
         [("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("s", 1_000_000_000)];
@@ -231,7 +235,7 @@ pub(super) fn duration(text: &str) -> Result<u64, String> {
     Err(format!("expected a duration such as 150ms, found {text:?}"))
 }
 
-/// A node id.
+/// Parses text such as `n7` into a `NodeId`.
 pub(super) fn node_id(text: &str) -> Result<NodeId, String> {
     node(text).map(NodeId)
 }

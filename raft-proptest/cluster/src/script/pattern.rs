@@ -5,7 +5,8 @@ use raft_core::Envelope;
 use super::parse::{Args, list, node, number};
 use crate::{Flight, Network};
 
-/// Which messages a command speaks of: `n1->n2 RequestVote nth=2,1`.
+/// A selector for in-flight messages by link, message type and ordinal, such as
+/// `n1->n2 RequestVote nth=2,1`.
 #[derive(Clone, Debug)]
 pub(super) struct Pattern {
     from: Side,
@@ -15,14 +16,15 @@ pub(super) struct Pattern {
     text: String,
 }
 
-/// One end of a link: these nodes, or `None` for any.
+/// The nodes that match one end of a link. `None` matches any node.
 pub(super) type Side = Option<Vec<u64>>;
 
 fn side(text: &str) -> Result<Side, String> {
     if text == "*" { Ok(None) } else { list(node)(text).map(Some) }
 }
 
-/// `n1->n2,n3`, `n1->*`, `*->n2`, or `*` for everything.
+/// Parses a link such as `n1->n2,n3`, `n1->*` or `*->n2` into senders and receivers. `*` alone
+/// matches every link.
 pub(super) fn link(text: &str) -> Result<(Side, Side), String> {
     if text == "*" {
         return Ok((None, None));
@@ -49,7 +51,8 @@ impl Pattern {
             && self.kind.as_ref().is_none_or(|kind| kind == envelope.message.name())
     }
 
-    /// Where the matching messages stand, in the order asked for. None at all is a mistake.
+    /// Returns the queue positions of the matching messages whose held flag equals `held`, in the
+    /// order given by `nth`. Returns an error if no message matches.
     fn find(&self, net: &Network, held: bool) -> Result<Vec<usize>, String> {
         let all = net.flights.iter().enumerate();
         let fits = |flight: &Flight| flight.held == held && self.matches(&flight.envelope);
@@ -72,7 +75,7 @@ impl Pattern {
         self.nth.iter().map(pick).collect()
     }
 
-    /// Takes the matching messages off the net.
+    /// Removes the matching messages from the network and returns them.
     pub(super) fn take(&self, net: &mut Network) -> Result<Vec<Envelope>, String> {
         let mut found = self.find(net, false)?;
         let taken = found.iter().map(|at| net.flights[*at].envelope.clone()).collect();
@@ -84,7 +87,7 @@ impl Pattern {
         Ok(taken)
     }
 
-    /// Puts a copy of each matching message behind all others.
+    /// Appends a copy of each matching message to the end of the network queue.
     pub(super) fn duplicate(&self, net: &mut Network) -> Result<(), String> {
         for at in self.find(net, false)? {
             net.flights.push(net.flights[at].clone());
@@ -92,7 +95,7 @@ impl Pattern {
         Ok(())
     }
 
-    /// Turns the order of the matching messages round.
+    /// Reverses the order of the matching messages in the network queue.
     pub(super) fn reverse(&self, net: &mut Network) -> Result<(), String> {
         let found = self.find(net, false)?;
         for (left, right) in found.iter().zip(found.iter().rev()).take(found.len() / 2) {
@@ -101,7 +104,8 @@ impl Pattern {
         Ok(())
     }
 
-    /// Puts the matching messages aside, or back.
+    /// Holds back the matching messages if `hold` is set, and otherwise releases matching messages
+    /// that are held.
     pub(super) fn hold(&self, net: &mut Network, hold: bool) -> Result<(), String> {
         for at in self.find(net, !hold)? {
             net.flights[at].held = hold;

@@ -1,8 +1,9 @@
-//! Printing: every output, message, note, reason and refused input as one line of words.
+//! Formats node outputs, messages, notes, failure reasons and rejected inputs as lines of script
+//! output.
 //!
-//! One place per printed thing. The core's enumerations are open, so each match here
-//! ends in an arm that fails the script and names this file: something new never compiles silently
-//! into nothing.
+//! The enums of `raft-core` are non-exhaustive, so each `match` ends in an arm that fails the
+//! script with an error that names this file. A new variant therefore cannot be silently omitted
+//! from the output.
 
 use raft_core::{
     AppendResult, DeferredRefusal, Envelope, FetchPurpose, Input, Issued, Message, Note,
@@ -12,7 +13,7 @@ use raft_core::{
 
 use super::words::{configuration, duration, entries, hard_state, snapshot, span, tickets};
 
-/// What kind of fact a line tells; `mute` leaves out by kind.
+/// The categories of output lines. The `mute` command suppresses lines by category.
 pub(super) const KINDS: &[&str] = &[
     "accepted",
     "apply",
@@ -37,10 +38,12 @@ fn unknown(what: &impl std::fmt::Debug) -> String {
     format!("scripts cannot print {what:?}; add it to raft-proptest/cluster/src/script/print.rs")
 }
 
-/// The kind of an output and its words, without the node; `None` for those told elsewhere.
+/// Returns the category and the text of an output, without the node's name. Returns `None` for role
+/// changes and messages, which the caller prints itself.
 pub(super) fn output(output: &Output) -> Result<Option<(&'static str, String)>, String> {
     Ok(Some(match output {
-        // Roles are told with the role before, sends together for all receivers (`world.rs`).
+        // The caller prints these, because a role change is shown with the previous role and
+        // identical messages are merged into one line for all receivers.
         Output::RoleChanged { .. } | Output::Send(_) => return Ok(None),
         Output::Persist(write) => ("persist", format!("persist{}", persist(write))),
         Output::Apply(apply) => {
@@ -126,8 +129,8 @@ fn persist(write: &Persist) -> String {
     text
 }
 
-/// The message's name and content, with the term of its envelope. How far the sender's machine has
-/// applied, which nearly every answer says, is told only in detail.
+/// Formats a message's type, term and fields. The sender's applied index, which nearly every reply
+/// carries, is included only if `detail` is set.
 pub(super) fn envelope(envelope: &Envelope, detail: bool) -> Result<String, String> {
     let said = match &envelope.message {
         Message::PreVote(ask) => {
@@ -195,7 +198,7 @@ const fn granted(granted: bool) -> &'static str {
     if granted { "granted" } else { "refused" }
 }
 
-/// A reason in words.
+/// Formats a diagnostic note, in which a node explains one of its decisions.
 pub(super) fn note(note: &Note) -> Result<String, String> {
     Ok(match note {
         Note::VoteGranted { candidate } => format!("granted {candidate}"),
@@ -278,7 +281,8 @@ fn operation_failure(why: OperationFailure) -> Result<&'static str, String> {
     })
 }
 
-/// What a step minted; nothing is no line.
+/// Formats the request handle or immediate result that a step returned. Returns `None` if there is
+/// neither.
 pub(super) fn issued(issued: Issued) -> Option<String> {
     match issued {
         Issued::Nothing => None,
@@ -290,7 +294,7 @@ pub(super) fn issued(issued: Issued) -> Option<String> {
     }
 }
 
-/// What was refused.
+/// Returns a short name for `input`, for the line that reports its rejection.
 pub(super) fn input(input: &Input) -> Result<String, String> {
     let plain = match input {
         Input::Receive(envelope) => {
@@ -332,7 +336,7 @@ pub(super) fn input(input: &Input) -> Result<String, String> {
     Ok(plain.to_owned())
 }
 
-/// One peer as a leader sees it.
+/// Formats the leader's replication progress for one peer.
 pub(super) fn peer(peer: &PeerStatus) -> String {
     let state = match peer.state {
         ProgressState::Probe => "probe",

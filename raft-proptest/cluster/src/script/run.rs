@@ -1,4 +1,4 @@
-//! Running a script: each command in turn, invariants after each, then the verdict.
+//! Runs the commands of a script in order, and compares the output with the expected output.
 //!
 //! The loop contains no Raft logic: commands are rows of a table, and the cluster checks the
 //! invariants.
@@ -10,10 +10,11 @@ use super::{
     world::World,
 };
 
-/// Runs the script `text`, called `name` (`area/behaviour`, without the extension).
+/// Runs the script `text` and compares its output with the expected output. `name` identifies the
+/// script in failure messages and has the form `area/behaviour`, without a file extension.
 ///
-/// With `accept`, words that changed give [`Verdict::Rewrite`]. A command that means nothing and a
-/// broken invariant always fail.
+/// If `accept` is set, changed output yields [`Verdict::Rewrite`] instead of a failure. An invalid
+/// command or a violated invariant always fails the script.
 #[must_use]
 pub fn run(name: &str, text: &str, accept: bool) -> Verdict {
     let script = match Script::parse(text) {
@@ -73,14 +74,14 @@ mod tests {
 
     #[test]
     fn a_broken_invariant_fails_with_its_id_whatever_the_lines_say() {
-        // Two disks that no run leaves behind: equal position, different history before it.
+        // Two logs that no real run can produce: they share position 3/2 but differ before it.
         let logs = "cluster nodes=(1,2); boot n1 term=3 log=1,3; boot n2 term=3 log=2,3";
         assert!(fails(logs).contains("inv:log-matching"), "{}", fails(logs));
-        // A forged vote makes a second leader of term 1.
+        // A forged vote elects a second leader in term 1.
         let votes = "cluster nodes=(1,2,3) disk=auto; elect n1; \
                      boot n2 term=0 vote=none mark=0/0 log=(); expire n2 election; forge n3->n2 VoteReply granted term=1";
         assert!(fails(votes).contains("inv:election-safety"), "{}", fails(votes));
-        // A forged acknowledgement commits what one disk holds.
+        // A forged acknowledgement makes the leader commit an entry that is on only one disk.
         let acks = "cluster nodes=(1,2,3) disk=auto; elect n1; propose n1 a; \
                     forge n2->n1 AppendReply match=2 round=1";
         assert!(fails(acks).contains("inv:committed-durable"), "{}", fails(acks));

@@ -1,7 +1,8 @@
-//! One turn: an input to one node, and all that follows from it.
+//! Delivers one input to a node and processes all outputs that result from it.
 //!
-//! The node is asked for work until it has none; every piece of work is told, held
-//! to the contract, and carried out as far as the driver does that by itself.
+//! The node is polled until it has no more outputs. Each output is printed, checked against the
+//! driver contract, and executed, unless the script has chosen to complete that kind of work
+//! manually.
 
 use std::{collections::BTreeSet, fmt::Display};
 
@@ -13,17 +14,18 @@ use super::{
 };
 use crate::invariants::check_commit_is_durable;
 
-/// More work than this from one input is a node that talks to itself for ever.
+/// The maximum number of polling rounds after one input. A node that exceeds it is assumed to be in
+/// an endless loop.
 const WORK_MAX: usize = 10_000;
 
 impl World {
-    /// Gives `id` one input and lets it say and do all that follows.
+    /// Delivers `input` to node `id`, then prints and executes all resulting outputs.
     pub(super) fn step(&mut self, id: u64, input: Input) -> Result<(), String> {
         self.step_only(id, input)?;
         self.drain(id)
     }
 
-    /// Gives `id` one input and asks for nothing yet.
+    /// Delivers `input` to node `id` and prints the result, without polling the node.
     pub(super) fn step_only(&mut self, id: u64, input: Input) -> Result<(), String> {
         let what = print::input(&input)?;
         self.node(id)?;
@@ -47,8 +49,8 @@ impl World {
         Ok(result.inspect_err(|why| self.print_rejected(id, what, why)).ok())
     }
 
-    /// Tracks and prints a ticket that [`World::call`] returned. `read` is the request, if the
-    /// ticket belongs to a read with options.
+    /// Tracks and prints the handle of a request that was accepted through [`World::call`]. `read`
+    /// is the request, if it is a read with options.
     pub(super) fn issue(
         &mut self,
         id: u64,
@@ -70,7 +72,7 @@ impl World {
         self.print(Line { kind: "rejected", text: format!("n{id} rejected {what}: {why}") });
     }
 
-    /// Takes work from `id` until it has none, says it, and does what the driver does by itself.
+    /// Polls node `id` until it has no more outputs, printing and executing each output.
     pub(super) fn drain(&mut self, id: u64) -> Result<(), String> {
         for _ in 0..WORK_MAX {
             let server = self.cluster.server_mut(id)?;
@@ -89,7 +91,8 @@ impl World {
         Err(format!("n{id} still emits outputs after {WORK_MAX} rounds of polling"))
     }
 
-    /// Says a batch: reasons, role, commit, then work in order with equal messages together.
+    /// Prints a batch of outputs: first notes, then role changes, then the commit index, then the
+    /// other outputs in order. Identical messages to several receivers share one line.
     fn print_batch(&mut self, id: u64, batch: &[Output]) -> Result<(), String> {
         for output in batch.iter().filter(|output| matches!(output, Output::Note(_))) {
             if let Some((kind, text)) = print::output(output)? {
@@ -146,7 +149,7 @@ impl World {
         Ok(())
     }
 
-    /// What the driver does with an output.
+    /// Executes one output as a driver would, and reports any immediate completions to the node.
     fn execute(&mut self, id: u64, output: Output) -> Result<(), String> {
         let memo = self.memo(id);
         match &output {
@@ -170,7 +173,7 @@ impl World {
         Ok(())
     }
 
-    /// Hands a message to its receiver, or loses it if that is down.
+    /// Delivers a message to node `to`, or drops the message if that node is down.
     pub(super) fn receive(&mut self, to: u64, envelope: Envelope) -> Result<(), String> {
         if !self.cluster.server(to)?.up {
             let text = format!("n{to} is down: {} lost", envelope.message.name());

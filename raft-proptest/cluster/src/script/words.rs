@@ -1,7 +1,8 @@
-//! Words of values: positions, entries, configurations, settings, snapshots, durations; both ways.
+//! Formats and parses the values in scripts: log positions, entries, configurations, settings,
+//! snapshots and durations.
 //!
-//! What a script reads and what it writes have the same form, so a line of output
-//! can be copied into a command.
+//! Input and output use the same notation, so a value can be copied from a line of output into a
+//! command.
 
 use bytes::Bytes;
 use raft_core::{
@@ -11,14 +12,14 @@ use raft_core::{
 
 use super::parse::{list, node_id, number};
 
-/// The entry that a script means by a term alone: its content says where it stands, so that two
-/// logs that agree in positions agree in content.
+/// Returns the default entry for `position`, used when a script specifies only a term. The payload
+/// is the position as text, so entries at equal positions are equal.
 fn entry_at(position: LogPosition) -> Entry {
     let payload = Bytes::from(position.to_string());
     Entry { kind: EntryKind::COMMAND, payload, ..Entry::default() }
 }
 
-/// `t1` or `t1..t3`.
+/// Formats an inclusive range as `t1..t3`, or as `t1` if it has one element, where `t` is `prefix`.
 pub(super) fn span(prefix: &str, first: u64, last: u64) -> String {
     if first == last {
         format!("{prefix}{first}")
@@ -27,7 +28,8 @@ pub(super) fn span(prefix: &str, first: u64, last: u64) -> String {
     }
 }
 
-/// Tickets of proposals: `t1..t3`, and `d1` of those that are not appended yet.
+/// Formats a range of proposal handles, such as `t1..t3`. The handles of queued proposals, which
+/// are not yet in the log, have the prefix `d`.
 pub(super) fn tickets(first: Ticket, count: u64) -> String {
     let last = first.0.saturating_add(count.max(1) - 1);
     if !first.is_deferred() {
@@ -37,7 +39,7 @@ pub(super) fn tickets(first: Ticket, count: u64) -> String {
     span("d", plain(first.0), plain(last))
 }
 
-/// `150ms`, in the largest unit that leaves no rest.
+/// Formats nanoseconds in the largest unit that divides them exactly, such as `150ms`.
 pub(super) fn duration(nanos: u64) -> String {
     for (unit, size) in [("s", 1_000_000_000), ("ms", 1_000_000), ("us", 1_000)] {
         if nanos > 0 && nanos.is_multiple_of(size) {
@@ -51,7 +53,9 @@ fn nodes(ids: &[NodeId]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// ` term=1 vote=n1`, and what else is not as on a fresh disk.
+/// Formats a hard state as ` term=1 vote=n1`, followed by those of these that are set: the duration
+/// of the promise not to elect another leader, the recovery epoch, and the reason why the node is
+/// disabled.
 pub(super) fn hard_state(hard: &HardState) -> String {
     let vote = hard.vote.map_or("none".to_owned(), |node| node.to_string());
     let mut text = format!(" term={} vote={vote}", hard.term);
@@ -76,8 +80,9 @@ fn disabled(reason: DisableReason) -> String {
     }
 }
 
-/// `(1,2,3)`; joint `(1,2,4)&(1,2,3)`; learners `+(5)`, learners to be `~(3)`, witnesses `w(2)`,
-/// explicit leave `!`.
+/// Formats a configuration, such as `(1,2,3)`, or `(1,2,4)&(1,2,3)` if it is joint. Suffixes show
+/// learners as `+(5)`, voters that become learners after the joint phase as `~(3)`, witnesses as
+/// `w(2)`, and the explicit-leave flag as `!`.
 pub(super) fn configuration(configuration: &Configuration) -> String {
     let parts = configuration.parts();
     let plain = |ids: &[NodeId]| nodes(ids).replace('n', "");
@@ -99,7 +104,7 @@ pub(super) fn configuration(configuration: &Configuration) -> String {
     text
 }
 
-/// Reads what [`configuration`] writes; order and spelling of lists are the script's concern.
+/// Parses the notation that [`configuration`] produces. The node ids in a list may be in any order.
 pub(super) fn read_configuration(text: &str) -> Result<Configuration, String> {
     let wrong =
         || format!("expected a configuration such as (1,2,3)&(1,2)+(4)~(3)w(2)!, found {text:?}");
@@ -132,12 +137,13 @@ pub(super) fn read_configuration(text: &str) -> Result<Configuration, String> {
     Configuration::from_parts(parts).map_err(|error| error.to_string())
 }
 
-/// `2/5 (1,2,3)`, the position and what was in force there.
+/// Formats snapshot metadata as its last position and its configuration, such as `2/5 (1,2,3)`.
 pub(super) fn snapshot(meta: &SnapshotMeta) -> String {
     format!("{} {}", meta.position, configuration(&meta.configuration))
 }
 
-/// `2/3`, with what it carries unless that is what its position says.
+/// Formats an entry as its position, such as `2/3`, followed by its content unless the entry is the
+/// default entry for that position.
 pub(super) fn entry(position: LogPosition, entry: &Entry) -> String {
     if *entry == (Entry { stamp: entry.stamp, ..entry_at(position) }) {
         return position.to_string();
@@ -159,7 +165,8 @@ pub(super) fn entry(position: LogPosition, entry: &Entry) -> String {
     format!("{position}:{content}")
 }
 
-/// Entries with commas between them, or the first and last of many.
+/// Formats entries as a comma-separated list, or as a range `first..last` if there are more than
+/// six.
 pub(super) fn entries(entries: &Entries) -> String {
     const SHOWN_MAX: u64 = 6;
     if let (Some(first), Some(last)) = (entries.iter().next(), entries.last())
@@ -171,7 +178,7 @@ pub(super) fn entries(entries: &Entries) -> String {
     each.collect::<Vec<_>>().join(",")
 }
 
-/// Parts between commas that stand outside parentheses.
+/// Splits `text` at the commas that are outside parentheses.
 fn split(text: &str) -> Vec<&str> {
     let (mut parts, mut start, mut depth) = (Vec::new(), 0, 0_u32);
     for (at, letter) in text.char_indices() {
@@ -190,7 +197,8 @@ fn split(text: &str) -> Vec<&str> {
     parts
 }
 
-/// `1,2:x,3:noop,3:config(1,2)` as entries after index `before`.
+/// Parses a list of `TERM[:CONTENT]` items, such as `1,2:x,3:noop,3:config(1,2)`, into entries that
+/// start at index `before + 1`.
 pub(super) fn entries_after(before: LogIndex, text: &str) -> Result<Entries, String> {
     let mut out = Vec::new();
     for (part, offset) in split(text).into_iter().zip(1_u64..) {
@@ -214,14 +222,15 @@ fn read_content(at: LogPosition, content: &str) -> Result<Entry, String> {
         "" => entry_at(at),
         "noop" => mark(EntryKind::NOOP, Bytes::new()),
         "query" => mark(EntryKind::QUERY, Bytes::new()),
-        // What no version can read.
+        // Entries whose payload cannot be decoded.
         "config?" => mark(EntryKind::CONFIGURATION, Bytes::from_static(b"?")),
         "settings?" => mark(EntryKind::SETTINGS, Bytes::from_static(b"?")),
         text => mark(EntryKind::COMMAND, Bytes::copy_from_slice(text.as_bytes())),
     })
 }
 
-/// A field of a status by its name, whatever fields there are; `queues.reads` is one inside.
+/// Formats the field `name` of `status` as `name=value`. Nested fields are named with dots, such as
+/// `queues.reads`.
 pub(super) fn field(status: &Status, name: &str) -> Result<String, String> {
     let json = serde_json::to_value(status).map_err(|error| error.to_string())?;
     let mut value = &json;
@@ -241,10 +250,11 @@ pub(super) fn field(status: &Status, name: &str) -> Result<String, String> {
     Ok(format!("{name}={}{}", if node { "n" } else { "" }, flat(value)))
 }
 
-/// Fields of a status that hold a node.
+/// The status fields whose value is a node id.
 const NODE_FIELDS: &[&str] = &["node", "vote", "leader"];
 
-/// A JSON value in one word where that is possible.
+/// Formats a JSON value compactly, without quotes or spaces between elements. A log position
+/// becomes `term/index`.
 fn flat(value: &serde_json::Value) -> String {
     use serde_json::Value;
     match value {

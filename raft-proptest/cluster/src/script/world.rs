@@ -20,7 +20,8 @@ pub(super) struct Memo {
     pub(super) last_take: Option<SnapshotId>,
     /// The newest snapshot that the node asked to send, in any boot.
     pub(super) last_ship: Option<SnapshotId>,
-    /// The newest of each that was asked for in the boots before, for reports that come late.
+    /// The last fetch that an earlier boot of the node requested. This field and the next two let a
+    /// script report work late, after a restart.
     pub(super) older_fetch: Option<ReadEntries>,
     pub(super) older_take: Option<SnapshotId>,
     pub(super) older_ship: Option<SnapshotId>,
@@ -32,19 +33,19 @@ pub(super) struct Memo {
     pub(super) printed_commit: LogIndex,
 }
 
-/// A line and what kind of fact it tells.
+/// A line of script output and its category.
 #[derive(Debug)]
 pub(super) struct Line {
     pub(super) kind: &'static str,
     pub(super) text: String,
 }
 
-/// Everything a script acts on.
+/// The state of a running script: the cluster, per-node bookkeeping and the output.
 #[derive(Debug)]
 pub(super) struct World {
     pub(super) cluster: Cluster,
     memos: BTreeMap<u64, Memo>,
-    /// Kinds of lines the script left out.
+    /// The categories of output lines that the script has muted.
     pub(super) muted: BTreeSet<String>,
     lines: Vec<String>,
 }
@@ -65,19 +66,19 @@ impl World {
         Self { cluster, memos: BTreeMap::new(), muted: BTreeSet::new(), lines: Vec::new() }
     }
 
-    /// Takes the lines said since the last call.
+    /// Removes and returns the lines printed since the previous call.
     pub(super) fn take_lines(&mut self) -> Vec<String> {
         std::mem::take(&mut self.lines)
     }
 
-    /// Says one line of a kind that can be muted.
+    /// Prints `line` unless its category is muted.
     pub(super) fn print(&mut self, line: Line) {
         if !self.muted.contains(line.kind) {
             self.lines.push(line.text);
         }
     }
 
-    /// Says a line that was asked for.
+    /// Prints a line that cannot be muted, because the script explicitly requested it.
     pub(super) fn print_always(&mut self, text: String) {
         self.lines.push(text);
     }
@@ -86,18 +87,19 @@ impl World {
         self.memos.entry(id).or_default()
     }
 
-    /// The node of a server that is up.
+    /// Returns node `id`, or an error if its server is unknown or down.
     pub(super) fn node(&self, id: u64) -> Result<&Node, String> {
         let server = self.cluster.server(id)?;
         server.up.then_some(&server.node).ok_or_else(|| format!("n{id} is down"))
     }
 
-    /// When `id` wants to be ticked, on the script's clock.
+    /// Returns the next deadline of node `id`, in nanoseconds on the script's clock.
     pub(super) fn due(&self, id: u64) -> Option<u64> {
         self.cluster.server(id).ok()?.due().map(|due| due.0)
     }
 
-    /// Adds a server with a fresh disk of this configuration; it is down.
+    /// Adds a server with an empty disk and the initial configuration `initial`. The server is not
+    /// started.
     pub(super) fn add(
         &mut self,
         id: u64,
@@ -112,8 +114,8 @@ impl World {
         Ok(())
     }
 
-    /// Boots `id` from its disk; `change` may spoil what the driver hands over. A refusal to boot
-    /// is a line.
+    /// Boots node `id` from its disk and returns whether the boot succeeded. `change` can modify or
+    /// corrupt the boot data first. A boot error is printed as output and does not fail the script.
     pub(super) fn boot(&mut self, id: u64, change: impl FnOnce(&mut Boot)) -> Result<bool, String> {
         let now = self.cluster.now;
         self.cluster.parcels.retain(|parcel| parcel.from != id);

@@ -1,6 +1,6 @@
-//! Commands of clients: propose and read.
+//! Script commands for client requests: `propose` and `read`.
 //!
-//! What a caller asks of a node, through the same helpers a caller uses.
+//! The commands call the same `Node` methods that an application calls.
 
 use bytes::Bytes;
 use raft_core::{Input, Instant, Issued, LogIndex, Priority, Proposal, ReadLevel, ReadRequest};
@@ -57,13 +57,13 @@ fn propose(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     world.drain(id)
 }
 
-/// When a wait that begins now at `id` is over.
+/// Parses the optional `deadline=DURATION` argument into an instant on the clock of node `id`.
 fn deadline(world: &World, id: u64, args: &mut Args<'_>) -> Result<Option<Instant>, String> {
     let now = world.cluster.clock(id)?;
     args.get("deadline", None, |text| duration(text).map(|nanos| Some(now.plus(nanos))))
 }
 
-/// What a proposal says beyond its bytes, if anything.
+/// Parses the priority, label and deadline of a proposal. Returns `None` if none of them is given.
 fn proposal(world: &World, id: u64, args: &mut Args<'_>) -> Result<Option<Proposal>, String> {
     let priority = args.value("priority");
     let label = args.value("label");
@@ -80,7 +80,8 @@ fn proposal(world: &World, id: u64, args: &mut Args<'_>) -> Result<Option<Propos
     Ok(Some(Proposal { payload: Bytes::new(), priority, deadline, label }))
 }
 
-/// What a read says beyond that it is one, if anything.
+/// Parses the consistency mode, minimum index and deadline of a read. Returns `None` if none of
+/// them is given.
 fn request(world: &World, id: u64, args: &mut Args<'_>) -> Result<Option<ReadRequest>, String> {
     let (level, index) = (args.value("level"), args.value("min-index"));
     let deadline = deadline(world, id, args)?;

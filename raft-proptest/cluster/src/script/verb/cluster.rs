@@ -1,7 +1,8 @@
-//! Commands on servers: make a cluster, stop and start, change what a disk holds.
+//! Script commands that create a cluster, stop and start servers, and edit the contents of their
+//! disks.
 //!
-//! Options are set by their own names, read from the type itself, so a new option is
-//! known to scripts without a word here.
+//! Option names are taken from the serialised form of `Options`, so scripts can set a new option
+//! without any change to this module.
 
 use raft_core::{
     Boot, ClusterId, Configuration, Incarnation, LogIndex, LogPosition, Options, SnapshotMeta,
@@ -60,8 +61,8 @@ pub(super) const VERBS: &[Verb] = &[
     },
 ];
 
-/// Changes one field of options or settings by its name: `election-min=100ms` is
-/// `election_min_ns`.
+/// Sets the field of `record` (options or settings) named by `key`. For example,
+/// `election-min=100ms` sets `election_min_ns`.
 pub(super) fn set_field<T: Serialize + DeserializeOwned>(
     record: &mut T,
     key: &str,
@@ -71,7 +72,8 @@ pub(super) fn set_field<T: Serialize + DeserializeOwned>(
     let fields = json.as_object_mut().ok_or("the options do not serialise as an object")?;
     let plain = key.replace('-', "_");
     let nanos = format!("{plain}_ns");
-    // `check-quorum=on` and `check-quorum=300ms` are two options.
+    // The value decides which field is meant: `check-quorum=on` sets `check_quorum`, and
+    // `check-quorum=300ms` sets `check_quorum_ns`.
     let timed = fields.contains_key(&nanos);
     let value = if timed && (!fields.contains_key(&plain) || duration(text).is_ok()) {
         Some((nanos, Value::from(duration(text)?)))
@@ -97,7 +99,8 @@ fn set_options(options: &mut Options, args: &mut Args<'_>) -> Result<(), String>
     args.rest().into_iter().try_for_each(|(key, text)| set_field(options, key, text))
 }
 
-/// The thesis's plain Raft, with reasons told.
+/// Returns the default options for scripts: basic Raft without Pre-Vote or check-quorum, with
+/// immediate commit notices and with diagnostic notes enabled.
 fn plain() -> Options {
     let mut options = Options::default();
     options.pre_vote = false;
@@ -190,7 +193,8 @@ fn boot(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         let log = log.strip_prefix('(').and_then(|l| l.strip_suffix(')')).unwrap_or(log);
         let entries = entries_after(server.disk.base().index, log)?;
         server.disk.log = entries.iter().map(|at| (at.position, at.entry.clone())).collect();
-        // A log by hand is another one than the hard state speaks of.
+        // The script has replaced the log, so the log positions recorded in the hard state no
+        // longer apply.
         let hard = &mut server.disk.hard;
         (hard.committed, hard.marker) = (LogPosition::ZERO, LogPosition::ZERO);
     }

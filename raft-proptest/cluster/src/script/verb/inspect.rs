@@ -1,6 +1,6 @@
-//! Commands that only look, and those that choose which lines are told.
+//! Script commands that print state without changing it, and commands that filter the output.
 //!
-//! A story often ends with "and now all logs are equal": one line shows it.
+//! For example, a script can end with a single command that shows that all logs are equal.
 
 use raft_core::{LogIndex, Rejected, Term};
 
@@ -101,7 +101,7 @@ fn show(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// All refusals by name, so that a new one is known as soon as the core names it.
+/// Returns the names of all rejection reasons that `raft-core` defines.
 fn rejections() -> impl Iterator<Item = &'static str> {
     Rejected::ALL.iter().map(|rejected| rejected.name())
 }

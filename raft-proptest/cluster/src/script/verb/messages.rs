@@ -1,6 +1,6 @@
-//! Commands on messages: let them arrive, lose them, make them up.
+//! Script commands that deliver, drop, duplicate, reorder and forge messages.
 //!
-//! A message is named by its link, its kind, and which of several it is.
+//! A command selects messages by link, by message type and by ordinal among the matches.
 
 use super::Verb;
 use crate::Flight;

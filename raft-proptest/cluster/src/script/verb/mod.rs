@@ -1,7 +1,8 @@
-//! The commands of a script, one row each.
+//! The commands of the script language.
 //!
-//! A command is a name, its words, one sentence, and a function; the tables of the
-//! files here are the whole language, and the reference in docs/FORMATS.md is compared with them.
+//! Each command has a name, a usage string, a description and a handler. The tables in the
+//! submodules define the whole language, and a test compares them with the language reference in
+//! the manual.
 
 mod client;
 mod cluster;
@@ -15,16 +16,16 @@ mod time;
 
 use super::{forge, parse::Args, print, world::World};
 
-/// One command.
+/// The definition of one script command.
 pub(super) struct Verb {
     name: &'static str,
-    /// Its words, as in a manual.
+    /// The synopsis of the command's arguments.
     usage: &'static str,
     about: &'static str,
     run: fn(&mut World, &mut Args<'_>) -> Result<(), String>,
 }
 
-/// A folder of commands: its title and its rows.
+/// A group of commands: its title in the reference and its definitions.
 type Table = (&'static str, &'static [Verb]);
 
 const TABLES: &[Table] = &[
@@ -39,7 +40,8 @@ const TABLES: &[Table] = &[
     ("Inspection", inspect::VERBS),
 ];
 
-/// Runs one command.
+/// Parses and runs one command. Fails if the command is unknown, fails itself, or leaves an
+/// argument unused.
 pub(super) fn run(world: &mut World, command: &str) -> Result<(), String> {
     let (name, mut args) = Args::of(command);
     let verbs = || TABLES.iter().flat_map(|(_, verbs)| verbs.iter());
@@ -51,7 +53,8 @@ pub(super) fn run(world: &mut World, command: &str) -> Result<(), String> {
     args.finish().map_err(|why| format!("{why}; usage: {name} {}", verb.usage))
 }
 
-/// The reference of the language as Markdown tables; docs/FORMATS.md holds exactly this text.
+/// Returns the reference of the script language as Markdown tables. The manual contains exactly
+/// this text.
 #[must_use]
 pub fn reference() -> String {
     let mut text = String::new();
@@ -72,7 +75,7 @@ pub fn reference() -> String {
     text
 }
 
-/// The names of all commands.
+/// Returns the names of all script commands.
 #[must_use]
 pub fn commands() -> Vec<&'static str> {
     TABLES.iter().flat_map(|(_, verbs)| verbs.iter().map(|verb| verb.name)).collect()

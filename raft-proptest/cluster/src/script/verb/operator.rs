@@ -1,6 +1,8 @@
-//! Commands of operators: membership, leadership, lifecycle, recovery.
+//! Script commands for operator requests: membership changes, leadership, node lifecycle and
+//! recovery.
 //!
-//! Each is one input with its words; whether it is allowed is the core's to say.
+//! Each command passes one request to a node. The node, not the script runner, decides whether the
+//! request is allowed.
 
 use raft_core::{
     Bootstrap, Capacity, Change, ConfigAction, ConfigChange, ConfigExpect, Configuration,
@@ -114,7 +116,7 @@ pub(super) const VERBS: &[Verb] = &[
     },
 ];
 
-/// An input without words of its own.
+/// Runs a command whose only argument is a node, by delivering `input` to that node.
 fn plain(world: &mut World, args: &mut Args<'_>, input: Input) -> Result<(), String> {
     let id = args.node()?;
     world.step(id, input)
@@ -132,7 +134,8 @@ fn forget_leader(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     world.drain(id)
 }
 
-/// Asks for something that ends with a ticket.
+/// Starts an operation on node `id` with `call`, tracks it as pending, and processes the node's
+/// outputs.
 fn operate<E: std::fmt::Display>(
     world: &mut World,
     id: u64,
@@ -186,7 +189,8 @@ fn change(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     world.drain(id)
 }
 
-/// The settings that the options of `id` stand for, with these changed by name.
+/// Returns the settings derived from the options of node `id`, overridden by the remaining
+/// `NAME=VALUE` arguments.
 fn settings(world: &World, id: u64, args: &mut Args<'_>) -> Result<Settings, String> {
     let mut settings = world.node(id)?.options().settings();
     for (key, text) in args.rest() {
@@ -234,7 +238,7 @@ fn bootstrap(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     operate(world, id, "bootstrap", |node, now| node.bootstrap(now, bootstrap))
 }
 
-/// `configuration`, with the life of each voter's disk stated.
+/// Returns a copy of `configuration` that lists the current disk incarnation of each voter.
 fn with_incarnations(
     world: &World,
     configuration: &Configuration,

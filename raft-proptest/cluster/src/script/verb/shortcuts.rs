@@ -1,7 +1,7 @@
-//! Commands that tell a longer part of a story in one word.
+//! Script commands that perform many steps at once.
 //!
-//! Most stories begin with a leader and end with everybody agreeing; neither is
-//! what they are about.
+//! Most scripts start by electing a leader and end by letting all nodes converge. These commands
+//! keep such routine steps short.
 
 use raft_core::{Envelope, Input, Role};
 
@@ -41,7 +41,8 @@ pub(super) const VERBS: &[Verb] = &[
     },
 ];
 
-/// Rounds of syncing and delivering; more and the cluster talks for ever.
+/// The maximum number of syncs and deliveries in one command. A cluster that exceeds it is assumed
+/// never to become idle.
 const ROUNDS_MAX: usize = 20_000;
 
 fn members(world: &World, text: Option<&str>) -> Result<Vec<u64>, String> {
@@ -52,7 +53,7 @@ fn is_among(envelope: &Envelope, nodes: &[u64]) -> bool {
     nodes.contains(&envelope.from.0) && nodes.contains(&envelope.to.0)
 }
 
-/// Syncs and delivers among `nodes` until nothing is left.
+/// Completes writes and delivers messages and snapshots among `nodes` until none is pending.
 fn settle(world: &mut World, nodes: &[u64]) -> Result<(), String> {
     for _ in 0..ROUNDS_MAX {
         let busy = nodes.iter().copied().find(|id| {
@@ -77,7 +78,8 @@ fn settle(world: &mut World, nodes: &[u64]) -> Result<(), String> {
     Err(format!("the nodes are still busy after {ROUNDS_MAX} writes and messages"))
 }
 
-/// Takes the first snapshot that waits to be shipped among `nodes`.
+/// Removes and returns the first pending snapshot transfer whose sender is running and whose sender
+/// and receiver are both in `nodes`.
 fn next_shipment(world: &mut World, nodes: &[u64]) -> Option<Parcel> {
     let at = nodes.iter().filter(|from| world.node(**from).is_ok()).find_map(|from| {
         let mut parcels = world.cluster.parcels.iter();

@@ -1,7 +1,7 @@
-//! Commands on snapshots: taken, shipped, received, rightly or wrongly.
+//! Script commands that take, send and receive snapshots.
 //!
-//! The driver takes what it is asked for and ships it by its own transport; each
-//! report can be late, twice, wrong, or missing.
+//! The driver takes snapshots on request and sends them over its own transport. A script can make
+//! each of the driver's reports late, duplicated, incorrect or missing.
 
 use raft_core::{Input, NodeId, ReceivedSnapshot, SendFailure, SnapshotTaken, Term};
 
@@ -77,7 +77,7 @@ fn take(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     }
 }
 
-/// Stages a snapshot on its receiver and notifies that node.
+/// Stores a snapshot that is in transit on its receiver, and notifies that node.
 pub(super) fn deliver(world: &mut World, parcel: Parcel) -> Result<(), String> {
     let Parcel { from, send: ask, .. } = parcel;
     let stage = world.cluster.next_stage();

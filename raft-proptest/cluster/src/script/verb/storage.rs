@@ -1,7 +1,7 @@
-//! Commands on disks and machines: what a driver reports, rightly or wrongly.
+//! Script commands that report the completion of disk and state machine work to a node.
 //!
-//! Every report a driver owes can come late, in another order, twice, wrong, or for
-//! something that was never asked.
+//! A script can make each report late, reordered, duplicated or incorrect, or report work that the
+//! node never requested.
 
 use raft_core::{FetchFailure, Input, LogIndex, PersistAck, ReadEntries};
 use serde_json::Value;
@@ -58,7 +58,7 @@ pub(super) const VERBS: &[Verb] = &[
     },
 ];
 
-/// `N` from 1 as a place from 0.
+/// Parses the optional 1-based write number and returns it as a 0-based index.
 fn write_number(args: &mut Args<'_>) -> Result<Option<usize>, String> {
     let Some(text) = args.next() else { return Ok(None) };
     let nth = number(text)?.checked_sub(1).ok_or("writes are numbered from 1, found 0")?;
@@ -75,7 +75,7 @@ fn sync(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     if let Some(nth) = write_number(args)? {
         return world.sync(id, nth);
     }
-    // Only what is open now: what follows from it waits for its own sync.
+    // Complete only the writes that are pending now. Writes that they trigger need another `sync`.
     (0..pending).try_for_each(|_| world.sync(id, 0))
 }
 
@@ -86,7 +86,8 @@ fn fail_write(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     world.step(id, Input::PersistFailed(ack))
 }
 
-/// An acknowledgement with a part of it changed; its own parts are closed, its text is not.
+/// Returns `ack` with 1,000 added to the field named `key`. The fields of `PersistAck` are private,
+/// so the change is made on its serialised form.
 fn altered(ack: PersistAck, key: &str) -> Result<PersistAck, String> {
     let mut json = serde_json::to_value(ack).map_err(|error| error.to_string())?;
     let part = json.get_mut(key).ok_or(format!("a serialised PersistAck has no field {key}"))?;

@@ -1,7 +1,7 @@
-//! Commands on time: one clock for the script, moved by hand.
+//! Script commands that advance the script's clock.
 //!
-//! Time passes only here. `expire` names the wait a story is about, so that no
-//! script depends on how long the node's own jitter made it.
+//! Time passes only when a command advances it. `expire` names the timeout that should fire, so
+//! that a script does not depend on the node's randomised timeout values.
 
 use raft_core::{Input, Role, Term};
 
@@ -49,17 +49,18 @@ pub(super) const VERBS: &[Verb] = &[
     },
 ];
 
-/// Ticks until something happens; more than this and nothing will.
+/// The maximum number of ticks for which `expire` waits for the expected event.
 const TICKS_MAX: usize = 200;
 
-/// Moves the clock to the deadline of `id` and ticks it.
+/// Advances the clock to the next deadline of node `id` and ticks that node.
 pub(super) fn tick_at_deadline(world: &mut World, id: u64) -> Result<(), String> {
     let due = world.due(id).ok_or(format!("n{id} has no deadline; it may be down or halted"))?;
     world.cluster.now.0 = world.cluster.now.0.max(due);
     world.step(id, Input::Tick)
 }
 
-/// What an election changes: role, term, round of pre-votes.
+/// Returns the state that changes when an election starts: the role, the term and the Pre-Vote
+/// round.
 fn election_state(world: &mut World, id: u64) -> Result<(Role, Term, u64), String> {
     let node = world.node(id)?;
     Ok((node.role(), node.term(), world.memo(id).pre_vote_round))
@@ -101,7 +102,7 @@ fn advance(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     pass(world, end)
 }
 
-/// Lets time pass until `end`, ticking each server at its deadlines.
+/// Advances the clock to `end` (in nanoseconds), ticking each running server at its deadlines.
 pub(super) fn pass(world: &mut World, end: u64) -> Result<(), String> {
     for _ in 0..100_000 {
         let due = world.cluster.up().into_iter().filter_map(|id| Some((world.due(id)?, id))).min();
