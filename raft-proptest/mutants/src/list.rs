@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use raft_patch::{Hunk, Patch, is_switchable};
 use serde::Deserialize;
 
-/// A deliberate mistake in one place of the core.
+/// A deliberate bug in one place of `raft-core`, for mutation testing.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Mutant {
