@@ -1,26 +1,26 @@
-//! Property tests: strategies, a reference model and a one-node rig for `raft-core` and `raft-sim`.
+//! Testing tools for `raft-core` and for code that drives it: a conformance kit, property-test
+//! strategies, a reference model, fuzz harnesses and scenario scripts.
 //!
-//! For whoever wants to hold a Raft node, or code that drives one, to its promises with inputs
-//! that nobody thought of, or with the one story that matters. Six things exist:
+//! - [`conform`] tests your store, state machine, transport or driver, and reports which guarantee
+//!   it violates. It builds with `default-features = false, features = ["conform"]`.
+//! - [`strategy`] generates test values: options with small limits, logs and families of logs,
+//!   messages that are correct except for one detail, sequences of events ("moves") for one node,
+//!   and complete simulator runs.
+//! - [`rig`] runs moves against one node with a simulated disk, state machine and peers. It checks
+//!   that no message is sent before the state that it relies on is durable, that entries are
+//!   applied once and in order, that every ticket completes once, that queues stay within their
+//!   limits, and that a rejected input changes nothing. It also records the run for replay.
+//! - [`bytes`] provides fuzz targets that turn arbitrary bytes into a test of decoding, of booting,
+//!   or of a small cluster under hostile inputs.
+//! - [`model`] is a simple reference implementation of Raft's rules that shares no code with
+//!   `raft-core`, for differential testing.
+//! - [`script`] runs scenario scripts, which are text files that drive a small cluster of real
+//!   nodes and list the expected output. It builds with `default-features = false`.
 //!
-//! - [`conform`] tests your store, machine, transport or driving loop, and says which promise it
-//!   breaks. It builds with `default-features = false, features = ["conform"]`.
-//! - [`strategy`] draws values of the real types: options with limits within reach, logs and
-//!   families of logs, messages that are right in all but one respect, next moves for one node,
-//!   whole runs of the simulator.
-//! - [`rig`] plays moves against one node with its disk, machine and peers, and audits every
-//!   output: nothing leaves before it is durable, applies come once and in order, every ticket ends
-//!   once, queues stay within their limits, a refusal changes nothing. It keeps a tape that repeats
-//!   the node.
-//! - [`bytes`] turns any bytes into a check of decoding, of booting or of a small hostile cluster,
-//!   for fuzzers.
-//! - [`model`] is Raft in plain values, sharing no code with the core, to compare with.
-//! - [`script`] runs scenario scripts: text files that drive a small cluster of real nodes and say
-//!   what it must answer. It builds alone with `default-features = false`.
+//! # Test a node with random input orders
 //!
-//! # Test your own driver's input order
-//!
-//! Any list of moves is playable; what fits nothing does nothing.
+//! Any list of moves is valid, because a move that does not apply to the current state does
+//! nothing.
 //!
 //! ```
 //! use proptest::{prelude::*, test_runner::TestRunner};
@@ -50,10 +50,10 @@
 //! assert_eq!((model.commit, model.vote), (1, None));
 //! ```
 //!
-//! # Write down a scenario
+//! # Write a scenario script
 //!
-//! Expected lines can be left out and accepted once they are right; docs/FORMATS.md is the
-//! reference of the language.
+//! You can omit the expected output at first, and accept the actual output once you have reviewed
+//! it. [`script::reference`] returns the reference of the script language.
 //!
 //! ```
 //! use raft_proptest::script::{Verdict, run};
@@ -72,11 +72,11 @@
 //! assert_eq!(run("election/sole_voter", text, false), Verdict::Passed);
 //! ```
 //!
-//! # Test your own process in the simulator
+//! # Test your own Raft implementation in the simulator
 //!
-//! [`strategy::schedule::run_choice`] draws a seed and the fault axes; shrinking switches one kind
-//! of trouble off after another and leaves the rest of the run as it was. The command that repeats
-//! a run is part of it:
+//! [`strategy::schedule::run_choice`] generates a seed and a set of fault axes. Shrinking disables
+//! one kind of fault after another and leaves the rest of the run unchanged. The generated value
+//! also provides the command that reproduces the run:
 //!
 //! ```
 //! use raft_proptest::strategy::schedule::RunChoice;
@@ -89,13 +89,13 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! # How many cases, and which
+//! # Number of cases and seed
 //!
-//! The crate's own tests draw from a fixed seed, so every run is the same.
-//! `PROPTEST_RNG_SEED=5 cargo test -p raft-proptest` draws others, `PROPTEST_CASES=5000` more. A
-//! failure is kept in the folder of proptest regressions and runs first from then on.
+//! This crate's own tests use a fixed seed, so every run is the same.
+//! `PROPTEST_RNG_SEED=5 cargo test -p raft-proptest` uses another seed, and `PROPTEST_CASES=5000`
+//! runs more cases. A failing case is saved in `proptest-regressions` and runs first from then on.
 
-/// The examples of the page are tests too.
+/// Compiles and runs the examples in `docs/CONFORMANCE.md` as doctests.
 #[cfg(all(doctest, feature = "conform"))]
 #[doc = include_str!("../../docs/CONFORMANCE.md")]
 struct Conformance;
