@@ -1,8 +1,8 @@
-//! Values of the protocol's types from choices: any message, any configuration.
+//! Generates protocol values, such as messages and configurations, from a byte [`Source`].
 //!
-//! Messages are built around a few facts (who, which term, where the log ends), so
-//! that most of each is plausible and some of it is not. Whatever the bytes, the result is a legal
-//! value of its type.
+//! A message is generated relative to a few facts about its receiver (term, last log position,
+//! round and boot id), so that most of its fields are plausible and a few are not. Every byte
+//! sequence yields a valid value of the requested type.
 
 use bytes::Bytes;
 use raft_core::{
@@ -15,25 +15,25 @@ use raft_core::{
 
 use super::source::Source;
 
-/// The cluster that harnesses speak of.
+/// The cluster id that the fuzz harnesses use.
 pub const CLUSTER: ClusterId = ClusterId(7);
-/// Its group.
+/// The group id that the fuzz harnesses use.
 pub const GROUP: GroupId = GroupId(3);
 
-/// What a message is built around.
+/// The state of the receiver, near which the fields of a generated message are chosen.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Around {
-    /// The term.
+    /// The receiver's current term.
     pub term: u64,
-    /// Where the receiver's log ends.
+    /// The position of the receiver's last log entry.
     pub last: LogPosition,
-    /// The newest round known.
+    /// The latest known round number.
     pub round: u64,
-    /// The newest boot known.
+    /// The latest known boot id.
     pub boot: u64,
 }
 
-/// A position at or near `base`.
+/// Generates a log position that is usually equal or close to `base`.
 pub fn position(source: &mut Source<'_>, base: LogPosition) -> LogPosition {
     LogPosition::new(Term(source.near(base.term.0)), LogIndex(source.near(base.index.0)))
 }
@@ -49,7 +49,7 @@ fn payload(source: &mut Source<'_>, kind: EntryKind) -> Bytes {
     }
 }
 
-/// An entry of any kind, mostly a command.
+/// Generates an entry of any kind, usually a command. The timestamp is usually `index`.
 pub fn entry(source: &mut Source<'_>, index: u64) -> Entry {
     let kind = match source.byte() {
         0..=179 => EntryKind::COMMAND,
@@ -61,7 +61,7 @@ pub fn entry(source: &mut Source<'_>, index: u64) -> Entry {
     Entry { kind, stamp, label, payload: payload(source, kind) }
 }
 
-/// Up to `most` entries after `previous`, without a hole and of terms that do not fall.
+/// Generates up to `most` contiguous entries that follow `previous`, with non-decreasing terms.
 pub fn entries(source: &mut Source<'_>, previous: LogPosition, most: usize) -> Entries {
     let count = source.below(most + 1) as u64;
     let mut term = previous.term.0.max(1);
@@ -76,7 +76,7 @@ pub fn entries(source: &mut Source<'_>, previous: LogPosition, most: usize) -> E
     Entries::collect(all.collect::<Vec<_>>()).unwrap_or_default()
 }
 
-/// Any legal configuration of few members.
+/// Generates a valid configuration whose members have ids from 1 to 7.
 pub fn configuration(source: &mut Source<'_>) -> Configuration {
     let list = |source: &mut Source<'_>, most: usize| -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> =
@@ -102,7 +102,7 @@ pub fn configuration(source: &mut Source<'_>) -> Configuration {
     Configuration::from_parts(parts).or_else(|_| Configuration::new(some)).unwrap_or_default()
 }
 
-/// Any settings, mostly those of the default options.
+/// Generates settings, which usually have the values of the default options.
 pub fn settings(source: &mut Source<'_>) -> Settings {
     let mut settings = Options::default().settings();
     settings.version = source.number();
@@ -115,7 +115,7 @@ pub fn settings(source: &mut Source<'_>) -> Settings {
     settings
 }
 
-/// Any description of a snapshot at or near `base`.
+/// Generates snapshot metadata whose position is usually equal or close to `base`.
 pub fn meta(source: &mut Source<'_>, base: LogPosition) -> SnapshotMeta {
     let at = position(source, base);
     let (configuration, settings) = (configuration(source), settings(source));
@@ -131,7 +131,7 @@ pub fn meta(source: &mut Source<'_>, base: LogPosition) -> SnapshotMeta {
     meta
 }
 
-/// Any hard state, mostly of the test cluster.
+/// Generates a hard state for node 1 of the test cluster.
 pub fn hard_state(source: &mut Source<'_>) -> HardState {
     let mut hard = HardState::new(CLUSTER, GROUP, NodeId(1), Incarnation(source.near(1)));
     hard.term = Term(source.number());
@@ -147,7 +147,7 @@ fn round(source: &mut Source<'_>, around: &Around) -> RoundId {
     RoundId { boot: BootId(source.near(around.boot)), number: source.near(around.round) }
 }
 
-/// Any message.
+/// Generates a message of any type, with fields that are usually close to the values in `around`.
 pub fn message(source: &mut Source<'_>, around: &Around) -> Message {
     let term = around.term;
     match source.byte() % 20 {
@@ -262,7 +262,8 @@ impl Forgery {
     }
 }
 
-/// Any envelope, from and to nodes 1 to 4 mostly.
+/// Generates an envelope between two of the nodes 1 to 4. Occasionally one of its addressing fields
+/// is forged.
 pub fn envelope(source: &mut Source<'_>, around: &Around) -> Envelope {
     let term = source.near(around.term);
     let (from, to) = (1 + source.below(4) as u64, 1 + source.below(4) as u64);
@@ -283,7 +284,7 @@ pub fn envelope(source: &mut Source<'_>, around: &Around) -> Envelope {
     envelope
 }
 
-/// The frame of one to three envelopes, in any version that can say them.
+/// Generates an encoded wire frame of up to three envelopes, in wire version 0 or 1.
 #[must_use]
 pub fn frame(source: &mut Source<'_>) -> Vec<u8> {
     let around = Around {
@@ -298,7 +299,7 @@ pub fn frame(source: &mut Source<'_>) -> Vec<u8> {
         return out;
     };
     for _ in 0..=u8::from(source.rarely(4)) * 2 {
-        // What version 0 cannot say is left out.
+        // Skip an envelope that the chosen wire version cannot represent.
         let _unsaid = batch.push(&envelope(source, &around));
     }
     let _empty = batch.finish();

@@ -1,7 +1,8 @@
-//! Bytes as a disk to start from.
+//! A fuzz harness that interprets bytes as the disk contents from which a node boots.
 //!
-//! Any combination of hard state, snapshot, log summary and marks is either refused
-//! by name or a node that keeps its own invariants while it is asked for its first work.
+//! For any combination of hard state, snapshot, log summary and special entries, either the boot
+//! must fail with a specific error, or the node must keep its internal invariants while it is
+//! polled and ticked.
 
 use raft_core::{
     Boot, BootError, BootId, Configuration, Incarnation, Input, Instant, LogIndex, LogPosition,
@@ -13,10 +14,11 @@ use super::{
     source::Source,
 };
 
-/// Outputs of one settle are fewer than this, or there is no end to them.
+/// The number of consecutive outputs after which a node is assumed to be in an endless loop.
 const OUTPUTS_MAX: usize = 10_000;
 
-/// Options from choices: limits within reach, some of them contradictory.
+/// Generates options with limits that are small enough to be reached. Some combinations are
+/// invalid.
 pub(super) fn options(source: &mut Source<'_>) -> Options {
     let mut options = Options::default();
     options.pre_vote = !source.rarely(3);
@@ -49,7 +51,7 @@ fn boot(source: &mut Source<'_>) -> Boot {
         let base = LogPosition::new(Term(source.near(2)), LogIndex(source.near(5)));
         boot = boot.with_snapshot(arbitrary::meta(source, base));
     }
-    // Mostly a log that could be: terms and indexes rise from where the snapshot ends.
+    // The log is usually valid: its terms and indexes increase from the end of the snapshot.
     let mut at = LogPosition::new(Term(source.near(1)), LogIndex(source.near(boot.first.0)));
     let mut terms = Vec::new();
     for _ in 0..source.below(6) {
@@ -76,10 +78,11 @@ fn boot(source: &mut Source<'_>) -> Boot {
     boot.with_marks(marks)
 }
 
-/// Starts a node from `bytes`. Returns what refused it, if something did.
+/// Boots a node from options and disk contents generated from `bytes`, then polls and ticks it a
+/// few times. Returns the error if the boot fails, and `None` if it succeeds.
 ///
 /// # Panics
-/// If a node that started breaks one of its own invariants.
+/// Panics if a node that booted violates one of its internal invariants.
 pub fn fuzz_boot(bytes: &[u8]) -> Option<BootError> {
     let mut source = Source::new(bytes);
     let options = options(&mut source);

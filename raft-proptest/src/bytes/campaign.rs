@@ -1,7 +1,8 @@
-//! Many inputs, what became of them, and whether that shows anything.
+//! Runs a fuzz harness on many generated inputs and collects statistics.
 //!
-//! Inputs are numbered, so any part of a campaign can be run anywhere and added up.
-//! A campaign of which too few inputs came past the first check has shown nothing, and says so.
+//! Inputs are numbered, so ranges of them can run independently and their statistics can be added
+//! up. A fuzz campaign is reported as vacuous if too few inputs passed the first validation step,
+//! because it has then tested almost nothing.
 
 use std::{
     any::Any,
@@ -17,23 +18,23 @@ use super::{
     wire::{Reached, fuzz_wire},
 };
 
-/// Which harness.
+/// The fuzz harness to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// [`fuzz_wire`].
+    /// Decode frames and records with [`fuzz_wire`].
     Wire,
-    /// [`fuzz_boot`].
+    /// Boot a node from arbitrary disk contents with [`fuzz_boot`].
     Boot,
-    /// [`fuzz_steps`].
+    /// Run a sequence of hostile inputs against a cluster with [`fuzz_steps`].
     Steps,
 }
 
-/// Longest inputs of choices.
+/// The maximum length of an input in `boot` mode, in bytes.
 const BOOT_BYTES_MAX: usize = 160;
 const STEPS_BYTES_MAX: usize = 1_600;
 
 impl Mode {
-    /// By its name.
+    /// Returns the mode called `name` (`wire`, `boot` or `steps`), or `None` for any other name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         match name {
@@ -44,7 +45,7 @@ impl Mode {
         }
     }
 
-    /// Input `number` of `seed`.
+    /// Generates input `number` for `seed`. The same arguments always yield the same bytes.
     #[must_use]
     pub fn input(self, seed: u64, number: u64) -> Vec<u8> {
         match self {
@@ -55,40 +56,43 @@ impl Mode {
     }
 }
 
-/// An input that broke a promise.
+/// An input that made a harness panic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
-    /// Its number.
+    /// The number of the input within its seed.
     pub number: u64,
-    /// Its bytes.
+    /// The bytes of the input.
     pub input: Vec<u8>,
-    /// What was said.
+    /// The panic message.
     pub what: String,
 }
 
-/// What became of some inputs.
+/// Statistics for a range of fuzz inputs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
-    /// Inputs.
+    /// The number of inputs that were run.
     pub inputs: u64,
-    /// Inputs past the first check: whole frames; disks that boot; programs with a leader.
+    /// The number of inputs that passed the first validation step: the frame was intact (`wire`),
+    /// the node booted (`boot`), or a leader was elected (`steps`).
     pub past: u64,
-    /// Inputs that mean something: frames that decode; disks that boot; programs that apply.
+    /// The number of inputs that were fully processed: the frame decoded (`wire`), the node booted
+    /// (`boot`), or an entry was emitted for apply (`steps`).
     pub meant: u64,
-    /// Envelopes decoded.
+    /// The number of envelopes that were decoded.
     pub envelopes: u64,
-    /// Refusals by what was wrong.
+    /// The number of rejected inputs for each kind of error.
     pub errors: BTreeMap<String, u64>,
-    /// Steps of programs.
+    /// The counters of `steps` mode, summed over all inputs.
     pub tally: Tally,
-    /// Highest number of bytes allocated at once for an input, over the input's length, times 100.
+    /// The highest peak allocation for any input in `wire` mode, as a percentage of the input's
+    /// length. Inputs shorter than 64 bytes count as 64 bytes.
     pub memory_percent: u64,
-    /// The first input that broke something.
+    /// The first input that caused a failure, if any.
     pub broken: Option<Broken>,
 }
 
 impl Figures {
-    /// Adds those of later inputs.
+    /// Adds the statistics of a later range of inputs. The earliest failure is kept.
     pub fn add(&mut self, later: Self) {
         self.inputs += later.inputs;
         self.past += later.past;
@@ -104,13 +108,14 @@ impl Figures {
         }
     }
 
-    /// Share of `part` in the inputs, in percent.
+    /// Returns `part` as a percentage of the number of inputs, or 0 if there were no inputs.
     #[must_use]
     pub fn percent(&self, part: u64) -> u64 {
         (part * 100).checked_div(self.inputs).unwrap_or(0)
     }
 
-    /// Whether so few inputs came past the first check that nothing was shown.
+    /// Returns whether too few inputs passed the first validation step for the run to be
+    /// meaningful: less than 5 % in `boot` mode, or less than 30 % in the other modes.
     #[must_use]
     pub fn is_vacuous(&self, mode: Mode) -> bool {
         let least = match mode {
@@ -163,7 +168,8 @@ impl fmt::Display for Figures {
     }
 }
 
-/// An error without what differs from input to input.
+/// Formats `error` with every number replaced by `#`, so that errors of the same kind are counted
+/// together.
 fn kind_of(error: &(dyn fmt::Debug + '_)) -> String {
     let text = format!("{error:?}");
     let mut out = String::with_capacity(text.len());
@@ -182,7 +188,8 @@ fn kind_of(error: &(dyn fmt::Debug + '_)) -> String {
     out
 }
 
-/// Runs one input; `measure` runs what it is given and says how many bytes that held at most.
+/// Runs one input and returns its statistics. `measure` must call the closure that it is passed and
+/// return the closure's peak allocation in bytes.
 fn run_one(mode: Mode, input: &[u8], measure: impl FnOnce(&mut dyn FnMut()) -> u64) -> Figures {
     let mut figures = Figures { inputs: 1, ..Figures::default() };
     match mode {
@@ -215,8 +222,8 @@ fn run_one(mode: Mode, input: &[u8], measure: impl FnOnce(&mut dyn FnMut()) -> u
     figures
 }
 
-/// Runs inputs `from` up to but without `to` of `seed`, and stops at the first that breaks
-/// something. `measure` calls what it is given and returns the most bytes held meanwhile.
+/// Runs the inputs numbered `from..to` of `seed`, stopping at the first failure. `measure` must
+/// call the closure that it is passed and return the closure's peak allocation in bytes.
 pub fn run(
     mode: Mode,
     seed: u64,

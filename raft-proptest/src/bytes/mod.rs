@@ -1,10 +1,15 @@
-//! Byte harnesses: total functions from any bytes to a check of the core.
+//! Fuzz harnesses that turn arbitrary bytes into a test of `raft-core`.
 //!
-//! A fuzzer knows nothing but bytes. Each function here takes any of them and either
-//! returns or panics with the broken promise: [`wire::fuzz_wire`] reads them as what the network or
-//! a store gives, [`boot::fuzz_boot`] as a disk to start from, [`steps::fuzz_steps`] as a program of
-//! inputs, most of them hostile, for a small cluster. What they return is only for counting, so
-//! that a campaign can show it got past the first check.
+//! Each harness accepts any byte string, so it can serve as the target of any fuzzing engine. It
+//! panics with a description if it finds a violation.
+//!
+//! - [`wire::fuzz_wire`] decodes the bytes as a network frame and as each kind of stored record.
+//! - [`boot::fuzz_boot`] interprets the bytes as the disk contents from which a node boots.
+//! - [`steps::fuzz_steps`] interprets the bytes as a sequence of inputs, many of them hostile, for
+//!   a small cluster.
+//!
+//! The return values are only for statistics: they show whether the inputs got past the first
+//! validation step.
 
 #[doc(hidden)]
 pub mod arbitrary;

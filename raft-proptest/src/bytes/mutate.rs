@@ -1,8 +1,9 @@
-//! Valid bytes, changed: the inputs of a campaign.
+//! Generates the inputs of a fuzz campaign by mutating valid frames and records.
 //!
-//! Random bytes fail at the first check. A campaign starts from valid frames and
-//! records, changes a little of each, and mostly puts length and checksum right again, so that what
-//! is tested is the reading behind them. Input `n` of a seed is always the same bytes.
+//! Purely random bytes would be rejected by the first validation step. This module therefore starts
+//! from a valid frame or record, makes a few small changes, and usually repairs the length and
+//! checksum so that the decoder itself is exercised. A seed and an input number always generate the
+//! same bytes.
 
 use raft_core::{Entry, LogIndex, LogPosition, Term, wire};
 
@@ -11,12 +12,12 @@ use super::{
     source::Source,
 };
 
-/// A small generator with one stream for each input (SplitMix64).
+/// A small pseudorandom number generator (SplitMix64) with a separate stream for each fuzz input.
 #[derive(Clone, Debug)]
 pub struct Dice(u64);
 
 impl Dice {
-    /// The stream of input `number` of `seed`.
+    /// Creates the generator for input `number` of `seed`.
     #[must_use]
     pub const fn new(seed: u64, number: u64) -> Self {
         let mut dice = Self(seed ^ number.wrapping_mul(0xd134_2543_de82_ef95));
@@ -24,7 +25,7 @@ impl Dice {
         dice
     }
 
-    /// Any number.
+    /// Returns the next pseudorandom `u64`.
     pub const fn roll(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -32,12 +33,12 @@ impl Dice {
         mixed ^ (mixed >> 31)
     }
 
-    /// Below `count`; 0 if that is 0.
+    /// Returns a pseudorandom number in `0..count`, or 0 if `count` is 0.
     pub fn below(&mut self, count: usize) -> usize {
         usize::try_from(self.roll() % (count as u64).max(1)).unwrap_or(0)
     }
 
-    /// `len` bytes.
+    /// Returns `len` pseudorandom bytes.
     pub fn bytes(&mut self, len: usize) -> Vec<u8> {
         let mut out = Vec::with_capacity(len + 8);
         while out.len() < len {
@@ -48,7 +49,7 @@ impl Dice {
     }
 }
 
-/// A valid frame, or now and then a valid record.
+/// Generates a valid frame or, in one case out of four, a valid storage record.
 fn valid(dice: &mut Dice) -> Vec<u8> {
     let len = 40 + dice.below(160);
     let choices = dice.bytes(len);
@@ -70,7 +71,7 @@ fn valid(dice: &mut Dice) -> Vec<u8> {
     }
 }
 
-/// Changes `bytes` once, somewhere from `from` on.
+/// Applies one random mutation to `bytes` at or after offset `from`.
 fn change(dice: &mut Dice, bytes: &mut Vec<u8>, from: usize) {
     let len = bytes.len();
     let span = len.saturating_sub(from);
@@ -106,7 +107,8 @@ fn change(dice: &mut Dice, bytes: &mut Vec<u8>, from: usize) {
     }
 }
 
-/// Puts the length of a frame right, and its checksum, as a forger would.
+/// Repairs the length fields and the checksum of a mutated frame, so that it passes the integrity
+/// check.
 fn seal(dice: &mut Dice, bytes: &mut [u8]) {
     if bytes.len() < wire::HEADER_BYTES || bytes.get(..4) != Some(&wire::MAGIC[..]) {
         return;
@@ -120,12 +122,14 @@ fn seal(dice: &mut Dice, bytes: &mut [u8]) {
     wire::reseal(bytes);
 }
 
-/// Input `number` of `seed`, for the reader of frames and records.
+/// Generates input `number` of `seed` for the wire harness: a valid frame or record with up to four
+/// mutations.
 #[must_use]
 pub fn wire_input(seed: u64, number: u64) -> Vec<u8> {
     let mut dice = Dice::new(seed, number);
     let mut bytes = valid(&mut dice);
-    // Most changes are to the body, whose header is put right again.
+    // Usually mutate only the body, which starts at offset 24. The header is usually repaired
+    // below.
     let from = if dice.below(8) == 0 { 0 } else { 24 };
     for _ in 0..dice.below(5) {
         change(&mut dice, &mut bytes, from);
@@ -136,7 +140,8 @@ pub fn wire_input(seed: u64, number: u64) -> Vec<u8> {
     bytes
 }
 
-/// Input `number` of `seed`, for readers of choices: boots and programs.
+/// Generates input `number` of `seed` for the `boot` and `steps` harnesses: between 1 and `longest`
+/// random bytes.
 #[must_use]
 pub fn choices(seed: u64, number: u64, longest: usize) -> Vec<u8> {
     let mut dice = Dice::new(seed, number);

@@ -1,61 +1,63 @@
-//! A source of choices: bytes, read from the front, zeros when they end.
+//! Turns a fuzzer's bytes into a sequence of decisions.
 //!
-//! A number is drawn in one of a few ways (tiny, near something, at the end of the
-//! range, anything), so that a fuzzer that knows nothing reaches the interesting ones in a byte or
-//! two, and the same bytes are always the same choices.
+//! Bytes are consumed from the front, and an exhausted source yields zeros. Generated numbers are
+//! biased towards small values, values near a given base and the ends of the range, so that a
+//! fuzzer reaches the interesting cases with one or two bytes. The same bytes always yield the same
+//! decisions.
 
-/// Bytes as choices.
+/// A byte slice that is consumed to make pseudorandom decisions.
 #[derive(Clone, Debug)]
 pub struct Source<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Source<'a> {
-    /// All of `bytes`.
+    /// Creates a source that reads from `bytes`.
     #[must_use]
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
     }
 
-    /// Whether all choices from here on are 0.
+    /// Returns whether all bytes have been consumed. An empty source yields only zeros.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
 
-    /// One byte.
+    /// Consumes one byte, or returns 0 if the source is empty.
     pub fn byte(&mut self) -> u8 {
         let Some((first, rest)) = self.rest.split_first() else { return 0 };
         self.rest = rest;
         *first
     }
 
-    /// Below `count`; 0 if that is 0.
+    /// Returns the next byte modulo `count`, or 0 if `count` is 0.
     pub fn below(&mut self, count: usize) -> usize {
         usize::from(self.byte()).checked_rem(count).unwrap_or(0)
     }
 
-    /// Once in `count`.
+    /// Returns `true` for about one in `count` byte values. `count` must be at least 2 for the
+    /// result ever to be `true`.
     pub fn rarely(&mut self, count: u8) -> bool {
         self.byte() % count.max(1) == 1
     }
 
-    /// Even odds.
+    /// Returns `true` for half of all byte values.
     pub fn flag(&mut self) -> bool {
         self.byte() & 1 == 1
     }
 
-    /// One of these.
+    /// Picks one element of the slice `of`, or returns `None` if the slice is empty.
     pub fn pick<T: Copy>(&mut self, of: &[T]) -> Option<T> {
         of.get(self.below(of.len())).copied()
     }
 
-    /// Eight bytes.
+    /// Consumes eight bytes and returns them as a big-endian `u64`.
     pub fn word(&mut self) -> u64 {
         (0..8).fold(0, |word, _| word << 8 | u64::from(self.byte()))
     }
 
-    /// Any number, the small ones and the ends of the range most often.
+    /// Generates a `u64`, biased towards small values, values near `u64::MAX` and powers of two.
     pub fn number(&mut self) -> u64 {
         match self.byte() {
             byte @ 0..=199 => u64::from(byte % 16),
@@ -66,7 +68,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// A number close to `base`, mostly.
+    /// Generates a number that is usually equal or close to `base`, and occasionally arbitrary.
     pub fn near(&mut self, base: u64) -> u64 {
         match self.byte() {
             0..=159 => base,

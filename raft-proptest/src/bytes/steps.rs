@@ -1,9 +1,10 @@
-//! Bytes as a program: inputs for a small cluster, most of them hostile.
+//! A fuzz harness that interprets bytes as a sequence of inputs, many of them hostile, for a small
+//! cluster.
 //!
-//! Three voters and a blank fourth node exchange real messages, which may be lost,
-//! doubled, changed on the way or made up; disks answer in any order or lie; operators ask for
-//! anything at any time. Single nodes must keep their own invariants through all of it: what
-//! nobody may do to a node is make it break its word, panic or grow without bound.
+//! Three voters and a blank fourth node exchange real messages, which may be lost, duplicated,
+//! altered or forged. Disks complete writes in any order or make false reports, and operators make
+//! arbitrary requests at any time. Only per-node properties are checked: no input may make a node
+//! violate its own invariants, panic or use unbounded memory.
 
 mod inputs;
 
@@ -19,34 +20,37 @@ use super::{
     source::Source,
 };
 
-/// Three voters and one blank node.
+/// The number of servers: three voters and one node with an empty disk.
 const SERVERS: usize = 4;
-/// Messages on their way; the oldest is lost if there are more.
+/// The maximum number of messages in flight. The oldest message is dropped when the limit is
+/// exceeded.
 const NET_MAX: usize = 48;
-/// Outputs of one settle are fewer than this, or there is no end to them.
+/// The number of consecutive outputs after which a node is assumed to be in an endless loop.
 const OUTPUTS_MAX: usize = 20_000;
-/// Longest program, so that the length of the input does not decide how deep it goes.
+/// The number of node inputs after which a run stops, so that a very long byte string does not
+/// cause a very long run.
 const STEPS_MAX: u64 = 4_000;
 
-/// What a program went through.
+/// Counters that describe what happened in a run of the `steps` harness.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Inputs given.
+    /// The number of inputs that were passed to nodes.
     pub steps: u64,
-    /// Inputs refused.
+    /// The number of inputs that nodes rejected.
     pub refused: u64,
-    /// Inputs given to a follower, pre-candidate, candidate and leader.
+    /// The number of inputs by the role of the receiving node: follower, pre-candidate, candidate
+    /// and leader.
     pub by_role: [u64; 4],
-    /// Boots after the first.
+    /// The number of node restarts.
     pub restarts: u64,
-    /// Halts.
+    /// The number of times that a node halted.
     pub halts: u64,
-    /// Entries handed out for apply.
+    /// The number of entries that nodes emitted for apply.
     pub applied: u64,
 }
 
 impl Tally {
-    /// Both together.
+    /// Returns the field-wise sum of `self` and `other`.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         let mut by_role = self.by_role;
@@ -69,24 +73,26 @@ struct World {
     cluster: Cluster,
     /// The acknowledgements that each server has received, for repeating them.
     acks: [Vec<PersistAck>; SERVERS],
-    /// Snapshots that were sent, for `SnapshotReceived`.
+    /// The snapshots that have been sent, from which `SnapshotReceived` inputs are built.
     staged: Vec<SendSnapshot>,
     tally: Tally,
     trace: Option<fn(&str)>,
 }
 
-/// Runs the program that `bytes` spell.
+/// Interprets `bytes` as a sequence of inputs for a four-node cluster, runs it, and returns
+/// counters of what happened.
 ///
 /// # Panics
-/// If a node breaks one of its own invariants, or leaves a disk it cannot boot from.
+/// Panics if a node violates one of its internal invariants or cannot restart from its own disk.
 pub fn fuzz_steps(bytes: &[u8]) -> Tally {
     play_steps(bytes, None)
 }
 
-/// The same; every input is told before it is given.
+/// Runs `bytes` like [`fuzz_steps`], and calls `tell` with a description of each input before the
+/// input is passed to its node.
 ///
 /// # Panics
-/// As [`fuzz_steps`].
+/// Panics in the same cases as [`fuzz_steps`].
 #[doc(hidden)]
 pub fn tell_steps(bytes: &[u8], tell: fn(&str)) -> Tally {
     play_steps(bytes, Some(tell))
@@ -131,7 +137,7 @@ impl World {
         self.cluster.servers[at].clock.read(self.cluster.now)
     }
 
-    /// One choice of what happens next, to one node.
+    /// Chooses a node and an event from `source`, and executes the event.
     fn play(&mut self, source: &mut Source<'_>) {
         let at = source.below(SERVERS);
         let what = source.byte();
@@ -154,7 +160,8 @@ impl World {
         }
     }
 
-    /// What brings an honest cluster forward: time, messages, disks and machines that answer.
+    /// Executes an event that lets a correct cluster make progress: advances time, delivers
+    /// messages, or completes all pending writes and applies.
     fn make_progress(&mut self, source: &mut Source<'_>, at: usize, what: u8) {
         match what {
             0..=15 => self.pass(source, at),
@@ -196,7 +203,8 @@ impl World {
         (at < SERVERS).then_some(at)
     }
 
-    /// The next message arrives, or a later one, or it stays to arrive again.
+    /// Delivers an in-flight message, usually the oldest. Occasionally the message also stays in
+    /// flight, so that it is delivered twice.
     fn deliver(&mut self, source: &mut Source<'_>) {
         let which = if source.rarely(4) { source.below(self.cluster.net.len()) } else { 0 };
         let duplicate = source.rarely(16);
@@ -210,7 +218,8 @@ impl World {
         }
     }
 
-    /// A message arrives with some of its bytes changed by somebody who knows the checksum.
+    /// Delivers a copy of an in-flight message after changing a few of its encoded bytes and
+    /// recomputing the checksum.
     fn deliver_changed(&mut self, source: &mut Source<'_>) {
         let which = source.below(self.cluster.net.len());
         let Some(envelope) = self.cluster.net.iter().nth(which) else { return };
@@ -234,7 +243,7 @@ impl World {
         }
     }
 
-    /// A message arrives that nobody sent.
+    /// Delivers a forged message to server `at`, with fields close to that node's current state.
     fn deliver_forged(&mut self, source: &mut Source<'_>, at: usize) {
         let node = &self.cluster.servers[at].node;
         let round = self.cluster.net.iter().rev().find_map(|envelope| match &envelope.message {
@@ -258,7 +267,7 @@ impl World {
         self.give(at, Input::Receive(Box::new(envelope)));
     }
 
-    /// Gives one input to one node, and looks at it afterwards.
+    /// Passes `input` to server `at`, checks the node's invariants and updates the counters.
     fn give(&mut self, at: usize, input: Input) {
         let Server { id, node, .. } = &self.cluster.servers[at];
         let (id, was_halted) = (*id, node.halted().is_some());
@@ -272,7 +281,8 @@ impl World {
             u64::from(!was_halted && self.cluster.servers[at].node.halted().is_some());
     }
 
-    /// Does all the work a node asks for, short of answering.
+    /// Polls server `at` until it has no more outputs. The requested work is queued but not
+    /// completed.
     fn settle(&mut self, at: usize) {
         let id = self.cluster.servers[at].id;
         let was_halted = self.cluster.servers[at].node.halted().is_some();
@@ -294,7 +304,8 @@ impl World {
         panic!("inv:bounded: n{id} still emits outputs after {OUTPUTS_MAX} polls");
     }
 
-    /// Completes the `nth` open write; whether there was one.
+    /// Completes and acknowledges the `nth` pending write of server `at`. Returns whether there was
+    /// such a write.
     fn acknowledge(&mut self, at: usize, nth: usize) -> bool {
         let Some(ack) = or_panic(self.cluster.servers[at].disk.complete(nth)) else { return false };
         self.acks[at].push(ack);
@@ -302,7 +313,7 @@ impl World {
         true
     }
 
-    /// The process ends with some of the open writes on disk, and starts again.
+    /// Crashes server `at`, keeping a random prefix of its pending writes, and restarts it.
     fn restart(&mut self, source: &mut Source<'_>, at: usize) {
         let server = &mut self.cluster.servers[at];
         let id = server.id;

@@ -1,7 +1,8 @@
-//! Bytes as the network or a store gives them.
+//! A fuzz harness for the decoders of network frames and stored records.
 //!
-//! Whatever decodes must encode to the very bytes it came from: then nothing has two
-//! spellings and nothing was misread. Whatever does not must be refused with a reason.
+//! Anything that decodes must re-encode to exactly the original bytes. This shows that each value
+//! has only one encoding and that no field was misread. Any other input must be rejected with an
+//! error.
 
 use bytes::Bytes;
 use raft_core::{
@@ -9,30 +10,32 @@ use raft_core::{
     wire::{self, DecodeError, Decoded, Peers},
 };
 
-/// How far the bytes came.
+/// The result of decoding fuzz input as a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reached {
-    /// They are a legal frame.
+    /// The input is a valid frame.
     Decoded {
-        /// How many envelopes were in it.
+        /// The number of envelopes in the frame.
         envelopes: usize,
     },
-    /// They are none.
+    /// The decoder rejected the input with this error.
     Refused(DecodeError),
 }
 
 impl Reached {
-    /// Whether they are a whole, undamaged frame, whatever it means.
+    /// Returns whether the input is a complete frame that passes the integrity checks, even if its
+    /// contents failed to decode.
     #[must_use]
     pub const fn past_frame(&self) -> bool {
         !matches!(self, Self::Refused(DecodeError::Frame(_)))
     }
 }
 
-/// Reads `bytes` as a frame and as every record.
+/// Decodes `bytes` as a frame and as each kind of stored record, and returns the result for the
+/// frame.
 ///
 /// # Panics
-/// If anything that was read is written otherwise, or two readers disagree.
+/// Panics if a decoded value re-encodes to different bytes, or if two decoders disagree.
 pub fn fuzz_wire(bytes: &[u8]) -> Reached {
     let frame = Bytes::copy_from_slice(bytes);
     fuzz_records(&frame);
@@ -58,7 +61,7 @@ fn check_frame(frame: &Bytes, decoded: Decoded) {
         Ok(Some(frame.len())),
         "frame_bytes must return the length of a valid frame"
     );
-    // Of two nodes that read it, the older one reads version 0 alone.
+    // Compare with an older node that supports only wire version 0.
     let older = Peers::new(0).decode(frame.clone());
     assert_eq!(
         older.is_ok(),
@@ -67,7 +70,8 @@ fn check_frame(frame: &Bytes, decoded: Decoded) {
     );
     let Decoded { version, speaks, envelope, rest } = decoded;
     if speaks > wire::VERSION_MAX {
-        // A newer sender may have said more than we know.
+        // A newer sender may have included fields that this version ignores, so re-encoding need
+        // not reproduce the bytes.
         return;
     }
     let mut again = Vec::new();
@@ -80,7 +84,8 @@ fn check_frame(frame: &Bytes, decoded: Decoded) {
     assert_eq!(again, *frame, "encoding the decoded frame must reproduce its bytes");
 }
 
-/// The formats of stores and of entries' payloads.
+/// Checks that `bytes` round-trips through each storage record and entry payload format that can
+/// decode it.
 fn fuzz_records(bytes: &Bytes) {
     if let Ok(hard) = HardState::decode(bytes.clone()) {
         assert_eq!(hard.encode(), *bytes);

@@ -1,8 +1,7 @@
-//! Demands: what drivers, operators and clients may ask of a node, rightly or not.
+//! Generates the local inputs of a node, which are all inputs except messages and ticks.
 //!
-//! Everything but messages and time: answers of disks and machines, some of them
-//! lies, requests of clients, whatever an operator can type, each drawn around what the node
-//! holds.
+//! They include disk and state machine reports (some of them false), client requests and operator
+//! requests. Their fields are chosen close to the node's current state.
 
 use bytes::Bytes;
 use raft_core::{
@@ -15,7 +14,7 @@ use raft_core::{
 use super::{World, or_panic};
 use crate::bytes::{arbitrary, source::Source};
 
-/// What a driver, an operator or a client may demand at any time, rightly or not.
+/// Generators of valid and invalid inputs from drivers, operators and clients.
 impl World {
     pub(super) fn local_input(&mut self, source: &mut Source<'_>, at: usize) -> Option<Input> {
         match source.byte() % 24 {
@@ -41,7 +40,8 @@ impl World {
         let (other, node) = (source.flag(), source.below(4));
         match source.byte() % 16 {
             0 => {
-                // Again, or of another node or boot.
+                // Repeat an earlier acknowledgement, which may belong to another node or an earlier
+                // boot.
                 let acks = &self.acks[if other { node } else { at }];
                 acks.get(source.below(acks.len())).copied().map(Input::Persisted)
             }
