@@ -1,52 +1,55 @@
-//! What is promised, and what is said when a promise is broken.
+//! The guarantees that the conformance kit checks, and the report of a violation.
 
 use std::fmt;
 
-/// A promise that a store, a machine, a transport or a driving loop keeps to its group. [`Promise::says`]
-/// has each in a sentence.
+/// A guarantee that Raft requires of a store, state machine, transport or driver. [`Promise::says`]
+/// returns the guarantee as a sentence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Promise {
-    /// Of a store.
+    /// Store: every synced write survives a crash.
     SyncedIsKept,
-    /// Of a store.
+    /// Store: the latest synced hard state (term and vote) survives a crash.
     NewestHardState,
-    /// Of a store.
+    /// Store: truncated log entries do not reappear after a crash.
     CutStaysCut,
-    /// Of a store.
+    /// Store: if a write survives a crash, all earlier writes survive too.
     WritesInOrder,
-    /// Of a store.
+    /// Store: entries and hard state are read back exactly as they were written.
     AsWritten,
-    /// Of a store.
+    /// Store: the store can be reopened after any crash.
     OpensAgain,
-    /// Of a machine.
+    /// State machine: the same commands produce the same state and replies on every replica.
     SameEverywhere,
-    /// Of a machine.
+    /// State machine: restoring a snapshot is equivalent to applying the commands that the snapshot
+    /// covers.
     SnapshotIsReplay,
-    /// Of a transport.
+    /// Transport: a message that is delivered has not been altered.
     Unaltered,
-    /// Of a transport.
+    /// Transport: a message is delivered only to the node to which it is addressed.
     RightReceiver,
-    /// Of a transport.
+    /// Transport: a message that is sent repeatedly is eventually delivered.
     ArrivesSometimes,
-    /// Of a driving loop.
+    /// Driver: a write that was reported to the node as persisted survives a crash.
     ReportedIsDurable,
-    /// Of a driving loop.
+    /// Driver: an entry that was reported to the node as applied has been executed by the state
+    /// machine.
     ReportedIsExecuted,
-    /// Of a driving loop.
+    /// Driver: commands are applied in log order.
     AppliedInOrder,
-    /// Of a driving loop.
+    /// Driver: no command is applied twice, even across restarts.
     AppliedOnce,
-    /// Of a driving loop.
+    /// Driver: all replicas apply the same sequence of commands.
     SameHistory,
-    /// Of a driving loop.
+    /// Driver: without faults, the group elects a leader and applies new commands on all nodes.
     GoesOn,
-    /// Of everything.
+    /// Any component: the code under test does not panic, and does not fail unless a fault was
+    /// injected.
     Works,
 }
 
 impl Promise {
-    /// All there are.
+    /// All guarantees that the kit checks.
     pub const ALL: [Self; 18] = [
         Self::SyncedIsKept,
         Self::NewestHardState,
@@ -68,19 +71,20 @@ impl Promise {
         Self::Works,
     ];
 
-    /// What it is called.
+    /// Returns the name of the guarantee as shown in reports, such as `synced-is-kept`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         self.texts().0
     }
 
-    /// What it says.
+    /// Returns a sentence that states the guarantee.
     #[must_use]
     pub const fn says(self) -> &'static str {
         self.texts().1
     }
 
-    /// What becomes of a group whose members break it.
+    /// Returns a sentence that describes what can happen to a Raft group if the guarantee is
+    /// violated.
     #[must_use]
     pub const fn or_else(self) -> &'static str {
         self.texts().2
@@ -188,7 +192,7 @@ impl fmt::Display for Promise {
     }
 }
 
-/// What was seen that must not be.
+/// A violated guarantee and a description of the observed behaviour.
 #[derive(Clone, Debug)]
 pub(super) struct Violation {
     pub(super) promise: Promise,
@@ -201,22 +205,24 @@ impl Violation {
     }
 }
 
-/// The result of a step.
+/// The result of a step that can violate a guarantee.
 pub(super) type Checked<T = ()> = Result<T, Violation>;
 
-/// The result of a test: ends a `#[test]` that returns it with the whole story.
+/// The result of a conformance test. Return it from a `#[test]` function to print the full report
+/// on failure.
 pub type Verdict = Result<(), Broken>;
 
-/// A broken promise, with the smallest case that shows it. Its text is the same as `{}` and as `{:?}`.
+/// The report of a violated guarantee, including the shortest sequence of steps found that
+/// reproduces the violation. `Display` and `Debug` print the same text.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Broken {
-    /// Which.
+    /// The guarantee that was violated.
     pub promise: Promise,
-    /// What was seen.
+    /// A description of the observed behaviour.
     pub seen: String,
-    /// The smallest list of steps that shows it, each as Rust.
+    /// The steps that reproduce the violation, each as a Rust expression.
     pub steps: Vec<String>,
-    /// What plays them again.
+    /// The name of the module whose `play` function replays the steps.
     pub(super) play: &'static str,
 }
 

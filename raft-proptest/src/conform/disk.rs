@@ -1,4 +1,4 @@
-//! A folder in memory whose power fails.
+//! An in-memory directory that simulates power failures.
 
 use std::{
     collections::BTreeMap,
@@ -12,10 +12,12 @@ use tempfile::TempDir;
 
 const SECTOR: usize = 512;
 
-/// A folder in memory that keeps what a real one must keep, and no more.
+/// An in-memory directory that simulates power failures. Only synced data is guaranteed to survive
+/// a crash.
 ///
-/// What was written counts when its file is synced, and a new name when the folder is
-/// ([`Disk::sync_names`]). Clones are the same folder.
+/// The contents of a file become durable when the file is synced ([`Disk::sync`]). The creation,
+/// renaming or removal of a file becomes durable when the directory is synced
+/// ([`Disk::sync_names`]). Clones of a `Disk` share the same directory.
 ///
 /// ```
 /// use raft_proptest::conform::Disk;
@@ -38,9 +40,10 @@ type Names = BTreeMap<String, usize>;
 struct Directory {
     files: Vec<File>,
     names: Names,
-    /// The names as they were when they were synced, and after each change since.
+    /// The directory's entries at the last directory sync, followed by its entries after each later
+    /// change.
     history: Vec<Names>,
-    /// Operations until the power fails.
+    /// The number of operations that will still succeed, if a power failure is scheduled.
     left: Option<u32>,
     out: bool,
     dir: Option<TempDir>,
@@ -53,7 +56,7 @@ struct File {
 }
 
 impl Directory {
-    /// The file of this name, made if there is none.
+    /// Returns the file called `name`, creating it if it does not exist.
     fn file(&mut self, name: &str) -> &mut File {
         let new = self.files.len();
         if !self.names.contains_key(name) {
@@ -78,11 +81,14 @@ impl Directory {
 }
 
 impl Disk {
-    /// A real folder that goes with this disk, for what writes to files by itself. There a crash loses
-    /// only what the process held. It lies in memory where the system has such folders.
+    /// Returns the path of a real temporary directory that lives as long as this disk, for stores
+    /// that do their own file I/O.
+    ///
+    /// Power failures are not simulated in that directory, so a crash loses only data that the
+    /// process had not yet written. The directory is created in `/dev/shm` if possible.
     ///
     /// # Errors
-    /// There is no room for one.
+    /// Returns an error if the directory cannot be created.
     pub fn dir(&self) -> Result<PathBuf> {
         let mut directory = self.lock();
         if directory.dir.is_none() {
@@ -96,7 +102,8 @@ impl Disk {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins an operation, while there is power.
+    /// Counts one operation towards a scheduled power failure and locks the directory. Fails if the
+    /// power is off.
     fn begin(&self) -> Result<MutexGuard<'_, Directory>> {
         let mut directory = self.lock();
         if directory.left == Some(0) {
@@ -107,45 +114,46 @@ impl Disk {
         Ok(directory)
     }
 
-    /// A whole file; `None` if there is none of this name.
+    /// Returns the contents of the file `name`, or `None` if the file does not exist.
     ///
     /// # Errors
-    /// The power is out, here and below.
+    /// Fails during a simulated power failure.
     pub fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
         let directory = self.begin()?;
         Ok(directory.names.get(name).map(|at| directory.files[*at].now.clone()))
     }
 
-    /// What lies in the folder.
+    /// Returns the names of all files in the directory, in sorted order.
     ///
     /// # Errors
-    /// The power is out.
+    /// Fails during a simulated power failure.
     pub fn names(&self) -> Result<Vec<String>> {
         Ok(self.begin()?.names.keys().cloned().collect())
     }
 
-    /// Makes an empty file, or empties the one of this name.
+    /// Creates the empty file `name`, or truncates the file if it exists.
     ///
     /// # Errors
-    /// The power is out.
+    /// Fails during a simulated power failure.
     pub fn create(&self, name: &str) -> Result<()> {
         self.begin()?.file(name).now.clear();
         Ok(())
     }
 
-    /// Writes at the end of a file; a new one if there is none of this name.
+    /// Appends `bytes` to the file `name`, creating the file if it does not exist.
     ///
     /// # Errors
-    /// The power is out.
+    /// Fails during a simulated power failure.
     pub fn append(&self, name: &str, bytes: &[u8]) -> Result<()> {
         self.begin()?.file(name).now.extend_from_slice(bytes);
         Ok(())
     }
 
-    /// Writes anywhere in a file. What is skipped holds zeros.
+    /// Writes `bytes` at `offset` in the file `name`, creating the file if it does not exist. A gap
+    /// between the end of the file and `offset` is filled with zeros.
     ///
     /// # Errors
-    /// The power is out.
+    /// Fails during a simulated power failure.
     pub fn write_at(&self, name: &str, offset: usize, bytes: &[u8]) -> Result<()> {
         let mut directory = self.begin()?;
         let now = &mut directory.file(name).now;
@@ -155,10 +163,11 @@ impl Disk {
         Ok(())
     }
 
-    /// Makes durable what was written to a file, but not its name.
+    /// Makes the contents of a file durable, like `fsync`. The file's name becomes durable only
+    /// when the directory is synced.
     ///
     /// # Errors
-    /// There is no such file, or simulated power loss: the disk rejects all operations.
+    /// Fails if the file does not exist, or if the disk has lost power.
     pub fn sync(&self, name: &str) -> Result<()> {
         let mut directory = self.begin()?;
         let at = directory.find(name)?;
@@ -167,20 +176,20 @@ impl Disk {
         Ok(())
     }
 
-    /// Makes all names durable: of new files, renamed ones and removed ones.
+    /// Makes all earlier file creations, renames and removals durable, like `fsync` on a directory.
     ///
     /// # Errors
-    /// The power is out.
+    /// Fails during a simulated power failure.
     pub fn sync_names(&self) -> Result<()> {
         let mut directory = self.begin()?;
         directory.history = vec![directory.names.clone()];
         Ok(())
     }
 
-    /// Gives a file another name, and takes that from whoever has it.
+    /// Renames a file, replacing any existing file named `to`.
     ///
     /// # Errors
-    /// There is no such file, or simulated power loss: the disk rejects all operations.
+    /// Fails if the file does not exist, or if the disk has lost power.
     pub fn rename(&self, from: &str, to: &str) -> Result<()> {
         let mut directory = self.begin()?;
         let at = directory.find(from)?;
@@ -191,25 +200,29 @@ impl Disk {
         Ok(())
     }
 
-    /// Removes a file, if there is one of this name.
+    /// Removes the file `name` if it exists.
     ///
     /// # Errors
-    /// The power is out.
+    /// Fails during a simulated power failure.
     pub fn remove(&self, name: &str) -> Result<()> {
         self.begin()?.change(|names| _ = names.remove(name));
         Ok(())
     }
 
-    /// Power fails and comes back. `luck` says what becomes of all that was not synced: 0 loses it,
-    /// 1 keeps it for now, as if only the process had been killed, and any other number keeps some
-    /// sectors and some of the newest names.
+    /// Simulates a crash and restores power. `luck` selects what happens to unsynced changes:
+    ///
+    /// - 0 discards all of them, as a power failure may.
+    /// - 1 keeps all of them, still unsynced, as if only the process had been killed.
+    /// - Any other value seeds a pseudorandom choice that keeps some 512-byte sectors and a prefix
+    ///   of the directory changes.
     pub fn crash(&self, luck: u64) {
         let mut directory = self.lock();
         (directory.left, directory.out) = (None, false);
         if luck == 1 {
             return;
         }
-        // Names change in their order, as in the journal of a file system.
+        // Directory changes become durable in order, as in a journaling file system, so a prefix of
+        // them survives.
         let history = std::mem::take(&mut directory.history);
         let kept = if luck == 0 { 0 } else { mix(luck) as usize % history.len().max(1) };
         directory.names = history.get(kept).cloned().unwrap_or_default();
@@ -231,29 +244,30 @@ impl Disk {
         }
     }
 
-    /// Lets the power fail after so many more operations. From then on they fail, until it comes back
-    /// with [`Disk::crash`].
+    /// Schedules a power failure: the next `after` operations succeed, and all later operations
+    /// fail until [`Disk::crash`] restores power.
     pub fn cut_power(&self, after: u32) {
         self.lock().left = Some(after);
     }
 
-    /// Whether the power is to fail.
+    /// Returns whether a power failure is scheduled or in progress.
     pub(super) fn is_armed(&self) -> bool {
         self.lock().left.is_some()
     }
 
-    /// Whether an operation found no power.
+    /// Returns whether an operation has failed because the power is off.
     pub(super) fn is_out(&self) -> bool {
         self.lock().out
     }
 }
 
-/// What may become of that which was not synced. Shrinks towards losing all of it.
+/// Generates the argument of [`Disk::crash`], which selects the unsynced changes that survive a
+/// crash.
 pub(super) fn unsynced_write_survival() -> impl Strategy<Value = u64> {
     prop_oneof![2 => Just(1_u64), 3 => Just(0), 4 => 2..1_000_u64]
 }
 
-/// Spreads a number over all bits.
+/// Scrambles the bits of `number` with the SplitMix64 finaliser.
 fn mix(number: u64) -> u64 {
     let number = (number ^ number >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let number = (number ^ number >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -1,4 +1,5 @@
-//! Places for the bytes of the core's journal: a file, or a table of a database.
+//! Conformance tests for the storage underneath `raft-core`'s journal, such as a file or a database
+//! table.
 
 use raft_core::{
     HardState, LogIndex, Persist, SnapshotMeta, SnapshotTaken,
@@ -13,39 +14,43 @@ use super::{
 };
 use crate::strategy::ids::voters;
 
-/// Where a [`Journal`] keeps its records, from one start of the process to its end.
+/// The storage under test, in which a [`Journal`] keeps its records. One value represents one
+/// process lifetime, from start to crash.
 pub trait JournalFile {
-    /// All records in their order; `None` if there never were any. Called once, before anything else.
+    /// Returns all stored records in order, or `None` if nothing has ever been stored. Called once,
+    /// before any other method.
     ///
     /// # Errors
-    /// The disk is lost, which no crash may lead to.
+    /// Return an error if the storage is unreadable. The kit reports that as a violation, because
+    /// no crash may make the storage unreadable.
     fn load(&mut self) -> Result<Option<Vec<u8>>>;
 
-    /// Makes a batch durable, as a whole.
+    /// Writes the whole of `batch` and makes it durable before returning.
     ///
     /// # Errors
-    /// The node cannot go on.
+    /// Return an error if the write fails and the node cannot continue.
     fn save(&mut self, batch: &Batch) -> Result;
 
-    /// Power fails: as [`Store::crash`].
+    /// Called on a simulated power failure, just before the value is dropped. See [`Store::crash`].
     fn crash(&mut self) {}
 }
 
 impl Kit {
-    /// Tests what keeps a journal's records. `open` opens it at each start of the process, the first time
-    /// on an empty disk.
+    /// Tests the storage of a journal with random sequences of writes and crashes. `open` is called
+    /// at every process start. At the first start the disk is empty.
     ///
     /// # Errors
-    /// [`Broken`](super::Broken): a promise that it breaks.
+    /// Returns [`Broken`](super::Broken) if the storage violates a guarantee.
     pub fn journal<F: JournalFile + 'static>(self, open: impl Fn(Disk) -> Result<F>) -> Verdict {
         self.search("journal", (step(), 24), &|steps| run(&|disk| journaled(open(disk)), steps))
     }
 }
 
-/// Plays these steps with what keeps a journal's records.
+/// Runs exactly `steps` against the storage of a journal, for example to reproduce a failure that
+/// [`Kit::journal`] reported.
 ///
 /// # Errors
-/// [`Broken`](super::Broken): a promise that it breaks.
+/// Returns [`Broken`](super::Broken) if the storage violates a guarantee.
 pub fn play<F: JournalFile + 'static>(open: impl Fn(Disk) -> Result<F>, steps: &[Step]) -> Verdict {
     once("journal", steps, &|steps| run(&|disk| journaled(open(disk)), steps))
 }
@@ -90,7 +95,7 @@ impl Store for JournalStore {
     fn snapshot_taken(&mut self, meta: &SnapshotMeta) -> Result {
         let journal = self.journal()?;
         let stage = journal.new_stage()?;
-        // Nodes alone ask for snapshots.
+        // Only a node can create a snapshot id, so build one from its serialised form.
         let id = serde_json::from_value(json!({ "tag": 1, "number": 1 }))?;
         let taken = SnapshotTaken { id, digest: meta.digest, size_bytes: meta.size_bytes };
         Ok(journal.snapshot_taken(stage, meta.clone(), taken)?)

@@ -1,19 +1,21 @@
-//! The conformance kit: which promise does your store, machine, transport or driving loop break?
+//! The conformance kit, which tests whether your store, state machine, transport or driver provides
+//! the guarantees that Raft relies on.
 //!
-//! You connect it by a small trait. The kit plays with it what nodes, disks and networks do, crashes
-//! included, and says which promise is broken, what that means for a group, and the smallest case as
-//! steps that can be pasted into a test. `docs/CONFORMANCE.md` takes you there in minutes.
+//! You connect your code by implementing a small trait. The kit then runs it through random
+//! sequences of operations and faults, including crashes. On a failure, the kit reports the
+//! violated guarantee, the consequence for a Raft group, and a minimal list of steps that you can
+//! paste into a regression test. `docs/CONFORMANCE.md` is a tutorial.
 //!
-//! | you have | implement | call |
+//! | to test | implement | call |
 //! |---|---|---|
-//! | a place for the bytes of a [`Journal`](raft_core::driver::Journal) | [`JournalFile`] | [`Kit::journal`] |
-//! | a log of your own, or a database | [`store::Store`] | [`Kit::store`] |
-//! | a machine | [`machine::Machine`], or none for one of `rsm`: [`machine::Typed`] | [`Kit::machine`] |
-//! | a network | [`transport::Transport`] | [`Kit::transport`] |
-//! | a driving loop | [`driver::Driver`] | [`Kit::driver`] |
+//! | the storage underneath a [`Journal`](raft_core::driver::Journal) | [`JournalFile`] | [`Kit::journal`] |
+//! | your own log store or a database | [`store::Store`] | [`Kit::store`] |
+//! | a state machine | [`machine::Machine`], or wrap an `rsm` state machine in [`machine::Typed`] | [`Kit::machine`] |
+//! | a transport | [`transport::Transport`] | [`Kit::transport`] |
+//! | a driver loop | [`driver::Driver`] | [`Kit::driver`] |
 //!
-//! What writes to the [`Disk`] that the kit hands out loses power as real disks do: at any operation,
-//! and with any part of what was not synced.
+//! Code that writes to the [`Disk`] provided by the kit is exposed to realistic power failures: the
+//! power can fail at any operation, and any part of the unsynced data can survive.
 
 mod broken;
 mod disk;
@@ -41,12 +43,14 @@ use broken::{Checked, Violation};
 pub use disk::Disk;
 pub use journal::JournalFile;
 
-/// What the functions of your traits return: `?` takes any error.
+/// The return type of the trait methods that you implement. `?` converts any error into it.
 pub type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-/// Plays cases. The same every time, unless told otherwise.
+/// The runner of conformance tests. It uses a fixed seed by default, so every run tests the same
+/// cases.
 ///
-/// `PROPTEST_CASES=5000` plays more, and `PROPTEST_RNG_SEED=7` others, whatever the test says.
+/// Environment variables override the values set in code: `PROPTEST_CASES=5000` sets the number of
+/// cases, and `PROPTEST_RNG_SEED=7` sets the seed.
 #[derive(Clone, Copy, Debug)]
 pub struct Kit {
     cases: u32,
@@ -60,13 +64,14 @@ impl Default for Kit {
 }
 
 impl Kit {
-    /// Plays so many cases; 256 if it is not said. Take fewer for what really syncs.
+    /// Sets the number of test cases. The default is 256. Use fewer for a store that syncs to a
+    /// real disk.
     #[must_use]
     pub const fn cases(self, cases: u32) -> Self {
         Self { cases, ..self }
     }
 
-    /// Plays the cases of this seed.
+    /// Sets the seed from which test cases are generated.
     #[must_use]
     pub const fn seed(self, seed: u64) -> Self {
         Self { seed, ..self }
@@ -74,17 +79,20 @@ impl Kit {
 
     fn config(self) -> Config {
         let asked = Config::default();
-        // The library's own defaults; anything else was asked for.
+        // A value that differs from proptest's default was set in the environment and takes
+        // precedence.
         let cases = if asked.cases == 256 { self.cases } else { asked.cases };
         let fixed = asked.rng_seed == RngSeed::Random;
         let rng_seed = if fixed { RngSeed::Fixed(self.seed) } else { asked.rng_seed };
-        // What waits for disks and sockets is made small for a minute, and then shown as it is.
+        // Stop shrinking after one minute and report the smallest case so far, because tests that
+        // use real disks or sockets are slow.
         let (max_shrink_iters, max_shrink_time) = (4_096, 60_000);
         let failure_persistence = None;
         Config { cases, rng_seed, failure_persistence, max_shrink_iters, max_shrink_time, ..asked }
     }
 
-    /// Plays lists of up to `most` steps, and makes the first that breaks a promise small.
+    /// Runs `test` on random sequences of up to `most` steps, and shrinks the first sequence that
+    /// violates a guarantee.
     fn search<S: fmt::Debug>(
         self,
         play: &'static str,
@@ -111,7 +119,7 @@ impl Kit {
     }
 }
 
-/// Plays one list of steps.
+/// Runs `test` on one sequence of steps, without shrinking.
 fn once<S: fmt::Debug>(play: &'static str, steps: &[S], test: &dyn Fn(&[S]) -> Checked) -> Verdict {
     catch_panic(|| test(steps)).map_err(|violation| report(play, violation, steps))
 }
@@ -121,7 +129,7 @@ fn report<S: fmt::Debug>(play: &'static str, violation: Violation, steps: &[S]) 
     Broken { promise, seen, steps: steps.iter().map(|step| format!("{step:?}")).collect(), play }
 }
 
-/// A panic is a broken promise too.
+/// Runs `test` and converts a panic into a violation.
 fn catch_panic(test: impl FnOnce() -> Checked) -> Checked {
     catch_unwind(AssertUnwindSafe(test)).unwrap_or_else(|panic| {
         Err(Violation::new(
@@ -136,7 +144,8 @@ fn panic_message(panic: &(dyn Any + Send)) -> &str {
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("(no message)")
 }
 
-/// What it is asked for must be done, if nothing is wrong.
+/// Converts an error from the operation `what` into a violation, because an operation must succeed
+/// unless a fault was injected.
 fn require_ok<T>(what: &str, result: Result<T>) -> Checked<T> {
     result.map_err(|error| Violation::new(Promise::Works, format!("{what} failed: {error}")))
 }

@@ -1,4 +1,5 @@
-//! Transports: messages may be lost, doubled and late, and never altered or given to others.
+//! Conformance tests for transports. A transport may lose, duplicate or delay messages, but must
+//! never alter a message or deliver it to the wrong node.
 
 use proptest::prelude::*;
 use raft_core::{
@@ -12,34 +13,38 @@ use crate::bytes::{
     source::Source,
 };
 
-/// A network between the nodes 1, 2 and 3.
+/// The transport under test, which connects the nodes 1, 2 and 3.
 pub trait Transport {
-    /// The node `message.from` sends to the node `message.to`.
+    /// Sends `message` from node `message.from` to node `message.to`.
     ///
     /// # Errors
-    /// The transport is of no use any more. A message that cannot be sent is no error: drop it.
+    /// Return an error only if the transport has become unusable. If a single message cannot be
+    /// sent, drop it and return `Ok`.
     fn send(&mut self, message: &Envelope) -> Result;
 
-    /// What has arrived since the last call, and at which node. It may wait a little.
+    /// Returns the messages that have arrived since the previous call, each with the node at which
+    /// it arrived. The method may block briefly.
     ///
     /// # Errors
-    /// The transport is of no use any more.
+    /// Return an error only if the transport has become unusable.
     fn receive(&mut self) -> Result<Vec<(NodeId, Envelope)>>;
 
-    /// All connections break, and are made anew.
+    /// Breaks all connections, which the transport must then re-establish. The default does
+    /// nothing.
     fn disconnect(&mut self) {}
 }
 
-/// What happens on a network. Any list of steps can be played.
+/// One step of a transport test. Any sequence of steps is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// A node sends a message to another. Its content follows from the numbers.
+    /// `Send(from, to, seed)` sends a message whose contents are generated from the bytes of
+    /// `seed`.
     Send(u64, u64, [u8; 24]),
-    /// A node sends an entry of so many KiB.
+    /// `SendLarge(from, to, kib)` sends an `AppendEntries` message with one entry of `kib` KiB.
     SendLarge(u64, u64, u16),
-    /// The nodes take what has arrived.
+    /// Collects and checks the messages that have arrived.
     Receive,
-    /// All connections break.
+    /// Breaks all connections.
     Disconnect,
 }
 
@@ -78,11 +83,11 @@ impl Step {
 }
 
 impl Kit {
-    /// Tests a transport with messages whose largest entry has so many KiB. `open` makes one that lost
-    /// nothing yet.
+    /// Tests a transport with random messages, whose entries are at most `largest_kib` KiB in size.
+    /// `open` must create a fresh transport for each test case.
     ///
     /// # Errors
-    /// [`Broken`](super::Broken): a promise that it breaks.
+    /// Returns [`Broken`](super::Broken) if the transport violates a guarantee.
     pub fn transport<T: Transport + 'static>(
         self,
         open: impl Fn() -> T,
@@ -93,15 +98,17 @@ impl Kit {
     }
 }
 
-/// Plays these steps with a transport.
+/// Runs exactly `steps` against a transport, for example to reproduce a failure that
+/// [`Kit::transport`] reported.
 ///
 /// # Errors
-/// [`Broken`](super::Broken): a promise that it breaks.
+/// Returns [`Broken`](super::Broken) if the transport violates a guarantee.
 pub fn play<T: Transport + 'static>(open: impl Fn() -> T, steps: &[Step]) -> Verdict {
     once("transport", steps, &|steps| run(&mut open(), steps))
 }
 
-/// How often a message is sent that must arrive in the end.
+/// The number of times that the last message of a test is resent before the kit concludes that it
+/// never arrives.
 const TRIES: usize = 50;
 
 fn run(transport: &mut dyn Transport, steps: &[Step]) -> Checked {
@@ -146,7 +153,8 @@ fn receive_checked(transport: &mut dyn Transport, sent: &[Envelope]) -> Checked<
     Ok(taken)
 }
 
-/// Whether `sent` arrived as `message`: as it is, or as an older release of the wire format says it.
+/// Returns whether `message` equals `sent`, either exactly or after a round trip through the oldest
+/// wire version, which omits some fields.
 fn arrived_as(sent: &Envelope, message: &Envelope) -> bool {
     let mut frame = Vec::new();
     sent == message

@@ -1,4 +1,7 @@
-//! Driving loops: three nodes on one network, with lost messages, cuts and crashes.
+//! Conformance tests for a driver, the loop that feeds inputs to a node and executes its outputs.
+//!
+//! The kit runs three instances of the driver on a simulated network, with message loss, partitions
+//! and crashes.
 
 mod world;
 
@@ -11,44 +14,51 @@ use super::{Checked, Disk, Kit, Result, Verdict, disk::unsynced_write_survival, 
 use crate::strategy::ids::{blank, voters};
 use world::World;
 
-/// A driving loop with its node and its machine, from one start of the process to its end.
+/// A driver under test, together with its node and its state machine. One value represents one
+/// process lifetime, from start to crash.
 ///
-/// Its machine is a text, to which each command appends its payload.
+/// The state machine must be a string to which each applied command appends its payload.
 pub trait Driver {
-    /// Takes a fact, and does all that follows from it.
+    /// Passes `fact` to the node as an input at time `now`, and executes all resulting outputs.
     ///
     /// # Errors
-    /// The node cannot go on.
+    /// Return an error if the node cannot continue.
     fn step(&mut self, now: Instant, fact: Input) -> Result;
 
-    /// The node.
+    /// Returns the node that this driver runs.
     fn node(&self) -> &Node;
 
-    /// The machine's text.
+    /// Returns the contents of the state machine: the concatenated payloads of all applied
+    /// commands.
     fn machine(&self) -> String;
 
-    /// What is to be carried to other nodes since the last call.
+    /// Removes and returns the messages and snapshots that the driver has sent since the previous
+    /// call.
     fn sent(&mut self) -> Vec<Letter>;
 
-    /// The same for what travels in your own format: to whom, and the bytes. Messages may go this way too.
+    /// Removes and returns the data that the driver has sent in its own wire format since the
+    /// previous call, as pairs of recipient and bytes. Raft messages may also be sent this way. The
+    /// default returns nothing.
     fn sent_bytes(&mut self) -> Vec<(NodeId, Vec<u8>)> {
         Vec::new()
     }
 
-    /// Bytes have come that this node sent.
+    /// Handles `bytes` that node `from` returned from [`Driver::sent_bytes`]. The default discards
+    /// them.
     ///
     /// # Errors
-    /// The node cannot go on.
+    /// Return an error if the node cannot continue.
     fn receive_bytes(&mut self, now: Instant, from: NodeId, bytes: Vec<u8>) -> Result {
         let _lost = (now, from, bytes);
         Ok(())
     }
 
-    /// A snapshot has come. Keep its data, give `snapshot` its stage and tell the node, as with what your
-    /// own transport brings. Who never sends one never gets one.
+    /// Handles a snapshot from another node. Store `data`, set the stage id in `snapshot`, and
+    /// report the snapshot to the node, as you would for a snapshot from your own transport. The
+    /// kit never calls this method if the driver never sends a [`Letter::Snapshot`].
     ///
     /// # Errors
-    /// The node cannot go on.
+    /// Return an error if the node cannot continue.
     fn receive_snapshot(
         &mut self,
         now: Instant,
@@ -59,27 +69,30 @@ pub trait Driver {
         Ok(())
     }
 
-    /// Power fails: as [`Store::crash`](super::store::Store::crash).
+    /// Called on a simulated power failure, just before the driver is dropped. See
+    /// [`Store::crash`](super::store::Store::crash).
     fn crash(&mut self) {}
 }
 
-/// What goes over the network.
+/// A message or snapshot that a driver sends over the kit's network.
 #[derive(Clone, Debug)]
 pub enum Letter {
-    /// A message of the node.
+    /// A Raft message that the node emitted.
     Message(Box<Envelope>),
-    /// A snapshot, as `SendSnapshot` asks.
+    /// A snapshot that the node requested to send with `SendSnapshot`.
     Snapshot {
-        /// For whom.
+        /// The recipient of the snapshot.
         to: NodeId,
-        /// Its description, from [`SendSnapshot::received`](raft_core::SendSnapshot::received).
+        /// The snapshot metadata, from
+        /// [`SendSnapshot::received`](raft_core::SendSnapshot::received).
         snapshot: Box<ReceivedSnapshot>,
-        /// The machine's text.
+        /// The snapshot data: the contents of the state machine.
         data: Vec<u8>,
     },
 }
 
-/// What the disk of a member of the kit's groups begins with.
+/// Returns the hard state and the three-voter configuration with which a driver must initialise the
+/// empty disk of node `id`.
 #[must_use]
 pub fn new_disk(id: NodeId) -> (HardState, Configuration) {
     let mut hard = blank();
@@ -87,28 +100,31 @@ pub fn new_disk(id: NodeId) -> (HardState, Configuration) {
     (hard, voters(3))
 }
 
-/// What happens to three nodes. Any list of steps can be played; it begins when one of them leads.
+/// One step of a driver test. Any sequence of steps is valid. The first step runs after a leader
+/// has been elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Whoever leads is given a command.
+    /// Proposes a new command to the current leader, if there is one.
     Propose,
-    /// So many messages arrive. While there are none, time passes.
+    /// Runs the given number of events. Each event delivers the next message or, if none is in
+    /// flight, advances time to the next deadline.
     Run(u8),
-    /// The next so many messages are lost.
+    /// Drops the given number of messages from the front of the network queue.
     Lose(u8),
-    /// The next message arrives after all others.
+    /// Moves the next message to the end of the network queue.
     Late,
-    /// The next message comes twice.
+    /// Duplicates the next message.
     Double,
-    /// Nothing reaches this node, and nothing that it says reaches others.
+    /// Partitions the node with the given id from all other nodes, in both directions.
     Cut(u64),
-    /// Everybody is heard again.
+    /// Ends all partitions.
     Heal,
-    /// Power fails at this node after so many more operations of its disk, and comes back. The last number
-    /// says what is left of that which was not synced, as for [`Disk::crash`].
+    /// `Crash(node, after, luck)` cuts the power of `node` after `after` more disk operations, and
+    /// then restarts the node. `luck` selects which unsynced changes survive, as in
+    /// [`Disk::crash`].
     Crash(u64, u8, u64),
-    /// Power fails at this node now, and again after so many operations of its disk: most often while it
-    /// starts.
+    /// `CrashTwice(node, after, luck)` cuts the power of `node` immediately, and again after
+    /// `after` more disk operations. The second crash usually interrupts recovery.
     CrashTwice(u64, u8, u64),
 }
 
@@ -128,15 +144,16 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Starts a node on its disk.
+/// A function that starts the driver of a node from its disk.
 type Open<'a> = &'a dyn Fn(NodeId, Disk, Instant) -> Result<Box<dyn Driver>>;
 
 impl Kit {
-    /// Tests a driving loop. `open` starts it for one of the nodes 1 to 3, the first time on an empty disk,
-    /// which begins with [`new_disk`].
+    /// Tests a driver with random sequences of steps. `open` is called at every start of one of the
+    /// nodes 1 to 3. At the first start the disk is empty, and `open` must initialise it with
+    /// [`new_disk`].
     ///
     /// # Errors
-    /// [`Broken`](super::Broken): a promise that it breaks.
+    /// Returns [`Broken`](super::Broken) if the driver violates a guarantee.
     pub fn driver<D: Driver + 'static>(
         self,
         open: impl Fn(NodeId, Disk, Instant) -> Result<D>,
@@ -150,10 +167,11 @@ fn boxed<D: Driver + 'static>(driver: Result<D>) -> Result<Box<dyn Driver>> {
     driver.map(|driver| Box::new(driver) as Box<dyn Driver>)
 }
 
-/// Plays these steps with a driving loop.
+/// Runs exactly `steps` against a driver, for example to reproduce a failure that [`Kit::driver`]
+/// reported.
 ///
 /// # Errors
-/// [`Broken`](super::Broken): a promise that it breaks.
+/// Returns [`Broken`](super::Broken) if the driver violates a guarantee.
 pub fn play<D: Driver + 'static>(
     open: impl Fn(NodeId, Disk, Instant) -> Result<D>,
     steps: &[Step],

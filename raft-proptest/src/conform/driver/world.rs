@@ -1,4 +1,5 @@
-//! Three driving loops, the network between them, and what is always true of them.
+//! The cluster of a driver test: three drivers, the network between them, and the checks that run
+//! after every step.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,23 +10,25 @@ use super::{
     Driver, Letter, Open, Step,
 };
 
-/// So long a message is on its way.
+/// The simulated time that the delivery of one message takes, in nanoseconds.
 const DELAY_NS: u64 = 500_000;
-/// So many events a group may need to do what it is asked for.
+/// The maximum number of events in which the group must elect a leader, or apply a new command
+/// after all faults have ended.
 const EVENTS_MAX: u32 = 20_000;
 
 struct Member {
     id: NodeId,
     disk: Disk,
     driver: Box<dyn Driver>,
-    /// What it was told is durable.
+    /// The state that the driver has reported to the node as durable.
     durable: DurableState,
-    /// What is left of that which was not synced when the power fails.
+    /// The argument for [`Disk::crash`] at the next crash, which selects the unsynced changes that
+    /// survive.
     survival: u64,
     cut: bool,
 }
 
-/// What is on its way.
+/// A message, snapshot or byte string in flight between two drivers.
 #[derive(Clone)]
 enum Packet {
     Letter(Letter),
@@ -35,7 +38,8 @@ enum Packet {
 #[derive(Clone, Copy, Default)]
 struct DurableState {
     last: LogIndex,
-    /// Unknown below a snapshot that is being published.
+    /// The term of the last durable entry. Unknown if that entry precedes a snapshot that is being
+    /// published.
     last_term: Option<Term>,
     term: Term,
     vote: Option<NodeId>,
@@ -47,14 +51,16 @@ pub(super) struct World<'a> {
     in_flight: VecDeque<(NodeId, Packet)>,
     now: Instant,
     commands: u64,
-    /// Where they stand in the log, if they are still there.
+    /// Proposed commands with the log index at which each was appended. An entry may have been
+    /// overwritten since.
     indexes: Vec<(String, LogIndex)>,
-    /// The longest text that a machine ever had.
+    /// The longest state machine contents seen on any node so far.
     history: String,
 }
 
 impl DurableState {
-    /// After a turn of the loop that came to its end: then the hard state is durable if no write is open.
+    /// Records the node's durable state after a driver call that ran to completion. At that point
+    /// the term and vote are durable if no write is pending.
     fn learn(&mut self, node: &Node) {
         self.learn_log(node);
         if node.queues().persists == 0 {
@@ -62,7 +68,8 @@ impl DurableState {
         }
     }
 
-    /// Where its log surely ends. What it wants to cut does not count any more.
+    /// Records the last entry that is certainly durable. Entries that the node is about to truncate
+    /// are excluded.
     fn learn_log(&mut self, node: &Node) {
         self.last = node.durable().min(node.last().index);
         self.last_term = node.term_at(self.last);
@@ -95,7 +102,7 @@ impl DurableState {
 }
 
 impl<'a> World<'a> {
-    /// Starts three nodes, and waits until one of them leads.
+    /// Starts three nodes and runs until one of them is leader.
     pub(super) fn start(open: Open<'a>) -> Checked<Self> {
         let now = Instant(1_000_000_000);
         let mut members = Vec::new();
@@ -152,7 +159,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// All faults end. What is proposed from now on must be executed everywhere.
+    /// Ends all faults, and checks that all nodes then apply a newly proposed command.
     pub(super) fn heal(mut self) -> Checked {
         for at in 0..self.members.len() {
             self.members[at].cut = false;
@@ -167,7 +174,8 @@ impl<'a> World<'a> {
         })
     }
 
-    /// Lets the group work, with a new command now and then.
+    /// Runs events until `done` returns `true`, proposing a command every 64 events. Reports a
+    /// liveness violation described by `failure` if the event limit is reached.
     fn run_until(&mut self, failure: &str, done: impl Fn(&Self) -> bool) -> Checked {
         for event in 0..EVENTS_MAX {
             if done(self) {
@@ -203,7 +211,8 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    /// The next message arrives, or time passes.
+    /// Advances time, ticks the nodes whose deadline has passed, and delivers the next message if
+    /// there is one.
     fn event(&mut self) -> Checked {
         let due = self.members.iter().filter_map(|member| member.driver.node().deadline()).min();
         self.now = match self.in_flight.is_empty() {
@@ -232,7 +241,8 @@ impl<'a> World<'a> {
         })
     }
 
-    /// Lets a driver do something, and looks at what it did.
+    /// Calls `what` on the driver at `at`, then collects its outgoing messages and checks its
+    /// state. Restarts the node instead if its power failed during the call.
     fn drive(
         &mut self,
         at: usize,
@@ -256,12 +266,14 @@ impl<'a> World<'a> {
         self.check_machine(at)
     }
 
-    /// The power of a node fails and comes back, and may fail again.
+    /// Crashes and restarts the node at `at`, and checks that its durable state survived. If
+    /// `again` is set, the power fails a second time after that many disk operations.
     fn restart(&mut self, at: usize, mut again: Option<u32>) -> Checked {
         let Member { id, disk, mut driver, mut durable, survival, cut } = self.members.remove(at);
         durable.learn_log(driver.node());
         driver.crash();
-        // Whatever it does when it is dropped, a process that is gone does not.
+        // Cut the power before dropping the driver, because a crashed process cannot write in its
+        // destructors.
         disk.cut_power(0);
         drop(driver);
         let driver = loop {
@@ -289,7 +301,8 @@ impl<'a> World<'a> {
         let violation = |promise, what: String| {
             Err(Violation::new(promise, format!("{id} {what}; its state machine holds {text:?}")))
         };
-        // Who proposes one command after the other sees them executed in this order.
+        // Commands that were proposed at the same node must be applied in the order of their
+        // proposal.
         let (mut seen, mut newest) = (BTreeSet::new(), BTreeMap::new());
         for command in text.split_terminator(' ') {
             if !seen.insert(command) {
@@ -323,7 +336,7 @@ impl<'a> World<'a> {
     }
 }
 
-/// The number of the newest command in a machine's text.
+/// Returns the highest command number in the contents of a state machine, or 0 if it is empty.
 fn newest(text: &str) -> u64 {
     let numbers = text.split_terminator(' ').filter_map(|command| command.split_once('.'));
     numbers.filter_map(|(_, number)| number.parse().ok()).max().unwrap_or_default()

@@ -1,4 +1,5 @@
-//! The judgement: whether a store holds what a prefix of its writes leaves, and else what went wrong.
+//! Checks that a reopened store holds the result of a prefix of its writes that includes all synced
+//! writes, and otherwise determines which guarantee was violated.
 
 use raft_core::SnapshotMeta;
 
@@ -9,7 +10,8 @@ use super::{
 };
 
 impl Held {
-    /// The log and its snapshot are those of `state`, compacted or not.
+    /// Returns whether the recovered log and snapshot match `state`, allowing for compaction. `own`
+    /// lists the snapshots that were taken locally.
     fn has_log_of(&self, state: &State, own: &[SnapshotMeta]) -> bool {
         let covered = self.snapshot.as_ref().map(|meta| meta.position).unwrap_or_default();
         let known = match &self.snapshot {
@@ -25,7 +27,7 @@ impl Held {
         known && same && first <= covered.index.next() && covered.index <= state.last().index
     }
 
-    /// In a few words.
+    /// Summarises the recovered contents for a violation message.
     fn describe(&self) -> String {
         let (first, last) = (self.entries.first(), self.entries.last());
         let log = match (first, last) {
@@ -40,7 +42,8 @@ impl Held {
     }
 }
 
-/// Returns the state that the store holds.
+/// Returns the index of the expected state in `ledger` that matches the recovered contents `held`.
+/// Returns a violation if no state matches, or if a synced write is missing.
 pub(super) fn recovered_state(held: &Held, ledger: &Ledger) -> Checked<usize> {
     let (states, synced) = (&ledger.states, ledger.synced);
     let has_log = |state: &State| held.has_log_of(state, &ledger.own);
@@ -61,7 +64,7 @@ pub(super) fn recovered_state(held: &Held, ledger: &Ledger) -> Checked<usize> {
         return violation(promise, lost);
     }
 
-    // No prefix of the writes leaves this. What is the matter with it?
+    // No prefix of the writes produces these contents. Determine which guarantee was violated.
     let since = |entry| states.iter().position(|state| state.log.contains(entry));
     for entry in &held.entries {
         if since(entry).is_none() {

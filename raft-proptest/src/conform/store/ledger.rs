@@ -1,7 +1,8 @@
-//! The ledger: what each write of a node should leave.
+//! Generates writes as a node would, and records the expected contents of the store after each
+//! write.
 //!
-//! It makes writes as nodes do. After a crash the store must hold what one of its states says, and
-//! none that is older than the newest synced one.
+//! After a crash, the store must match one of the recorded states, and that state must not be older
+//! than the last synced one.
 
 use bytes::Bytes;
 use raft_core::{
@@ -13,13 +14,13 @@ use serde_json::json;
 use super::Step;
 use crate::strategy::{ids::voters, log::entry_at};
 
-/// What the writes up to one of them leave.
+/// The expected contents of the store after a prefix of the writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct State {
     pub(super) hard: HardState,
-    /// The newest that a write published.
+    /// The latest snapshot that a write published.
     pub(super) published: Option<SnapshotMeta>,
-    /// Everything above [`State::base`], also what was compacted.
+    /// All entries after [`State::base`], including entries that the store may have compacted.
     pub(super) log: Vec<(LogPosition, Entry)>,
     pub(super) base: LogPosition,
 }
@@ -38,13 +39,13 @@ impl State {
     }
 }
 
-/// All that a store was asked for since it was opened.
+/// The record of all writes and snapshots that were issued to a store since it was opened.
 pub(super) struct Ledger {
-    /// What was found, then what each write leaves.
+    /// The state found when the store was opened, followed by the state after each write.
     pub(super) states: Vec<State>,
-    /// Which of them is surely there.
+    /// The index in `states` of the last synced state, which must survive a crash.
     pub(super) synced: usize,
-    /// Snapshots of the own machine, and how many of them are synced.
+    /// The snapshots taken of the local state machine, oldest first.
     pub(super) own: Vec<SnapshotMeta>,
     own_synced: usize,
     boot: u64,
@@ -60,7 +61,7 @@ impl Ledger {
         &self.states[self.states.len() - 1]
     }
 
-    /// What was asked for, in words.
+    /// Returns the number of writes and of synced writes as text, for a violation message.
     pub(super) fn summary(&self) -> String {
         let (writes, synced) = (self.states.len() - 1, self.synced);
         let s = if writes == 1 { "" } else { "s" };
@@ -72,7 +73,7 @@ impl Ledger {
         self.own_synced = self.own.len();
     }
 
-    /// A node was started from what `state` says.
+    /// Starts a new process lifetime from the state at index `state` and the recovered `snapshot`.
     pub(super) fn restart_from(&mut self, state: usize, snapshot: Option<SnapshotMeta>) {
         self.states = vec![self.states.swap_remove(state)];
         self.own = snapshot.into_iter().collect();
@@ -80,13 +81,15 @@ impl Ledger {
         self.boot += 1;
     }
 
-    /// Nothing up to here is ever cut: it is committed.
+    /// Returns the index of the latest snapshot. Entries up to that index are committed and are
+    /// never truncated.
     fn floor(&self) -> LogIndex {
         let own = self.own.last().map(SnapshotMeta::index).unwrap_or_default();
         own.max(self.state().published())
     }
 
-    /// A snapshot at the newest entry that is durable.
+    /// Records and returns a local snapshot at the last durable entry that has not been truncated.
+    /// Returns `None` if an existing snapshot already covers that entry.
     pub(super) fn snapshot(&mut self) -> Option<SnapshotMeta> {
         let durable = self.states[self.synced].log.iter().rev();
         let (at, _) = durable.clone().find(|(at, _)| self.state().has(*at))?;
@@ -102,7 +105,8 @@ impl Ledger {
         (upto > LogIndex::ZERO).then_some(upto)
     }
 
-    /// The next write, as a node would ask for it; `None` if nothing is left to do.
+    /// Builds the write that a node would issue for `step`, and records the expected state. Returns
+    /// `None` if the step does not apply to the current log.
     pub(super) fn write(&mut self, step: Step) -> Option<Persist> {
         let mut state = self.state().clone();
         let (floor, last) = (self.floor(), state.last());
@@ -169,7 +173,7 @@ impl Ledger {
     }
 }
 
-/// Nodes alone make writes, so theirs are made through the serialised form.
+/// Builds a `Persist` from its serialised form, because only a node can construct one directly.
 fn persist(
     (tag, sequence): (u64, u64),
     entries: Entries,
@@ -182,7 +186,7 @@ fn persist(
     Some(write)
 }
 
-/// What stands at a position. Some entries are larger than a sector.
+/// Returns the test entry for position `at`. Every fifth entry is larger than a disk sector.
 fn entry(at: LogPosition) -> Entry {
     let entry = entry_at(at);
     let times = if at.index.0 % 5 == 2 { 200 } else { 1 };

@@ -1,4 +1,5 @@
-//! Stores: writes, syncs and crashes in any order, and what must be found afterwards.
+//! Conformance tests for log stores. The kit issues writes, syncs and crashes in random order, and
+//! checks what the store recovers after each crash.
 
 mod check;
 mod ledger;
@@ -15,59 +16,69 @@ use super::{
 use crate::strategy::ids::blank;
 use ledger::Ledger;
 
-/// A store for a node's log and hard state, from one start of the process to its end.
+/// The store under test, which holds a node's log and hard state. One value represents one process
+/// lifetime, from start to crash.
 pub trait Store {
-    /// Says what is there; called once, before anything else. An empty store begins with `new`. What you
-    /// say must outlive the next crash: a node that starts from it takes it for durable.
+    /// Returns the stored contents. Called once, before any other method. An empty store must adopt
+    /// `new` as its hard state.
+    ///
+    /// The returned contents must be durable, so sync them first if necessary, because a node that
+    /// boots from them assumes that they survive the next crash.
     ///
     /// # Errors
-    /// The disk is lost, which no crash may lead to.
+    /// Return an error if the store is unreadable. The kit reports that as a violation, because no
+    /// crash may make the store unreadable.
     fn load(&mut self, new: &HardState) -> Result<Held>;
 
-    /// Carries out a write: publish the snapshot, cut, append, replace the hard state. It need not be
-    /// durable yet.
+    /// Executes the parts of `write` in this order: publish the snapshot, truncate the log, append
+    /// the entries, replace the hard state. The write need not be durable until [`Store::sync`]
+    /// returns.
     ///
     /// # Errors
-    /// The node cannot go on.
+    /// Return an error if the write fails and the node cannot continue.
     fn write(&mut self, write: &Persist) -> Result;
 
-    /// Makes durable all that was written. When this returns, `Persisted` is reported.
+    /// Makes all earlier writes durable. A driver reports `Persisted` to the node when this method
+    /// returns.
     ///
     /// # Errors
-    /// The node cannot go on.
+    /// Return an error if the sync fails and the node cannot continue.
     fn sync(&mut self) -> Result;
 
-    /// A snapshot of the node's own machine is taken. A store may forget it, if it does not compact.
+    /// Records that a snapshot of the local state machine has been taken. A store that never
+    /// compacts its log may ignore the call, as the default does.
     ///
     /// # Errors
-    /// The node cannot go on.
+    /// Return an error if the node cannot continue.
     fn snapshot_taken(&mut self, meta: &SnapshotMeta) -> Result {
         let _forgotten = meta;
         Ok(())
     }
 
-    /// The log may go up to here, as `CompactTo` says. A synced snapshot covers it.
+    /// Allows the store to delete the entries up to and including `upto`, like the `CompactTo`
+    /// output. A synced snapshot covers those entries. The default keeps them.
     ///
     /// # Errors
-    /// The node cannot go on.
+    /// Return an error if the node cannot continue.
     fn compact_to(&mut self, upto: LogIndex) -> Result {
         let _kept = upto;
         Ok(())
     }
 
-    /// Power fails; then the store is dropped, and opened again. A store on the kit's [`Disk`] has nothing
-    /// to do here. Another one may lose what was not synced, as well as it can.
+    /// Called on a simulated power failure, after which the store is dropped and reopened. A store
+    /// that writes to the kit's [`Disk`] does not need to implement this method. Any other store
+    /// can discard its unsynced data here to simulate the loss.
     fn crash(&mut self) {}
 }
 
-/// What a store holds.
+/// The contents that a store recovers when it is opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Held {
-    /// The newest hard state.
+    /// The latest hard state.
     pub hard_state: HardState,
-    /// The newest snapshot.
+    /// The metadata of the latest snapshot, if any.
     pub snapshot: Option<SnapshotMeta>,
-    /// All entries, in order.
+    /// All log entries, in index order.
     pub entries: Vec<(LogPosition, Entry)>,
 }
 
@@ -82,35 +93,38 @@ impl From<&MemoryLog> for Held {
     }
 }
 
-/// What happens to a store. Any list of steps can be played.
+/// One step of a store test. Any sequence of steps is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// A write appends so many entries.
+    /// Issues a write that appends the given number of entries.
     Append(u8),
-    /// A write has a new term and a vote, and no entries.
+    /// Issues a write with a new term and a vote, and no entries.
     Vote,
-    /// A leader of a new term replaces the last so many entries by so many others, in one write.
+    /// `Replace(old, new)` issues one write that starts a new term, truncates the last `old`
+    /// entries and appends `new` entries.
     Replace(u8, u8),
-    /// A write publishes a leader's snapshot that ends so many entries above the log, which is emptied.
+    /// Issues a write that publishes a leader's snapshot and discards the log. The snapshot ends
+    /// the given number of entries after the end of the log.
     Install(u8),
-    /// A write publishes a leader's snapshot that ends so many entries below the end of the log. What
-    /// lies above stays.
+    /// Issues a write that publishes a leader's snapshot and keeps the entries after it. The
+    /// snapshot ends the given number of entries before the end of the log.
     InstallWithin(u8),
-    /// A snapshot of the own machine is taken.
+    /// Reports that a snapshot of the local state machine has been taken.
     Snapshot,
-    /// The log goes up to the newest snapshot, but for so many entries.
+    /// Compacts the log up to the latest synced snapshot, retaining the given number of entries
+    /// that the snapshot covers.
     Compact(u8),
-    /// All that was written is synced.
+    /// Syncs all earlier writes.
     Sync,
-    /// Power fails after so many more operations of the disk, and comes back. The second number says
-    /// what is left of that which was not synced, as for [`Disk::crash`].
+    /// `Crash(after, luck)` cuts the power after `after` more disk operations, and then reopens the
+    /// store. `luck` selects which unsynced changes survive, as in [`Disk::crash`].
     Crash(u8, u64),
-    /// Power fails now, and again after so many operations of the disk: most often while the store is
-    /// being opened.
+    /// `CrashTwice(after, luck)` cuts the power immediately, and again after `after` more disk
+    /// operations. The second crash usually interrupts recovery.
     CrashTwice(u8, u64),
 }
 
-/// Any step of a store's life.
+/// Returns a strategy that generates any [`Step`] of a store test.
 pub fn step() -> impl Strategy<Value = Step> {
     let after = prop_oneof![2 => Just(0_u8), 1 => 1..16_u8];
     prop_oneof![
@@ -128,10 +142,11 @@ pub fn step() -> impl Strategy<Value = Step> {
 }
 
 impl Kit {
-    /// Tests a store. `open` opens it at each start of the process, the first time on an empty disk.
+    /// Tests a store with random sequences of writes, syncs and crashes. `open` is called at every
+    /// process start. At the first start the disk is empty.
     ///
     /// # Errors
-    /// [`Broken`](super::Broken): a promise that it breaks.
+    /// Returns [`Broken`](super::Broken) if the store violates a guarantee.
     pub fn store<S: Store + 'static>(self, open: impl Fn(Disk) -> Result<S>) -> Verdict {
         self.search("store", (step(), 24), &|steps| run(&|disk| boxed(open(disk)), steps))
     }
@@ -141,21 +156,23 @@ fn boxed<S: Store + 'static>(store: Result<S>) -> Result<Box<dyn Store>> {
     store.map(|store| Box::new(store) as Box<dyn Store>)
 }
 
-/// Plays these steps with a store.
+/// Runs exactly `steps` against a store, for example to reproduce a failure that [`Kit::store`]
+/// reported.
 ///
 /// # Errors
-/// [`Broken`](super::Broken): a promise that it breaks.
+/// Returns [`Broken`](super::Broken) if the store violates a guarantee.
 pub fn play<S: Store + 'static>(open: impl Fn(Disk) -> Result<S>, steps: &[Step]) -> Verdict {
     once("store", steps, &|steps| run(&|disk| boxed(open(disk)), steps))
 }
 
-/// A store, its disk, and what was asked of it.
+/// One test case in progress: the store, its disk and the record of the writes issued to it.
 struct Session<'a> {
     open: &'a dyn Fn(Disk) -> Result<Box<dyn Store>>,
     disk: Disk,
     store: Option<Box<dyn Store>>,
     ledger: Ledger,
-    /// What is left of that which was not synced when the power fails.
+    /// The argument for [`Disk::crash`] at the next crash, which selects the unsynced changes that
+    /// survive.
     survival: u64,
 }
 
@@ -196,11 +213,13 @@ impl Session<'_> {
         if self.disk.is_out() { self.restart(None) } else { require_ok(&format!("{step:?}"), done) }
     }
 
-    /// The power fails and comes back, and may fail again.
+    /// Crashes and reopens the store. If `again` is set, the power fails a second time after that
+    /// many disk operations.
     fn restart(&mut self, again: Option<u32>) -> Checked {
         if let Some(mut store) = self.store.take() {
             store.crash();
-            // Whatever it does when it is dropped, a process that is gone does not.
+            // Cut the power before dropping the store, because a crashed process cannot write in
+            // its destructors.
             self.disk.cut_power(0);
         }
         self.disk.crash(self.survival);
