@@ -1,9 +1,10 @@
-//! The reference model: Raft in plain values, sharing no code with the core.
+//! A simple reference model of Raft that shares no code with `raft-core`.
 //!
-//! Two programs written apart, one for speed and one for reading, rarely share a mistake. The model
-//! has a vector for the log and a map for the voters, loops where the core has indexes, and a disk
-//! that is never behind; where the disk keeps up, the core must agree with it in everything that
-//! can be seen. Thesis Fig. 3.1, and the departures that `rules.rs` lists.
+//! Two independent implementations, one written for speed and one for readability, rarely have the
+//! same bug. The model uses a vector for the log, a map for the voters and linear searches, and its
+//! writes are durable immediately. When the driver acknowledges every write immediately,
+//! `raft-core` must agree with the model in all observable behaviour. The model follows thesis Fig.
+//! 3.1, with the deviations listed in [`rules`].
 
 pub mod majority;
 #[doc(hidden)]

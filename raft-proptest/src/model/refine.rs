@@ -1,26 +1,26 @@
-//! From core to model: what of a node the model also has, and the words of its messages.
+//! Maps the state and messages of `raft-core` to those of the reference model.
 //!
-//! The only place that knows both languages. It reads what anybody can read of a
-//! node and translates envelopes into the model's calls.
+//! This is the only module of the model that uses the types of `raft-core`. It reads a node's state
+//! through the public API and translates envelopes into method calls on the model.
 
 use raft_core::{AppendResult, Envelope, LogIndex, LogPosition, Message, Node, NodeId};
 
 use super::rules::{FollowerModel, ModelEntry, Outcome, Reply};
 
-/// What both sides can see.
+/// The state that is compared between a node and the model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Visible {
-    /// Term.
+    /// The new current term.
     pub term: u64,
-    /// Vote.
+    /// The node that was voted for in the current term, if any.
     pub vote: Option<u64>,
-    /// Leader as believed.
+    /// The known leader of the current term, if any.
     pub leader: Option<u64>,
-    /// Every entry.
+    /// All log entries, starting at index 1.
     pub log: Vec<ModelEntry>,
-    /// Commit index.
+    /// The commit index.
     pub commit: u64,
-    /// Verified index.
+    /// The highest index up to which the log is known to match the current leader's log.
     pub verified: u64,
 }
 
@@ -28,7 +28,7 @@ const fn pair(position: LogPosition) -> (u64, u64) {
     (position.term.0, position.index.0)
 }
 
-/// What can be seen of `node`, which must hold its whole log in memory.
+/// Returns the comparable state of `node`, whose entire log must be in memory.
 #[must_use]
 pub fn of_node(node: &Node) -> Visible {
     let entries = node.entries_from(LogIndex(1));
@@ -42,7 +42,7 @@ pub fn of_node(node: &Node) -> Visible {
     }
 }
 
-/// What can be seen of the model.
+/// Returns the comparable state of `model`.
 #[must_use]
 pub fn of_model(model: &FollowerModel) -> Visible {
     Visible {
@@ -55,14 +55,17 @@ pub fn of_model(model: &FollowerModel) -> Visible {
     }
 }
 
-/// Lets the model take `envelope` at time `now`; the envelope must be sound and for it.
+/// Delivers `envelope` to `model` at time `now`. The envelope must be well formed and addressed to
+/// the modelled node.
 pub fn take(model: &mut FollowerModel, now: u64, envelope: &Envelope) -> Outcome {
     let (from, term) = (envelope.from.0, envelope.term.0);
     match &envelope.message {
         Message::PreVote(ask) => model.pre_vote(now, from, ask.campaign_term.0, pair(ask.last)),
-        // A yes may come from a voter that is already in the next term.
+        // A granted Pre-Vote can come from a voter that is already in the next term, so its term is
+        // not adopted.
         Message::PreVoteReply(reply) if reply.granted => Outcome::Dropped,
-        // A question for a leader, too, is none for a follower.
+        // A follower handles a request that is meant for a leader like an unsolicited reply: only
+        // the term matters.
         Message::PreVoteReply(_)
         | Message::VoteReply(_)
         | Message::AppendReply(_)
@@ -87,7 +90,8 @@ pub fn take(model: &mut FollowerModel, now: u64, envelope: &Envelope) -> Outcome
     }
 }
 
-/// A node's reply in the model's words; `None` for a request.
+/// Converts a node's reply into the model's representation. Returns `None` for requests and for
+/// replies that the model does not have.
 #[must_use]
 pub fn reply(message: &Message) -> Option<Reply> {
     Some(match message {

@@ -1,67 +1,73 @@
-//! Following and voting, rule by rule.
+//! A reference model of a follower's rules for replication and voting.
 //!
-//! The boxes "AppendEntries RPC" and "RequestVote RPC" of the thesis's summary, with the state a
-//! paper reader would write down. Thesis Fig. 3.1. Where the core departs, so does the model, on
-//! purpose: a reply states what *this term's leader* has verified, not how long the log is, and
-//! commit follows only that far; a vote request is ignored while a leader was heard from lately
-//! (§4.2.3.
+//! The model implements the boxes "AppendEntries RPC" and "RequestVote RPC" of thesis Fig. 3.1. It
+//! deliberately deviates from the figure in the same ways as `raft-core`:
+//!
+//! - A reply reports the index up to which the log is known to match the current leader's log, not
+//!   the length of the log. The commit index advances only up to that index.
+//! - A vote request is ignored if the follower has recently received a message from a leader
+//!   (§4.2.3).
 
-/// An entry as the model knows it.
+/// A log entry in the model: its term and its payload.
 pub type ModelEntry = (u64, Vec<u8>);
 
-/// What the model answers.
+/// A reply that the model sends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// The vote.
     Vote(bool),
-    /// The pre-vote.
+    /// A reply to a Pre-Vote request: whether the pre-vote is granted.
     PreVote(bool),
-    /// The log equals the leader's up to here.
+    /// The append succeeded, and the log matches the leader's log up to this index.
     Matched(u64),
-    /// There is no such entry; a match may be at (term, index) or below.
+    /// The append was rejected, because the log does not contain its previous entry.
     Refused {
-        /// The index refused.
+        /// The previous index of the rejected append.
         previous: u64,
-        /// Term and index of the hint.
+        /// The term and index of the last entry that may match the leader's log.
         hint: (u64, u64),
     },
-    /// The sender's term is over.
+    /// The append was rejected, because the sender's term is outdated.
     StaleTerm,
 }
 
-/// What became of a message.
+/// The result of delivering a message to the model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Taken; the reply, if it says anything new.
+    /// The message was accepted. Holds the reply, or `None` if the follower has nothing new to
+    /// report.
     Taken(Option<Reply>),
-    /// Dropped, nothing changed.
+    /// The message was ignored, and the state is unchanged.
     Dropped,
-    /// The node must stop: the leader's log conflicts with what is committed.
+    /// The node must halt, because the leader's log conflicts with a committed entry.
     Stop,
 }
 
-/// One follower.
+/// A reference model of one follower.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FollowerModel {
-    /// Current term.
+    /// The new current term.
     pub term: u64,
-    /// Vote in it.
+    /// The node that was voted for in the current term, if any.
     pub vote: Option<u64>,
-    /// The log, index 1 first.
+    /// The log entries, starting at index 1.
     pub log: Vec<ModelEntry>,
-    /// Commit index.
+    /// The commit index.
     pub commit: u64,
-    /// This term's leader, once heard from.
+    /// The leader of the current term, once a message from it has been received.
     pub leader: Option<u64>,
-    /// How far the log is known to equal that leader's.
+    /// The highest index up to which the log is known to match the current leader's log.
     pub verified: u64,
-    /// For how long a leader that was heard from keeps askers away.
+    /// The time, in nanoseconds, for which the follower denies its vote to other nodes after a
+    /// message from a leader.
     pub patience: u64,
-    /// Whether that holds for vote requests too, and not only for pre-votes.
+    /// Whether recent contact with a leader blocks real votes as well as pre-votes (leader
+    /// stickiness).
     pub sticky: bool,
-    /// Who was heard from last, and when.
+    /// The sender and the arrival time of the last message from a leader.
     heard: Option<(u64, u64)>,
-    /// Newest round seen, newest told, highest match told; of this term's leader.
+    /// The latest round received from the current leader. The next two fields are the latest round
+    /// and the highest match index reported to that leader.
     round: u64,
     told_round: u64,
     told_match: u64,
@@ -69,13 +75,13 @@ pub struct FollowerModel {
 }
 
 impl FollowerModel {
-    /// A follower with an empty log.
+    /// Creates a follower with an empty log. The arguments initialise the fields of the same names.
     #[must_use]
     pub fn new(patience: u64, sticky: bool) -> Self {
         Self { patience, sticky, ..Self::default() }
     }
 
-    /// Position of the last entry: term, index.
+    /// Returns the term and index of the last entry, or `(0, 0)` if the log is empty.
     #[must_use]
     pub fn last(&self) -> (u64, u64) {
         (self.log.last().map_or(0, |entry| entry.0), self.log.len() as u64)
@@ -107,8 +113,11 @@ impl FollowerModel {
         self.heard.is_some_and(|(leader, at)| leader != asker && now - at < self.patience)
     }
 
-    /// A candidate asks for the vote of `term`; its log ends at `last`. `by` is the term whose leader
-    /// hands over to it: that leader's own followers are not bound against it.
+    /// Handles a vote request for `term` from candidate `from`, whose last entry has the term and
+    /// index `last`.
+    ///
+    /// `by` is the term of the leader that is transferring leadership to the candidate, if any.
+    /// Followers in that term disregard leader stickiness for this request.
     pub fn request_vote(
         &mut self,
         now: u64,
@@ -130,8 +139,8 @@ impl FollowerModel {
         }
         let free = self.vote.is_none_or(|holder| holder == from);
         let granted = free && last >= self.last();
-        // Hearing from a leader was a promise to give no new vote for a while, in its own term
-        // either: its leader may have been heard in the one before.
+        // Recent contact with a leader also blocks a new vote in the current term, because that
+        // contact may have been with the leader of the previous term.
         if granted && bound && self.vote.is_none() {
             return Outcome::Dropped;
         }
@@ -141,7 +150,8 @@ impl FollowerModel {
         Outcome::Taken(Some(Reply::Vote(granted)))
     }
 
-    /// Somebody asks whether it would get the vote of `campaign`; changes nothing.
+    /// Handles a Pre-Vote request, in which `from` asks whether it would get the vote in term
+    /// `campaign`. The model's state does not change.
     #[must_use]
     pub fn pre_vote(&self, now: u64, from: u64, campaign: u64, last: (u64, u64)) -> Outcome {
         let open = campaign > self.term
@@ -150,7 +160,8 @@ impl FollowerModel {
         Outcome::Taken(Some(Reply::PreVote(granted)))
     }
 
-    /// An answer to something this follower never asked, or no longer asks.
+    /// Handles a reply for which the follower has no pending request. The only possible effect is
+    /// that the follower adopts a higher `term`.
     pub fn stray_answer(&mut self, term: u64) -> Outcome {
         if term <= self.term {
             return Outcome::Dropped;
@@ -159,7 +170,8 @@ impl FollowerModel {
         Outcome::Taken(None)
     }
 
-    /// The leader of `term` says what follows `previous` (term, index).
+    /// Handles an `AppendEntries` request from the leader of `term`. `previous` is the term and
+    /// index of the entry that precedes `entries`.
     #[expect(clippy::too_many_arguments, reason = "the fields of the thesis's RPC")]
     pub fn append_entries(
         &mut self,
@@ -219,12 +231,13 @@ impl FollowerModel {
         if previous.1 <= self.commit {
             return Outcome::Stop;
         }
-        // The highest position that may match: index and term at most those refused.
+        // Find the last entry that may match: its index and term must not exceed those of
+        // `previous`.
         let mut index = previous.1.min(self.log.len() as u64);
         while index > 0 && self.log[index as usize - 1].0 > previous.0 {
             index -= 1;
         }
-        // Nothing below commit can be missing at any leader.
+        // The hint is never below the commit index, because every leader has all committed entries.
         let index = index.max(self.commit);
         let hint = (self.term_at(index).unwrap_or(0), index);
         self.told_refusal = true;
