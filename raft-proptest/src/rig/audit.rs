@@ -1,7 +1,7 @@
-//! The audit: what every output and every step of one node must keep to.
+//! Checks every output and every step of one node against the driver contract.
 //!
-//! A node's promises to its driver can be checked from outside with three plain lists: what is
-//! surely on disk, what was handed to the machine, which tickets are open. Thesis Fig. 3.1.
+//! The checks observe the node from outside. They need to track only the durable contents of the
+//! disk, the entries emitted for apply, and the pending tickets. Thesis Fig. 3.1.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,8 @@ use raft_core::{
     Output, ReadTicket, Rejected, Settings, Ticket,
 };
 
-/// What one boot of a node has promised.
+/// The checker state for one boot of a node: the last index emitted for apply, the pending
+/// requests, and whether the node has halted.
 #[derive(Clone, Debug)]
 pub(super) struct Audit {
     handed: LogIndex,
@@ -43,7 +44,7 @@ impl Audit {
         }
     }
 
-    /// Judges one output against what is surely on `disk`.
+    /// Checks one output against the earlier outputs and the durable contents of `disk`.
     pub(super) fn output(&mut self, output: &Output, disk: &Disk) -> Result<(), String> {
         match output {
             Output::Send(_) | Output::Persist(_) if self.halted => {
@@ -128,7 +129,9 @@ impl Audit {
         Ok(())
     }
 
-    /// Judges a step by the node before and after it.
+    /// Compares the node before and after a step: the term, commit index and applied index must not
+    /// decrease, a vote must not change within its term, and all queues must be within their
+    /// limits.
     pub(super) fn state(&self, before: &Node, after: &Node) -> Result<(), String> {
         for (what, old, new) in [
             ("term", before.term().0, after.term().0),
@@ -147,8 +150,9 @@ impl Audit {
         }
         let queues = after.queues();
         let options = after.options();
-        // An opening entry, which may tell settings, is taken in whatever the tail holds, and a
-        // single entry of any size into an empty tail.
+        // The in-memory log may exceed its limits in two cases. A new leader's first entry, which
+        // may carry settings, is always appended, and an empty in-memory log accepts one entry of
+        // any size.
         let bytes_max = options.tail_bytes_max.saturating_add(Settings::BYTES_MAX);
         let over = [
             (queues.tail_entries > options.tail_entries_max + 1, "entries in memory"),
@@ -167,11 +171,13 @@ impl Audit {
     }
 }
 
-/// Whether everything `envelope` claims of its sender's disk is there.
+/// Checks that the term, vote and log entries that `envelope` relies on are durable on the sender's
+/// `disk`.
 fn check_send(envelope: &Envelope, disk: &Disk) -> Result<(), String> {
     let hard = &disk.hard;
     if hard.term > envelope.term {
-        // Left in the outbox while the node moved on; its claims were about the term before.
+        // The node entered a later term while this message was in the outbox, so the disk no longer
+        // shows the state that the message refers to.
         return Ok(());
     }
     let backed = hard.term == envelope.term
@@ -205,8 +211,8 @@ fn check_send(envelope: &Envelope, disk: &Disk) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether `after` is `before` but for counters, the report of the last step, and the note that
-/// says why it was refused.
+/// Checks that a rejected input did not change the node, apart from counters, per-step bookkeeping
+/// and the diagnostic note about the rejection.
 pub(super) fn nothing_changed(
     before: &Node,
     after: &Node,

@@ -1,8 +1,9 @@
-//! The rig: one node, its disk, machine and peers, driven by moves and audited at every output.
+//! A test harness for a single node, which simulates the node's disk, state machine and peers and
+//! checks every output.
 //!
-//! Everything around the node is played by a few plain lists: open writes, batches
-//! to apply, reads to answer. A move picks from them. Each fact and each settle goes on the tape,
-//! and the tape alone repeats the node.
+//! The harness keeps lists of the pending writes, apply batches and log reads. Each move selects an
+//! item from these lists or injects a new event. All inputs and polls are recorded on a tape, from
+//! which the run can be replayed exactly.
 
 mod audit;
 pub mod tape;
@@ -26,7 +27,8 @@ use crate::strategy::{
 use audit::Audit;
 use tape::{Tape, TapeEvent};
 
-/// One node and everything around it.
+/// A single node with a simulated disk, state machine and peers. Each move is checked against the
+/// node's invariants and the driver contract.
 #[derive(Clone, Debug)]
 pub struct Rig {
     options: Options,
@@ -36,9 +38,9 @@ pub struct Rig {
     boots: u64,
     disk: Disk,
     audit: Audit,
-    /// Acknowledged writes of this boot, for giving again.
+    /// The acknowledgements delivered in this boot, kept so that they can be repeated.
     acknowledged: Vec<PersistAck>,
-    /// A write of an earlier boot.
+    /// An acknowledgement from an earlier boot.
     foreign: Option<PersistAck>,
     applies: VecDeque<LogIndex>,
     fetches: Vec<ReadEntries>,
@@ -49,27 +51,29 @@ pub struct Rig {
     counts: Counts,
 }
 
-/// What a rig has been through, over all boots.
+/// Counters of what has happened in a [`Rig`], the single-node test harness, summed over all boots
+/// of its node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Inputs given.
+    /// The number of inputs that were passed to the node.
     pub steps: u64,
-    /// Inputs refused.
+    /// The number of inputs that the node rejected.
     pub refused: u64,
-    /// Inputs given to a follower, pre-candidate, candidate and leader.
+    /// The number of inputs by the node's role at the time: follower, pre-candidate, candidate and
+    /// leader.
     pub by_role: [u64; 4],
-    /// Batches applied.
+    /// The number of batches that the node emitted for apply.
     pub applies: u64,
-    /// Reads of entries asked for.
+    /// The number of times that the node requested entries from its log store.
     pub fetches: u64,
-    /// Restarts, by crash or after a halt.
+    /// The number of restarts, after a crash or after the node halted.
     pub restarts: u64,
-    /// Snapshots installed.
+    /// The number of snapshots that the node installed.
     pub installs: u64,
 }
 
 impl Counts {
-    /// Both together.
+    /// Returns the field-wise sum of `self` and `other`.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         let mut by_role = self.by_role;
@@ -89,10 +93,10 @@ impl Counts {
 }
 
 impl Rig {
-    /// Boots the node.
+    /// Creates a harness around a node that is booted with `options` and `boot`.
     ///
     /// # Errors
-    /// What the node says of a disk it cannot start from.
+    /// Returns the message of the boot error if the node cannot boot.
     pub fn boot(options: Options, boot: Boot) -> Result<Self, String> {
         let now = Instant(1_000_000_000);
         let node = Node::boot(options.clone(), boot.clone(), now).map_err(|e| e.to_string())?;
@@ -117,28 +121,29 @@ impl Rig {
         })
     }
 
-    /// The node.
+    /// Returns the node under test.
     #[must_use]
     pub const fn node(&self) -> &Node {
         &self.node
     }
 
-    /// What happened to the node since its last boot.
+    /// Returns the recording of the node's inputs and outputs since its last boot.
     #[must_use]
     pub const fn tape(&self) -> &Tape {
         &self.tape
     }
 
-    /// What it has been through.
+    /// Returns the counters of what has happened so far.
     #[must_use]
     pub const fn counts(&self) -> Counts {
         self.counts
     }
 
-    /// Plays one move; does nothing if nothing fits it.
+    /// Executes one move. A move that does not apply, such as completing a write when none is
+    /// pending, does nothing. If the node halts, it is restarted from its disk.
     ///
     /// # Errors
-    /// Names the first promise the node broke.
+    /// Returns a description of the first invariant that the node violated.
     pub fn play(&mut self, play: &Move) -> Result<(), String> {
         match play {
             Move::Tick(pass) => self.pass(*pass),
@@ -161,7 +166,8 @@ impl Rig {
             Move::Shutdown => self.give(Input::Shutdown),
         }?;
         if self.node.halted().is_some() {
-            // Whatever the reason: it says so once, then only a restart from disk goes on.
+            // A halted node reports the halt once and must then stay silent until it is restarted
+            // from its disk.
             self.settle()?;
             if self.node.poll().is_some() || self.node.deadline().is_some() {
                 return Err("the node has halted, but still has an output or a deadline".to_owned());
@@ -171,12 +177,13 @@ impl Rig {
         Ok(())
     }
 
-    /// Hands out everything due.
+    /// Polls the node until it has no more outputs, and checks each output.
     ///
     /// # Errors
-    /// Names the first promise the node broke.
+    /// Returns a description of the first invariant that the node violated.
     pub fn settle(&mut self) -> Result<(), String> {
-        // One settle's work and one more that answers a step in between; more would be a loop.
+        // The limit is far above the number of outputs that a correct node emits without new input,
+        // so reaching it means an endless loop.
         let mut left = 100_000;
         while self.poll()? {
             left -= 1;
@@ -227,7 +234,7 @@ impl Rig {
         Ok(true)
     }
 
-    /// Gives one fact and checks what it did.
+    /// Passes one input to the node and checks the resulting state.
     fn give(&mut self, input: Input) -> Result<(), String> {
         let before = self.node.clone();
         self.tape.push(TapeEvent::Step(self.now, input.clone()));
@@ -346,7 +353,8 @@ impl Rig {
         })
     }
 
-    /// Lets the timer run out and answers every request with a yes.
+    /// Tries to make the node leader: expires its election timeout, completes its writes and grants
+    /// all of its vote requests.
     fn elect(&mut self) -> Result<(), String> {
         for _ in 0..4 {
             if self.node.role() == Role::Leader || self.node.halted().is_some() {
@@ -372,7 +380,8 @@ impl Rig {
         self.settle()
     }
 
-    /// Ends the process and boots from what the disk kept.
+    /// Crashes the node so that only `kept` of its pending writes survive, and boots it from its
+    /// disk.
     fn restart(&mut self, kept: usize) -> Result<(), String> {
         self.foreign = self.acknowledged.last().copied().or(self.foreign);
         self.boots += 1;
@@ -380,7 +389,8 @@ impl Rig {
         self.disk.crash(kept)?;
         let mut boot = self.disk.boot(self.boots, &self.voters);
         if self.boots.is_multiple_of(4) && !self.disk.log.is_empty() {
-            // The label of the last entry is optional, so some boots leave it out.
+            // A driver need not supply the last entry's application-defined label, so some boots
+            // leave it out.
             boot.last_label = None;
         }
         self.node = Node::boot(self.options.clone(), boot.clone(), self.now).map_err(|error| {
@@ -397,7 +407,8 @@ impl Rig {
     }
 }
 
-/// What `boot` describes, with the entries that strategies put there.
+/// Builds the disk that `boot` describes, filling the log with the standard test entry for each
+/// position.
 fn disk_of(boot: &Boot) -> Disk {
     let mut disk = Disk::empty(boot.hard_state.clone());
     for (at, run) in boot.terms.iter().enumerate() {
@@ -411,17 +422,18 @@ fn disk_of(boot: &Boot) -> Disk {
     disk
 }
 
-/// An acknowledgement of the same boot for a write far beyond any handed out.
+/// Returns an acknowledgement from the same boot as `like`, for a write that was never issued.
 fn never_issued(like: PersistAck) -> Result<PersistAck, String> {
     forged(like, "sequence")
 }
 
-/// A read id of the same boot that was never given.
+/// Returns a fetch id from the same boot as `like` that was never issued.
 fn unknown(like: FetchId) -> Result<FetchId, String> {
     forged(like, "number")
 }
 
-/// The ids are opaque, so the only way to a wrong one is through their serialised form.
+/// Returns `like` with `field` set to 2^40. Ids are opaque, so the change is made on the serialised
+/// form.
 fn forged<T: Serialize + DeserializeOwned>(like: T, field: &str) -> Result<T, String> {
     let mut value = serde_json::to_value(like).map_err(|error| error.to_string())?;
     value[field] = serde_json::Value::from(1_u64 << 40);

@@ -1,20 +1,21 @@
-//! The tape: a node's whole life since boot as data, and its replay.
+//! Records everything that happens to a node after it boots, and replays the recording.
 //!
-//! A node is a function of its boot, its steps and its settles. Whoever keeps these
-//! three can repeat a day in production on a desk: the flight recorder.
+//! A node is deterministic: its behaviour depends only on its boot data, its inputs and the points
+//! at which it is polled. A recording of these three is therefore enough to reproduce a run
+//! exactly, including a run in production.
 
 use raft_core::{Boot, Input, Instant, Node, Options, Output};
 
-/// One thing that reached the node.
+/// One recorded call to the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TapeEvent {
-    /// A fact, at this local time.
+    /// An input, with the node's local time.
     Step(Instant, Input),
-    /// All work due was derived. What an earlier settle left in the outbox was taken before.
+    /// A poll with an empty outbox, which makes the node generate all outputs that are due.
     Settle,
 }
 
-/// Everything since boot, and what the node said to it.
+/// A recording of a node's boot data, and of all its inputs and outputs since that boot.
 #[derive(Clone, Debug)]
 pub struct Tape {
     options: Options,
@@ -24,12 +25,12 @@ pub struct Tape {
     outputs: Vec<Output>,
 }
 
-/// What a replay gave.
+/// The result of replaying a [`Tape`].
 #[derive(Clone, Debug)]
 pub struct Replayed {
-    /// The node at the end.
+    /// The node after the last event.
     pub node: Node,
-    /// All it handed out, in order.
+    /// All outputs that the node emitted, in order.
     pub outputs: Vec<Output>,
 }
 
@@ -46,23 +47,24 @@ impl Tape {
         self.outputs.push(output.clone());
     }
 
-    /// What reached the node.
+    /// Returns the recorded events, in order.
     #[must_use]
     pub fn events(&self) -> &[TapeEvent] {
         &self.events
     }
 
-    /// What it handed out.
+    /// Returns the recorded outputs, in order.
     #[must_use]
     pub fn outputs(&self) -> &[Output] {
         &self.outputs
     }
 
-    /// Repeats the tape on a fresh node. Before event number `at`, the node passes through
-    /// `between` and goes on as what comes back.
+    /// Replays the recording on a newly booted node. Before event number `at`, the node is passed
+    /// to `between`, and the replay continues with the node that `between` returns. This can be
+    /// used to test a serialisation round trip in the middle of a run.
     ///
     /// # Errors
-    /// What boot or `between` said.
+    /// Returns an error if the node cannot boot or if `between` fails.
     pub fn replay(
         &self,
         at: usize,
@@ -79,7 +81,7 @@ impl Tape {
                 node = between(node)?;
             }
             match event {
-                // Refusals are part of the run: they count.
+                // Rejected inputs are replayed too, because they update the node's counters.
                 TapeEvent::Step(now, input) => drop(node.step(*now, input.clone())),
                 TapeEvent::Settle => {
                     while node.queues().outbox > 0 {
