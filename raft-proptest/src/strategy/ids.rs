@@ -1,7 +1,7 @@
-//! Identities: clusters of one to nine voters, and options small enough to reach every limit.
+//! Strategies for the ids, configurations, options and boot data of a node.
 //!
-//! A limit that is never reached is never tested, so windows and queues here hold a
-//! handful of things. Every set of options drawn is valid.
+//! The generated options limit windows and queues to a few items, so that short tests reach every
+//! limit. All generated options are valid.
 
 use proptest::prelude::*;
 use raft_core::{
@@ -12,28 +12,28 @@ use raft_core::{
 use super::log::{TermRuns, term_runs};
 use crate::bytes::arbitrary;
 
-/// The cluster all strategies speak of.
+/// The cluster id that all strategies use.
 pub const CLUSTER: ClusterId = arbitrary::CLUSTER;
-/// Its group.
+/// The group id that all strategies use.
 pub const GROUP: GroupId = arbitrary::GROUP;
 
-/// Voters `n1` to `n(count)`.
+/// Returns a configuration whose voters are the nodes 1 to `count`.
 ///
 /// # Panics
-/// If `count` is 0 or above [`Configuration::VOTERS_MAX`].
+/// Panics if `count` is 0 or greater than [`Configuration::VOTERS_MAX`].
 #[must_use]
 #[expect(clippy::expect_used, reason = "a caller's mistake in a test")]
 pub fn voters(count: u64) -> Configuration {
     Configuration::new((1..=count).map(NodeId)).expect("1 to 9 voters")
 }
 
-/// An empty disk of node `n1`.
+/// Returns the hard state of an unused disk of node 1.
 #[must_use]
 pub const fn blank() -> HardState {
     HardState::new(CLUSTER, GROUP, NodeId(1), Incarnation(1))
 }
 
-/// Valid options with every limit within reach of a short test.
+/// Generates valid options whose limits are small enough for a short test to reach.
 pub fn options() -> impl Strategy<Value = Options> {
     let windows = (1..4_u32, 16..200_u64, 1..5_u64, 8..100_u64, 1..4_u32);
     let queues = (1..5_u64, 8..64_u64, 5..24_u64, 64..400_u64, 1..12_u64, 1..6_u32);
@@ -60,7 +60,8 @@ pub fn options() -> impl Strategy<Value = Options> {
     })
 }
 
-/// The start of `n1` among one to five voters, with a log of up to twelve entries.
+/// Generates boot data for node 1 in a group of one to five voters, with a log of up to twelve
+/// entries.
 pub fn boot() -> impl Strategy<Value = Boot> {
     (1..=5_u64, term_runs(12), 0..3_u64, any::<u64>(), 0..4_u64)
         .prop_map(|(count, log, later, seed, vote)| start(count, &log, later, seed, vote))
@@ -76,7 +77,8 @@ fn start(count: u64, log: &TermRuns, later: u64, seed: u64, vote: u64) -> Boot {
         log.last().index,
         last,
     );
-    // Most drivers look it up; a node that is not told reads it back before it campaigns.
+    // Most drivers supply the last entry's application-defined label. Without it, the node reads
+    // that entry from its store before it campaigns.
     boot.last_label = (!seed.is_multiple_of(4)).then_some(0);
     boot
 }

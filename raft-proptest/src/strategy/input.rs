@@ -1,103 +1,104 @@
-//! Moves: plausible and implausible next inputs for one node.
+//! Strategies for moves, which describe the next valid or invalid event for a single node.
 //!
-//! Most inputs answer something the node asked for: a write, an apply, a read. A
-//! move names which of the open questions is answered and how honestly; if nothing fits, it does
-//! nothing, so any list of moves is playable and so is every part of it.
+//! Most inputs respond to a request from the node, such as a write, an apply batch or a log read. A
+//! move selects a pending request and specifies whether the response is correct. A move that does
+//! not apply does nothing, so any list of moves is valid and stays valid when it is shrunk.
 
 use proptest::{prelude::*, sample::Index};
 
 use super::message::{self, Sketch};
 
-/// How far the clock moves.
+/// The change of the clock before a tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pass {
-    /// By this many microseconds.
+    /// Advances the clock by this many microseconds.
     Micros(u64),
-    /// To the node's own deadline.
+    /// Advances the clock to the node's next deadline.
     ToDeadline,
-    /// Back by this many microseconds.
+    /// Sets the clock back by this many microseconds, for one tick only.
     Back(u64),
 }
 
-/// Which write is acknowledged, and how.
+/// A report from the disk about the node's writes.
 #[derive(Clone, Copy, Debug)]
 pub enum Disk {
-    /// The oldest open one.
+    /// Acknowledges the oldest pending write.
     Oldest,
-    /// Any open one.
+    /// Acknowledges the selected pending write, possibly out of order.
     Any(Index),
-    /// All that are open.
+    /// Acknowledges all pending writes.
     All,
-    /// One that was acknowledged before.
+    /// Repeats an earlier acknowledgement.
     Again(Index),
-    /// One of another boot.
+    /// Acknowledges a write from an earlier boot.
     Foreign,
-    /// One that was never handed out; the node must halt.
+    /// Acknowledges a write that was never issued. The node must halt.
     NeverIssued,
-    /// The oldest one failed; the node must halt.
+    /// Reports that the oldest pending write failed. The node must halt.
     Failed,
 }
 
-/// What the machine reports.
+/// A report from the state machine about applied entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Machine {
-    /// The oldest batch is applied.
+    /// Reports the oldest pending batch as applied.
     Next,
-    /// Everything handed out is applied.
+    /// Reports all emitted entries as applied.
     All,
-    /// An index that was never handed out.
+    /// Reports an index as applied that the node has not emitted for apply.
     TooFar,
-    /// An index reported before.
+    /// Repeats an applied index that was already reported.
     Again,
 }
 
-/// What a read of entries gives back.
+/// The log store's response to a request to read entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fetched {
-    /// All entries asked for.
+    /// Returns all requested entries.
     Right,
-    /// The first of them.
+    /// Returns only the first requested entry.
     First,
-    /// "Not now."
+    /// Reports that the store is temporarily busy.
     Busy,
-    /// Under an id that is not open.
+    /// Responds with the id of a request that is not pending.
     UnknownId,
-    /// Nothing at all; the node must halt.
+    /// Returns no entries. The node must halt.
     Nothing,
-    /// Entries of another term; the node must halt.
+    /// Returns entries with the wrong term. The node must halt.
     WrongTerm,
-    /// The store is broken; the node must halt.
+    /// Reports that the store has failed permanently. The node must halt.
     Broken,
 }
 
-/// One thing that happens to a node.
+/// One event in a test of a single node.
 #[derive(Clone, Debug)]
 pub enum Move {
-    /// Time passes, and a tick.
+    /// Changes the clock and ticks the node.
     Tick(Pass),
-    /// A message arrives.
+    /// Delivers a message.
     Receive(Sketch),
-    /// A client proposes a payload of this many bytes.
+    /// Proposes a command with a payload of this many bytes.
     Propose(usize),
-    /// A client reads.
+    /// Requests a linearizable read.
     Read,
-    /// The disk reports.
+    /// Delivers a report from the disk.
     Disk(Disk),
-    /// The machine reports.
+    /// Delivers a report from the state machine.
     Machine(Machine),
-    /// A read of entries ends.
+    /// Responds to the selected pending request to read log entries.
     Fetched(Index, Fetched),
-    /// An operator asks for step-down.
+    /// Asks the node to step down as leader.
     StepDown,
-    /// Everything due is derived and handed out.
+    /// Polls the node until it has no more outputs.
     Settle,
-    /// At most this many outputs are handed out.
+    /// Polls the node for at most this many outputs.
     Pop(u8),
-    /// The timer runs out and every other voter says yes, with a disk that writes at once.
+    /// Expires the election timeout, completes all writes immediately, and makes every other voter
+    /// grant its vote.
     Elect,
-    /// The process ends and starts again with this many of the open writes on disk.
+    /// Crashes and restarts the node. This many of its pending writes survive.
     Restart(u8),
-    /// Shutdown is announced.
+    /// Notifies the node that its process is shutting down.
     Shutdown,
 }
 
@@ -157,12 +158,13 @@ fn fatal() -> impl Strategy<Value = Move> {
     ]
 }
 
-/// Moves of a driver, peers and clients that all keep their promises.
+/// Generates `count` moves in which the driver, the peers and the clients all behave correctly.
 pub fn orderly_moves(count: usize) -> impl Strategy<Value = Vec<Move>> {
     proptest::collection::vec(orderly(), count)
 }
 
-/// Moves of which some break every promise there is.
+/// Generates `count` events for a single-node test, about half of which are misbehaviour of the
+/// driver, the peers or the clients. A few of them must halt the node.
 pub fn hostile_moves(count: usize) -> impl Strategy<Value = Vec<Move>> {
     let one = prop_oneof![30 => orderly(), 30 => unruly(), 1 => fatal()];
     proptest::collection::vec(one, count)

@@ -1,14 +1,14 @@
-//! Logs: legal term runs, entries, and families of logs as one history of leaders leaves them.
+//! Strategies for valid logs, their entries, and families of logs from successive leaders.
 //!
-//! The log of a term's leader is a prefix of an earlier leader's log and then entries of its own
-//! term. A family drawn that way obeys log matching by construction, while its members conflict in
-//! every way that crashes can produce. Thesis §3.5, Fig. 3.6 and 3.7.
+//! In a family, each leader's log is a prefix of an earlier leader's log followed by entries of its
+//! own term. The logs therefore satisfy the Log Matching Property by construction, but conflict in
+//! all the ways that crashes can cause. Thesis §3.5, Fig. 3.6 and 3.7.
 
 use bytes::Bytes;
 use proptest::prelude::*;
 use raft_core::{Entries, Entry, EntryKind, LogIndex, LogPosition, Term, TermRun};
 
-/// Where each term of a log begins, and where the log ends.
+/// The shape of a log: the first index of each term, and the last index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TermRuns {
     runs: Vec<TermRun>,
@@ -16,19 +16,20 @@ pub struct TermRuns {
 }
 
 impl TermRuns {
-    /// The runs, ascending.
+    /// Returns each term of the log with its first index, in ascending order.
     #[must_use]
     pub fn runs(&self) -> &[TermRun] {
         &self.runs
     }
 
-    /// Position of the last entry.
+    /// Returns the position of the last entry, or the zero position if the log is empty.
     #[must_use]
     pub fn last(&self) -> LogPosition {
         self.runs.last().map_or(LogPosition::ZERO, |run| LogPosition::new(run.term, self.last))
     }
 
-    /// The log whose entries have these terms, from index 1 on; terms must not fall.
+    /// Builds the shape of a log from the term of each entry, starting at index 1. The terms must
+    /// not decrease.
     #[must_use]
     pub fn of(terms: &[u64]) -> Self {
         let mut out = Self::default();
@@ -42,7 +43,7 @@ impl TermRuns {
     }
 }
 
-/// The terms of a legal log of at most `longest` entries.
+/// Generates the term of each entry of a valid log with at most `longest` entries.
 pub fn terms(longest: usize) -> impl Strategy<Value = Vec<u64>> {
     proptest::collection::vec(prop_oneof![3 => Just(0_u64), 1 => 1..3_u64], 0..=longest).prop_map(
         |steps| {
@@ -57,13 +58,13 @@ pub fn terms(longest: usize) -> impl Strategy<Value = Vec<u64>> {
     )
 }
 
-/// The term runs of a legal log of at most `longest` entries.
+/// Generates the shape of a valid log with at most `longest` entries.
 pub fn term_runs(longest: usize) -> impl Strategy<Value = TermRuns> {
     terms(longest).prop_map(|terms| TermRuns::of(&terms))
 }
 
-/// The entry that every strategy puts at a position: its content follows from where it stands, so
-/// two logs that agree in positions agree in content.
+/// Returns the standard test entry for `position`. Its contents depend only on the position, so two
+/// logs with the same positions have the same entries.
 #[must_use]
 pub fn entry_at(position: LogPosition) -> Entry {
     let LogPosition { term, index } = position;
@@ -75,9 +76,9 @@ pub fn entry_at(position: LogPosition) -> Entry {
     }
 }
 
-/// Entries that follow `previous`, with these terms; a legal run if terms do not fall.
+/// Builds standard test entries with the given `terms`, starting at the index after `previous`.
 ///
-/// Terms that fall, or indexes at the end of their range, are left out from there on.
+/// The result ends early at the first term that decreases, or when the index would overflow.
 #[must_use]
 pub fn entries_after(previous: LogPosition, terms: &[u64]) -> Entries {
     let mut out = Vec::new();
@@ -93,14 +94,14 @@ pub fn entries_after(previous: LogPosition, terms: &[u64]) -> Entries {
     Entries::collect(out).unwrap_or_default()
 }
 
-/// The logs of successive leaders: `logs[k]` is the log of the leader of term `k + 1`, as terms.
+/// The logs of successive leaders. `logs[k]` is the log of the leader of term `k + 1`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Family {
-    /// Terms of the entries of each leader's log at the end of its reign.
+    /// For each leader, the term of each entry in its log at the end of its term.
     pub logs: Vec<Vec<u64>>,
 }
 
-/// A family of `reigns` leaders.
+/// Generates the logs of between 1 and `reigns` successive leaders.
 pub fn family(reigns: usize) -> impl Strategy<Value = Family> {
     let reign = (any::<prop::sample::Index>(), any::<prop::sample::Index>(), 1..5_usize);
     proptest::collection::vec(reign, 1..=reigns).prop_map(|reigns| {

@@ -1,10 +1,11 @@
-//! Messages as sketches: valid, stale and hostile, made concrete against a node's present state.
+//! Strategies for valid, stale and hostile messages, which are described relative to the receiver's
+//! state.
 //!
-//! A random envelope is refused at the door. What finds bugs is an envelope that is right in all
-//! but one respect: one term too old, one index too far, a match that cannot be, the right answer
-//! from the wrong life. So each part of a message is drawn as a relation to what the node holds,
-//! and at most one identity is damaged. The relations are those of thesis Fig. 3.1 and of known
-//! defects.
+//! A fully random envelope is rejected by the first validation step. Bugs are more often found by
+//! an envelope that is correct except for one detail, such as a term that is one too low, an
+//! impossible match index, or a reply from the wrong incarnation. Each field of a [`Sketch`] is
+//! therefore an offset from a value that the receiver holds, and at most one addressing field is
+//! wrong. The offsets are derived from thesis Fig. 3.1 and from known defects.
 
 use proptest::prelude::*;
 use raft_core::{
@@ -23,31 +24,32 @@ use crate::bytes::{
     source::Source,
 };
 
-/// What a sketch is made concrete against.
+/// The state of the receiving node, from which a message template ([`Sketch`]) is turned into a
+/// concrete envelope.
 #[derive(Clone, Copy, Debug)]
 pub struct Scene<'a> {
-    /// The receiver.
+    /// The receiving node.
     pub node: &'a Node,
-    /// How many voters there are, `n1` (the receiver) included.
+    /// The number of voters, including the receiver `n1`.
     pub voters: u64,
-    /// The newest round of pre-votes the receiver asked for.
+    /// The latest Pre-Vote round that the receiver started.
     pub asked: Option<RoundId>,
-    /// The newest question of a read the receiver asked its leader.
+    /// The id of the latest `ReadIndex` request that the receiver sent to its leader.
     pub reading: Option<RoundId>,
-    /// The newest round of appends the receiver sent.
+    /// The number of the latest `AppendEntries` round that the receiver sent.
     pub round: u64,
 }
 
-/// A number in relation to one the node has.
+/// A number that is specified relative to a base value from the receiver's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Near {
-    /// That far below, not below 0.
+    /// The base minus this amount, saturating at 0.
     Below(u64),
-    /// Exactly it.
+    /// The base itself.
     At,
-    /// That far above.
+    /// The base plus this amount.
     Above(u64),
-    /// Whatever the node has, this.
+    /// This absolute value, regardless of the base.
     Exactly(u64),
 }
 
@@ -62,176 +64,185 @@ impl Near {
     }
 }
 
-/// Which identity of an envelope is wrong.
+/// The addressing field of an envelope that is made incorrect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Damage {
-    /// None.
+    /// All addressing fields are correct.
     None,
-    /// Another cluster.
+    /// The cluster id is wrong.
     Cluster,
-    /// Another group.
+    /// The group id is wrong.
     Group,
-    /// Another recovery epoch.
+    /// The recovery epoch, which identifies the group's latest forced recovery, differs from the
+    /// receiver's.
     Epoch,
-    /// To somebody else.
+    /// The envelope is addressed to another node.
     Receiver,
-    /// From a node that is no voter.
+    /// The sender is not a member of the group.
     Stranger,
-    /// From the receiver itself.
+    /// The sender is the receiver itself.
     Itself,
-    /// From another life of the sender's disk.
+    /// The sender's incarnation is wrong, as if its disk had been replaced.
     SenderLife,
-    /// For another life of the receiver's disk.
+    /// The envelope is addressed to another incarnation of the receiver.
     ReceiverLife,
 }
 
-/// What is said, in relation to the receiver's state.
+/// The type and fields of a message, specified relative to the receiver's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Saying {
-    /// A pre-vote request; the position is relative to the receiver's last.
+    /// A Pre-Vote request.
     PreVote {
-        /// Index of the asker's last entry.
+        /// The index of the sender's last entry, relative to the receiver's last index.
         index: Near,
-        /// Its term.
+        /// The term of the sender's last entry, relative to the term of the receiver's last entry.
         term: Near,
-        /// How far above the envelope's term the campaign is; 1 is right.
+        /// The campaign term minus the envelope's term. A correct sender uses 1.
         campaign: u64,
     },
-    /// An answer to the receiver's pre-vote.
+    /// A reply to the receiver's Pre-Vote request.
     PreVoteReply {
-        /// Yes or no.
+        /// Whether the pre-vote is granted.
         granted: bool,
-        /// The round answered, relative to the one asked.
+        /// The round of the reply, relative to the receiver's latest Pre-Vote round.
         round: Near,
-        /// Of another boot.
+        /// Whether the reply refers to a request from another boot of the receiver.
         foreign: bool,
     },
-    /// A request for a vote; the position is relative to the receiver's last.
+    /// A vote request.
     RequestVote {
-        /// Index of the candidate's last entry.
+        /// The index of the candidate's last entry, relative to the receiver's last index.
         index: Near,
-        /// Its term.
+        /// The term of the candidate's last entry, relative to the term of the receiver's last
+        /// entry.
         term: Near,
-        /// The term whose leader authorised it, relative to the one below the envelope's.
+        /// For a leadership transfer, the term of the leader that authorised the election, relative
+        /// to the envelope's term minus 1.
         authorised: Option<Near>,
     },
-    /// An answer to the receiver's request.
+    /// A reply to the receiver's vote request.
     VoteReply {
-        /// Yes or no.
+        /// Whether the vote is granted.
         granted: bool,
     },
-    /// Entries or a heartbeat.
+    /// An `AppendEntries` request, which is a heartbeat if it has no entries.
     Append {
-        /// Index of the previous position, relative to the receiver's last.
+        /// The index of the previous entry, relative to the receiver's last index.
         previous: Near,
-        /// If set, the previous position claims this term rather than the one the receiver holds.
+        /// The term of the previous entry. `None` uses the term that the receiver has at that
+        /// index.
         previous_term: Option<u64>,
-        /// How the term of each entry differs from the one before it, downwards from the
-        /// envelope's term at most.
+        /// For each entry, the amount by which its term exceeds the term of the entry before it.
+        /// Terms do not increase beyond the envelope's term.
         steps: Vec<u64>,
-        /// Commit index, relative to the last entry sent.
+        /// The leader's commit index, relative to the index of the last entry in the message.
         commit: Near,
-        /// Round, relative to the newest known.
+        /// The round number, relative to the latest known round.
         round: Near,
-        /// Transfers up to this one are void.
+        /// The number of the latest leadership transfer that the leader has aborted.
         void_transfer: u64,
     },
-    /// An acknowledgement; the index is relative to the receiver's last.
+    /// A successful reply to an `AppendEntries` request.
     Matched {
-        /// What is acknowledged.
+        /// The acknowledged index, relative to the receiver's last index.
         index: Near,
-        /// Round answered, relative to the newest sent.
+        /// The round of the reply, relative to the latest round that the receiver sent.
         round: Near,
-        /// The promise stated with it.
+        /// The duration of the sender's promise not to vote for another candidate, in nanoseconds.
         promise_ns: u64,
-        /// What the sender says it has applied, relative to what it acknowledges.
+        /// The sender's applied index, relative to the acknowledged index.
         applied: Near,
     },
-    /// A refusal; the index is relative to the receiver's last.
+    /// A reply that rejects an `AppendEntries` request because the logs do not match.
     Refused {
-        /// The refused index.
+        /// The previous index of the rejected request, relative to the receiver's last index.
         previous: Near,
-        /// The hint's index, relative to the refused one.
+        /// The index of the conflict hint, relative to the rejected index.
         hint: Near,
-        /// The hint's term, relative to the receiver's last.
+        /// The term of the conflict hint, relative to the term of the receiver's last entry.
         hint_term: Near,
-        /// Round answered.
+        /// The round of the reply, relative to the latest round that the receiver sent.
         round: Near,
     },
-    /// "You are behind".
+    /// A reply that rejects an `AppendEntries` request because its term is outdated.
     StaleTerm,
-    /// "My disk is empty".
+    /// A reply in which a follower with an empty disk asks for a snapshot.
     NeedSnapshot {
-        /// Round answered.
+        /// The round of the reply, relative to the latest round that the receiver sent.
         round: Near,
     },
-    /// A leader hands over; the position is relative to the receiver's last.
+    /// A `TimeoutNow` request, with which a leader transfers leadership to the receiver.
     TimeoutNow {
-        /// Which transfer.
+        /// The number of the leadership transfer.
         transfer: u64,
-        /// Index of the leader's last entry.
+        /// The index of the leader's last entry, relative to the receiver's last index.
         index: Near,
-        /// Its term.
+        /// The term of the leader's last entry, relative to the term of the receiver's last entry.
         term: Near,
     },
-    /// The receiver's transfer will not happen.
+    /// A reply in which the target rejects the receiver's leadership transfer.
     TransferRefused {
-        /// Which transfer.
+        /// The number of the leadership transfer.
         transfer: u64,
-        /// Because the logs differ; else because the target may not lead.
+        /// The reason for the rejection: `true` if the logs differ, `false` if the target is not
+        /// eligible to lead.
         log_differs: bool,
     },
-    /// A follower asks for an index to read at.
+    /// A follower's request for a read index.
     ReadIndex {
-        /// Which question of its boot.
+        /// The sequence number of the request within the sender's boot.
         number: u64,
     },
-    /// An answer to the receiver's question.
+    /// A reply to the receiver's `ReadIndex` request.
     ReadIndexReply {
-        /// The question answered, relative to the one asked.
+        /// The sequence number in the reply, relative to that of the receiver's latest request.
         number: Near,
-        /// Of another boot.
+        /// Whether the reply refers to a request from another boot of the receiver.
         foreign: bool,
-        /// The index, relative to the receiver's last; `None` if it cannot be confirmed.
+        /// The read index, relative to the receiver's last index. `None` means that the sender
+        /// could not confirm its leadership.
         index: Option<Near>,
     },
-    /// A snapshot without data, of the receiver's own group; relative to its commit index.
+    /// A metadata-only snapshot of the receiver's group.
     InstallMeta {
-        /// Its index.
+        /// The snapshot's index, relative to the receiver's commit index.
         index: Near,
-        /// If set, its term, rather than the one the receiver holds there.
+        /// The snapshot's term. `None` uses the term that the receiver has at the snapshot's index.
         term: Option<u64>,
-        /// The index of its configuration, relative to its own.
+        /// The index of the snapshot's configuration, relative to the snapshot's index.
         configuration: Near,
-        /// It claims to have data, or to be of another machine.
+        /// Whether the metadata is invalid, because it claims to have data or to belong to another
+        /// kind of state machine.
         spoilt: bool,
-        /// Round, relative to the newest known.
+        /// The round number, relative to the latest known round.
         round: Near,
     },
-    /// "You are no member"; relative to the receiver's commit index.
+    /// A notice that the receiver is not a member of the group. The sender's commit index is
+    /// relative to the receiver's commit index.
     NotMember {
         /// The sender's commit index.
         commit: Near,
-        /// The index of its configuration, relative to that.
+        /// The index of the sender's configuration, relative to the sender's commit index.
         configuration: Near,
     },
 }
 
-/// One message to `n1`, to be made concrete.
+/// A template for a message to node `n1`, with fields that are relative to that node's state.
+/// [`Sketch::envelope`] resolves the template into an envelope.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sketch {
-    /// Which of the other voters sent it.
+    /// Selects the sender among the other voters, modulo their number.
     pub from: u64,
-    /// Its term, relative to the receiver's.
+    /// The envelope's term, relative to the receiver's term.
     pub term: Near,
-    /// What is said.
+    /// The type and fields of the message.
     pub saying: Saying,
-    /// Which identity is wrong.
+    /// The addressing field that is made incorrect, if any.
     pub damage: Damage,
 }
 
 impl Sketch {
-    /// The envelope this is in `scene`.
+    /// Resolves this template against the receiver's state in `scene` and returns the envelope.
     #[must_use]
     pub fn envelope(&self, scene: &Scene<'_>) -> Envelope {
         let others = scene.voters.saturating_sub(1).max(1);
@@ -282,8 +293,8 @@ impl Saying {
                 let index = LogIndex(previous.to(last.index.0));
                 let held = node.term_at(index).unwrap_or(Term(last.term.0));
                 let previous = LogPosition::new(previous_term.map_or(held, Term), index);
-                // Climbs from the previous position's term; the sender's own term is the ceiling
-                // unless the previous position is already beyond it.
+                // Terms increase from the term of the previous entry. They are capped at the
+                // sender's term, unless the previous term already exceeds it.
                 let mut at = previous.term.0.max(1);
                 let terms: Vec<u64> = steps
                     .iter()
@@ -370,7 +381,8 @@ impl Saying {
     }
 }
 
-/// How far from the truth a number may be.
+/// Generates the offset of a field from its base value. Only hostile messages get values above the
+/// base or extreme values.
 fn near(hostile: bool) -> BoxedStrategy<Near> {
     let usual = prop_oneof![6 => Just(Near::At), 3 => (0..6_u64).prop_map(Near::Below)];
     if !hostile {
@@ -423,7 +435,8 @@ fn saying(hostile: bool) -> BoxedStrategy<Saying> {
     .boxed()
 }
 
-/// What is not said every day: transfers, reads at followers, snapshots, removals.
+/// Generates the less common messages: leadership transfers, follower reads, snapshots and removal
+/// notices.
 fn rare(
     hostile: bool,
     term: BoxedStrategy<Option<u64>>,
@@ -449,13 +462,13 @@ fn rare(
                     Saying::InstallMeta { index, term, configuration, spoilt, round }
                 })
             }),
-        // It ends a run's interesting part.
+        // Keep this message rare, because little happens in a run after the node has been removed.
         1 => (n(), n()).prop_map(|(commit, configuration)| Saying::NotMember { commit, configuration }),
     ]
     .boxed()
 }
 
-/// A message a correct peer could have sent now or a while ago.
+/// Generates a message that a correct peer could have sent, either now or earlier.
 pub fn valid() -> impl Strategy<Value = Sketch> {
     let term = prop_oneof![8 => Just(Near::At), 1 => Just(Near::Above(1))];
     (any::<u64>(), term, saying(false)).prop_map(|(from, term, saying)| Sketch {
@@ -466,7 +479,7 @@ pub fn valid() -> impl Strategy<Value = Sketch> {
     })
 }
 
-/// A message from an earlier term.
+/// Generates a message from an earlier term.
 pub fn stale() -> impl Strategy<Value = Sketch> {
     (any::<u64>(), 1..4_u64, saying(false)).prop_map(|(from, by, saying)| Sketch {
         from,
@@ -476,7 +489,8 @@ pub fn stale() -> impl Strategy<Value = Sketch> {
     })
 }
 
-/// A message no correct peer sends, or sends here.
+/// Generates a message that may have impossible field values or a wrong addressing field, which a
+/// correct peer would not send.
 pub fn hostile() -> impl Strategy<Value = Sketch> {
     use Damage::{
         Cluster, Epoch, Group, Itself, None, Receiver, ReceiverLife, SenderLife, Stranger,
@@ -487,7 +501,8 @@ pub fn hostile() -> impl Strategy<Value = Sketch> {
             Cluster, Group, Epoch, Receiver, Stranger, Itself, SenderLife, ReceiverLife,
         ]),
     ];
-    // Terms near the end of the number range would end the run at once; they come apart.
+    // Keep extreme terms rare, because a term near the maximum would immediately end the useful
+    // part of the run.
     let term = prop_oneof![
         16 => Just(Near::At),
         4 => (1..3_u64).prop_map(Near::Above),
@@ -502,8 +517,8 @@ pub fn hostile() -> impl Strategy<Value = Sketch> {
     })
 }
 
-/// Any envelope with any message, right or wrong for whoever receives it: what a codec must carry.
-/// Shrinks by its choices.
+/// Generates an arbitrary envelope, valid or not, for testing codecs. Shrinking operates on the
+/// random bytes from which the envelope is built.
 pub fn any_envelope() -> impl Strategy<Value = Envelope> {
     let around =
         Around { term: 4, last: LogPosition::new(Term(3), LogIndex(9)), round: 5, boot: 1 };

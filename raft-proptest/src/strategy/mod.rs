@@ -1,9 +1,9 @@
-//! Strategies: random but sensible values of the real types.
+//! Proptest strategies that generate plausible values of the types of `raft-core`.
 //!
-//! What a node makes of an input depends on its state, so messages and inputs are
-//! drawn as sketches (a matching position, one round too old, an acknowledgement given twice) and
-//! made concrete against the state that was actually reached. A sketch shrinks by itself and stays
-//! meaningful while others are dropped before it.
+//! The effect of an input depends on the node's state. Messages and inputs are therefore generated
+//! as templates, such as "a matching log position", "one round too old" or "a repeated
+//! acknowledgement", and are resolved against the state that the test has actually reached. A
+//! template shrinks independently, and stays meaningful when shrinking removes earlier steps.
 
 pub mod ids;
 pub mod input;

@@ -1,8 +1,9 @@
-//! Whole runs of the simulator: profile, seed and the choice of fault axes.
+//! Strategies for complete simulator runs, each identified by a profile, a seed and the disabled
+//! fault axes.
 //!
-//! The simulator already turns a seed into a plan and a plan into a schedule. What
-//! is drawn here is only the seed and which axes are switched off, so shrinking removes one kind of
-//! trouble after another and leaves the rest of the run as it was.
+//! The simulator derives a fault plan and a schedule from the seed, so this module generates only
+//! the seed and the axes to disable. Shrinking disables one kind of fault after another and leaves
+//! the rest of the run unchanged.
 
 use proptest::prelude::*;
 use raft_sim::{
@@ -15,36 +16,39 @@ use raft_sim::{
     random::token::SeedToken,
 };
 
-/// One run: which seed of which profile, under which axes.
+/// The parameters that identify one simulator run: a fault profile, a seed and the kinds of fault
+/// that are disabled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunChoice {
-    /// Name of the profile.
+    /// The name of the fault profile.
     pub profile: &'static str,
-    /// The seed.
+    /// The seed that was run.
     pub seed: u64,
-    /// Axes that are off whatever the seed drew.
+    /// The kinds of fault, such as message loss or power loss, that are disabled regardless of the
+    /// seed.
     pub without: Vec<Axis>,
 }
 
 impl RunChoice {
-    /// The plan.
+    /// Returns the fault plan of this run.
     ///
     /// # Errors
-    /// There is no profile of that name.
+    /// Returns an error if the profile name is unknown.
     pub fn plan(&self) -> Result<Plan, swarm::UnknownProfile> {
         let axes = AxisChoice { only: Vec::new(), without: self.without.clone() };
         swarm::plan_with(self.profile, self.seed, &axes)
     }
 
-    /// The schedule for `system`.
+    /// Returns the schedule of this run for the Raft implementation named `system`.
     ///
     /// # Errors
-    /// There is no profile of that name.
+    /// Returns an error if the profile name is unknown.
     pub fn schedule(&self, system: &str) -> Result<Schedule, swarm::UnknownProfile> {
         Ok(swarm::schedule(self.plan()?, self.seed, system))
     }
 
-    /// The command that repeats this run.
+    /// Returns the shell command that reproduces this run on the Raft implementation named
+    /// `system`.
     #[must_use]
     pub fn command(&self, system: &str) -> String {
         let token = SeedToken { profile: self.profile.to_owned(), seed: self.seed };
@@ -59,7 +63,8 @@ impl RunChoice {
     }
 }
 
-/// Any run of `profile`; shrinks towards fewer kinds of trouble.
+/// Generates a simulator run of `profile` with a random seed and a random set of enabled fault
+/// kinds. Shrinking disables fault kinds and keeps the seed.
 pub fn run_choice(profile: &'static str) -> impl Strategy<Value = RunChoice> {
     let on = proptest::collection::vec(any::<bool>(), Axis::ALL.len());
     (any::<u64>().no_shrink(), on).prop_map(move |(seed, on)| {
