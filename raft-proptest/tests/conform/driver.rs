@@ -1,4 +1,5 @@
-//! A driving loop with snapshots on the kit's disks, and the ways to break it.
+//! Runs the driver conformance tests on a correct driver with snapshots, and on variants with
+//! injected bugs.
 
 use raft_core::{
     Input, Instant, Node, NodeId, Options, Output, ReceivedSnapshot, SendFailure, SnapshotTaken,
@@ -28,7 +29,7 @@ struct Loop {
     journal: Journal,
     node: Node,
     machine: String,
-    /// Commands that a bad loop runs later.
+    /// Commands whose execution a buggy driver has postponed.
     later: String,
     sent: Vec<Letter>,
     bug: Bug,
@@ -69,7 +70,8 @@ impl Loop {
         };
         let mut machine = load(&disk, journal.snapshot())?;
         if bug == Bug::RepeatsAfterARestart {
-            // A machine on disk, of which the node is not told.
+            // The bug: restore the state machine from disk without reporting its applied index to
+            // the node.
             machine = disk.read("machine")?.map_or(Ok(machine), String::from_utf8)?;
         }
         save(&disk, &mut journal, Bug::None)?;

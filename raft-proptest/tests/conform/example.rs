@@ -1,4 +1,5 @@
-//! The example that is there to be copied, as it is.
+//! Runs the driver conformance tests on the unmodified `three_nodes_on_disk` example, which users
+//! are meant to copy.
 
 use raft_core::{Input, Instant, Node, ReceivedSnapshot};
 use raft_proptest::conform::{

@@ -1,4 +1,5 @@
-//! The core's journal on a good file, and on bad ones.
+//! Runs the journal conformance tests on a correct file implementation, and on variants with
+//! injected bugs.
 
 use raft_core::driver::Batch;
 use raft_proptest::conform::{Disk, JournalFile, Kit, Promise, Result};

@@ -1,4 +1,5 @@
-//! Machines: those of the core, and one that is wrong in two ways.
+//! Runs the state machine conformance tests on the state machines of `raft-core`, and on one with
+//! two injected bugs.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -19,13 +20,13 @@ static CALLS: AtomicU64 = AtomicU64::new(0);
 #[derive(Clone, Copy, PartialEq)]
 enum Bug {
     None,
-    /// The snapshot leaves out the number of words.
+    /// The snapshot omits the word count.
     Forgets,
-    /// The reply depends on what the process did before.
+    /// The reply depends on a process-wide counter, so it is not deterministic.
     LooksOutside,
 }
 
-/// A text that counts its words.
+/// A state machine that concatenates words and counts them.
 struct Words {
     text: String,
     words: u64,

@@ -1,4 +1,5 @@
-//! The conformance kit against what keeps its promises, and against what breaks them, by name.
+//! Tests of the conformance kit: correct implementations must pass, and each injected bug must be
+//! reported as the expected violation.
 
 mod driver;
 mod example;
@@ -9,7 +10,8 @@ mod transport;
 
 use raft_proptest::conform::{Promise, Verdict};
 
-/// The kit says which promise is broken, in so few steps.
+/// Asserts that `verdict` reports a violation of `promise` with a reproduction of at most `steps`
+/// steps.
 #[track_caller]
 fn caught(verdict: Verdict, promise: Promise, steps: usize) {
     let broken = verdict.expect_err("a broken one passes");

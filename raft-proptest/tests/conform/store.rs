@@ -1,4 +1,5 @@
-//! A log of one's own: a good one, and the classic ways to break it.
+//! Runs the store conformance tests on a correct custom log store, and on variants with common
+//! bugs.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,7 @@ enum Bug {
     Panics,
 }
 
-/// What is on the disk, as one file that is replaced with each sync.
+/// The contents of the store, kept in a single file that every sync replaces.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Data {
     hard: Option<HardState>,
@@ -54,7 +55,8 @@ impl Log {
 
 impl Store for Log {
     fn load(&mut self, new: &HardState) -> Result<Held> {
-        self.replace("log", &self.data)?; // what was read may never have been synced
+        // Sync what was read, because the previous process may have crashed before syncing it.
+        self.replace("log", &self.data)?;
         let Data { hard, snapshot, entries } = self.data.clone();
         let hard_state = hard.unwrap_or_else(|| new.clone());
         Ok(Held { hard_state, snapshot, entries: entries.into_values().collect() })
@@ -93,7 +95,8 @@ impl Store for Log {
         match self.bug {
             Bug::AcknowledgesEarly => Ok(()),
             Bug::ReturnsAnOldHardState => {
-                // Replaced by the next sync, and found by the next start.
+                // The bug: write back the hard state that is already on disk, so that a restart
+                // finds an outdated one.
                 let old = Self::open(self.disk.clone(), self.bug)?.data.hard;
                 self.replace("log", &Data { hard: old, ..self.data.clone() })
             }
@@ -112,7 +115,7 @@ impl Store for Log {
     }
 }
 
-/// Each write is a file of its own, and all are synced together.
+/// A buggy store that puts each write into its own file and syncs all files together.
 struct Files {
     disk: Disk,
     writes: usize,
@@ -123,7 +126,8 @@ impl Store for Files {
         let mut held = Held { hard_state: new.clone(), snapshot: None, entries: Vec::new() };
         for name in self.disk.names()? {
             let file = self.disk.read(&name)?.unwrap_or_default();
-            // "It is not whole, so it was never acknowledged": true, and what follows was not either.
+            // The bug: skipping an incomplete write is safe only if all later writes are skipped
+            // too.
             let Ok(write) = serde_json::from_slice::<Persist>(&file) else { continue };
             if let Some(publish) = write.snapshot() {
                 held.snapshot = Some(publish.meta.clone());

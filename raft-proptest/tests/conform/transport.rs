@@ -1,4 +1,5 @@
-//! Transports: a list that loses, doubles and delays, and others that do what they must not.
+//! Runs the transport conformance tests on a correct transport that loses, duplicates and delays
+//! messages, and on variants with injected bugs.
 
 use raft_core::{Envelope, NodeId, Term, wire};
 use raft_proptest::conform::{Kit, Promise, Result, transport::Transport};
@@ -35,7 +36,8 @@ impl Transport for Net {
         if self.bug == Bug::DropsLargeOnes && frame.len() > 4_096 {
             return Ok(());
         }
-        let times = [1, 0, 2, 1][self.sent as usize % 4]; // lost, and doubled
+        // Of every four messages, one is lost and one is duplicated.
+        let times = [1, 0, 2, 1][self.sent as usize % 4];
         self.on_the_way.extend(std::iter::repeat_n((to, frame), times));
         Ok(())
     }

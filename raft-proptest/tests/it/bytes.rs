@@ -1,4 +1,5 @@
-//! The byte harnesses: short campaigns of each, which must reach something and break nothing.
+//! Runs each byte-level fuzz harness briefly. Enough inputs must pass validation, and none may
+//! cause a failure.
 
 use raft_proptest::bytes::{
     boot::fuzz_boot,

@@ -1,4 +1,4 @@
-//! Runs of the simulator as scenario scripts: scripts that run.
+//! Tests that simulator runs that are exported as scenario scripts run without errors.
 
 use raft_proptest::script::{self, Verdict};
 use raft_sim::{

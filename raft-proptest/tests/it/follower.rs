@@ -1,7 +1,8 @@
-//! The core as a follower against the model: same state and same replies after every message.
+//! Compares a `raft-core` follower with the reference model. Their state and replies must be equal
+//! after every message.
 //!
-//! The disk acknowledges at once, the log stays in memory, and no tick is given, so the node never
-//! campaigns; slow disks and other roles are the rig's.
+//! Writes are acknowledged immediately, the log stays in memory, and the node is never ticked, so
+//! it never campaigns. Slow disks and the other roles are covered by the tests that use `Rig`.
 
 use std::collections::BTreeMap;
 
@@ -24,12 +25,13 @@ use raft_proptest::{
 
 use crate::{config, rerun};
 
-/// One message to the follower.
+/// A message to the follower.
 #[derive(Clone, Debug)]
 enum Incoming {
-    /// Relative to the follower's own state.
+    /// A message whose fields are relative to the follower's state.
     Sketch(Sketch),
-    /// From the log of the leader of a term: where it starts, how much of it, and its commit.
+    /// An append from the leader of `term`, with up to `count` entries of that leader's log
+    /// starting at `from`.
     Leader { term: prop::sample::Index, from: prop::sample::Index, count: usize, commit: u64 },
 }
 
@@ -42,7 +44,8 @@ fn post() -> impl Strategy<Value = Incoming> {
     ]
 }
 
-/// Whether the model has rules for it: it knows no campaigns, no snapshots, no changes of members.
+/// Returns whether the model supports this message. The model has no leadership transfers,
+/// snapshots or membership changes.
 fn of_the_paper(sketch: &Sketch) -> bool {
     !matches!(
         sketch.saying,
@@ -81,7 +84,8 @@ fn envelope(post: &Incoming, family: &Family, scene: &Scene<'_>) -> Envelope {
     }
 }
 
-/// Steps, acknowledges every write at once, and returns the last reply of each peer.
+/// Passes `input` to the node, acknowledges all writes immediately, and returns the last reply with
+/// its recipient.
 fn exchange(node: &mut Node, now: Instant, input: Input) -> Result<Option<(u64, Reply)>, Rejected> {
     node.step(now, input)?;
     let mut last = BTreeMap::new();
@@ -120,7 +124,8 @@ proptest! {
             let round = number as u64 / 3 + 1;
             let scene = Scene { node: &node, voters: 4, asked: None, reading: None, round };
             let envelope = envelope(post, &family, &scene);
-            // The model has no opinion on numbers no leader can send.
+            // The model does not handle malformed messages, so only check that the node rejects
+            // them.
             if !sound(&envelope) {
                 prop_assert!(node.step(now, Input::Receive(Box::new(envelope))).is_err());
                 continue;
@@ -156,7 +161,8 @@ proptest! {
     }
 }
 
-/// Whether a correct peer could have sent these numbers at all.
+/// Returns whether the terms and indexes in `envelope` are consistent enough for a correct peer to
+/// have sent them.
 fn sound(envelope: &Envelope) -> bool {
     let term = envelope.term;
     let max = u64::MAX >> 2;

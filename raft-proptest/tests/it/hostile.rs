@@ -1,4 +1,5 @@
-//! Hostile inputs: nothing a peer, a disk, a machine or a client does breaks a promise of the node.
+//! Tests that no input from a peer, disk, state machine or client makes a node violate its
+//! invariants.
 
 use std::{
     cell::{Cell, RefCell},
@@ -31,7 +32,7 @@ fn play(options: Options, boot: Boot, moves: &[Move]) -> Result<Rig, TestCaseErr
     Ok(rig)
 }
 
-/// Plays `cases` lists of moves and adds up what the nodes went through.
+/// Runs `cases` generated lists of moves and returns the sum of their counters.
 fn play_all(cases: u32, moves: impl Strategy<Value = Vec<Move>>) -> Counts {
     let total = Cell::new(Counts::default());
     let inputs = (options(), boot(), moves);

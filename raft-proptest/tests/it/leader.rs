@@ -1,4 +1,5 @@
-//! The core as a candidate and leader against counting: when it wins, and what it commits.
+//! Compares a `raft-core` candidate and leader with the reference model: both must agree on when
+//! the election is won and on the commit index.
 
 use std::collections::BTreeSet;
 
@@ -18,16 +19,16 @@ use raft_proptest::{
 
 use crate::{config, rerun};
 
-/// What happens next.
+/// The next event in a test case.
 #[derive(Clone, Debug)]
 enum Event {
-    /// This voter answers the request for its vote.
+    /// The given voter grants or rejects the vote request.
     Vote(u64, bool),
-    /// This voter acknowledges the log up to here.
+    /// The given voter acknowledges the log up to the selected index.
     Matched(u64, Index),
-    /// One open write is durable.
+    /// The selected pending write completes.
     Durable(Index),
-    /// A client proposes.
+    /// A client proposes a command.
     Propose,
 }
 
@@ -54,7 +55,8 @@ fn from(sender: u64, term: Term, message: Message) -> Input {
     }))
 }
 
-/// Takes what is due; writes wait, with what each makes durable and whether it is.
+/// Polls the node until it has no more outputs. Each write is added to `open` with the last log
+/// index that it covers and a completion flag.
 fn settle(node: &mut Node, open: &mut Vec<(PersistAck, u64, bool)>) {
     while let Some(output) = node.poll() {
         if let Output::Persist(write) = output {
@@ -128,7 +130,8 @@ proptest! {
                 }
                 Event::Vote(..) | Event::Matched(..) => continue,
             }
-            // Only the longest complete prefix of the writes counts, and only then our own vote.
+            // Only the longest completed prefix of the writes is durable. The node's own vote
+            // counts only once the first write is durable.
             let done = open.iter().take_while(|(_, _, done)| *done);
             let durable = done.map(|(_, last, _)| *last).last();
             if durable.is_some() {

@@ -1,8 +1,8 @@
-//! Property tests in one binary: a file for each subject.
+//! The property tests, in one binary with one module per subject.
 //!
-//! Cases are drawn from a fixed seed, so a run is the same every time; set `PROPTEST_RNG_SEED` for
-//! others and `PROPTEST_CASES` for more. A failure is kept in the folder of proptest regressions and runs
-//! first from then on.
+//! Cases are generated from a fixed seed, so every run is the same. Set `PROPTEST_RNG_SEED` to use
+//! another seed and `PROPTEST_CASES` to change the number of cases. A failing case is saved in
+//! `proptest-regressions` and runs first from then on.
 
 use proptest::test_runner::{Config, FileFailurePersistence, RngSeed};
 
@@ -16,11 +16,12 @@ mod serde;
 mod sim;
 mod wire;
 
-/// A bounded number of cases from a fixed seed.
+/// Returns a proptest configuration with `cases` cases and a fixed seed, unless the environment
+/// overrides them.
 fn config(cases: u32) -> Config {
     let asked = Config::default();
     let fixed = asked.rng_seed == RngSeed::Random;
-    // The library's own default; anything else was asked for.
+    // 256 is proptest's default. Any other value was set in the environment and takes precedence.
     let many = asked.cases != 256;
     Config {
         cases: if many { asked.cases } else { cases },
@@ -33,10 +34,10 @@ fn config(cases: u32) -> Config {
     }
 }
 
-/// Any number; what matters is that it stays.
+/// The default seed. Its value is arbitrary, but fixed so that runs are reproducible.
 const SEED: u64 = 20_140_801;
 
-/// The line that ends every failure.
+/// Returns the line for failure messages that shows how to rerun the tests of `module`.
 fn rerun(module: &str) -> String {
     format!("rerun: cargo test -p raft-proptest --test it {module}::")
 }

@@ -1,4 +1,5 @@
-//! The flight recorder: boot, steps and settles repeat a node bit for bit, also from the middle.
+//! Tests that replaying a recording reproduces a node exactly, even if the node is serialised and
+//! restored in the middle of the replay.
 
 use proptest::prelude::*;
 use raft_core::Node;
@@ -10,7 +11,7 @@ use raft_proptest::{
     },
 };
 
-/// The node as it would come back from a file.
+/// Serialises `node` to JSON and deserialises it again.
 fn through_a_file(node: Node) -> Result<Node, String> {
     let text = serde_json::to_string(&node).map_err(|error| error.to_string())?;
     serde_json::from_str(&text).map_err(|error| error.to_string())
@@ -32,7 +33,8 @@ proptest! {
         for play in &moves {
             rig.play(play).map_err(TestCaseError::fail)?;
         }
-        // What a pop left in the outbox is no longer on the tape: take the rest.
+        // Drain the outbox first, because the recording does not show how many outputs a partial
+        // poll took.
         rig.settle().map_err(TestCaseError::fail)?;
         let tape = rig.tape();
         let plain = tape.replay(usize::MAX, Ok).expect("it booted before");

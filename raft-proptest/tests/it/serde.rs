@@ -1,5 +1,5 @@
-//! Serialised forms: every family of public values comes back from JSON as it was, and what could
-//! not have been built is not read either.
+//! Tests that the public types round-trip through JSON, and that deserialisation rejects values
+//! that the constructors would reject.
 
 use std::fmt::Debug;
 
@@ -78,7 +78,7 @@ fn entries_and_logs() {
     comes_back(&TermRun { first: LogIndex(3), term: Term(2) });
     let at = LogPosition::new(Term(1), LogIndex(2));
     comes_back(&NotContiguous { after: at, found: at });
-    // Only the part that is meant is written, not the chunk it is shared from.
+    // A slice of entries serialises only its own entries, not the rest of the shared chunk.
     let whole = entries();
     let middle = Entries::from(whole.runs()[0].clone());
     assert!(!serde_json::to_string(&middle).unwrap().contains("\"first\":9"));
@@ -280,7 +280,8 @@ fn a_whole_node_goes_on_from_where_it_was_written() {
     comes_back(&node.queues());
 }
 
-/// What callers are told when they are refused: written into a journal or a reply, it comes back.
+/// Tests that the error types round-trip through JSON, so that callers can log them or put them
+/// into replies.
 mod errors {
     use raft_core::{
         BootError, BootstrapError, CampaignError, CatalogueError, Change, ChangeError, ChooseError,

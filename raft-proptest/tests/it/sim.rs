@@ -1,4 +1,5 @@
-//! Whole clusters under faults: every run of the smoke profile is clean, whatever axes are off.
+//! Tests that every simulator run of the `smoke` profile is free of violations, whichever fault
+//! axes are disabled.
 
 use proptest::prelude::*;
 use raft_proptest::strategy::schedule::run_choice;

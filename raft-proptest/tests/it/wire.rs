@@ -1,4 +1,5 @@
-//! The codec: everything that can be said is read as it was said, and nothing else is read.
+//! Property tests of the wire codec: every encodable value decodes to itself, and invalid input is
+//! rejected.
 
 use bytes::Bytes;
 use proptest::{collection::vec, prelude::*, test_runner::TestRunner};
@@ -25,7 +26,7 @@ fn hold<T: std::fmt::Debug>(
     }
 }
 
-/// What version 0 leaves of `envelope`.
+/// Returns `envelope` without the fields that wire version 0 cannot represent.
 fn least(mut envelope: Envelope) -> Envelope {
     match &mut envelope.message {
         Message::RequestVote(request) => request.authorised_by = None,
@@ -86,7 +87,7 @@ fn a_changed_frame_is_refused_and_under_a_new_checksum_it_has_one_spelling() {
         }
         if seal {
             wire::reseal(&mut frame);
-            fuzz_wire(&frame); // panics if it is read otherwise than written
+            fuzz_wire(&frame); // Panics if the frame decodes but re-encodes to different bytes.
         } else if frame != good {
             prop_assert!(wire::decode(frame.into()).is_err());
         }
