@@ -1,10 +1,11 @@
-//! Checking an object of your own: accounts with deposit, withdraw and balance.
+//! Checks the linearizability of a custom object: bank accounts with deposit, withdraw and balance
+//! operations.
 //!
-//! `cargo run -p raft-sim --example own_model`
+//! Run it with `cargo run -p raft-sim --example own_model`.
 //!
-//! A model is three types and one function: what each call does to the state, and whether a reply
-//! is the one it gives there. Two hints make checking fast: which calls share a state (`key`) and
-//! which change nothing (`is_read`).
+//! A model defines types for calls, replies and state, and an `apply` function that executes a call
+//! and checks the observed reply. Two hints speed up the check: `key` identifies the calls that
+//! share state, and `is_read` identifies the calls that leave the state unchanged.
 
 use raft_sim::lin::{
     Budget, Verdict, check_model, explain,
@@ -13,38 +14,38 @@ use raft_sim::lin::{
     stream::{Progress, Stream},
 };
 
-/// What a client asks of an account.
+/// An operation on a bank account. The first field is the account number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Call {
-    /// Put money in.
+    /// Adds the given amount to the account.
     Deposit(u32, u64),
-    /// Take money out, unless there is too little.
+    /// Subtracts the given amount, unless the balance is too low.
     Withdraw(u32, u64),
-    /// How much is there?
+    /// Reads the balance of the account.
     Balance(u32),
 }
 
-/// What it is told.
+/// The response that a client receives for an operation on an account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
-    /// It was done.
+    /// The deposit or withdrawal succeeded.
     Done,
-    /// There was too little.
+    /// The withdrawal was rejected because the balance was too low.
     TooLittle,
-    /// So much is there.
+    /// The current balance.
     Money(u64),
 }
 
-/// Accounts that start empty.
+/// A sequential model of bank accounts, each with an initial balance of zero.
 #[derive(Clone, Copy, Debug)]
 pub struct Accounts;
 
 impl Model for Accounts {
     type Call = Call;
     type Reply = Reply;
-    /// The money of one account.
+    /// The balance of one account.
     type State = u64;
-    /// Accounts are independent: each is checked by itself.
+    /// The account number. Accounts are independent, so each is checked separately.
     type Key = u32;
 
     fn key(&self, call: &Call) -> u32 {
@@ -72,7 +73,7 @@ impl Model for Accounts {
             }
             Call::Balance(_) => Reply::Money(*money),
         };
-        // No reply: nobody saw the outcome, so anything is right.
+        // If the client received no reply, any outcome is acceptable.
         reply.is_none_or(|reply| *reply == right)
     }
 
@@ -81,7 +82,8 @@ impl Model for Accounts {
     }
 }
 
-/// One operation: who, when, what, and what came back (`None`: nobody knows).
+/// Builds an operation. `span` holds its invocation and return times, and `reply` is `None` if the
+/// outcome is unknown.
 fn op(
     op: u64,
     client: u64,
@@ -92,8 +94,11 @@ fn op(
     Operation { op, client, invoked: span.0, returned: span.1, call, reply, index: None }
 }
 
-/// A history in which 10 are withdrawn twice of 15, and the same with one withdrawal refused.
-/// A third client's deposit was never answered: it may have happened, or not.
+/// Returns a linearizable history and a non-linearizable one, in that order.
+///
+/// In both, two clients concurrently withdraw 10 from a balance of 15. One withdrawal is rejected
+/// in the first history, and both succeed in the second. Another client's deposit gets no reply, so
+/// it may or may not have taken effect.
 pub fn histories() -> [Vec<Operation<Call, Reply>>; 2] {
     let withdraw = |number, span, reply| op(number, number, span, Call::Withdraw(7, 10), reply);
     let bad = vec![
@@ -108,10 +113,11 @@ pub fn histories() -> [Vec<Operation<Call, Reply>>; 2] {
     [good, bad]
 }
 
-/// Checks both histories, explains the bad one, and watches it as if it were being made.
+/// Checks both example histories, explains the violation, and then feeds the bad history to the
+/// streaming checker. Returns the text to print.
 ///
 /// # Panics
-/// If the histories are none: they are well formed.
+/// Panics if a history is malformed, which the example histories are not.
 pub fn story() -> String {
     let mut output = String::new();
     for history in histories() {

@@ -1,4 +1,5 @@
-//! A Raft of one's own under the simulator: a small core, once as it should be and once with a bug.
+//! Runs a custom Raft implementation in the simulator. The example contains a small Raft core in a
+//! correct variant and in a variant with a bug.
 //!
 //! ```sh
 //! cargo run --example own_raft -- fuzz --system small --runs 1000
@@ -7,7 +8,7 @@
 
 use raft_sim::{host::*, system::System};
 
-/// What nodes say; the term stands in the label.
+/// The body of a message between nodes. The sender's term is in the message label.
 #[derive(Debug)]
 enum Rpc {
     RequestVote { last: LogPosition },
@@ -16,7 +17,7 @@ enum Rpc {
     AppendReply { matched: Option<LogIndex> },
 }
 
-/// What a leader knows of a voter.
+/// A node's view of another voter: its vote and its replication progress.
 struct Peer {
     id: NodeId,
     voted: bool,
@@ -24,9 +25,10 @@ struct Peer {
     next: LogIndex,
 }
 
-/// The core.
+/// A minimal Raft core with leader election, log replication and reads.
 pub struct Small {
-    /// It votes for anybody, however short its log.
+    /// Enables the bug: the node grants votes without checking that the candidate's log is up to
+    /// date.
     careless: bool,
     id: NodeId,
     term: Term,
@@ -124,7 +126,8 @@ impl Small {
         self.commit = newest.find(|index| holds(*index)).unwrap_or(self.commit);
     }
 
-    /// Takes over a leader's entries; up to where the logs are equal now, if they fit.
+    /// Appends the leader's entries, truncating any conflicting suffix. Returns the index up to
+    /// which both logs now match, or `None` if the log does not contain `previous`.
     fn store_entries(&mut self, previous: LogPosition, entries: &[Entry]) -> Option<LogIndex> {
         if self.at(previous.index) != previous {
             return None;
@@ -233,7 +236,8 @@ impl Raft for Small {
     }
 
     fn read(&mut self, _: u64) -> Read {
-        // Before the first commit of its own term a leader does not know what is committed.
+        // A leader does not know the latest commit index until it has committed an entry of its own
+        // term.
         if self.role != Role::Leader || self.at(self.commit).term != self.term {
             return Read::Refused;
         }
@@ -254,7 +258,7 @@ impl Raft for Small {
     }
 }
 
-/// The core without its bug, and with it.
+/// Returns the two systems of this example: the correct core and the one with the voting bug.
 #[must_use]
 pub fn systems() -> [System; 2] {
     [System::hosted::<Small>("small", 0), System::hosted::<Small>("small-careless", 1)]

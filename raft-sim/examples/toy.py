@@ -23,7 +23,8 @@ class Node:
         self.work = []
         self.wait("election")
 
-    # What is to be done, in order. All that stands behind a save waits for the disk.
+    # Actions for the simulator, in order. Every action after a save waits until that save is
+    # durable.
 
     def wait(self, time):
         self.work.append({"do": "wait", "for": time})
@@ -97,7 +98,7 @@ class Node:
             self.next = {peer: len(self.log) + 1 for peer in self.others}
             self.append()
 
-    # What happens.
+    # Event handlers.
 
     def on_timeout(self, request):
         self.append_to_all() if self.role == "Leader" else self.campaign()
@@ -106,7 +107,7 @@ class Node:
         return {"proposed": self.append(command=request["command"])} if self.role == "Leader" else {}
 
     def on_read(self, request):
-        # Before the first commit of its own term a leader does not know what is committed.
+        # A leader does not know the commit index until it has committed an entry of its own term.
         if self.role != "Leader" or self.term_at(self.commit) != self.term:
             return {}
         self.append_to_all()
