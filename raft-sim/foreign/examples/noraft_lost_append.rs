@@ -1,12 +1,14 @@
-//! `noraft` 0.7.1 by itself acknowledges an entry that it never asks to be written.
+//! Shows, without the simulator, that `noraft` 0.7.1 can acknowledge an entry that it never asks to
+//! persist.
 //!
-//! Its documentation of `Actions`: "any unconsumed actions are merged, so users can achieve pipelining
-//! simply by calling multiple `Node` methods, and then execute the final actions". Here two calls are
-//! made before the actions are executed. In a debug build the library panics instead.
+//! The documentation of its `Actions` type states: "any unconsumed actions are merged, so users can
+//! achieve pipelining simply by calling multiple `Node` methods, and then execute the final
+//! actions". This example makes two calls before it executes the actions. In a debug build the
+//! library panics instead.
 
 use noraft::*;
 
-/// Executes what `node` asks for; `disk` is its log there, from entry 1 on.
+/// Executes the pending actions of `node`. `disk` is the node's persisted log, starting at entry 1.
 fn execute(node: &mut Node, disk: &mut Vec<LogPosition>) {
     for action in node.actions_mut() {
         match action {
@@ -29,14 +31,15 @@ fn main() {
     let mut node = Node::restart(n1, Term::ZERO, None, log);
     let mut disk = Vec::new();
 
-    // n1 leads term 1. Its log is on disk: the entry that opens the term, and a command.
+    // n1 becomes leader of term 1 and persists two entries: the term's initial entry and a command.
     node.handle_election_timeout();
     let vote = Message::RequestVoteReply { from: n2, term: Term::new(1), vote_granted: true };
     node.handle_message(&vote).unwrap();
     node.propose_command();
     execute(&mut node, &mut disk);
 
-    // First call: another command. Second call: n2 leads term 2, and has only the first entry of n1's.
+    // The first call proposes another command. The second delivers an append from n2, the leader of
+    // term 2, whose log shares only the first entry with n1's.
     node.propose_command();
     let common = LogPosition::new(Term::new(1), LogIndex::new(1));
     let entries = LogEntries::from_iter(common, [LogEntry::Term(Term::new(2))]);

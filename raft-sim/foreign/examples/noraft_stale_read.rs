@@ -1,7 +1,9 @@
-//! `noraft` 0.7.1 by itself: a read by its documented recipe misses a write that was acknowledged.
+//! Shows, without the simulator, that a read that follows the documented procedure of `noraft`
+//! 0.7.1 can miss an acknowledged write.
 //!
-//! The recipe stands at `Node::heartbeat`: send a heartbeat, wait until a majority has answered it, and
-//! "execute the consistent query". But a new leader does not know yet what is committed.
+//! The procedure is documented on `Node::heartbeat`: send a heartbeat, wait for a majority to
+//! respond, and "execute the consistent query". It fails because a newly elected leader does not
+//! yet know which entries are committed.
 
 use noraft::*;
 
@@ -12,8 +14,8 @@ fn main() {
     let log = Log::new(config, LogEntries::new(LogPosition::ZERO));
     let mut node = Node::restart(n2, Term::ZERO, None, log);
 
-    // n1 leads term 1 and sends a command to n2. With n2's answer a majority holds it: n1 commits it and
-    // tells its client.
+    // n1, the leader of term 1, sends a command to n2. Once n2 responds, the command is on a
+    // majority, so n1 commits it and replies to its client.
     let (term, commit_index) = (Term::new(1), LogIndex::ZERO);
     let entries = [LogEntry::Term(term), LogEntry::Command];
     let entries = LogEntries::from_iter(LogPosition::ZERO, entries);
@@ -21,13 +23,13 @@ fn main() {
         .unwrap();
     let written = node.log().last_position();
 
-    // n1 is gone. n3 votes for n2, which leads term 2.
+    // n1 fails. n2 becomes leader of term 2 with n3's vote.
     node.handle_election_timeout();
     let term = node.current_term();
     node.handle_message(&Message::RequestVoteReply { from: n3, term, vote_granted: true }).unwrap();
     assert!(node.role().is_leader());
 
-    // A read at n2 by the recipe. n3 has nothing in its log yet, and answers the heartbeat.
+    // Read at n2 as documented. n3 responds to the heartbeat while its log is still empty.
     node.actions_mut().for_each(drop);
     assert!(node.heartbeat());
     let last_position = LogPosition::ZERO;

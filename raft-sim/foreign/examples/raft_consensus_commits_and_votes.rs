@@ -1,11 +1,12 @@
-//! `raft-consensus` 0.4.0 by itself, six times: what its leaders commit, and whom its nodes vote for.
+//! Reproduces six bugs in the commit and voting rules of `raft-consensus` 0.4.0, without the
+//! simulator.
 
 use raft_consensus::{
     ClientId, Log, ServerId, StateMachine, consensus::HandledConsensus, handler::CollectHandler,
     message::*, persistent_log::MemLog,
 };
 
-/// Tells what it applies.
+/// A state machine that prints each command that it applies.
 #[derive(Debug)]
 struct Machine(u64);
 
@@ -36,7 +37,8 @@ fn node(id: u64, of: u64, log: MemLog) -> Node {
     node
 }
 
-/// Nodes from 1 on. What they say waits until it is delivered or lost.
+/// Nodes with ids starting at 1. Outgoing messages stay queued until the scenario delivers or drops
+/// them.
 struct Cluster(Vec<Node>);
 
 impl Cluster {
@@ -64,7 +66,7 @@ impl Cluster {
         self.node(id).apply_client_message(ClientId::default(), request).expect("a leader");
     }
 
-    /// All that `from` has said to `to` arrives. Whether there was anything.
+    /// Delivers all queued messages from `from` to `to`. Returns whether there were any.
     fn deliver(&mut self, from: u64, to: u64) -> bool {
         let messages =
             self.node(from).handler.peer_messages.remove(&ServerId(to)).unwrap_or_default();
@@ -77,7 +79,7 @@ impl Cluster {
         !messages.is_empty()
     }
 
-    /// Two nodes talk until they have nothing more to say.
+    /// Delivers messages between two nodes until neither has any left for the other.
     fn talk(&mut self, one: u64, other: u64) {
         while self.deliver(one, other) | self.deliver(other, one) {}
     }
@@ -87,7 +89,8 @@ impl Cluster {
     }
 }
 
-/// A follower acknowledges a heartbeat with the length of its log, whatever stands there.
+/// Shows a follower acknowledging a heartbeat with its last index, even though its entries differ
+/// from the leader's.
 fn false_acknowledgement() {
     let mut cluster = Cluster::new(3);
     cluster.stand(3);
@@ -111,7 +114,8 @@ fn false_acknowledgement() {
     cluster.talk(3, 1);
 }
 
-/// A leader commits an entry of an earlier term by counting its copies: Fig. 8 of the paper.
+/// Shows a leader committing an entry of an earlier term by counting replicas (Figure 8 of the Raft
+/// paper).
 fn old_entry_committed() {
     let mut cluster = Cluster::new(3);
     cluster.stand(1);
@@ -131,7 +135,8 @@ fn old_entry_committed() {
     cluster.talk(2, 3);
 }
 
-/// A follower hears what is committed with new entries alone.
+/// Shows that a follower learns the commit index only from appends with new entries, never from
+/// heartbeats.
 fn silent_heartbeat() {
     let mut cluster = Cluster::new(2);
     cluster.stand(1);
@@ -144,7 +149,7 @@ fn silent_heartbeat() {
     cluster.talk(1, 2);
 }
 
-/// Who hears the leader of a term in which it has voted may vote once more.
+/// Shows that a node can vote again in a term after it receives a message from that term's leader.
 fn forgotten_vote() {
     let mut cluster = Cluster::new(5);
     (1..=3).for_each(|id| cluster.stand(id));
@@ -156,7 +161,8 @@ fn forgotten_vote() {
     cluster.deliver(1, 3);
 }
 
-/// A voter wants a log that is as long as its own, though the candidate's ends in a later term.
+/// Shows a voter rejecting a candidate with a shorter log, even though the candidate's last entry
+/// has a later term.
 fn nobody_elected() {
     let mut cluster = Cluster::new(3);
     cluster.stand(3);
@@ -180,7 +186,8 @@ fn nobody_elected() {
     }
 }
 
-/// Who has no peers leads once: at its second start its vote is on its disk.
+/// Shows that a single-node cluster can elect its leader only once. After a restart, the persisted
+/// vote causes a panic.
 fn second_start() {
     let mut disk = MemLog::new();
     disk.set_current_term(1.into()).expect("memory");

@@ -1,9 +1,10 @@
-//! `raft` 0.7.0 by itself: with `ReadOnlyOption::LeaseBased` a read misses a write that was committed,
-//! although all clocks agree.
+//! Shows, without the simulator, that a `ReadOnlyOption::LeaseBased` read in `raft` 0.7.0 can miss
+//! a committed write even when all clocks agree.
 //!
-//! Its documentation blames the clocks alone: "leader might keep the lease longer than it should". But a
-//! leader looks for its quorum once an election timeout. Cut off just after the first answers of such a
-//! time, it leads for nearly two of them, and another is elected after one.
+//! The library's documentation warns only about clock drift: "leader might keep the lease longer
+//! than it should". However, a leader checks its quorum only once per election timeout. If it is
+//! partitioned just after the first responses of such a period, it remains leader for almost two
+//! election timeouts, while the other nodes elect a new leader after one.
 
 use raft::{Config, RawNode, ReadOnlyOption, StateRole, eraftpb::Message, storage::MemStorage};
 
@@ -14,7 +15,7 @@ fn node(id: u64, timeout: usize) -> RawNode<MemStorage> {
         id,
         election_tick: ELECTION,
         heartbeat_tick: 1,
-        // Nothing is left to chance.
+        // Allow only one timeout value, so that the example is deterministic.
         min_election_tick: timeout,
         max_election_tick: timeout + 1,
         check_quorum: true,
@@ -25,7 +26,8 @@ fn node(id: u64, timeout: usize) -> RawNode<MemStorage> {
     RawNode::new(&config, storage, &slog::Logger::root(slog::Discard, slog::o!())).unwrap()
 }
 
-/// Carries out all that `node` has ready, as the crate's documentation says. Returns what it sends.
+/// Processes every pending `Ready` of `node` as the library documents, and returns the outgoing
+/// messages.
 fn ready(node: &mut RawNode<MemStorage>) -> Vec<Message> {
     let mut sent = Vec::new();
     while node.has_ready() {
@@ -45,7 +47,7 @@ fn ready(node: &mut RawNode<MemStorage>) -> Vec<Message> {
     sent
 }
 
-/// Carries messages until there are none. Whoever is not among `nodes` is cut off.
+/// Delivers messages until none are left. Messages to a node that is not in `nodes` are dropped.
 fn talk(nodes: &mut [RawNode<MemStorage>]) {
     loop {
         let sent: Vec<_> = nodes.iter_mut().flat_map(ready).collect();

@@ -1,5 +1,5 @@
-//! After one late refusal a leader of `yggr-core` 0.1.0 sends a follower its whole log with each
-//! heartbeat, though the follower has acknowledged all of it. No simulator.
+//! Shows, without the simulator, that one delayed rejection makes a `yggr-core` 0.1.0 leader resend
+//! its whole log with every heartbeat, even though the follower has acknowledged every entry.
 
 use yggr_core::{
     Action, AppendEntriesResponse, AppendEntriesResult, Engine, EngineConfig, Event, Incoming,
@@ -22,7 +22,7 @@ fn main() {
     let refusal = AppendEntriesResult::Conflict { next_index_hint: LogIndex::new(1) };
 
     n1.step(from_n2(Message::VoteResponse(VoteResponse { term, result: VoteResult::Granted })));
-    // The first entry is its own.
+    // The leader has already appended entry 1 itself.
     for _ in 1..100 {
         n1.step(Event::ClientProposal("write"));
     }

@@ -1,5 +1,6 @@
-//! The runtime `yggr` 0.1.0 tells a client that its write is applied, and it is lost. No simulator:
-//! three nodes of the library in one process, and a partition.
+//! Shows that the `yggr` 0.1.0 runtime can report a lost write to the client as applied. The
+//! example runs three nodes in one process and partitions the leader. It does not use the
+//! simulator.
 
 use std::{
     convert::Infallible,
@@ -17,7 +18,7 @@ use yggr::{
 };
 use yggr_core::{Incoming, LogEntry, LogIndex, Message};
 
-/// Remembers what it has applied.
+/// A state machine that records the commands that it applies.
 #[derive(Default)]
 struct Machine(Vec<String>);
 
@@ -39,7 +40,7 @@ impl StateMachine for Machine {
     }
 }
 
-/// Keeps nothing: no node is started twice.
+/// A storage that discards all writes. This is safe because no node restarts.
 struct Disk;
 
 impl Storage<Vec<u8>> for Disk {
@@ -66,7 +67,7 @@ impl Storage<Vec<u8>> for Disk {
     }
 }
 
-/// Messages travel through channels; those of the node that is cut off are lost.
+/// A transport over in-process channels that drops all messages to and from the partitioned node.
 struct Link {
     own: NodeId,
     cut_off: Arc<AtomicU64>,
@@ -81,7 +82,7 @@ impl Transport<Vec<u8>> for Link {
         let cut_off = self.cut_off.load(SeqCst);
         if ![self.own.get(), to.get()].contains(&cut_off) {
             let letter = Incoming { from: self.own, message };
-            // Nobody reads it where the node is gone.
+            // Sending fails if the receiving node has stopped.
             let _ = self.inboxes[to.get() as usize - 1].send(letter);
         }
         Ok(())
@@ -92,7 +93,7 @@ impl Transport<Vec<u8>> for Link {
     }
 }
 
-/// Waits for a leader that is not `old`.
+/// Waits until a node other than `old` is leader, and returns that node.
 async fn leader(nodes: &[Node<Machine>], old: u64) -> Node<Machine> {
     loop {
         for node in nodes {
@@ -130,7 +131,7 @@ async fn main() {
         (command, tokio::spawn(async move { node.propose(command.to_owned()).await }))
     });
 
-    // Its first entry is its own: the second takes the place of `lost 1`.
+    // The new leader's no-op entry replaces `lost 0`, and its first command replaces `lost 1`.
     let new = leader(&nodes, old_id).await;
     println!("the client of `kept` receives {:?}", new.propose("kept".to_owned()).await);
     println!("n{old_id} is reconnected");

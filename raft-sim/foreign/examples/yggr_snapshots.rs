@@ -1,6 +1,7 @@
-//! What snapshots do with `yggr-core` 0.1.0, without the simulator.
+//! Reproduces snapshot bugs in `yggr-core` 0.1.0, without the simulator.
 //!
-//! Three nodes; none is told anything that the others would not say.
+//! The cluster has three nodes. Each node receives only messages that its peers could really have
+//! sent.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +28,7 @@ fn from(node: u64, message: Message<String>) -> Event<String> {
     Event::Incoming(Incoming { from: id(node), message })
 }
 
-/// The leader of `term` sends these entries, and has committed up to `commit`.
+/// Builds an append from the leader of `term` with the given entries and commit index.
 fn append(term: u64, previous: Option<LogId>, entries: &[LogId], commit: u64) -> Event<String> {
     let entry = |id: &LogId| {
         let command = format!("write {} of term {}", id.index.get(), id.term.get());
@@ -46,7 +47,7 @@ fn append(term: u64, previous: Option<LogId>, entries: &[LogId], commit: u64) ->
     )
 }
 
-/// The leader of `term` sends a snapshot.
+/// Builds an install-snapshot request from the leader of `term`.
 fn snapshot(term: u64, last: LogId, commit: u64) -> Event<String> {
     let leader = if term == 1 { 1 } else { 3 };
     from(
@@ -76,7 +77,8 @@ fn what_machines_see(actions: Vec<Action<String>>) {
     }
 }
 
-/// A refusal that comes late has the leader send a snapshot to one who is beyond it.
+/// Shows a snapshot rolling back the state machine of a follower that is already past it. A delayed
+/// rejection can make the leader send such a snapshot.
 fn machine_is_set_back() {
     println!("The state machine loses write 2:");
     let mut n2 = node(2);
@@ -86,7 +88,8 @@ fn machine_is_set_back() {
     what_machines_see(n2.step(append(1, Some(at(2, 1)), &[at(3, 1)], 3)));
 }
 
-/// What stands behind a snapshot counts as committed, whoever wrote it.
+/// Shows a follower treating entries after an installed snapshot as committed, even if they came
+/// from an earlier leader.
 fn stale_entry_is_committed() {
     println!(
         "Write 2 of term 1 reached only n2; n3 leads term 2 and has committed a different \
@@ -103,7 +106,7 @@ fn stale_entry_is_committed() {
     );
 }
 
-/// n1 leads term 1, and its first entry is committed.
+/// Returns n1 as the leader of term 1, with its first entry committed.
 fn leader() -> Engine<String> {
     let mut n1 = node(1);
     while n1.step(Event::Tick).is_empty() {}
@@ -113,7 +116,8 @@ fn leader() -> Engine<String> {
     n1
 }
 
-/// An append was taken, and the log ends here; or it was refused by one whose log is empty.
+/// Builds an append response from `node`: a success up to index `last`, or, for `None`, the
+/// rejection of a node with an empty log.
 fn answer(node: u64, last: Option<u64>) -> Event<String> {
     let result = match last.map(LogIndex::new) {
         last_appended @ Some(_) => AppendEntriesResult::Success { last_appended },
@@ -127,7 +131,7 @@ fn save(index: u64) -> Event<String> {
     Event::SnapshotTaken { last_included_index: LogIndex::new(index), bytes: vec![1] }
 }
 
-/// The members in a snapshot are the peers of who made it, without itself.
+/// Shows that a snapshot's member list omits the node that created the snapshot.
 fn leader_is_forgotten() {
     println!("n2 installs a snapshot from its leader n1:");
     let (mut n1, mut n2) = (leader(), node(2));
@@ -144,7 +148,8 @@ fn leader_is_forgotten() {
     );
 }
 
-/// The members in a snapshot are the first ones, and what changed since the snapshot before.
+/// Shows that a snapshot's member list is the initial membership plus only the changes since the
+/// previous snapshot.
 fn member_is_forgotten() {
     println!("n1 adds n4, and takes two snapshots:");
     let mut n1 = leader();

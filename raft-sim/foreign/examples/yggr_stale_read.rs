@@ -1,8 +1,8 @@
-//! `yggr-core` 0.1.0 takes a late answer for a new one, and a read misses a write: once with
-//! leases and once without. No simulator.
+//! Shows, without the simulator, that `yggr-core` 0.1.0 mistakes a delayed response for a current
+//! one, so that a read misses a write. The scenario runs with and without leases.
 //!
-//! Three engines, whose clocks are the same, and the messages between them; nothing is lost but what
-//! a partition loses.
+//! It uses three engines with identical clocks. The only lost messages are those dropped by a
+//! partition.
 
 use std::collections::VecDeque;
 
@@ -13,9 +13,9 @@ use yggr_core::{
 
 struct Cluster {
     nodes: Vec<Engine<String>>,
-    /// What the machine of each node has applied.
+    /// The commands that each node's state machine has applied.
     applied: Vec<Vec<String>>,
-    /// n1 is cut off.
+    /// Whether n1 is partitioned from the other nodes.
     split: bool,
 }
 
@@ -32,7 +32,7 @@ impl Cluster {
         matches!(self.nodes[node].role(), RoleState::Leader(_))
     }
 
-    /// Gives `node` an input and delivers all that is said of it.
+    /// Passes `event` to `node` and delivers all resulting messages, including the responses.
     fn step(&mut self, node: usize, event: Event<String>) {
         let mut inputs = VecDeque::from([(node, event)]);
         while let Some((node, event)) = inputs.pop_front() {
@@ -57,7 +57,7 @@ impl Cluster {
     }
 }
 
-/// The message to `to` among these actions.
+/// Returns the first message in `actions` that is addressed to `to`.
 fn message_to(actions: Vec<Action<String>>, to: usize) -> Option<Message<String>> {
     actions.into_iter().find_map(|action| match action {
         Action::Send { to: node, message } if node == id(to) => Some(message),
@@ -72,7 +72,8 @@ fn main() {
     }
 }
 
-/// Elections take 10 ticks or more and heartbeats 1, so leases up to 8 are allowed.
+/// Runs the scenario with a lease of `lease` ticks. The election timeout is at least 10 ticks and
+/// the heartbeat interval is 1, so the library allows leases of up to 8 ticks.
 fn read_after_late_answer(lease: u64) {
     let config = EngineConfig::default().with_lease_duration_ticks(lease);
     let node =

@@ -1,7 +1,9 @@
-//! `noraft` 0.7 under `raft-sim`, in three ways to use it.
+//! Runs `noraft` 0.7 in `raft-sim`, in three variants.
 //!
-//! `noraft` follows its documentation to the letter. `noraft-careful` reads only after a commit of its
-//! own term. So does `noraft-merged`, which also takes in all that has come before it asks for actions.
+//! - `noraft` follows the library's documentation exactly.
+//! - `noraft-careful` serves reads only after the leader has committed an entry of its own term.
+//! - `noraft-merged` reads like `noraft-careful`, and also processes all pending inputs before it
+//!   collects the actions.
 
 use noraft::{self as n, Action, LogEntries, LogEntry, Message as NoraftMessage};
 use raft_sim::host::*;
@@ -9,7 +11,7 @@ use raft_sim::host::*;
 struct Noraft {
     careful: bool,
     node: n::Node,
-    /// The library knows entries by position only.
+    /// The contents of the entries, which the library identifies only by position.
     known: std::collections::BTreeMap<LogPosition, Entry>,
 }
 
@@ -47,7 +49,8 @@ impl Noraft {
                 let (previous, last) = (entries.prev_position(), entries.last_position());
                 MessageLabel::append(term, ours(previous).index, ours(last).index)
             }
-            // It says where the log ends: in the leader's term that is the leader's log.
+            // The reply contains only the follower's last position. If that entry is from the
+            // leader's term, the logs match up to it.
             NoraftMessage::AppendEntriesReply { last_position, .. } => {
                 let last = ours(*last_position);
                 MessageLabel::append_reply(term, (last.term == term).then_some(last.index))

@@ -1,4 +1,4 @@
-//! `raft-consensus` 0.4 under `raft-sim`. Its log is written as the library's `FsLog` does it.
+//! Runs `raft-consensus` 0.4 in `raft-sim`. The adapter's log behaves like the library's `FsLog`.
 
 use std::{
     cell::{RefCell, RefMut},
@@ -18,7 +18,7 @@ use raft_consensus::{
 };
 use raft_sim::host::*;
 
-/// What was written, and what is to be done, in the order in which the core asks for it.
+/// The state that the core has written, and the work that it has requested, in request order.
 #[derive(Debug)]
 struct Disk {
     term: Term,
@@ -42,7 +42,8 @@ impl Disk {
     }
 }
 
-/// The core has one and is handed another.
+/// A shared handle to the disk. The core owns one clone as its log and borrows another as its
+/// handler.
 #[derive(Clone, Debug)]
 struct Host(Rc<RefCell<Disk>>);
 
@@ -96,7 +97,8 @@ impl Log for Host {
         Ok(entry.position.term.0.into())
     }
 
-    /// What is there already stays, and so does what follows it.
+    /// Appends entries, truncating the log at the first conflict. If all of them are already
+    /// present, later entries are kept.
     fn append_entries<R: io::Read, I: Iterator<Item = (theirs::Term, R)>>(
         &mut self,
         from: theirs::LogIndex,
@@ -160,7 +162,8 @@ impl ConsensusHandler for Host {
         }
     }
 
-    /// Only who leads has no election timeout.
+    /// Switches to the heartbeat timer when the election timeout is cleared, because only a leader
+    /// clears it.
     fn clear_timeout(&mut self, timeout: ConsensusTimeout) {
         if timeout == ConsensusTimeout::Election {
             self.disk().work.push(Work::Wait(Wait::Heartbeat));
@@ -168,7 +171,8 @@ impl ConsensusHandler for Host {
     }
 }
 
-/// Counts what is applied, since the library does not show its commit index.
+/// A state machine that counts applied entries, because the library does not expose its commit
+/// index.
 #[derive(Clone, Debug, Default)]
 struct Applied(Arc<AtomicU64>);
 
@@ -202,7 +206,8 @@ impl Node {
         self.core.get_state() == ConsensusState::Leader
     }
 
-    /// The library has a timer for each peer, the host one for all.
+    /// Fires the heartbeat timeout of every peer. The library has one timer per peer, but the host
+    /// has a single timer.
     fn heartbeat(&mut self) {
         for peer in &self.peers {
             let _ = self.core.apply_timeout(&mut self.host, ConsensusTimeout::Heartbeat(*peer));
@@ -238,7 +243,7 @@ impl Raft for Node {
     fn receive(&mut self, from: NodeId, message: &Message) {
         let message_body =
             message.body::<PeerMessage>().expect("all nodes use the same message type").clone();
-        // A late message is an error too.
+        // Ignore errors, because the library also returns one for a message that is merely late.
         let _ = self.core.apply_peer_message(&mut self.host, from.0.into(), message_body);
     }
 
@@ -256,7 +261,8 @@ impl Raft for Node {
         self.leads().then(|| self.host.disk().last())
     }
 
-    /// The library has no safe read of its own.
+    /// Confirms leadership with a round of heartbeats, because the library has no linearizable
+    /// read.
     fn read(&mut self, _: u64) -> Read {
         let commit = self.status().commit;
         let own = |disk: &Disk| disk.at(commit.0).is_some_and(|it| it.position.term == disk.term);

@@ -1,8 +1,9 @@
-//! `raft` 0.7 of TiKV under `raft-sim`, in three ways that its documentation offers.
+//! Runs TiKV's `raft` 0.7 in `raft-sim`, in three documented modes of use.
 //!
-//! `raft-rs` goes through the documented steps and reads with `ReadOnlyOption::Safe`, `raft-rs-lease`
-//! with `LeaseBased`. `raft-rs-async` takes in all that has come, hands each `Ready` over with
-//! `advance_append_async`, and says once what is on disk.
+//! - `raft-rs` follows the documented `Ready` steps and reads with `ReadOnlyOption::Safe`.
+//! - `raft-rs-lease` reads with `LeaseBased` instead.
+//! - `raft-rs-async` processes all pending inputs, advances each `Ready` with
+//!   `advance_append_async`, and then reports once that the writes are durable.
 
 use raft::{
     GetEntriesContext, RaftState, RawNode, ReadOnlyOption, Ready, SnapshotStatus, StateRole,
@@ -14,10 +15,11 @@ use raft_sim::host::*;
 
 const LEASE: u8 = 1;
 const ASYNC: u8 = 2;
-/// An election timeout in ticks; the library draws from so many to twice as many.
+/// The election timeout in ticks. The library randomizes it between this value and twice this
+/// value.
 const TICKS: u64 = 10;
 
-/// The library's own storage, and the machine's snapshot, which that one does not keep.
+/// The library's `MemStorage` plus the state machine snapshot, which `MemStorage` does not store.
 struct Store {
     log: MemStorage,
     snapshot: pb::Snapshot,
@@ -56,11 +58,11 @@ struct Tikv {
     seed: u64,
     tick_ns: u64,
     work: Vec<Work>,
-    /// Who was sent a snapshot: the library wants to be told how that went.
+    /// The peers that were sent a snapshot whose outcome has not yet been reported to the library.
     snapshots_to: Vec<u64>,
-    /// Handed out, and not yet advanced.
+    /// The `Ready` whose work was passed to the host but which has not been advanced yet.
     ready: Option<Ready>,
-    /// The number of the last one of those that are advanced without waiting.
+    /// The number of the last `Ready` that was advanced asynchronously.
     number: u64,
 }
 
@@ -91,7 +93,8 @@ fn entry(of: &pb::Entry) -> Entry {
     if of.data.is_empty() { Entry::noop(at) } else { Entry::command(at, of.data.to_vec().into()) }
 }
 
-/// What a message promises. Where it names the term that its sender is after, `own` is the sender's.
+/// Returns the label that the oracles check for `message`. `own` is the sender's current term,
+/// which is needed because a pre-vote message carries a future term.
 fn label(message: &pb::Message, own: Term) -> MessageLabel {
     let (term, index) = (Term(message.term), LogIndex(message.index));
     let plain = |kind| MessageLabel::plain(kind, own);
@@ -119,8 +122,9 @@ fn label(message: &pb::Message, own: Term) -> MessageLabel {
 }
 
 impl Tikv {
-    /// The library has been called. Where it changed its role it drew a timeout from the generator of
-    /// its thread: draw it again, from the seed.
+    /// Runs after each call into the library. On a role change the library picks an election
+    /// timeout with its thread-local RNG, so this function replaces the timeout with one derived
+    /// from the seed. In the asynchronous mode it also advances every pending `Ready`.
     fn called(&mut self) {
         let raft = &mut self.node.raft;
         let draw = (self.seed ^ raft.term).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
@@ -132,7 +136,8 @@ impl Tikv {
         }
     }
 
-    /// Steps 1 to 6 of the documentation. Step 3 is the host's: it applies what is committed.
+    /// Performs steps 1 to 6 of the documented `Ready` processing, except step 3, because the host
+    /// applies committed entries.
     fn ready(&mut self) -> Ready {
         let mut ready = self.node.ready();
         let messages = self.sends(ready.take_messages());
@@ -241,7 +246,7 @@ impl Raft for Tikv {
     fn receive(&mut self, _: NodeId, message: &Message) {
         let message =
             message.body::<pb::Message>().expect("all nodes use the same message type").clone();
-        // It refuses what it does not want.
+        // An error only means that the library rejected the message.
         let _ = self.node.step(message);
         self.called();
     }
@@ -261,7 +266,7 @@ impl Raft for Tikv {
     }
 
     fn read(&mut self, ticket: u64) -> Read {
-        // Before the first commit of its term a leader drops them without a word.
+        // A leader silently drops reads until it has committed an entry of its own term.
         if self.node.raft.state != StateRole::Leader || !self.node.raft.commit_to_current_term() {
             return Read::Refused;
         }
@@ -281,7 +286,7 @@ impl Raft for Tikv {
     }
 
     fn work(&mut self, work: &mut Vec<Work>) {
-        // All that was handed out before is done.
+        // The host calls this only after it has completed all earlier work.
         if self.way == ASYNC {
             self.node.on_persist_ready(self.number);
             self.node.advance_apply();

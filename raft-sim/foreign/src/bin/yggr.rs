@@ -1,20 +1,24 @@
-//! `yggr-core` 0.1 under `raft-sim`, in four ways to use it.
+//! Runs `yggr-core` 0.1 in `raft-sim`, in four variants.
 //!
-//! `yggr` is the library as it is, without leases. The others set aside what that shows at once.
-//! `yggr-careful` does no more; `yggr-lease` has the longest lease that the library's own runtime
-//! allows; and `yggr-runtime` answers clients as that runtime does, and halts at a wrong answer.
+//! `yggr` uses the library as is, without leases. The other variants work around the problems that
+//! `yggr` hits immediately, so that fuzzing can find others:
+//!
+//! - `yggr-careful` has only these workarounds.
+//! - `yggr-lease` also uses the longest lease that the library's runtime allows.
+//! - `yggr-runtime` also replies to clients as that runtime does, and halts when a reply is wrong.
 
 use std::collections::BTreeMap;
 
 use raft_sim::host::*;
 use yggr_core::{self as y, Action, AppendEntriesResult, Event, LogPayload, RoleState};
 
-/// By the order of their names; 0 is `yggr`.
+/// Variant numbers follow the order of the system names in `main`. Variant 0 is `yggr`.
 const CAREFUL: u8 = 1;
 const LEASE: u8 = 2;
 const RUNTIME: u8 = 3;
 
-/// In ticks, as the runtime has them by default.
+/// The election timeout in ticks. This and the heartbeat interval are the defaults of the library's
+/// runtime.
 const ELECTION: u64 = 10;
 const HEARTBEAT: u64 = 3;
 
@@ -23,7 +27,7 @@ struct Yggr {
     engine: y::Engine<Bytes>,
     tick: Work,
     work: Vec<Work>,
-    /// Whose proposals wait, by index.
+    /// The positions of pending proposals, by log index.
     waiting: BTreeMap<y::LogIndex, LogPosition>,
 }
 
@@ -120,8 +124,9 @@ impl Yggr {
         }
     }
 
-    /// Answers clients as `apply_entries` in the runtime's `node.rs`: by index alone. Returns what
-    /// is wrong with an answer.
+    /// Matches applied entries to pending proposals by index alone, as `apply_entries` in the
+    /// runtime's `node.rs` does. Returns an error message if a client would receive the result of a
+    /// different entry.
     fn answer(&mut self, applied: &[y::LogEntry<Bytes>]) -> Option<String> {
         let mut wrong = None;
         for entry in applied {
@@ -184,7 +189,8 @@ impl Raft for Yggr {
 
     fn receive(&mut self, from: NodeId, message: &Message) {
         let Some(mut message_body) = message.body::<y::Message<Bytes>>().cloned() else { return };
-        // Its snapshots leave out who made them, and whoever takes one hears that node no more.
+        // Workaround: a snapshot's member list omits its creator, so the receiver would ignore the
+        // leader after installing the snapshot.
         if let y::Message::InstallSnapshotRequest(it) = &mut message_body
             && self.way >= CAREFUL
         {
