@@ -1,13 +1,14 @@
-//! A history as it was known at some moment.
+//! Truncates a history to what was known at a given time.
 //!
-//! What was invoked later is not there, and what returned later has an unknown outcome. If the whole
-//! has an order, so has this: every operation took effect at a moment of its interval, and those
-//! that did so by then are an order of what is left. So whatever contradicts itself here contradicts
-//! itself in the whole.
+//! Operations invoked later are removed, and operations that returned later get an unknown outcome.
+//! If the whole history is linearizable, so is the truncated one: each operation takes effect at
+//! some point in its interval, and those that did so by the given time form a valid order. A
+//! violation in the truncated history is therefore a violation in the whole.
 
 use super::history::Operation;
 
-/// `part`, in order of invocation, as it was known at time `at`. `open` holds what changes by that.
+/// Returns `part`, which must be sorted by invocation, as it was known at time `at`. `open`
+/// provides storage for the operations whose outcome becomes unknown.
 pub(super) fn until<'a, C: Clone, R: Clone>(
     part: &[&'a Operation<C, R>],
     at: u64,

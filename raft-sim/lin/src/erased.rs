@@ -1,9 +1,9 @@
-//! Any model without its types.
+//! Type erasure for models.
 //!
-//! Checking, explaining and comparing are much code, and the compiler makes it anew for every model.
-//! Here calls and answers are places in one history, and the model behind them is asked through
-//! pointers, so that code is made once. What a search asks millions of times, the space of numbered
-//! states, is still the model's own.
+//! The code that checks, explains and compares histories is large, and would be compiled again for
+//! every model. This module represents calls and replies as indexes into one history and calls the
+//! real model through dynamic dispatch, so that code is compiled once. The state space, which a
+//! search queries millions of times, remains the model's own implementation.
 
 use core::{
     any::Any,
@@ -19,11 +19,11 @@ use super::{
     window::with_unknown_outcome,
 };
 
-/// The call or the answer of an operation, by its place in the history.
+/// A type-erased call or reply, identified by the index of its operation in the history.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OpIndex {
     place: u32,
-    /// The same for calls, or answers, that are known to be equal.
+    /// An equivalence class, shared by calls (or replies) that are known to be equal.
     kind: u32,
 }
 
@@ -41,19 +41,20 @@ impl Hash for OpIndex {
     }
 }
 
-/// An operation of a history whose model is behind it.
+/// A type-erased operation.
 pub(super) type Op = Operation<OpIndex, OpIndex>;
-/// An operation of the model behind it.
+/// An operation with the call and reply types of model `M`.
 type TypedOperation<M> = Operation<<M as Model>::Call, <M as Model>::Reply>;
 
-/// A model, and the history that is asked about.
+/// A model together with the typed history that type-erased operations refer to.
 pub(super) struct BoundModel<M: Model> {
     model: M,
     history: Vec<TypedOperation<M>>,
-    /// In order, and for each operation which of them.
+    /// The distinct keys in sorted order. The next field holds each operation's index into this
+    /// list.
     keys: Vec<M::Key>,
     key_of: Vec<u32>,
-    /// The same operations as if nobody had seen their outcome, made when somebody asks.
+    /// For each operation, a lazily created copy with an unknown outcome.
     loose: Vec<OnceCell<Box<TypedOperation<M>>>>,
 }
 
@@ -76,22 +77,23 @@ impl<M: Model<State: 'static>> BoundModel<M> {
         Self { model, history, keys: numbers.into_keys().collect(), key_of, loose }
     }
 
-    /// The model for [`BoundModel::operations`].
+    /// Returns the type-erased model for the operations from [`BoundModel::operations`].
     pub(super) fn model(&self) -> Erased<'_> {
         Erased(self)
     }
 
-    /// The history as its model knows it.
+    /// Returns the typed history.
     pub(super) fn history(&self) -> &[TypedOperation<M>] {
         &self.history
     }
 
-    /// The history. No two calls are taken for equal.
+    /// Returns the type-erased history, in which no two calls or replies compare equal.
     pub(super) fn operations(&self) -> Vec<Op> {
         self.each(|place| (place, place))
     }
 
-    /// The same with equal calls and equal answers known as such. For a handful of operations.
+    /// Returns the type-erased history, in which equal calls and equal replies compare equal. This
+    /// takes quadratic time, so use it only for small histories.
     pub(super) fn operations_compared(&self) -> Vec<Op> {
         let history = &self.history;
         let first = |is: &dyn Fn(&TypedOperation<M>) -> bool| {
@@ -144,7 +146,7 @@ impl<M: Model<State: 'static>> BoundModel<M> {
     }
 }
 
-/// What a model is asked, in terms that are the same for all.
+/// The object-safe form of the `Model` trait.
 trait DynModel {
     fn key(&self, call: OpIndex) -> u32;
     fn print_key(&self, key: u32, f: &mut fmt::Formatter<'_>) -> fmt::Result;
@@ -231,7 +233,7 @@ impl<M: Model<State: 'static>> DynModel for BoundModel<M> {
     }
 }
 
-/// The model of a [`BoundModel`] history.
+/// The type-erased model of a [`BoundModel`] history.
 #[derive(Clone, Copy)]
 pub(super) struct Erased<'a>(&'a dyn DynModel);
 
@@ -307,7 +309,7 @@ impl<'t> Model for Erased<'t> {
     }
 }
 
-/// A key: its place among all of its history, in order.
+/// A type-erased key, represented by its rank among the keys of the history.
 #[derive(Clone, Copy)]
 pub(super) struct Key<'a> {
     rank: u32,
@@ -340,7 +342,7 @@ impl PartialEq for Key<'_> {
 
 impl Eq for Key<'_> {}
 
-/// A state of any model.
+/// A type-erased model state.
 pub(super) struct State(Box<dyn AnyState>);
 
 impl State {
@@ -348,7 +350,8 @@ impl State {
         Self(Box::new(state))
     }
 
-    /// The state itself. A history has one model, and so states of one type.
+    /// Returns the concrete state. Panics if `S` is not the state type of the model that created
+    /// it.
     pub(super) fn get<S: 'static>(&self) -> &S {
         let state: &dyn Any = &*self.0;
         state.downcast_ref().expect("a state is only used with the model that created it")
@@ -365,7 +368,7 @@ impl State {
     }
 }
 
-/// What a [`State`] can hold.
+/// The object-safe operations that a [`State`] needs from the value that it holds.
 pub(super) trait AnyState: Any + Debug {
     fn copy(&self) -> Box<dyn AnyState>;
     fn is(&self, other: &dyn Any) -> bool;

@@ -1,10 +1,16 @@
-//! Explaining a violation: a few operations that are enough, and why nothing works.
+//! Explains a violation with a small set of operations that have no valid order.
 //!
-//! A history of a thousand operations convinces nobody. Which few are enough is found by loosening
-//! the others (`few.rs`), among the last operations if they contradict each other whatever came
-//! before (`window.rs`), else behind an answer that shows all of the state (`shown.rs`), else among
-//! all. What is told was checked: these operations alone have no order, and with the outcome of any
-//! one of the facts unknown they have.
+//! A violation among a thousand operations is hard to verify by hand. This module minimizes it by
+//! *loosening* operations, that is, by treating their outcome as unknown. The operations that
+//! cannot be loosened are the *facts*, and the writes that they observed are the *sources*. It
+//! looks for them in this order:
+//!
+//! 1. Among the last operations, if those conflict regardless of the earlier history.
+//! 2. After a reply that reveals the whole state.
+//! 3. Among all operations.
+//!
+//! The result is verified. The reported operations alone have no valid order, and if the result is
+//! minimal, loosening any one fact gives them one.
 
 mod draw;
 mod few;
@@ -34,96 +40,112 @@ use super::{
     window::{Finding, Window, Work, contradiction},
 };
 
-/// A small part of an illegal history that is illegal by itself.
+/// A small subset of a non-linearizable history, called the *core*, that is not linearizable by
+/// itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
-    /// Ids of its operations, in order of invocation.
+    /// The ids of a small set of operations (the *core*) that is not linearizable by itself, in
+    /// order of invocation.
     pub core: Vec<u64>,
-    /// Whether no single removal is possible any more; `false`: the budget was hit first.
+    /// Whether the reported set of conflicting operations is minimal. If this is `false`, the
+    /// search budget ran out and a smaller set may exist.
     pub minimal: bool,
-    /// The longest legal order of the core, as ids.
+    /// The longest valid order that was found for some of the conflicting operations in `core`, as
+    /// operation ids.
     pub prefix: Vec<u64>,
-    /// What could come next behind the prefix, and why it cannot: one line each.
+    /// Each operation that is not in `prefix`, with a one-line reason why it cannot come next.
     pub candidates: Vec<(u64, String)>,
-    /// The core as a drawing, one operation a line.
+    /// A text diagram of the conflicting operations, one per line.
     pub timeline: String,
-    /// The core among its neighbours on the same key, in order of invocation.
+    /// The conflicting operations and their neighbours on the same key, in order of invocation, for
+    /// display in a diagram.
     pub drawn: Vec<Drawn>,
 }
 
-/// An operation as it is drawn.
+/// An operation prepared for display in a diagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Drawn {
-    /// Its id.
+    /// The id of the operation.
     pub op: u64,
-    /// Who asked.
+    /// The client that invoked the operation.
     pub client: u64,
-    /// When it was invoked.
+    /// The invocation time.
     pub invoked: u64,
-    /// When it returned; `None`: never.
+    /// The return time, or `None` if the outcome is unknown.
     pub returned: Option<u64>,
-    /// Call and reply, in words.
+    /// A description of the call and its reply.
     pub text: String,
-    /// The log index it claims.
+    /// The log index that the operation reported, if any.
     pub index: Option<u64>,
-    /// Whether it belongs to the core.
+    /// Whether the operation is one of those that demonstrate the violation, rather than a
+    /// neighbour shown for context.
     pub core: bool,
-    /// Its place in the longest legal order of the core, from 1.
+    /// The operation's position in the longest valid order of the conflicting operations, counting
+    /// from 1, or `None` if it is not in that order.
     pub place: Option<usize>,
 }
 
-/// A violation with what it takes to tell it in other words than ours.
+/// A violation in structured form, from which a caller can build its own description. `S` is the
+/// model's state type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Contradiction<S> {
-    /// The operations and their longest legal order.
+    /// The conflicting operations and their longest valid order.
     pub explanation: Explanation,
-    /// Of its core, the operations that contradict each other whatever the others did and when:
-    /// were the outcome of any one of them unknown too, there would be an order.
+    /// The core operations that conflict regardless of whether and when the others took effect. If
+    /// the explanation is minimal, a valid order exists as soon as the outcome of any one of them
+    /// is unknown.
     pub facts: Vec<u64>,
-    /// The others of its core, which are there because a fact saw what they did.
+    /// The other operations of the explanation, which are included only because one of the
+    /// conflicting operations in `facts` observed their effect.
     pub sources: Vec<u64>,
-    /// The operation that has no place behind the longest legal order.
+    /// The operation that cannot be placed after the longest valid order.
     pub stuck: u64,
-    /// The state it would find there.
+    /// The state that `stuck` would encounter after the longest valid order.
     pub state: S,
-    /// Whether it can have found that state. `false`: it contradicts whatever the others did, and
-    /// there are too many to say what they did.
+    /// Whether `stuck` could really have encountered `state`. This is `false` if `stuck` is wrong
+    /// regardless of the other operations and their effect could not be computed, for example
+    /// because there are too many.
     pub met: bool,
-    /// The operation that left that state; `None`: it was so from the beginning.
+    /// The operation that produced `state`, or `None` if it is the initial state.
     pub since: Option<u64>,
-    /// Where in that order its answer would have been right.
+    /// The last point in the longest valid order at which the reply of `stuck` would have been
+    /// correct.
     pub right: Right,
 }
 
-/// Where in an order an answer would have been right.
+/// The last point in an order at which a reply would have been correct.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Right {
-    /// Nowhere.
+    /// The reply is not correct at any point.
     Never,
-    /// Only before anything happened.
+    /// The reply is correct only in the initial state.
     AtFirst,
-    /// The last time behind this operation.
+    /// The reply was last correct after the operation with this id.
     Behind(u64),
 }
 
-/// Situations the whole may take to be judged once more.
+/// The budget, in search states, for checking the whole input again before it is explained.
 const JUDGED_MAX: u64 = 20_000_000;
-/// Choices of facts that are judged.
+/// The maximum number of subsets of operations to check while minimizing a violation.
 const ATTEMPTS_MAX: usize = 2_000;
-/// Situations visited for them in all.
+/// The total budget, in search states, for checking all candidates.
 const WORK_MAX: u64 = 1_000_000;
-/// Situations one search of what was chosen may take.
+/// The budget, in search states, for one search of the selected operations.
 const CONFIGURATIONS_MAX: u64 = 200_000;
-/// With more sources than this all are told.
+/// The maximum number of sources that are minimized. If there are more, all are reported.
 const TRIMMED_MAX: usize = 100;
-/// Moments at which the last operations are looked at.
+/// The maximum number of truncation times at which the last operations are examined.
 const MOMENTS_MAX: usize = 24;
-/// With more operations than this and no few late ones that are enough, all are told.
+/// The maximum number of operations that are minimized as a whole. A longer history without a small
+/// local conflict is reported in full.
 const SHRUNK_MAX: usize = 4_000;
 
-/// Explains why one key's `part` (in order of invocation, illegal) has no order. `None` if the
-/// budget does not suffice to show that it has none.
+/// Explains why `part` is not linearizable. `part` must hold the operations of one key in order of
+/// invocation.
+///
+/// Returns `None` if `part` is linearizable, or if the budget runs out or `stop` returns `true`
+/// before a violation is established.
 pub fn explain<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
@@ -139,7 +161,7 @@ pub fn explain<M: Model>(
     }
 }
 
-/// The same for `part` that was found `illegal`, with what it takes to tell it in other words.
+/// Builds a structured explanation for `part`, which is already known to be `illegal`.
 pub(super) fn why<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
@@ -161,7 +183,8 @@ pub(super) fn why<M: Model>(
             .then(|| conflict_near_end(model, &until(part, at, &mut open), &work, &mut again))??;
         tell(model, part, &few, None)
     };
-    // What a few operations show early, they still show when all is known.
+    // A conflict that is visible at an early time is also visible at the end, so test the earliest
+    // and latest times before those in between.
     if let [first, between @ .., end] = &moments[..] {
         if let Some(told) = look(*first) {
             return Some(told);
@@ -188,7 +211,7 @@ pub(super) fn why<M: Model>(
     })
 }
 
-/// A few of the last operations, if they are enough.
+/// Looks for a small conflict among the last operations of `part`.
 fn conflict_near_end<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
@@ -201,7 +224,8 @@ fn conflict_near_end<M: Model>(
     Some(settle(model, part, &room.within, room.facts(), &mut judge, work, again))
 }
 
-/// A few of all operations. `core` are enough, as far as is known.
+/// Looks for a small conflict among all operations, starting from `core`, the ids that the checker
+/// blamed.
 fn conflict_anywhere<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
@@ -216,8 +240,8 @@ fn conflict_anywhere<M: Model>(
         return None;
     }
     if outside.is_empty() {
-        // Nothing is known but that all of it has no order. Taking out what nothing else can tell
-        // leaves less to think about than loosening it.
+        // The checker blamed the whole history. First remove operations that no remaining one can
+        // have observed, which shrinks the search more than loosening them would.
         inside = reduce(model, &inside, &mut |rest| {
             again().then(|| {
                 let whole = FullHistoryCheck::new(model, rest, &[], work);
@@ -226,7 +250,8 @@ fn conflict_anywhere<M: Model>(
         });
     }
     loop {
-        // What the chosen ones may have seen; what none of them can see does not matter.
+        // Include the operations that the selected ones may have observed. The others cannot affect
+        // the result.
         let seen = |other: &&Operation<_, _>| inside.iter().any(|one| model.may_see(one, other));
         let (around, rest): (Vec<_>, Vec<_>) = mem::take(&mut outside).into_iter().partition(seen);
         let whole = FullHistoryCheck::new(model, &inside, &around, work);
@@ -235,7 +260,8 @@ fn conflict_anywhere<M: Model>(
         if judge(&facts) == Finding::Contradiction {
             return Some(settle(model, part, &inside, facts, &mut judge, work, again));
         }
-        // When those took place matters as well.
+        // The timing of the observed operations matters too, so let them become part of the
+        // conflicting set.
         if around.is_empty() || inside.len() + around.len() > SHRUNK_MAX || !again() {
             return None;
         }
@@ -245,9 +271,10 @@ fn conflict_anywhere<M: Model>(
     }
 }
 
-/// As few as possible of `facts`, which are among `inside`; `judge` says whether they are enough.
-/// Then looks at these few alone, as they were: should they contradict each other even if the outcome
-/// of one fact is unknown, others of them may be enough. They are taken if that makes fewer.
+/// Minimizes `facts`, a mask over `inside`, using `judge` to test whether a set still conflicts.
+///
+/// It then checks the result in isolation. If the selected operations still conflict with one fact
+/// loosened, it switches to that conflict, provided that it is smaller.
 fn settle<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
@@ -277,7 +304,7 @@ fn settle<M: Model>(
             let known = given.iter().zip(&can_be_fact).all(|(given, can)| !given || *can);
             let all = given.iter().filter(|given| **given).count() == other.facts.len();
             let fewer = other.minimal && other.len() < chosen.len() && known && all;
-            // What is left out may have mattered.
+            // Verify the smaller set in context, because the omitted operations may matter.
             (fewer && judge(&given) == Finding::Contradiction).then_some(other)
         });
         match fewer {
@@ -289,8 +316,8 @@ fn settle<M: Model>(
     with_sources_of_sources(model, part, few, work)
 }
 
-/// Leaves out sources without which there still is an order as soon as one fact is loosened: an order
-/// that was found may use more than it needs.
+/// Removes each source that is not needed for an order to exist when any one fact is loosened. The
+/// orders that identified the sources may have used more operations than necessary.
 fn with_needed_sources<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
@@ -318,8 +345,9 @@ fn with_needed_sources<M: Model>(
     few
 }
 
-/// What came before a window counts as past there. Alone it must be a fact as well, if the others
-/// could agree had it happened later.
+/// Promotes sources to facts where their timing matters. In a window, earlier operations are
+/// assumed to be in the past, but in isolation a loosened one could take effect later and resolve
+/// the conflict.
 fn with_past<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
@@ -345,11 +373,11 @@ fn with_past<M: Model>(
     few
 }
 
-/// Operations added at most so that the sources are explained too.
+/// The maximum number of operations added to explain what the sources themselves observed.
 const ADDED_MAX: usize = 12;
 
-/// What a source saw itself has nothing to do with the contradiction. But alone it would be one, so
-/// its own sources are added, if they are few.
+/// Adds the writes that the sources observed, if there are only a few. They are unrelated to the
+/// conflict, but without them a source would itself appear to be a violation.
 fn with_sources_of_sources<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
@@ -384,7 +412,7 @@ fn with_sources_of_sources<M: Model>(
             return few;
         }
     }
-    // What was added may also make room for an order.
+    // Verify the conflict again, because the added operations may permit an order.
     let chosen = choose(part, &all);
     let facts: Vec<bool> = chosen.iter().map(|op| all.facts.contains(&op.op)).collect();
     let stands = FullHistoryCheck::new(model, &chosen, &[], work).judge(&facts, true)

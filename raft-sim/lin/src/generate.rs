@@ -1,24 +1,25 @@
-//! Histories that are linearizable by construction: for tests and for measuring.
+//! Generates key-value histories that are linearizable by construction, for tests and benchmarks.
 //!
-//! Clients take turns at random; each operation is invoked, takes effect on one
-//! machine at one moment in between, and returns what it got there. The moments are an order that
-//! explains everything, and their numbers are honest hints.
+//! Clients take steps in random order. Each operation is invoked, takes effect atomically on a
+//! single state machine, and later returns the result that it got there. The order in which
+//! operations take effect is a valid linearization, and is recorded in their `index` hints.
 
 use super::{history::Operation, model::Model, models::kv::Kv};
 use crate::models::kv::{Call, Reply};
 
-/// A small generator of its own, so that the same seed gives the same history for ever.
+/// A small self-contained random number generator, so that the history for a seed never changes
+/// with a dependency.
 #[derive(Clone, Debug)]
 pub struct Dice(u64);
 
 impl Dice {
-    /// Starts at `seed`.
+    /// Creates a generator from `seed`.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next 64 bits (splitmix64).
+    /// Returns the next 64 random bits, using SplitMix64.
     pub const fn roll(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -27,54 +28,58 @@ impl Dice {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`, which must not be 0.
+    /// Returns a random number in `0..bound`. Panics if `bound` is 0.
     pub const fn below(&mut self, bound: u64) -> u64 {
         self.roll() % bound
     }
 
-    /// True once in `n` times.
+    /// Returns `true` with probability `1/n`. Panics if `n` is 0.
     pub const fn one_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }
 }
 
-/// Which calls are made besides reads, which are half of all.
+/// The kinds of writes in a generated history. About half of all operations are reads in every
+/// case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Calls {
-    /// Put.
+    /// Only put.
     Register,
     /// Put and compare-and-set.
     CasRegister,
     /// Put and append.
     Append,
-    /// All.
+    /// Put, compare-and-set, append and delete.
     All,
 }
 
-/// What to generate.
+/// The parameters of a generated history.
 #[derive(Clone, Copy, Debug)]
 pub struct Shape {
-    /// Operations.
+    /// The number of operations.
     pub operations: usize,
-    /// Clients, each with at most one operation open.
+    /// The number of concurrent clients, each with at most one operation in flight.
     pub clients: u64,
-    /// Keys.
+    /// The number of keys.
     pub keys: u32,
-    /// Which calls.
+    /// The kinds of writes to generate.
     pub calls: Calls,
-    /// Values are drawn from this many; `None`: every write has its own.
+    /// The number of distinct values to draw from, or `None` to give every write a unique value.
     pub values: Option<u64>,
-    /// One in how many outcomes is unknown; `None`: none.
+    /// With `Some(n)`, about one in `n` operations has an unknown outcome. With `None`, all
+    /// operations return.
     pub unknown_one_in: Option<u64>,
 }
 
-/// A history of `shape`, with honest hints.
+/// Generates a linearizable history with the given `shape` and correct `index` hints. The result is
+/// deterministic for a given `seed`.
 #[must_use]
 pub fn linearizable(seed: u64, shape: &Shape) -> Vec<Operation> {
     let mut dice = Dice::new(seed);
     let mut history: Vec<Operation> = Vec::with_capacity(shape.operations);
     let mut states = vec![None; shape.keys as usize];
-    // Per client: its number, and its operation with whether it has taken effect.
+    // For each client: its id, and its pending operation with a flag for whether that has taken
+    // effect.
     let mut clients: Vec<(u64, Option<(usize, bool)>)> =
         (0..shape.clients).map(|client| (client, None)).collect();
     let (mut clock, mut index, mut fresh, mut numbers) = (0, 0, 0, shape.clients);
@@ -123,7 +128,8 @@ pub fn linearizable(seed: u64, shape: &Shape) -> Vec<Operation> {
     }
     for operation in &mut history {
         if operation.returned.is_none() {
-            operation.reply = None; // It took effect, but nobody was told.
+            // The operation may have taken effect, but its client never received the reply.
+            operation.reply = None;
         }
     }
     history
@@ -140,7 +146,8 @@ fn call(
     if dice.one_in(2) {
         return Call::Get { key };
     }
-    // With values of their own, a blind guess would never match: expect what is there now.
+    // With unique values, a randomly chosen expected value would never match, so compare against
+    // the current one.
     let old = match &states[key as usize] {
         Some(list) => expected.or(list.first().copied()),
         None => None,
@@ -153,7 +160,7 @@ fn call(
     }
 }
 
-/// The right reply to `call` in `state`, which it changes.
+/// Applies `call` to `state` and returns the correct reply.
 pub(super) fn answer(state: &mut Option<Vec<u64>>, call: &Call) -> Reply {
     let reply = match call {
         Call::Get { .. } => Reply::Value { value: state.clone() },

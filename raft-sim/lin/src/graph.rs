@@ -1,14 +1,31 @@
-//! What must come before what, as a graph: an order, or a circle that shows there is none.
+//! A precedence graph of operations, which yields either a topological order or a cycle.
 //!
-//! Answers and real time force some operations before others. If no circle of such demands exists,
-//! any order that respects them all is a candidate to replay; a circle is a proof that nothing
-//! works. Real time alone would be a quadratic number of demands; passing them through a chain of
-//! moments makes it linear. Kahn 1962 (topological order); the use for histories is Adya's, as in
+//! Replies and real-time order force some operations to precede others. If these constraints are
+//! acyclic, any order that satisfies them is a candidate to replay against the model. A cycle
+//! proves that no valid order exists. Real-time order alone would need a quadratic number of edges,
+//! so it is routed through a chain of auxiliary time nodes, which needs only a linear number.
+//!
+//! The topological sort follows Kahn 1962. Applying such graphs to histories is due to Adya, as in
 //! Elle (Alvaro and Kingsbury 2020).
 
 use super::history::Operation;
 
-/// A graph that is only added to.
+/// A directed graph of ordering constraints. Nodes and edges can be added but not removed.
+///
+/// # Examples
+///
+/// ```
+/// use raft_lin::graph::Graph;
+///
+/// let mut graph = Graph::new(3);
+/// graph.edge(2, 0);
+/// graph.edge(0, 1);
+/// assert_eq!(graph.order(), Ok(vec![2, 0, 1]));
+///
+/// // With a cycle, there is no order.
+/// graph.edge(1, 2);
+/// assert!(graph.order().is_err());
+/// ```
 #[derive(Clone, Debug, Default)]
 pub struct Graph {
     nodes: u32,
@@ -16,31 +33,35 @@ pub struct Graph {
 }
 
 impl Graph {
-    /// A graph of `nodes` nodes, numbered from 0, without edges.
+    /// Creates a graph with `nodes` nodes, numbered from 0, and no edges.
     #[must_use]
     pub const fn new(nodes: u32) -> Self {
         Self { nodes, edges: Vec::new() }
     }
 
-    /// A further node.
+    /// Adds a node and returns its number.
     pub const fn node(&mut self) -> u32 {
         self.nodes += 1;
         self.nodes - 1
     }
 
-    /// `before` comes before `after`. An edge from a node to itself is a circle of one.
+    /// Adds the constraint that `before` precedes `after`. An edge from a node to itself is a
+    /// cycle.
     pub fn edge(&mut self, before: u32, after: u32) {
         self.edges.push((before, after));
     }
 
-    /// Memory held.
+    /// Returns the estimated memory use in bytes.
     #[must_use]
     pub const fn bytes(&self) -> u64 {
         self.edges.len() as u64 * 16 + self.nodes as u64 * 16
     }
 
-    /// Edges for real time among the operations of `part` whose nodes `node` tells: each that
-    /// returned comes before each that was invoked later.
+    /// Adds real-time constraints for the operations in `part`: each one that returned precedes all
+    /// that were invoked later.
+    ///
+    /// `node` maps an index in `part` to that operation's node, or to `None` to skip it. This
+    /// method also adds auxiliary nodes to the graph.
     pub fn real_time<C, R>(
         &mut self,
         part: &[&Operation<C, R>],
@@ -54,7 +75,7 @@ impl Graph {
             }
         }
         ends.sort();
-        // A moment stands for everything that returned before it.
+        // Each auxiliary time node comes after all operations that have returned by that time.
         let (mut moment, mut fresh) = (None, Vec::new());
         for (_, returns, node) in ends {
             if returns {
@@ -74,10 +95,10 @@ impl Graph {
         }
     }
 
-    /// All nodes in an order that respects every edge.
+    /// Returns all nodes in topological order.
     ///
     /// # Errors
-    /// The nodes of a circle, each before the next.
+    /// If the graph has a cycle, returns the nodes of one cycle, each with an edge to the next.
     pub fn order(&self) -> Result<Vec<u32>, Vec<u32>> {
         let count = self.nodes as usize;
         let (mut starts, mut waits) = (vec![0_u32; count + 1], vec![0_u32; count]);
@@ -115,7 +136,7 @@ impl Graph {
     }
 }
 
-/// A short circle among the nodes that still wait.
+/// Finds a short cycle among the nodes that the topological sort could not place.
 fn find_cycle<'a>(count: usize, waits: &[u32], behind: &impl Fn(u32) -> &'a [u32]) -> Vec<u32> {
     const STARTS_MAX: usize = 32;
     let mut before = vec![u32::MAX; count];
@@ -124,7 +145,7 @@ fn find_cycle<'a>(count: usize, waits: &[u32], behind: &impl Fn(u32) -> &'a [u32
             before[after as usize] = node;
         }
     }
-    // Every waiting node has a waiting one before it: going backwards ends in a circle.
+    // Every unplaced node has an unplaced predecessor, so walking backwards must reach a cycle.
     let mut seen = vec![false; count];
     let mut node = (0..count as u32).find(|&node| waits[node as usize] > 0).unwrap_or_default();
     while !seen[node as usize] {
@@ -138,7 +159,7 @@ fn find_cycle<'a>(count: usize, waits: &[u32], behind: &impl Fn(u32) -> &'a [u32
         at = before[at as usize];
     }
     best.reverse();
-    // The shortest way from some of its nodes back to themselves is often much shorter.
+    // A breadth-first search from some of the cycle's nodes often finds a much shorter cycle.
     for start in best.clone().into_iter().take(STARTS_MAX) {
         let mut came = vec![u32::MAX; count];
         let mut reached = vec![start];

@@ -1,108 +1,144 @@
-//! What clients saw: operations with an invocation, and a return if there was one.
+//! Histories: the operations that clients invoked and the replies that they received.
 //!
-//! A history is a set of intervals on one time line. An operation without a return is open for
-//! ever: it may have taken effect at any time after its invocation, or never. It is never closed at
-//! a timeout and never forgotten (knossos #10, etcd #14890): both would be lies. Herlihy and Wing
-//! 1990.
+//! A history is a set of intervals on one time line (Herlihy and Wing 1990). An operation without a
+//! return stays pending forever: it may take effect at any time after its invocation, or never. It
+//! is neither ended at a timeout nor dropped, because either would misrepresent what could have
+//! happened (see knossos #10 and etcd #14890).
 
 use core::fmt;
 
 use crate::models::kv::{Call, Reply};
 
-/// One operation of one client. Times are positions in the run's total order of invocations and
-/// returns: unique, so no two endpoints tie.
+/// One client operation: a call, the interval in which it ran, and its reply.
 ///
-/// The type parameters are the calls and replies of the [`Model`](super::model::Model) it belongs
-/// to; without them it is an operation of the simulator's key-value machine.
+/// Times only define the order of invocations and returns. They can be in any unit, but no two in a
+/// history may be equal.
+///
+/// `C` and `R` are the call and reply types of the [`Model`](super::model::Model). They default to
+/// those of the key-value model that the simulator uses.
+///
+/// # Examples
+///
+/// ```
+/// use raft_lin::history::{Operation, validate};
+/// use raft_lin::models::counter::{Call, Reply};
+///
+/// // This addition timed out, so it may take effect at any time after 0, or never.
+/// let add = Operation {
+///     op: 0,
+///     client: 0,
+///     invoked: 0,
+///     returned: None,
+///     call: Call::Add { key: 0, by: 5 },
+///     reply: None,
+///     index: None,
+/// };
+/// let read = Operation {
+///     op: 1,
+///     client: 1,
+///     invoked: 1,
+///     returned: Some(2),
+///     call: Call::Read { key: 0 },
+///     reply: Some(Reply::Sum(5)),
+///     index: None,
+/// };
+/// assert!(validate(&[add, read]).is_ok());
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation<C = Call, R = Reply> {
-    /// Unique in the history.
+    /// The id of the operation, which must be unique in the history.
     pub op: u64,
-    /// The client (process) that asked.
+    /// The client (a process, in Jepsen's terms) that invoked the operation.
     pub client: u64,
-    /// When it was invoked.
+    /// The time at which the client invoked the operation.
     pub invoked: u64,
-    /// When the client learnt the result; `None`: never (unknown outcome, open for ever).
+    /// The time at which the client received the reply, or `None` if the outcome is unknown and the
+    /// operation stays pending forever.
     pub returned: Option<u64>,
-    /// What was asked.
+    /// The request that the client made.
     pub call: C,
-    /// What was answered; `None` with `returned: None`.
+    /// The reply that the client received. This must be `None` exactly when `returned` is `None`.
     pub reply: Option<R>,
-    /// A hint, never trusted: index of the log entry (writes) or of the state (reads).
+    /// An optional hint at the linearization order: the log index of a write, or the applied index
+    /// of the state that a read observed. The checker verifies hints and never trusts them.
     pub index: Option<u64>,
 }
 
-/// Why a set of operations is no history. Nothing is repaired: a checker that guesses what was
-/// meant can turn a violation into a pass.
+/// The reason why input was rejected as a malformed history.
+///
+/// The checker never repairs its input, because a wrong guess could turn a violation into a pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HistoryError {
     /// Two operations have the same id.
     DuplicateOperation {
-        /// The id.
+        /// The duplicated id.
         op: u64,
     },
-    /// Two endpoints have the same time, so their order is not known.
+    /// Two invocations or returns have the same time, so their order is unknown.
     EndpointsTie {
-        /// The time.
+        /// The time that occurs twice.
         at: u64,
-        /// One operation.
+        /// The id of one of the operations.
         op: u64,
-        /// The other (or the same, if it returns when it is invoked).
+        /// The id of the other operation. This equals `op` if an operation returns at its own
+        /// invocation time.
         other: u64,
     },
     /// An operation returned before it was invoked.
     ReturnsBeforeInvoked {
-        /// Which.
+        /// The id of the operation.
         op: u64,
     },
-    /// A return without a reply.
+    /// An operation has a return time but no reply.
     ReturnWithoutReply {
-        /// Which.
+        /// The id of the operation.
         op: u64,
     },
-    /// A reply without a return.
+    /// An operation has a reply but no return time.
     ReplyWithoutReturn {
-        /// Which.
+        /// The id of the operation.
         op: u64,
     },
-    /// A reply of a kind this call never gets.
+    /// An operation has a kind of reply that its call can never produce.
     ForeignReply {
-        /// Which.
+        /// The id of the operation.
         op: u64,
     },
-    /// More operations than the checker can number.
+    /// The history has more operations than the checker supports.
     TooManyOperations {
-        /// The most that fit.
+        /// The maximum number of operations.
         max: usize,
     },
-    /// A line of a file is wrong.
+    /// A line of a history file is invalid.
     Line {
-        /// Line number, from 1.
+        /// The line number, counting from 1.
         line: usize,
-        /// What is wrong with it.
+        /// A description of the problem.
         reason: String,
     },
-    /// A client has two operations open at once; levels that follow clients need their order.
+    /// Two operations of one client overlap in time. Consistency levels that depend on each
+    /// client's own order of operations cannot be checked in that case.
     ClientOverlaps {
-        /// The client.
+        /// The id of the client.
         client: u64,
-        /// One operation.
+        /// The id of one of the operations.
         op: u64,
-        /// The other.
+        /// The id of the other overlapping operation.
         other: u64,
     },
-    /// An operation that is neither a read nor a write of a value of its own, at a level that is
-    /// defined for those only.
+    /// The requested consistency level is defined only for reads and for writes of unique values,
+    /// and an operation is neither.
     NotARegister {
-        /// Which.
+        /// The id of the operation.
         op: u64,
     },
-    /// There is nothing to check.
+    /// The history contains no operations.
     Empty,
-    /// The format could not be recognised, or does not fit the model asked for.
+    /// The file as a whole is unusable, for example because its format was not recognized or does
+    /// not match the requested model.
     Format {
-        /// What was seen and what to do.
+        /// A description of the problem and how to fix it.
         reason: String,
     },
 }
@@ -167,19 +203,23 @@ impl fmt::Display for HistoryError {
 
 impl std::error::Error for HistoryError {}
 
-/// The most operations one check takes; positions are 32-bit inside.
+/// The maximum number of operations in a history. The limit exists because the checker uses 32-bit
+/// indexes.
 pub const OPERATIONS_MAX: usize = 1 << 30;
 
-/// Checks what every algorithm relies on: ids and endpoints unique, returns after invocations,
-/// replies exactly where there are returns.
+/// Checks that `history` is well formed, as all of the checking algorithms assume.
+///
+/// Ids must be unique, and so must all invocation and return times. An operation must return after
+/// it is invoked, and must have a reply if and only if it has a return time.
 ///
 /// # Errors
-/// The first defect found, in the order of the variants.
+/// Returns the first defect found, or an error if there are more than [`OPERATIONS_MAX`]
+/// operations.
 pub fn validate<C, R>(history: &[Operation<C, R>]) -> Result<(), HistoryError> {
     if history.len() > OPERATIONS_MAX {
         return Err(HistoryError::TooManyOperations { max: OPERATIONS_MAX });
     }
-    // A history in invocation order with ascending ids is the common case and needs no sorting.
+    // Ids are usually ascending, which proves that they are unique without sorting.
     if history.windows(2).any(|pair| pair[0].op >= pair[1].op) {
         let mut ids: Vec<u64> = history.iter().map(|operation| operation.op).collect();
         ids.sort_unstable();
@@ -203,7 +243,8 @@ pub fn validate<C, R>(history: &[Operation<C, R>]) -> Result<(), HistoryError> {
             (None, None) => {}
         }
     }
-    // Endpoints are usually numbered without gaps: then one bit each tells whether any tie.
+    // Times are usually small consecutive numbers, so a bitmap can detect duplicates without
+    // sorting.
     let bound = endpoints.len() * 8;
     if endpoints.iter().all(|&(at, _)| at < bound as u64) {
         let mut taken = vec![0_u64; bound / 64 + 1];

@@ -1,8 +1,9 @@
-//! A violation as one page that needs nothing else.
+//! Renders a violation as a self-contained HTML page.
 //!
-//! Time runs to the right, one line a client; the operations that are enough for the
-//! violation stand out among their neighbours, with their places in the longest legal order. No
-//! script and no file beside it: the page can be sent and kept.
+//! The page shows a timeline with one row per client. The operations that suffice to show the
+//! violation are highlighted among their neighbours and labelled with their positions in the
+//! longest valid order. The page uses no scripts or external files, so it is easy to share and
+//! archive.
 
 use core::fmt::Write;
 use std::collections::BTreeMap;
@@ -12,11 +13,13 @@ use super::{
     formats::{ToldOperation, Violation},
 };
 
-/// Width of one moment, height of one line, in pixels.
+/// The horizontal distance between consecutive events, in pixels. The next constant is the height
+/// of a row.
 const MOMENT: usize = 26;
 const LINE: usize = 34;
 const LEFT: usize = 110;
-/// Characters of an operation's words in the drawing; the whole is in its tooltip and the table.
+/// The maximum number of characters shown of any one text. Longer text is truncated with an
+/// ellipsis.
 const WORDS_MAX: usize = 300;
 
 const STYLE: &str = "body{font:14px/1.45 system-ui,sans-serif;margin:2em;color:#1b1b1b;\
@@ -28,7 +31,8 @@ stroke:#c05600}.stuck{fill:#ffb3ab;stroke:#a8071a}.open{stroke-dasharray:5 3}\
 @media(prefers-color-scheme:dark){body{background:#16181b;color:#e6e6e6}text{fill:#e6e6e6}\
 .op{fill:#2d333b}.core{fill:#6b3d00}.stuck{fill:#7a1a1a}.draw{border-color:#444}}";
 
-/// The page for a history called `name` that breaks on `key` at operation `stuck`.
+/// Renders the HTML page for a violation on `key` in the history called `name`. `stuck` is the id
+/// of the operation that cannot be placed in the order.
 #[must_use]
 pub fn page(name: &str, key: &str, stuck: u64, explanation: &Explanation) -> String {
     let intro = format!(
@@ -44,7 +48,8 @@ pub fn page(name: &str, key: &str, stuck: u64, explanation: &Explanation) -> Str
     render_page(name, &intro, stuck, explanation, &names)
 }
 
-/// The same for a file, in its own words.
+/// Renders the HTML page for a violation in the history file called `name`, using the file's own
+/// names and line numbers. `hints` are shown below the summary.
 #[must_use]
 pub fn page_in_words(
     name: &str,
@@ -80,7 +85,7 @@ pub fn page_in_words(
     render_page(name, &intro, stuck, explanation, &Names { label: &label, client: &client })
 }
 
-/// What operations and clients are called on the page.
+/// Functions that produce the labels of operations and clients on the page.
 struct Names<'a> {
     label: &'a dyn Fn(u64) -> String,
     client: &'a dyn Fn(&Drawn) -> String,
@@ -184,7 +189,7 @@ fn drawing(page: &mut String, explanation: &Explanation, stuck: u64, names: &Nam
     page.push_str("</svg></div>\n");
 }
 
-/// Text as HTML text or attribute, cut where it is very long.
+/// Escapes `text` for use in HTML content or attributes, and truncates it if it is very long.
 fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for (at, c) in text.chars().enumerate() {

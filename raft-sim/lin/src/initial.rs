@@ -1,9 +1,9 @@
-//! Histories that do not begin in a model's own first state.
+//! Support for histories that do not begin in the model's initial state.
 //!
-//! A test writes 0 before it starts to record, a database still holds what the last run left. Such a
-//! history is checked against the same model, begun elsewhere ([`Starting`]). Nobody has to know
-//! that beforehand: an answer that no operation of the history can explain tells where it may have
-//! begun ([`suspect`]).
+//! For example, a test may write 0 before it starts recording, or a database may still hold data
+//! from an earlier run. [`Starting`] wraps a model to give it a different initial state. That state
+//! need not be known in advance: [`suspect`] infers a candidate from a reply that no operation in
+//! the history can explain.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +18,33 @@ use super::{
     space::Space,
 };
 
-/// A model whose keys begin in states of the caller's choice.
+/// A [`Model`] wrapper that overrides the initial state of some or all keys.
 ///
-/// It is a [`Model`] like any other: give it to [`check_model`](super::check_model), to a stream or to
-/// [`explain`](super::explain()).
+/// It can be used like any other model, for example with [`check_model`](super::check_model), a
+/// streaming check or [`explain`](super::explain()).
+///
+/// # Examples
+///
+/// ```
+/// use raft_lin::history::Operation;
+/// use raft_lin::initial::Starting;
+/// use raft_lin::models::counter::{Call, Counter, Reply};
+/// use raft_lin::{Budget, Verdict, check_model};
+///
+/// // The counter was already at 100 when recording began.
+/// let history = [Operation {
+///     op: 0,
+///     client: 0,
+///     invoked: 0,
+///     returned: Some(1),
+///     call: Call::Read { key: 0 },
+///     reply: Some(Reply::Sum(100)),
+///     index: None,
+/// }];
+/// let model = Starting::every(Counter, 100);
+/// let report = check_model(&model, &history, &Budget::default(), &mut || false).unwrap();
+/// assert!(matches!(report.verdict, Verdict::Ok { .. }));
+/// ```
 #[derive(Clone, Debug)]
 pub struct Starting<M: Model> {
     model: M,
@@ -30,19 +53,20 @@ pub struct Starting<M: Model> {
 }
 
 impl<M: Model> Starting<M> {
-    /// Every key begins in `state`.
+    /// Wraps `model` so that every key begins in `state`.
     #[must_use]
     pub const fn every(model: M, state: M::State) -> Self {
         Self { model, every: Some(state), keys: BTreeMap::new() }
     }
 
-    /// The keys named begin in the states given with them, all others where `model` does.
+    /// Wraps `model` so that each key in `keys` begins in the state given for it. Other keys keep
+    /// the model's initial state.
     #[must_use]
     pub const fn keys(model: M, keys: BTreeMap<M::Key, M::State>) -> Self {
         Self { model, every: None, keys }
     }
 
-    /// The state in which `key` begins, if it is another than the model's own.
+    /// Returns the initial state of `key` if it differs from that of the wrapped model.
     fn elsewhere(&self, key: &M::Key) -> Option<&M::State> {
         let chosen = self.keys.get(key).or(self.every.as_ref())?;
         (*chosen != self.model.initial_of(key)).then_some(chosen)
@@ -80,8 +104,9 @@ impl<M: Model> Model for Starting<M> {
         self.model.fits(call, reply)
     }
 
-    /// A read of what was there first saw no write. A write of that same value could be taken for
-    /// it, and a read of nothing at all would need a write of nothing: neither is a register's.
+    /// Reports a read of the overridden initial value as a read that observed no write. Returns
+    /// `None` for a write of that same value, which would make such reads ambiguous, and for a read
+    /// of the empty value, which no register write produces.
     fn access(&self, call: &M::Call, reply: Option<&M::Reply>) -> Option<Access> {
         let access = self.model.access(call, reply)?;
         let Some(first) = self.elsewhere(&self.model.key(call)) else { return Some(access) };
@@ -96,7 +121,8 @@ impl<M: Model> Model for Starting<M> {
     }
 
     fn decide(&self, history: &[&Operation<M::Call, M::Reply>]) -> Quick {
-        // The models' own algorithms begin where the models do.
+        // Model-specific algorithms assume the model's own initial state, so use the register
+        // algorithm if it is overridden.
         let begun =
             |first: &&Operation<_, _>| self.elsewhere(&self.model.key(&first.call)).is_some();
         if history.first().is_some_and(begun) {
@@ -148,7 +174,7 @@ impl<M: Model> Model for Starting<M> {
     }
 }
 
-/// The state in which one key's `history` begins.
+/// Returns the initial state of the key that all operations in `history` belong to.
 pub(super) fn first_state<M: Model + ?Sized>(
     model: &M,
     history: &[&Operation<M::Call, M::Reply>],
@@ -158,20 +184,22 @@ pub(super) fn first_state<M: Model + ?Sized>(
         .map_or_else(|| model.initial(), |operation| model.initial_of(&model.key(&operation.call)))
 }
 
-/// Where a history called illegal may have begun.
+/// An alternative initial state that may explain an apparent violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Suspicion<S> {
-    /// The operation whose answer shows something that no operation of its key put there.
+    /// The id of the operation whose reply shows a value that no operation on its key produced.
     pub op: u64,
-    /// The state in which its key would have to begin for that answer to be right.
+    /// The initial state that the key must have had for that reply to be correct.
     pub first: S,
-    /// Whether the whole key is linearizable from there on; `false`: not, or not within the
-    /// budget.
+    /// Whether the key's whole history is linearizable from that initial state. This is also
+    /// `false` if the budget ran out.
     pub settles: bool,
 }
 
-/// Finds an answer on the `illegal` key that shows something nobody put there, but which is right
-/// if the key began with it. `None` if there is no such answer.
+/// Checks whether a different initial state could explain the violation `illegal`.
+///
+/// Looks for a reply on the affected key that shows a value which no operation produced, but which
+/// would be correct if the key had begun with that value. Returns `None` if there is no such reply.
 pub fn suspect<M: Model + Clone>(
     model: &M,
     history: &[Operation<M::Call, M::Reply>],
@@ -192,7 +220,8 @@ pub fn suspect<M: Model + Clone>(
         let judged = judge(&from, &key, &until(&part, at, &mut open), budget, stop);
         matches!(judged.judgement, KeyVerdict::Legal)
     };
-    // Something that appears out of nowhere in the middle was not there from the beginning.
+    // The history must be linearizable up to that reply. Otherwise the value appeared partway
+    // through and was not the initial state.
     holds(clue.returned?).then(|| Suspicion { op: clue.op, first, settles: holds(u64::MAX) })
 }
 
@@ -210,7 +239,7 @@ mod tests {
         reference,
     };
 
-    /// Operations one after another.
+    /// Builds a history in which the operations run one after another.
     fn in_turn<C, R>(said: impl IntoIterator<Item = (C, R)>) -> Vec<Operation<C, R>> {
         let operation = |(op, (call, reply)): (usize, (C, R))| {
             let (op, invoked) = (op as u64, op as u64 * 2);
@@ -263,7 +292,7 @@ mod tests {
         assert_eq!(suspected(&Strings, &history), Some((1, "a".to_owned(), true)));
     }
 
-    /// Beginning with a value is the same as writing it before anything else.
+    /// Starting with a value is equivalent to writing that value before all other operations.
     #[test]
     fn beginning_with_a_value_is_writing_it_first() {
         let mut dice = Dice::new(31);

@@ -1,7 +1,8 @@
-//! One key, judged: by the model's own algorithm where it has one, else by searching.
+//! Checks the operations of a single key, using the model's specialized algorithm if it has one and
+//! a search otherwise.
 //!
-//! Before a history is called illegal, it is searched again without what the search foresees, within
-//! a bound that grows with its length.
+//! Before a violation found by the search is reported, a second search without lookahead pruning
+//! tries to confirm it. The budget of that search grows with the length of the history.
 
 use core::fmt::Debug;
 use std::collections::BTreeSet;
@@ -19,27 +20,27 @@ use super::{
 };
 use crate::hash::{FixedMap, FixedSet};
 
-/// What was found about the operations of one key.
+/// The verdict for one key.
 #[derive(Debug)]
 pub(super) enum KeyVerdict {
-    /// There is an order.
+    /// A valid order exists.
     Legal,
-    /// There is none.
+    /// No valid order exists.
     Illegal(Illegal),
-    /// Not decided.
+    /// The budget ran out before a decision was reached.
     OutOf(Exhausted),
 }
 
-/// A judgement, and what it took.
+/// The verdict for one key and the cost of reaching it.
 #[derive(Debug)]
 pub(super) struct CheckResult {
     pub(super) judgement: KeyVerdict,
-    /// Whether the model's own algorithm decided.
+    /// Whether the model's specialized algorithm reached the verdict, rather than a search.
     pub(super) sorted: bool,
     pub(super) cost: Cost,
 }
 
-/// Judges `part`, the operations of `key` in order of invocation.
+/// Checks `part`, which holds the operations of `key` in order of invocation.
 pub(super) fn judge<M: Model>(
     model: &M,
     key: &M::Key,
@@ -60,7 +61,8 @@ pub(super) fn judge<M: Model>(
                 let judgement = KeyVerdict::Illegal(illegal);
                 return CheckResult { judgement, sorted: true, cost };
             }
-            // Never seen; then what was decided is worth nothing.
+            // The specialized algorithm reported a conflict that has a valid order, which would be
+            // a bug. Release builds fall back to the search.
             debug_assert!(
                 false,
                 "key {key:?}: the conflicting operations {core:?} have a valid order"
@@ -108,12 +110,14 @@ fn illegal<K: Debug, C, R>(key: &K, part: &[&Operation<C, R>], stuck: &Stuck) ->
     }
 }
 
-/// Situations of a search of a few operations.
+/// The maximum number of search states for checking a small set of operations.
 const FEW: u64 = 20_000;
 
-/// What a model's own algorithm says of a few operations, `core`, with how far an order of them
-/// goes; `None` if they have one. Whatever they saw belongs to them, first without its answer: what
-/// it saw itself is nobody's concern here.
+/// Verifies the conflict `core` that a model's specialized algorithm reported, and finds its
+/// longest valid order. Returns `None` if the operations can be ordered after all.
+///
+/// The writes that `core` may have observed are included too. They are first given unknown
+/// outcomes, because what they observed themselves is irrelevant to the conflict.
 fn few<M: Model>(
     model: &M,
     key: &M::Key,
@@ -144,8 +148,8 @@ fn few<M: Model>(
         let (answer, spent) = search_plainly(&few, &mut *model.space(&few), budget, stop);
         cost.add(spent);
         match answer {
-            // With their answers, those that were seen may have no order only because what they
-            // saw themselves is not here.
+            // Once their replies are included, the observed writes may lack an order only because
+            // the writes that they observed in turn are missing, so this result proves nothing.
             Answer::Impossible(_) if undecided.is_some() => {}
             Answer::Impossible(stuck) => return (Some(illegal(key, &few, &stuck)), cost),
             Answer::OutOf(_) => {
@@ -161,9 +165,11 @@ fn few<M: Model>(
     (undecided, cost)
 }
 
-/// Whether the answer at `position` cannot have come about, whatever happened: then `part` has no order
-/// that goes further than to it. A search would say so as well, after it tried every order of all that
-/// came before.
+/// Checks whether the reply at `position` is impossible whatever the other operations did. If so,
+/// returns a valid order that ends just before it.
+///
+/// The full search would reach the same verdict, but only after trying every order of the earlier
+/// operations.
 fn unexplained_read<M: Model>(
     model: &M,
     part: &Part<'_, M>,
@@ -172,7 +178,8 @@ fn unexplained_read<M: Model>(
     stop: &mut dyn FnMut() -> bool,
 ) -> (Option<Stuck>, Cost) {
     let one = part[position as usize];
-    // What others saw of what it may have seen is nobody's concern here.
+    // Ignore the replies of the writes that it may have observed, because what they observed is
+    // irrelevant here.
     let seen = part.iter().filter(|other| other.op != one.op && model.may_see(one, other));
     let seen: Vec<Operation<_, _>> = seen.map(|other| with_unknown_reply(other)).collect();
     let mut few: Part<'_, M> = seen.iter().chain([one]).collect();
@@ -194,7 +201,9 @@ fn unexplained_read<M: Model>(
     (legal(model, part, order, end).map(|prefix| Stuck { prefix, stuck: position }), cost)
 }
 
-/// `order` with the answers that came after `end` as well: a read that saw something later is left out.
+/// Replays `order`, which was found for the history truncated at time `end`, with the later replies
+/// restored. Drops reads whose reply no longer matches, and returns `None` if a write's reply does
+/// not match.
 fn legal<M: Model>(
     model: &M,
     part: &Part<'_, M>,
@@ -222,15 +231,16 @@ fn legal<M: Model>(
     Some(prefix)
 }
 
-/// Situations up to which a plain search costs nothing worth saving.
+/// A number of search states that is small enough for a search without lookahead to be cheap.
 const LITTLE: u64 = 5_000;
-/// As many again for each operation before a history is called illegal.
+/// The additional search states per operation that the confirming search may visit.
 const EACH: u64 = 2;
-/// Situations that are worth it to find where an order ends.
+/// The budget for extending the longest valid order of a non-linearizable history.
 const FURTHER: Budget = Budget { configurations: 1_000_000, memory_bytes: 512 << 20 };
 
-/// Tries `part`, which got `stuck`, once more without what the search foresees: it has no order that
-/// way either, or one after all. If that takes too much, only the order told is made longer.
+/// Searches `part` again without lookahead pruning, after the first search ended at `stuck`. This
+/// either confirms the violation or finds a valid order. If the budget runs out, the first verdict
+/// stands and only its reported order is extended.
 fn confirm<M: Model>(
     model: &M,
     part: &Part<'_, M>,
@@ -249,7 +259,8 @@ fn confirm<M: Model>(
     }
 }
 
-/// The place of an operation whose return no order passes, of a `part` found `illegal`.
+/// Returns the index in `part` of an operation whose return no valid order gets past, given the
+/// violation `illegal`.
 pub(super) fn last_needed<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
@@ -257,7 +268,8 @@ pub(super) fn last_needed<M: Model>(
     again: &mut dyn FnMut() -> bool,
 ) -> Option<u32> {
     if illegal.ops.len() < part.len() {
-        // Few are named: with the last of their answers everything is known.
+        // The violation names only a subset of the operations, so it is established once the last
+        // of them returns.
         let named: FixedSet<u64> = illegal.ops.iter().copied().collect();
         let of_them = (0..part.len()).filter(|&at| named.contains(&part[at].op));
         return of_them.max_by_key(|&at| part[at].returned).map(|at| at as u32);
@@ -273,8 +285,9 @@ pub(super) fn last_needed<M: Model>(
     Some(extend_prefix(model, part, Stuck { prefix, stuck }, &FURTHER, &mut stop).1)
 }
 
-/// When it may become known that no order passes the return of `last`: the answers of what was open
-/// then may be needed for that. In order of time.
+/// Returns, in ascending order, the times at which the violation at the return of `last` may become
+/// provable. These are that return and the returns of the operations pending at that time, whose
+/// replies may be needed for the proof.
 pub(super) fn moments<C, R>(part: &[&Operation<C, R>], last: u32) -> Vec<u64> {
     let Some(end) = part[last as usize].returned else { return Vec::new() };
     let begun = part.partition_point(|operation| operation.invoked < end);
@@ -284,11 +297,13 @@ pub(super) fn moments<C, R>(part: &[&Operation<C, R>], last: u32) -> Vec<u64> {
     moments
 }
 
-/// Operations of an order that are reconsidered when it is taken further.
+/// The number of operations at the end of an order that are searched again when the order is
+/// extended.
 const RECONSIDERED: usize = 64;
 
-/// Takes the order on which the search got furthest as far as it goes: the search looks ahead and
-/// turns back early. Also gives the last operation whose return is not passed that way.
+/// Extends the longest order that the search found, which may be short because lookahead makes the
+/// search backtrack early. Also returns the last operation whose return the extended search could
+/// not get past.
 fn extend_prefix<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
@@ -305,7 +320,7 @@ fn extend_prefix<M: Model>(
         left[position as usize] = u32::MAX;
     }
     left.retain(|&position| position != u32::MAX);
-    // As much of what comes as it takes to get stuck again.
+    // Include more and more of the later operations until the search gets stuck again.
     let mut ahead = 4 * RECONSIDERED;
     loop {
         let from = left.partition_point(|&position| position <= stuck.stuck);

@@ -127,13 +127,16 @@ use search::Cost;
 pub use weak::{Level, check_level};
 pub use witness::Witness;
 
-/// What a check may spend on one key. No time: inside a simulated run a verdict must not depend on
-/// the machine; the command line adds time through [`check_model`]'s `stop`.
+/// The limits on the search for one key. If one is exceeded, the verdict is [`Verdict::Unknown`].
+///
+/// There is no time limit, so that a verdict within a simulated run does not depend on the speed of
+/// the host. To impose one, use the `stop` callback of [`check_model`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
-    /// Situations visited.
+    /// The maximum number of search states to visit. The default is 5,000,000. Only at that value,
+    /// the limit is raised to 200 per operation for a key with more than 25,000 operations.
     pub configurations: u64,
-    /// Bytes as counted by the search.
+    /// The maximum memory use in bytes, as estimated by the search. The default is 512 MiB.
     pub memory_bytes: u64,
 }
 
@@ -143,13 +146,15 @@ impl Default for Budget {
     }
 }
 
-/// Situations that a key may take if nobody says otherwise, and how many for each of its operations if
-/// that is more: to know that a long history has no order takes as many as it is long.
+/// The default limit on search states per key. The next constant is a per-operation limit that
+/// applies if it gives more, because proving that a history has no valid order takes work
+/// proportional to its length.
 const CONFIGURATIONS: u64 = 5_000_000;
 const CONFIGURATIONS_EACH: u64 = 200;
 
 impl Budget {
-    /// For a key of so many `operations`.
+    /// Returns the budget for a key with this many `operations`. The default state limit grows for
+    /// long histories, and any other limit is left unchanged.
     pub(crate) fn scaled_for(self, operations: usize) -> Self {
         let each = CONFIGURATIONS_EACH.saturating_mul(operations as u64);
         let more = if self.configurations == CONFIGURATIONS { each } else { 0 };
@@ -157,15 +162,15 @@ impl Budget {
     }
 }
 
-/// What ran out.
+/// The limit that ended a search before it reached a verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Exhausted {
-    /// [`Budget::configurations`].
+    /// The search reached the limit on search states, [`Budget::configurations`].
     Configurations,
-    /// [`Budget::memory_bytes`].
+    /// The search reached the memory limit, [`Budget::memory_bytes`].
     Memory,
-    /// The caller's `stop` said so.
+    /// The caller's `stop` callback returned `true`.
     Stopped,
 }
 
@@ -179,15 +184,16 @@ impl fmt::Display for Exhausted {
     }
 }
 
-/// How a history was shown to be linearizable.
+/// The method by which a history was shown to be linearizable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum How {
-    /// The claimed order was verified.
+    /// The order claimed by the operations' log indexes was verified.
     Witness,
-    /// By the model's own algorithm for every key (`quick.rs`).
+    /// Every key was decided by the model's specialized algorithm, without a search.
     Sorting,
-    /// For some key by finding an order; for the others like that or by `Sorting`.
+    /// At least one key needed a search. The others may have been decided by the model's
+    /// specialized algorithm.
     Search,
 }
 
@@ -203,36 +209,37 @@ impl How {
     }
 }
 
-/// The verdict. `Illegal` on any key wins over `Unknown` on another.
+/// The verdict on a history. If one key has a violation and another is undecided, the verdict is
+/// `Illegal`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Linearizable.
+    /// The history is linearizable.
     Ok {
-        /// How that was shown.
+        /// The method that showed the history to be linearizable.
         how: How,
     },
-    /// Not linearizable: for one key there is no order at all.
+    /// The history is not linearizable, because the operations on some key have no valid order.
     Illegal(Illegal),
-    /// Not decided.
+    /// No violation was found, but the search for at least one key ended without a result.
     Unknown {
-        /// The key, as the model prints it.
+        /// The first undecided key, in its `Debug` representation.
         key: String,
-        /// What ran out.
+        /// The limit that ended the search.
         exhausted: Exhausted,
     },
 }
 
-/// A key without an order.
+/// A violation: operations on one key that have no valid order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Illegal {
-    /// The key, as the model prints it.
+    /// The affected key, in its `Debug` representation.
     pub key: String,
-    /// Ids of operations on that key that have no order, in order of invocation: all of them, or
-    /// the few in conflict where that is known.
+    /// The ids of operations on the key that have no valid order, in order of invocation. This is a
+    /// small conflicting set if one is known, and otherwise all of the key's operations.
     pub ops: Vec<u64>,
-    /// The longest legal order of `ops` found, as operation ids.
+    /// The longest valid order of a subset of `ops` that was found, as operation ids.
     pub prefix: Vec<u64>,
-    /// The operation that had to come next and could not.
+    /// The id of the operation that had to come after `prefix` but could not be placed.
     pub stuck: u64,
 }
 
@@ -251,30 +258,32 @@ impl fmt::Display for Illegal {
     }
 }
 
-/// The outcome of a check.
+/// The verdict and statistics of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// The verdict.
+    /// The verdict on the history.
     pub verdict: Verdict,
-    /// What became of the claimed order. `AgainstRealTime` or `WrongReply` beside an `Ok` verdict
-    /// is a finding of its own: the log contradicts what clients could have seen.
+    /// The result of verifying the order claimed by the operations' log indexes.
+    ///
+    /// `AgainstRealTime` or `WrongReply` indicates a problem even if the verdict is `Ok`: the
+    /// history is linearizable, but the system's log order contradicts what clients observed.
     pub witness: Witness,
-    /// Operations checked.
+    /// The number of operations in the history.
     pub operations: usize,
-    /// Operations of unknown outcome among them.
+    /// The number of operations whose outcome is unknown.
     pub unknown_operations: usize,
-    /// Keys decided by sorting (`register.rs`).
+    /// The number of keys decided by the model's specialized algorithm, without a search.
     pub keys_sorted: usize,
-    /// Keys searched; 0 when the witness was verified.
+    /// The number of keys that needed a search. This is 0 if the claimed order was verified.
     pub keys_searched: usize,
-    /// Situations visited, over all keys.
+    /// The number of search states visited, summed over all keys.
     pub configurations: u64,
-    /// Most memory counted for one key.
+    /// The highest estimated memory use for any one key, in bytes.
     pub bytes: u64,
 }
 
 impl Report {
-    /// Before anything was checked, but that it is a history.
+    /// Validates `history` and returns a report with only the operation counts filled in.
     fn of<M: Model>(
         model: &M,
         history: &[Operation<M::Call, M::Reply>],
@@ -303,18 +312,25 @@ impl Report {
     }
 }
 
-/// Checks a history of the simulator's key-value machine: the witness, then the search.
+/// Checks whether a history of the key-value model is linearizable.
+///
+/// This is [`check_model`] for the model that the simulator uses, without a `stop` callback.
 ///
 /// # Errors
-/// When the operations are no history; see [`HistoryError`].
+/// Returns a [`HistoryError`] if `history` is malformed.
 pub fn check(history: &[Operation], budget: &Budget) -> Result<Report, HistoryError> {
     check_model(&Kv, history, budget, &mut || false)
 }
 
-/// Checks a history of any model. `stop` is polled during a search and ends it with `Unknown`.
+/// Checks whether `history` is linearizable with respect to `model`.
+///
+/// The order claimed by the operations' log indexes is tried first. If it is missing or invalid,
+/// each key is checked separately within `budget`. `stop` is polled during a search, and returning
+/// `true` ends that search without a result, which leads to an `Unknown` verdict.
 ///
 /// # Errors
-/// When the operations are no history; see [`HistoryError`].
+/// Returns a [`HistoryError`] if `history` is malformed, or contains a reply that its call can
+/// never produce.
 pub fn check_model<M: Model>(
     model: &M,
     history: &[Operation<M::Call, M::Reply>],
@@ -345,7 +361,8 @@ fn search_keys<M: Model>(
         match judgement {
             KeyVerdict::Legal => {}
             KeyVerdict::Illegal(illegal) => return Verdict::Illegal(illegal),
-            // Another key may still be illegal, which is worth more.
+            // Continue, because a violation on another key takes precedence over an unknown
+            // verdict.
             KeyVerdict::OutOf(exhausted) => {
                 unknown
                     .get_or_insert_with(|| Verdict::Unknown { key: format!("{key:?}"), exhausted });
@@ -356,7 +373,10 @@ fn search_keys<M: Model>(
     unknown.unwrap_or(Verdict::Ok { how })
 }
 
-/// Explains an illegal verdict on `history`. `None` if that takes too long to shrink at all.
+/// Explains the violation `illegal` in `history` by reducing it to a few conflicting operations.
+///
+/// The work is bounded by an internal budget and by `stop`. If either ends it early, the
+/// explanation may not be minimal. Returns `None` if no explanation could be produced at all.
 pub fn explain<M: Model>(
     model: &M,
     history: &[Operation<M::Call, M::Reply>],
@@ -366,8 +386,11 @@ pub fn explain<M: Model>(
     contradiction(model, history, illegal, stop).map(|found| found.explanation)
 }
 
-/// The same with what it takes to tell it in words of one's own: which operations contradict each
-/// other, and what the one without a place would have found.
+/// Explains the violation `illegal` like [`explain()`], but returns structured data from which the
+/// caller can build its own description.
+///
+/// The result also says which operations conflict, and which state the operation that cannot be
+/// placed would have seen.
 pub fn contradiction<M: Model>(
     model: &M,
     history: &[Operation<M::Call, M::Reply>],

@@ -1,9 +1,10 @@
-//! Models: what each call does to the state, and what it must answer.
+//! The [`Model`] trait, which specifies how each call changes the state and what it must return.
 //!
-//! A history is linearizable when some sequential run of the model gives exactly the answers the
-//! clients saw. So a model is one function, `apply`, plus two hints that make checking fast: which
-//! part of the state a call touches, and which calls change nothing. Herlihy and Wing 1990
-//! (sequential specifications).
+//! A history is linearizable if some sequential run of the model that respects real-time order
+//! gives exactly the replies that clients received. The essence of a model is therefore one
+//! function, `apply`. Two further methods make checking fast: `key` says which part of the state a
+//! call touches, and `is_read` says which calls change nothing. See Herlihy and Wing 1990 on
+//! sequential specifications.
 
 use core::{fmt::Debug, hash::Hash};
 
@@ -14,34 +15,84 @@ use super::{
     space::{Interned, Space},
 };
 
-/// A deterministic sequential specification.
+/// A deterministic sequential specification of the object that a history is checked against.
+///
+/// Only `key`, `initial` and `apply` are required. The other methods have safe defaults, and can be
+/// overridden to speed up the check or improve its explanations.
+///
+/// # Examples
+///
+/// ```
+/// use raft_lin::history::Operation;
+/// use raft_lin::model::Model;
+/// use raft_lin::{Budget, Verdict, check_model};
+///
+/// /// Hands out the ticket numbers 1, 2, 3 and so on.
+/// struct Tickets;
+///
+/// impl Model for Tickets {
+///     type Call = ();
+///     type Reply = u64;
+///     type State = u64;
+///     type Key = ();
+///
+///     fn key(&self, _call: &()) {}
+///
+///     fn initial(&self) -> u64 {
+///         0
+///     }
+///
+///     fn apply(&self, last: &mut u64, _call: &(), reply: Option<&u64>) -> bool {
+///         *last += 1;
+///         reply.is_none_or(|ticket| *ticket == *last)
+///     }
+/// }
+///
+/// // Two clients both receive ticket 1.
+/// let history = [0, 1].map(|op: u64| Operation {
+///     op,
+///     client: op,
+///     invoked: op,
+///     returned: Some(op + 2),
+///     call: (),
+///     reply: Some(1_u64),
+///     index: None,
+/// });
+/// let report = check_model(&Tickets, &history, &Budget::default(), &mut || false).unwrap();
+/// assert!(matches!(report.verdict, Verdict::Illegal(_)));
+/// ```
 pub trait Model {
-    /// What clients ask.
+    /// A request from a client.
     type Call: Clone + Debug + Eq + Hash;
-    /// What clients are told.
+    /// The reply to a call.
     type Reply: Clone + Debug + Eq + Hash;
-    /// The part of the state that one key's calls share.
+    /// The state of one key.
     type State: Clone + Debug + Eq + Hash;
-    /// Names independent parts of the state: calls with different keys never affect each other.
+    /// The identifier of an independent part of the state. Calls with different keys must never
+    /// affect each other.
     type Key: Clone + Debug + Ord;
 
-    /// The key `call` touches.
+    /// Returns the key that `call` operates on.
     fn key(&self, call: &Self::Call) -> Self::Key;
 
-    /// The state of a key before anything happened to it.
+    /// Returns the state of a key before any operation.
     fn initial(&self) -> Self::State;
 
-    /// The same for one key, where not all begin alike. To begin elsewhere than a model does, put
-    /// it into [`Starting`](super::initial::Starting).
+    /// Returns the initial state of one particular key. Override this if keys do not all begin in
+    /// the same state.
+    ///
+    /// To change the initial state of an existing model, wrap it in
+    /// [`Starting`](super::initial::Starting).
     fn initial_of(&self, _key: &Self::Key) -> Self::State {
         self.initial()
     }
 
-    /// Applies `call` to `state` and tells whether `reply` is the answer it gives there.
-    /// `None` stands for an outcome nobody saw: any answer is right. When the result is `false`,
-    /// `state` may hold anything.
+    /// Applies `call` to `state`, and returns whether `reply` is the correct reply in that state.
     ///
-    /// It must be a function of its arguments; the effect must not depend on `reply`.
+    /// A `reply` of `None` means that the outcome is unknown, so any reply is acceptable. If the
+    /// method returns `false`, it may leave `state` with any value.
+    ///
+    /// The method must be deterministic, and its effect on `state` must not depend on `reply`.
     fn apply(
         &self,
         state: &mut Self::State,
@@ -49,37 +100,46 @@ pub trait Model {
         reply: Option<&Self::Reply>,
     ) -> bool;
 
-    /// Whether `call`, answered with `reply`, leaves every state in which that answer is right
-    /// unchanged (a read; a refused compare-and-set). `false` is always safe and only slower.
+    /// Returns whether `call` with this `reply` leaves unchanged every state in which the reply is
+    /// correct. Examples are a read and a failed compare-and-set.
+    ///
+    /// Returning `false`, the default, is always safe but makes the search slower.
     fn is_read(&self, _call: &Self::Call, _reply: Option<&Self::Reply>) -> bool {
         false
     }
 
-    /// Whether `reply` is of a kind that `call` can get in some state.
+    /// Returns whether `reply` is a kind of reply that `call` can produce in some state. If not,
+    /// the history is rejected as malformed.
     fn fits(&self, _call: &Self::Call, _reply: &Self::Reply) -> bool {
         true
     }
 
-    /// What `call` with `reply` is to a register, for the fast decision of `register.rs`; `None`
-    /// (always safe) if it is neither a read nor a write of one. A write of the same value as
-    /// another must be reported as such; the initial state is "read as `None`".
+    /// Classifies `call` with `reply` as a register read or write, which enables the fast algorithm
+    /// for registers. Returning `None`, the default, is always safe and means that it is neither.
+    ///
+    /// Two writes of the same value must be reported with the same value. A read of the initial
+    /// state must be reported as a read of `None`.
     fn access(&self, _call: &Self::Call, _reply: Option<&Self::Reply>) -> Option<Access> {
         None
     }
 
-    /// Decides one key's `history`, in order of invocation, without searching, if the model knows
-    /// how. By default registers are decided from [`Model::access`].
+    /// Tries to decide one key's `history`, given in order of invocation, without a search. The
+    /// default runs the register algorithm, based on [`Model::access`].
     fn decide(&self, history: &[&Operation<Self::Call, Self::Reply>]) -> Quick {
         register::decide(self, history)
     }
 
-    /// About how many bytes `state` holds outside itself; counted against the budget.
+    /// Returns the approximate number of heap bytes that `state` owns, which count against the
+    /// memory budget.
     fn heap_bytes(&self, _state: &Self::State) -> usize {
         64
     }
 
-    /// Whether removing `write` from a history could make `other` impossible. For explanations;
-    /// `true` is always safe and keeps more.
+    /// Returns whether the reply of `other` may depend on `write`, so that removing `write` from a
+    /// history could make `other` impossible.
+    ///
+    /// This is used to narrow down violations. Returning `true`, the default, is always safe but
+    /// makes explanations larger.
     fn may_see(
         &self,
         _other: &Operation<Self::Call, Self::Reply>,
@@ -88,8 +148,11 @@ pub trait Model {
         true
     }
 
-    /// The numbered states and transitions of one key's `history`. The default interns whatever
-    /// `apply` produces; a model may know a smaller space with the same answers.
+    /// Builds the state space, with numbered states and transitions, that the search uses for one
+    /// key's `history`.
+    ///
+    /// The default interns every state that `apply` produces. A model can override it with a
+    /// smaller space that accepts the same replies.
     fn space<'a>(
         &'a self,
         history: &[&'a Operation<Self::Call, Self::Reply>],
@@ -97,7 +160,8 @@ pub trait Model {
         Box::new(Interned::new(self, history))
     }
 
-    /// The same, beginning in `first`. A model with a space of its own should give it here too.
+    /// Builds the state space for one key's `history`, starting in the state `first`. A model that
+    /// overrides `space` should override this method too.
     fn space_from<'a>(
         &'a self,
         history: &[&'a Operation<Self::Call, Self::Reply>],
@@ -106,9 +170,12 @@ pub trait Model {
         Box::new(Interned::starting(self, history, first))
     }
 
-    /// The space of `window`, the last operations of a key that began in `first`, as far as *their*
-    /// answers can tell states apart. What came `before` adds classes, at the positions behind the
-    /// window's, and nothing else. By default the space of all of them.
+    /// Builds a state space for `window`, the last operations of a key whose initial state was
+    /// `first`.
+    ///
+    /// The space only needs to distinguish states that the replies in `window` can tell apart. The
+    /// earlier operations in `before` contribute only their operation classes, at the positions
+    /// after those of `window`. The default builds the full space for both sets of operations.
     fn space_behind<'a>(
         &'a self,
         window: &[&'a Operation<Self::Call, Self::Reply>],
@@ -119,15 +186,20 @@ pub trait Model {
         self.space_from(&all, first)
     }
 
-    /// The state behind `call` if `reply` shows all of it, whatever happened before: the sum of a
-    /// counter. For explanations; `None` is always safe.
+    /// Returns the state after `call` if `reply` reveals all of it regardless of earlier
+    /// operations, as the sum of a counter does.
+    ///
+    /// This is used for explanations. Returning `None`, the default, is always safe.
     fn shows(&self, _call: &Self::Call, _reply: &Self::Reply) -> Option<Self::State> {
         None
     }
 
-    /// Of one key's `history`, in order of invocation: the position of an answer that shows
-    /// something none of its operations can have put there, and the first state in which that
-    /// answer could be right. A guess, which [`suspect`](super::initial::suspect) verifies.
+    /// Guesses whether one key's `history`, given in order of invocation, began in a different
+    /// initial state.
+    ///
+    /// Returns the position of a reply showing a value that none of the operations can have
+    /// produced, and an initial state in which that reply could be correct.
+    /// [`suspect`](super::initial::suspect) verifies the guess.
     fn seems_to_begin(
         &self,
         _history: &[&Operation<Self::Call, Self::Reply>],

@@ -1,33 +1,37 @@
-//! Mistakes planted in the checker's own algorithms, for its tests.
+//! Bugs that tests can inject into the checker's own algorithms.
 //!
-//! A comparison that never found anything has shown nothing. Each of these turns one
-//! line of an algorithm wrong, and the comparison with brute force must notice. Outside of tests
-//! none can be switched on and nothing of them is left.
+//! The comparison with brute force is meaningful only if it can detect errors. Each injected bug
+//! breaks one line of an algorithm, and a test requires the comparison to catch it. Outside tests,
+//! the bugs cannot be enabled and are compiled away.
 
-/// One line that is wrong.
+/// A bug that tests can inject into one of the checker's algorithms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mistake {
-    /// A value held at one moment may lie inside the time another is held for certain.
+    /// The register algorithm does not reject a backward zone that lies inside a forward zone.
     BackwardZonesFree,
-    /// Two values of a queue may change places.
+    /// The queue algorithm does not check FIFO order.
     QueueOrderFree,
-    /// A dequeue may find nothing whatever is inside.
+    /// The queue algorithm lets a dequeue report an empty queue at any time.
     QueueAlwaysMaybeEmpty,
-    /// A completed addition that no read has may come before reads.
+    /// The set algorithm lets a completed add precede reads that do not contain its element.
     HiddenAddsFree,
-    /// Transactions may change places in time.
+    /// The list-append algorithm ignores real-time order.
     TransactionsOutOfTime,
-    /// The stream takes any two sets of used unknown outcomes for comparable.
+    /// The streaming checker treats any set of used unknown-outcome operations as a subset of any
+    /// other, and so discards search states that it needs.
     StreamCoversTooMuch,
-    /// The search does.
+    /// The search treats any set of used unknown-outcome operations as a subset of any other, and
+    /// so prunes search states that it needs.
     SearchCoversTooMuch,
-    /// Only unknown outcomes that help at once are ever used.
+    /// The search tries only those unknown-outcome operations that directly help a pending one.
     OnlyHelpAtOnce,
-    /// What was open when a window begins does nothing in it.
+    /// The check of the last few operations ignores those that were pending when its window began.
     OpenForgotten,
-    /// A transaction may read what is not there yet.
+    /// The algorithm for register transactions lets a transaction read a version that is not
+    /// current.
     ReadsAnyTime,
-    /// An unknown outcome that empties the state cannot lead to what grows from there.
+    /// The search overlooks that an unknown-outcome operation which empties the state can lead to
+    /// any value that grows from there.
     RootForgotten,
 }
 
@@ -45,7 +49,7 @@ mod switch {
         PLANTED.get() == Some(mistake)
     }
 
-    /// Runs `work` with `mistake` planted.
+    /// Runs `work` with the bug `mistake` enabled on this thread.
     pub(crate) fn with<T>(mistake: Mistake, work: impl FnOnce() -> T) -> T {
         PLANTED.set(Some(mistake));
         let done = work();
@@ -57,7 +61,7 @@ mod switch {
 #[cfg(test)]
 pub(super) use switch::{planted, with};
 
-/// Nothing is planted outside of tests.
+/// Returns `false`, because bugs are never injected outside tests.
 #[cfg(not(test))]
 pub(super) const fn planted(_mistake: Mistake) -> bool {
     false
@@ -80,7 +84,8 @@ fn every_planted_line_is_noticed_by_the_comparison() {
     ] {
         let found = with(mistake, || campaign(subject, 77, 200_000));
         let differs = found.expect_err(&format!("{mistake:?} is not noticed"));
-        // Explanations rest on the last operations too.
+        // Explanations also use the check of the last operations, so they may expose this bug
+        // first.
         let expected = match mistake {
             Mistake::OpenForgotten => [decider, "the explanation"],
             _ => [decider; 2],

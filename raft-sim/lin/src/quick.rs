@@ -1,18 +1,20 @@
-//! Deciding without searching: what a model's own algorithm can say.
+//! The result type for model-specific algorithms that decide linearizability without a search.
 //!
-//! For some objects linearizability is a matter of sorting. Such an algorithm says
-//! yes, or names a few operations that cannot all be explained, or admits that it does not apply;
-//! then the search decides. A no is never taken on trust: the few operations are searched together
-//! with what they saw, and if they have an order after all, so is everything.
+//! For some objects, linearizability can be decided by sorting or with a precedence graph. Such an
+//! algorithm accepts the history, names a few conflicting operations, or reports that it does not
+//! apply, in which case the general search decides.
+//!
+//! A rejection is double-checked by searching the named operations together with the writes that
+//! they observed. If those have a valid order after all, the whole key is searched.
 
-/// What was found.
+/// The result of a model's specialized algorithm for one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Quick {
-    /// This cannot decide.
+    /// The algorithm cannot decide this history, so a search is needed.
     NotApplicable,
-    /// Linearizable.
+    /// The history is linearizable.
     Ok,
-    /// Not linearizable; these few operations (positions) are not, with those whose effects they
-    /// saw.
+    /// The history is not linearizable. Holds the positions of a few operations that, together with
+    /// the writes that they observed, have no valid order.
     Illegal(Vec<u32>),
 }

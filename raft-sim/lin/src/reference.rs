@@ -1,9 +1,10 @@
-//! The brute-force twin, and small random histories to compare the checker with it.
+//! A brute-force reference implementation of the checker, and small random histories for comparing
+//! the two.
 //!
-//! Place any operation that no unplaced completed operation precedes, until every completed one is
-//! placed: every order of every subset, in the plainest possible code. No memory, no states
-//! numbered, no rule of the real search. Whatever else decides must agree with it. The definition
-//! (Herlihy and Wing 1990), read literally.
+//! The reference follows the definition of linearizability (Herlihy and Wing 1990) literally. It
+//! repeatedly places any operation that no unplaced completed operation precedes, until all
+//! completed ones are placed, and so tries every order of every subset. It has no memoization,
+//! state numbering or pruning. Every other decision procedure must agree with it.
 
 mod draw;
 mod every;
@@ -32,12 +33,13 @@ use super::{
     window::{Finding, SplitHistory, Window, Work, with_unknown_outcome},
 };
 
-/// Whether `history` (any keys) is linearizable. Exponential: for a handful of operations a key.
+/// Returns whether `history`, which may span several keys, is linearizable according to brute
+/// force. This takes exponential time, so use it only for a handful of operations per key.
 pub fn linearizable<M: Model>(model: &M, history: &[Operation<M::Call, M::Reply>]) -> bool {
     by_key(model, history).values().all(|part| one_key(model, part))
 }
 
-/// The same for one key's operations.
+/// Returns whether the operations of one key are linearizable according to brute force.
 fn one_key<M: Model>(model: &M, part: &Part<'_, M>) -> bool {
     place_rest(model, part, &mut vec![false; part.len()], &first_state(model, part))
 }
@@ -69,14 +71,14 @@ fn place_rest<M: Model>(
     false
 }
 
-/// Two deciders that differ.
+/// A history on which a decision procedure disagrees with the brute-force reference.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Disagreement {
-    /// Who differs from the twin.
+    /// The name of the decision procedure that disagrees.
     pub decider: &'static str,
-    /// What the twin says.
+    /// Whether the history is linearizable according to brute force.
     pub linearizable: bool,
-    /// The history, printed.
+    /// The history, in its `Debug` representation.
     pub history: String,
 }
 
@@ -91,13 +93,16 @@ impl fmt::Display for Disagreement {
     }
 }
 
-/// Lets everything that decides judge `history` and compares it with the twin, whose answer is
-/// returned: the whole pipeline, the search over plain states, over the model's own space, as if
-/// there were many clients and unknown outcomes, without looking ahead, and the stream. An order
-/// that is handed back must itself be one, and what explanations take away must be sound.
+/// Runs every decision procedure on `history` and compares it with brute force. Returns whether the
+/// history is linearizable.
+///
+/// The procedures are the full pipeline, the streaming checker, and four variants of the search:
+/// with generic states, with the model's own state space, with the code paths for large histories,
+/// and without lookahead. This also verifies that every returned order is valid and that
+/// explanations are sound.
 ///
 /// # Errors
-/// The first that differs; an unknown verdict differs.
+/// Returns the first disagreement. An unknown verdict counts as a disagreement.
 pub fn compare<M: Model + Clone>(
     model: &M,
     history: &[Operation<M::Call, M::Reply>],
@@ -166,15 +171,16 @@ pub fn compare<M: Model + Clone>(
             Ok(Progress::Unknown { .. }) | Err(_) => None,
         },
     )?;
-    // What explanations take away must never turn right into wrong.
+    // The removals used to minimize an explanation must never make a linearizable history
+    // non-linearizable.
     if expected && !removals_are_sound(model, history) {
         return Err(differs("the removal of operations from explanations"));
     }
     Ok(expected)
 }
 
-/// Whether a linearizable history stays so whatever single operation an explanation removes,
-/// together with what it says must go with it.
+/// Returns whether a linearizable history stays linearizable when the minimizer removes any one
+/// operation together with its dependents.
 fn removals_are_sound<M: Model>(model: &M, history: &[Operation<M::Call, M::Reply>]) -> bool {
     by_key(model, history).values().all(|part| {
         (0..part.len())
@@ -182,7 +188,8 @@ fn removals_are_sound<M: Model>(model: &M, history: &[Operation<M::Call, M::Repl
     })
 }
 
-/// Whether a few of the last operations of a key are said to contradict each other.
+/// Returns whether the check of a key's last few operations reports a conflict, for any of several
+/// window sizes.
 fn late_contradiction<M: Model>(model: &M, part: &Part<'_, M>) -> bool {
     [1, 2, 4].into_iter().any(|facts| {
         let room = SplitHistory::new(part, facts);
@@ -193,8 +200,11 @@ fn late_contradiction<M: Model>(model: &M, part: &Part<'_, M>) -> bool {
     })
 }
 
-/// Whether what explains an illegal verdict has no order by itself, nor whatever all others did;
-/// and has one as soon as nobody knows the outcome of one of its facts.
+/// Returns whether the explanation of `illegal` is correct and minimal.
+///
+/// Its core must have no valid order by itself, and its facts (the operations whose outcomes it
+/// relies on) must conflict whatever the other operations did. Making the outcome of any one fact
+/// unknown must give the core a valid order.
 fn is_explained<M: Model>(
     model: &M,
     history: &[Operation<M::Call, M::Reply>],
@@ -226,8 +236,8 @@ fn is_explained<M: Model>(
 
 type Part<'a, M> = super::split::Part<'a, M>;
 
-/// Whether `order` is a linearization: it respects real time, replays, and holds every completed
-/// operation once.
+/// Returns whether `order` is a linearization: it respects real time, reproduces every reply, and
+/// contains each completed operation exactly once.
 fn is_order<M: Model>(model: &M, part: &Part<'_, M>, order: &[u32]) -> bool {
     let mut state = first_state(model, part);
     let mut placed = vec![false; part.len()];
@@ -247,19 +257,19 @@ fn is_order<M: Model>(model: &M, part: &Part<'_, M>, order: &[u32]) -> bool {
     part.iter().zip(placed).all(|(operation, placed)| placed || operation.returned.is_none())
 }
 
-/// How many histories were compared.
+/// Counts of the histories that were compared with brute force.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// All.
+    /// The total number of histories.
     pub histories: u64,
-    /// Those that are not linearizable.
+    /// The number of histories that were not linearizable.
     pub illegal: u64,
-    /// Those with an operation of unknown outcome.
+    /// The number of histories with at least one unknown outcome.
     pub unknown: u64,
 }
 
 impl Tally {
-    /// Adds up.
+    /// Adds the counts of `other` to these.
     pub const fn add(&mut self, other: Self) {
         self.histories += other.histories;
         self.illegal += other.illegal;
@@ -267,10 +277,11 @@ impl Tally {
     }
 }
 
-/// Compares `runs` random histories of `subject`, drawn from `seed`.
+/// Generates `runs` random histories of `subject` from `seed`, and compares every decision
+/// procedure with brute force on each.
 ///
 /// # Errors
-/// The first disagreement.
+/// Returns the first disagreement.
 pub fn campaign(subject: Subject, seed: u64, runs: u64) -> Result<Tally, Box<Disagreement>> {
     let mut tally = Tally::default();
     let mut dice = Dice::new(seed);

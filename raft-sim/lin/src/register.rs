@@ -1,12 +1,17 @@
-//! Registers whose writes are all different: decided by sorting.
+//! Decides linearizability by sorting, for registers whose written values are all distinct.
 //!
-//! When every write has its own value, a read names its write, so a write and its reads form a
-//! cluster that must sit together in any order. Look at when a cluster must hold the register: if
-//! some operation of it returned before another began, it holds it for certain from the first
-//! return to the last invocation (a forward zone); otherwise there is one stretch that all its
-//! operations span, and anywhere in it is fine (a backward zone). The clusters can be lined up
-//! exactly when no two forward zones overlap and no backward zone lies inside a forward one.
-//! Gibbons and Korach 1997, "Testing shared memories", the case of reads that name their writes.
+//! Each read then identifies its write. A write and its reads form a *cluster*, which must be
+//! contiguous in any valid order. Each cluster has a *zone*:
+//!
+//! - If one of its operations returned before another was invoked, the register must hold the
+//!   cluster's value from the first return to the last invocation. That interval is a *forward
+//!   zone*.
+//! - Otherwise all of its operations share a common interval, and the cluster can be placed
+//!   anywhere within it. That interval is a *backward zone*.
+//!
+//! The history is linearizable exactly if no two forward zones overlap and no backward zone lies
+//! inside a forward zone. See Gibbons and Korach 1997, "Testing shared memories", for the case in
+//! which reads are mapped to their writes.
 
 use super::{
     history::Operation,
@@ -16,32 +21,35 @@ use super::{
 };
 use crate::hash::FixedMap;
 
-/// What an operation is to a register.
+/// An operation viewed as an access to a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Writes this value.
+    /// A write of the given value.
     Write(u64),
-    /// Read this value; `None`: what was there before any write.
+    /// A read that returned the given value. `None` stands for the initial state.
     Read(Option<u64>),
-    /// A read whose answer nobody saw.
+    /// A read whose result is unknown.
     ReadUnseen,
 }
 
-/// A time; `None` is before everything.
+/// A point in time, where `None` precedes all operations.
 type Time = Option<u64>;
 
-/// A write and its reads.
+/// A write and the reads that returned its value.
 #[derive(Clone, Copy, Debug)]
 struct Cluster {
     write: Option<u32>,
-    /// The first return and the operation it belongs to.
+    /// The earliest return in the cluster, and the position of that operation.
     first_return: Option<(Time, u32)>,
-    /// The last invocation and the operation it belongs to.
+    /// The latest invocation in the cluster, and the position of that operation.
     last_invoked: (Time, u32),
     read: bool,
 }
 
-/// One key's `history`, in order of invocation. Costs two sorts at most.
+/// Decides one key's `history`, given in order of invocation, with at most two sorts.
+///
+/// Returns `Quick::NotApplicable` if an operation is not a register access or two writes have the
+/// same value.
 pub fn decide<M: Model + ?Sized>(model: &M, history: &[&Operation<M::Call, M::Reply>]) -> Quick {
     let mut clusters = vec![Cluster {
         write: None,
@@ -90,8 +98,8 @@ pub fn decide<M: Model + ?Sized>(model: &M, history: &[&Operation<M::Call, M::Re
         cluster.last_invoked = cluster.last_invoked.max((Some(operation.invoked), position));
         cluster.read = true;
     }
-    // A write nobody read can be left out if its outcome is unknown; the beginning, if nobody
-    // read it, is over before everything.
+    // Drop the clusters that impose no constraint: an unread write with an unknown outcome, and the
+    // initial state if it was never read.
     clusters.retain(|cluster| {
         cluster.first_return.is_some() && (cluster.write.is_some() || cluster.read)
     });
@@ -124,7 +132,7 @@ fn judge(clusters: &[Cluster]) -> Quick {
     Quick::Ok
 }
 
-/// The operations that make two clusters conflict.
+/// Returns the operations that define the zones of two conflicting clusters.
 fn core(one: &Cluster, other: &Cluster) -> Vec<u32> {
     let mut core = Vec::with_capacity(6);
     for cluster in [one, other] {

@@ -1,44 +1,54 @@
-//! The search: is there an order of one key's operations that explains every answer?
+//! The search for a valid order of one key's operations.
 //!
-//! Walk the returns in order of time. Before the first operation not yet placed
-//! returns, it must be placed, and so must everything that has to come before it; everything
-//! invoked by then is a candidate. Depth first, undoing wrong guesses, remembering every
-//! situation that led nowhere. A situation is: which return comes next, which open operations are
-//! already placed, the state, and which operations of unknown outcome were used.
+//! The search processes returns in time order and builds the order incrementally. Adding an
+//! operation to the order is called *placing* it. The *awaited* operation is the unplaced one that
+//! returns first. It must be placed before its return, as must everything that has to precede it,
+//! and every operation invoked by then is a candidate.
 //!
-//! Nine rules keep it small. Each is sound by the exchange argument given with it; `brute.rs`
-//! compares all of them with plain enumeration.
-//! 1. *Reads at once.* A candidate that is legal now and changes nothing is placed now, without
-//!    another branch: take any completion and move it to the front; no state changes, and nothing
-//!    unplaced had returned before it was invoked.
-//! 2. *Unknown outcomes are optional*, so a situation in which a subset of them was used covers
-//!    one in which more were used for the same state: whatever completes the second completes the
-//!    first, where more are left. And of several that do the same, the first invoked is used
-//!    first: swapping two of them changes nothing else.
-//! 3. *An unknown outcome that changes nothing* is left out, by rule 2; not so an overwrite while dead
-//!    writes are open, which ride along with it (rule 4).
-//! 4. *Dead writes ride along.* A dead write (see [`Traits`](super::space::Traits)) is placed just before the next
-//!    overwriting one, or when its own return is next. Take a completion that places it elsewhere:
-//!    between it and the next overwrite only operations that see nothing are placed, so without
-//!    it they are legal too; and just before an overwrite it is seen by nobody.
-//! 5. *Dead unknown writes are dropped.* The same argument with "elsewhere" being "nowhere".
-//! 6. *No way back.* Until the awaited operation is placed no new one is invoked. If it is a read
-//!    that the next state cannot grow into, and nothing that could jump is left to place before
-//!    it, that candidate leads nowhere.
-//! 7. *No way back in time.* If the first unplaced read that needs the branch the state is in
-//!    returns before anything unplaced that could lead into that branch is invoked, the branch
-//!    must not be left yet: by then that read would have to be placed.
-//! 8. *The first to return goes first* among open operations that do the same, and one of unknown
-//!    outcome goes after those: take a completion that has two of them the other way round and
-//!    swap them. The one now later was open until later; the one now earlier is already open.
-//! 9. *An unknown outcome is used for something.* Take a completion with as few of them as
-//!    possible. Whatever follows one of them does something else there than it would without it,
-//!    or that one could be left out. So it is a candidate only if some open operation, or another
-//!    unknown outcome that is itself of use, does something else behind it (`Space::helpers`);
-//!    where dead writes are open, than behind those.
+//! The search is depth first, backtracks on wrong choices, and memoizes the search states that led
+//! nowhere. A search state consists of the next return, the pending operations that are already
+//! placed, the model state, and the unknown-outcome operations used so far.
 //!
-//! Wing and Gong 1993 (the search), Lowe 2017 (remembering situations), with the open operations
-//! kept in slots as in just-in-time linearization.
+//! Nine rules prune the search. Each is justified by the argument given with it, which usually
+//! transforms a *completion* (a valid order of the remaining operations) into one that obeys the
+//! rule. Tests compare all of them with plain enumeration.
+//!
+//! 1. *Place reads immediately.* A candidate that is valid now and changes nothing is placed
+//!    without branching. Moving it to the front of any completion changes no state, and respects
+//!    real time because no unplaced operation returned before it was invoked.
+//! 2. *Unknown-outcome operations are optional.* A search state that has used a subset of them
+//!    subsumes an otherwise equal one that has used more, because any completion of the latter also
+//!    completes the former. Among equivalent ones, the first invoked is used first, because
+//!    swapping two of them changes nothing else.
+//! 3. *Skip an unknown-outcome operation that changes nothing.* This follows from rule 2. The
+//!    exception is an overwrite while dead writes are pending, because it lets them be placed (rule
+//!    4).
+//! 4. *Place dead writes just before an overwrite.* A dead write is one that no reply can observe
+//!    (see [`Traits`](super::space::Traits)). It is placed just before the next overwrite, or when
+//!    it becomes the awaited operation. If a completion places it elsewhere, the operations between
+//!    it and the next overwrite observe nothing, so they stay valid without it. Just before an
+//!    overwrite, nothing observes it either.
+//! 5. *Drop dead writes with an unknown outcome.* The argument for rule 4 also shows that they can
+//!    be omitted entirely.
+//! 6. *Keep the awaited read reachable.* No new candidate appears until the awaited operation is
+//!    placed. If that is a read, a candidate is pruned when its resulting state cannot grow into
+//!    the value read and no operation that could jump there remains.
+//! 7. *Stay in a branch that is still needed.* Suppose that the first unplaced read that needs the
+//!    current branch of states returns before any unplaced operation that could re-enter the branch
+//!    is invoked. Then the branch must not be left yet, because that read could no longer be
+//!    placed.
+//! 8. *Among equivalent pending operations, take the first to return.* Those with an unknown
+//!    outcome come last. If a completion has two of them in the opposite order, they can be
+//!    swapped: the one moved later stays pending longer, and the one moved earlier is already
+//!    pending.
+//! 9. *Use an unknown-outcome operation only if it matters.* In a completion that uses as few as
+//!    possible, each of them changes the behaviour of what follows it, or it could be omitted. So
+//!    it is a candidate only if it affects a pending operation, or another unknown-outcome
+//!    operation that is itself useful (see `Space::helpers`). If dead writes are pending, the
+//!    comparison is with the state that they would leave.
+//!
+//! The search is that of Wing and Gong 1993, with the memoization of Lowe 2017. Pending operations
+//! are kept in slots, as in just-in-time linearization.
 
 mod branches;
 mod layout;
@@ -58,46 +68,50 @@ use super::{
 };
 use crate::hash::FixedMap;
 
-/// What a search found.
+/// The result of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// An order that explains everything, as positions in the history; unknown outcomes that are
-    /// not in it are left out.
+    /// A valid order, as positions in the history. Unknown-outcome operations that it omits are
+    /// treated as never having taken effect.
     Order(Vec<u32>),
-    /// There is none.
+    /// No valid order exists.
     Impossible(Stuck),
-    /// The budget ran out first.
+    /// The budget ran out, or the search was stopped, before it reached a result.
     OutOf(Exhausted),
 }
 
-/// Where the search got furthest when there is no order.
+/// The furthest point reached by a search that found no valid order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stuck {
-    /// The longest legal order found: positions in the history.
+    /// The longest valid partial order that was found, as positions in the history.
     pub prefix: Vec<u32>,
-    /// The operation that had to be placed next and could not.
+    /// The position of the operation that had to come next but could not be placed.
     pub stuck: u32,
 }
 
-/// What a search cost.
+/// The resources that a search used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cost {
-    /// Situations visited.
+    /// The number of search states visited.
     pub configurations: u64,
-    /// Most memory counted.
+    /// The peak estimated memory use, in bytes.
     pub bytes: u64,
 }
 
 impl Cost {
-    /// After another search.
+    /// Adds the cost of another search, by summing the search states and keeping the higher memory
+    /// peak.
     pub(super) fn add(&mut self, other: Self) {
         self.configurations += other.configurations;
         self.bytes = self.bytes.max(other.bytes);
     }
 }
 
-/// Searches one key's `history`, given in order of invocation, in `space`.
-/// `stop` is polled every 4,096 situations; inside a simulated run it must never say yes.
+/// Searches for a valid order of one key's `history`, given in order of invocation, using the state
+/// space `space`.
+///
+/// `stop` is polled every 4,096 search states, and returning `true` ends the search. Within a
+/// simulated run it must always return `false`, so that the result is deterministic.
 pub fn search<C, R>(
     history: &[&Operation<C, R>],
     space: &mut dyn Space,
@@ -112,9 +126,11 @@ pub fn search<C, R>(
     }
 }
 
-/// With many unknown outcomes, first with only those that help at once: most histories need no
-/// others, and a search that tries all of them can lose itself among their subsets. An order found
-/// that way is an order; finding none says nothing.
+/// Runs the search, in two passes if there are many groups of unknown-outcome operations.
+///
+/// The first pass uses only those that directly help a pending operation. Most histories need no
+/// others, and trying all of them can mean exploring a huge number of subsets. An order from the
+/// first pass is valid, but a failure proves nothing, so the second pass tries them all.
 fn search_in<M: Mask>(
     layout: Layout,
     space: &mut dyn Space,
@@ -141,9 +157,11 @@ fn search_in<M: Mask>(
     (answer, Cost { configurations, bytes: first.bytes.max(second.bytes) })
 }
 
-/// Searches by the first three rules and the eighth alone, which hold for every model whatever its
-/// space says. That is slower, and what it finds rests on less. Where there is no order, the longest
-/// legal one is really the longest.
+/// Searches for a valid order like [`search`], but without lookahead pruning.
+///
+/// Only pruning rules 1, 2, 3 and 8 apply, which hold for every model regardless of the hints from
+/// its state space. This is slower but relies on fewer assumptions. If no valid order exists, the
+/// reported prefix is the longest possible one.
 pub fn search_plainly<C, R>(
     history: &[&Operation<C, R>],
     space: &mut dyn Space,
@@ -154,8 +172,8 @@ pub fn search_plainly<C, R>(
     (answer, cost)
 }
 
-/// The same. Also gives the last operation whose return no way passes, if there is one: what is known
-/// by then contradicts itself already.
+/// Searches without lookahead pruning, and also returns the operation whose return no explored path
+/// got past, if any. The history known at that point already contains the conflict.
 pub(super) fn search_far<C, R>(
     history: &[&Operation<C, R>],
     space: &mut dyn Space,
@@ -178,7 +196,8 @@ pub(super) fn search_far<C, R>(
     }
 }
 
-/// Searches as if there were many open operations and many unknown outcomes; for comparing.
+/// Searches using the code paths for many pending and unknown-outcome operations, so that small
+/// test histories exercise them.
 pub(super) fn search_wide<C, R>(
     history: &[&Operation<C, R>],
     space: &mut dyn Space,
@@ -187,13 +206,14 @@ pub(super) fn search_wide<C, R>(
     search_in::<Wide>(Layout::new(history, space, false), space, budget, 0, &mut || false).0
 }
 
-/// Stands for the unknown outcomes that are not candidates yet, to be looked at when everything else
-/// has failed: there may be thousands.
+/// A placeholder candidate for the remaining unknown-outcome operations. There may be thousands, so
+/// it is expanded only after all other candidates have failed.
 const REST: u32 = u32::MAX - 1;
-/// Up to this many groups are candidates one by one.
+/// The maximum number of unknown-outcome groups for which all candidates are listed immediately,
+/// without the placeholder.
 const GROUPS_AT_ONCE: usize = 64;
 
-/// A situation without the unknown outcomes used in it.
+/// A search state, excluding the set of unknown-outcome operations used to reach it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct SearchState<M> {
     next_return: u32,
@@ -201,13 +221,13 @@ struct SearchState<M> {
     placed: M,
 }
 
-/// A situation on the path, and which candidates are still to be tried there.
+/// A search state on the current path, with its untried candidates.
 #[derive(Debug)]
 struct Frame<M> {
     situation: SearchState<M>,
     used: u32,
     order: u32,
-    /// Range of the candidate stack still to be tried.
+    /// The start of the untried range in the candidate stack. The next field is its end.
     candidate: u32,
     candidates_end: u32,
 }
@@ -216,44 +236,49 @@ struct Search<'a, M> {
     layout: Layout,
     space: &'a mut dyn Space,
     budget: &'a Budget,
-    // Where we are.
+    // The current search state.
     next_return: u32,
     state: StateId,
     placed: M,
     used: u32,
     order: Vec<u32>,
-    /// Which operation is open in each slot, placed or not.
+    /// The pending operations by slot number, including those already added to the order being
+    /// built.
     open: Vec<u32>,
     branches: Branches,
-    // How we got here.
+    // The path to the current search state.
     frames: Vec<Frame<M>>,
     candidates: Vec<(u32, StateId)>,
     scratch: Vec<(u64, u32, StateId)>,
-    /// Classes of what is open and not placed, and of what could help them (rule 9).
+    /// The classes of the pending operations that are not yet placed, for which rule 9 looks up
+    /// useful unknown-outcome operations.
     wanted: Vec<ClassId>,
-    /// Whether dead writes are open, which an overwrite would bury.
+    /// Whether there are pending dead writes, which an overwrite would hide.
     buries: bool,
     helpers: Vec<ClassId>,
-    /// Per class the last frame that has a candidate of it (rule 8).
+    /// For each class of equivalent operations, the id of the last search frame that had a
+    /// candidate of that class. A frame tries only one candidate per class (pruning rule 8).
     stamps: Vec<u32>,
     stamp: u32,
-    // What led nowhere: the situation, and a chain of sets of unknown outcomes used.
+    // The memo of visited search states. Each maps to a linked list of the sets of unknown-outcome
+    // operations that it was reached with.
     seen: FixedMap<SearchState<M>, u32>,
     chains: Vec<(u32, u32)>,
     sets: UsageCounts,
-    // The longest order so far, and how much of `order` it shares.
+    // The longest order found so far, and the length of its common prefix with the current order.
     best: Vec<u32>,
     best_shared: usize,
     best_stuck: u32,
-    /// Completed operations placed in it, and returns passed.
+    /// The number of completed operations in the longest order, and the number of returns that it
+    /// passed.
     best_reached: (u32, u32),
-    /// The most returns passed on any way.
+    /// The highest number of returns passed on any path.
     furthest: u32,
-    /// Without rules 4 to 7 and 9.
+    /// Whether the lookahead rules (4 to 7 and 9) are disabled.
     plain: bool,
     groups_at_once: usize,
-    /// Only the unknown outcomes that help at once: then an order is an order, and nothing else
-    /// follows.
+    /// Whether to try only the unknown-outcome operations that directly help a pending one. An
+    /// order found this way is valid, but a failure proves nothing.
     few_unknown: bool,
     cost: Cost,
 }
@@ -347,7 +372,8 @@ impl<'a, M: Mask> Search<'a, M> {
         None
     }
 
-    /// Opens completed operations `from..to`.
+    /// Enters the operations `from..to`, all of which have replies, into the table of pending
+    /// operations.
     fn enter(&mut self, from: u32, to: u32) {
         for op in from..to {
             self.open[self.layout.known[op as usize].slot as usize] = op;
@@ -360,13 +386,13 @@ impl<'a, M: Mask> Search<'a, M> {
         self.append(known.position);
     }
 
-    /// Puts the operation at `position` behind the order.
+    /// Appends the operation at `position` to the current order.
     fn append(&mut self, position: u32) {
         self.order.push(position);
         self.branches.place(position);
     }
 
-    /// Places `op` if it is a read that is legal now (rule 1).
+    /// Places `op` if it is a read that is valid in the current state (rule 1).
     fn place_read(&mut self, op: u32) {
         let known = self.layout.known[op as usize];
         if self.layout.traits[known.class as usize].read
@@ -377,7 +403,8 @@ impl<'a, M: Mask> Search<'a, M> {
         }
     }
 
-    /// Places every read that is legal now and passes every return that is satisfied.
+    /// Places every read that is valid in the current state, and advances past each return whose
+    /// operation is placed.
     fn settle(&mut self) {
         for slot in 0..self.open.len() {
             if self.open[slot] != NONE {
@@ -401,7 +428,8 @@ impl<'a, M: Mask> Search<'a, M> {
         }
     }
 
-    /// Takes back every return from `next_return` on.
+    /// Rewinds the table of pending operations to the point where `next_return` is the next return
+    /// to process.
     fn retreat(&mut self, next_return: u32) {
         while self.next_return > next_return {
             let to = self.layout.entered[self.next_return as usize];
@@ -415,7 +443,8 @@ impl<'a, M: Mask> Search<'a, M> {
         }
     }
 
-    /// Whether this situation has not been visited with the same unknown outcomes or fewer.
+    /// Records the current search state. Returns `false` if it was already visited with the same
+    /// unknown-outcome operations or a subset of them.
     fn is_new(&mut self) -> bool {
         let situation = SearchState {
             next_return: self.next_return,
@@ -464,7 +493,8 @@ impl<'a, M: Mask> Search<'a, M> {
         }
         self.push_unknown(awaited_class);
         if !self.plain && self.layout.traits[awaited_class as usize].read {
-            // Rule 6. A completed operation does not jump again behind itself.
+            // Rule 6: keep the awaited read reachable. A completed candidate is used up once
+            // placed, so its own jump does not count.
             let Self { scratch, space, layout, .. } = self;
             let unknown = layout.unknown_jump(awaited_class) <= self.next_return;
             scratch.retain(|&(_, code, next)| {
@@ -478,13 +508,14 @@ impl<'a, M: Mask> Search<'a, M> {
         }
         let branch = self.space.branch(self.state);
         if !self.plain && self.branches.holds(branch) {
-            // Rule 7.
+            // Rule 7: stay in a branch that a read still needs.
             let Self { scratch, space, .. } = self;
             scratch.retain(|&(_, code, next)| code == REST || space.branch(next) == branch);
         }
         self.scratch.sort_unstable();
         {
-            // Rule 8: the first of each class has the least rank.
+            // Rule 8: keep only the first candidate of each class, which after sorting is the first
+            // to return.
             self.stamp += 1;
             let Self { scratch, layout, stamps, stamp, .. } = self;
             scratch.retain(|&(_, code, _)| {
@@ -509,7 +540,7 @@ impl<'a, M: Mask> Search<'a, M> {
         });
     }
 
-    /// Takes the next untried candidate on the path, undoing as far as needed. `false` when none
+    /// Places the next untried candidate, backtracking as far as necessary. Returns `false` if none
     /// is left.
     fn take_next(&mut self) -> bool {
         loop {
@@ -555,7 +586,7 @@ impl<'a, M: Mask> Search<'a, M> {
     fn take(&mut self, code: u32) {
         let class = self.layout.class(code);
         if self.layout.traits[class as usize].overwrites {
-            // Rule 4.
+            // Rule 4: place the pending dead writes just before this overwrite.
             for slot in 0..self.open.len() {
                 let op = self.open[slot];
                 if op != NONE && op != code && !self.placed.has(slot as u32) {
@@ -576,9 +607,11 @@ impl<'a, M: Mask> Search<'a, M> {
         }
     }
 
-    /// Keeps the order if it is the longest so far: of two that place as many completed operations,
-    /// the one that passes more returns. `placed` are placed and have not returned yet. Only what
-    /// changed since the last time is copied.
+    /// Saves the current order if it is the longest so far, copying only the part that has changed.
+    ///
+    /// Orders are ranked by the number of completed operations placed, and then by the number of
+    /// returns passed. `placed` is the number of operations that are placed but have not returned
+    /// yet.
     fn note_dead_end(&mut self, placed: u32) {
         let reached = (self.next_return + placed, self.next_return);
         if reached > self.best_reached || self.best_stuck == NONE {

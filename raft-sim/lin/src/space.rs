@@ -1,76 +1,97 @@
-//! Numbered states and transitions: what a search works on instead of a model.
+//! State spaces: the numbered states and transitions that the search uses in place of a model.
 //!
-//! Searching means asking "what if this came next" millions of times. Comparing
-//! and hashing whole states each time is what makes checkers slow, so states become small
-//! numbers, operations with the same call and reply become one class, and a transition is looked
-//! up rather than computed twice.
+//! A search tries millions of transitions, and comparing and hashing full model states each time
+//! would dominate its cost. So states are replaced by small ids, operations with the same call and
+//! reply share one *class*, and transitions are cached rather than recomputed.
 
 use super::{history::Operation, initial::first_state, model::Model};
 use crate::hash::FixedMap;
 
-/// A number standing for a state.
+/// The id of a model state within a state space.
 pub type StateId = u32;
-/// A number standing for a call with its reply.
+/// The id of an operation class. Operations in one class behave identically, for example because
+/// they have the same call and reply.
 pub type ClassId = u32;
-/// The branch of the states that everything can grow from, such as the empty list.
+/// The branch of the states from which all others can grow, such as the empty list. See
+/// [`Space::branch`].
 pub const ROOT: u32 = 0;
 
-/// What the search may take for granted about a class.
+/// Properties of an operation class that the search may rely on for pruning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traits {
-    /// Leaves every state in which it is legal unchanged.
+    /// Whether the class leaves unchanged every state in which it is valid.
     pub read: bool,
-    /// Legal in every state, and the next state does not depend on the one before.
+    /// Whether the class is valid in every state and its resulting state does not depend on the
+    /// previous one.
     pub overwrites: bool,
-    /// May lead to states that `Space::grows_into` does not foresee. Only asked of spaces that
-    /// answer `grows_into`.
+    /// Whether the class may lead to states that `Space::grows_into` does not predict. This matters
+    /// only for spaces that implement that method.
     pub jumps: bool,
-    /// Legal in every state, and no reply in the history can tell what it wrote: in the state it
-    /// leaves no read and no refusal of this history is legal, so only operations that see
-    /// nothing follow until the next overwrite.
+    /// Whether the class is a *dead write*: it is valid in every state, and no reply in the history
+    /// can observe what it wrote.
+    ///
+    /// No read or failed compare-and-set of the history is valid in the resulting state, so only
+    /// operations that observe nothing can follow until the next overwrite.
     pub dead: bool,
 }
 
-/// Numbered states and transitions of one key's history.
+/// The numbered states and transitions of one key's history, as the search sees them.
+///
+/// The provided methods are optional hints for pruning, and their defaults are always safe.
 pub trait Space {
-    /// The first state.
+    /// Returns the initial state.
     fn initial(&self) -> StateId;
-    /// The class of the operation at `position` of the history the space was made from.
+    /// Returns the class of the operation at `position` in the history that this space was built
+    /// from.
     fn class(&self, position: usize) -> ClassId;
-    /// How many classes there are.
+    /// Returns the number of operation classes.
     fn classes(&self) -> usize;
-    /// What is known about a class.
+    /// Returns the properties of `class`.
     fn traits(&self, class: ClassId) -> Traits;
-    /// The state after `class` in `state`, or `None` where its reply would be wrong.
+    /// Returns the state after an operation of `class` runs in `state`, or `None` if its reply
+    /// would be wrong there.
     fn step(&mut self, state: StateId, class: ClassId) -> Option<StateId>;
-    /// Memory held, as counted against the budget.
+    /// Returns the estimated memory use in bytes, which counts against the budget.
     fn bytes(&self) -> u64;
-    /// Whether a read of `class` can become legal after `state` without a class that `jumps`.
-    /// `true` is always safe and only slower.
+    /// Returns whether a read of `class` can become valid after `state` without an operation whose
+    /// class `jumps`. For example, appends can turn a list only into one of its extensions.
+    ///
+    /// Returning `true`, the default, is always safe but prunes less.
     fn grows_into(&self, _state: StateId, _class: ClassId) -> bool {
         true
     }
-    /// States fall into branches: the branch of `state`. Without a class that `jumps`, a state is
-    /// left only for another of its branch, or for a branch from which no read is legal again. The
-    /// exception is branch [`ROOT`]: from its states every branch can grow.
+    /// Returns the branch that `state` belongs to.
+    ///
+    /// Branches partition the states. For lists, a branch holds those with the same first element.
+    /// An operation whose class does not `jump` must stay in the same branch, or move to one from
+    /// which no read can become valid again. The exception is [`ROOT`], from whose states every
+    /// branch can be reached.
     fn branch(&self, _state: StateId) -> u32 {
         ROOT
     }
-    /// Branches are numbered below this; 0 turns the look-ahead by branches off.
+    /// Returns an exclusive upper bound on branch numbers. The default of 0 disables pruning by
+    /// branch.
     fn branches(&self) -> usize {
         0
     }
-    /// The branch in which alone a read of `class` is legal, if there is only one.
+    /// Returns the branch in which a read of `class` is valid, if there is only one such branch.
     fn needs(&self, _class: ClassId) -> Option<u32> {
         None
     }
-    /// The one branch into which `class` can lead from another branch, if it can at all.
+    /// Returns the one branch that `class` can enter from another branch, or `None` if it cannot
+    /// enter any.
     fn supplies(&self, _class: ClassId) -> Option<u32> {
         None
     }
-    /// Pushes every class whose operations of unknown outcome could, in `state`, make an operation
-    /// of a class in `open` do something else, directly or through further ones of unknown
-    /// outcome. `false`: cannot tell, all of them must be tried.
+    /// Collects in `helpers` the classes of unknown-outcome operations that are worth trying in
+    /// `state`.
+    ///
+    /// A class is worth trying if it could change the behaviour of a pending operation whose class
+    /// is in `open`, either directly or through further unknown-outcome operations. If `deep` is
+    /// `false`, it is enough to collect the direct ones.
+    ///
+    /// Returns whether the list is complete. If it is not, the search may have to try all
+    /// unknown-outcome operations.
     fn helpers(
         &mut self,
         _state: StateId,
@@ -82,7 +103,7 @@ pub trait Space {
     }
 }
 
-/// The space of any model: states are interned as they appear.
+/// A state space that works for any model, by interning states as the search reaches them.
 #[derive(Debug)]
 pub struct Interned<'a, M: Model + ?Sized> {
     model: &'a M,
@@ -91,19 +112,20 @@ pub struct Interned<'a, M: Model + ?Sized> {
     traits: Vec<Traits>,
     states: Vec<M::State>,
     ids: FixedMap<M::State, StateId>,
-    /// Transitions already computed, by state and class.
+    /// The cache of computed transitions, keyed by state and class.
     steps: FixedMap<u64, Option<StateId>>,
     heap_bytes: usize,
 }
 
 impl<'a, M: Model + ?Sized> Interned<'a, M> {
-    /// Makes the space of `history`.
+    /// Builds the state space for one key's `history`, starting in the model's initial state for
+    /// that key.
     #[must_use]
     pub fn new(model: &'a M, history: &[&'a Operation<M::Call, M::Reply>]) -> Self {
         Self::starting(model, history, first_state(model, history))
     }
 
-    /// Makes the space of `history`, which begins in `first`.
+    /// Builds the state space for one key's `history`, starting in the state `first`.
     #[must_use]
     pub fn starting(
         model: &'a M,
@@ -180,7 +202,7 @@ impl<M: Model + ?Sized> Space for Interned<'_, M> {
     }
 
     fn bytes(&self) -> u64 {
-        // States are kept twice.
+        // Each state is stored twice, in the vector and as a map key.
         let states = self.states.len() * (2 * size_of::<M::State>() + 8) + 2 * self.heap_bytes;
         (states + self.steps.len() * 24 + self.class_of.len() * 4) as u64
     }

@@ -1,18 +1,18 @@
-//! Splitting a history by key.
+//! Splits a history by key.
 //!
-//! Keys do not affect each other, and linearizability is local: a history is linearizable exactly
-//! when each key's part is. Concurrency is divided by the number of keys, and the cost of a search
-//! is exponential in concurrency. Herlihy and Wing 1990, theorem 1 (locality); Horn and Kroening
-//! 2015 (splitting).
+//! Keys are independent and linearizability is a local property, so a history is linearizable
+//! exactly if each key's part is. Splitting divides the concurrency among the keys, which matters
+//! because the cost of a search is exponential in concurrency. See Herlihy and Wing 1990, theorem 1
+//! (locality), and Horn and Kroening 2015.
 
 use std::collections::BTreeMap;
 
 use super::{history::Operation, model::Model};
 
-/// The operations of one key in order of invocation.
+/// The operations of one key, in order of invocation.
 pub type Part<'a, M> = Vec<&'a Operation<<M as Model>::Call, <M as Model>::Reply>>;
 
-/// The parts of `history`, by key.
+/// Splits `history` by key, with each key's operations in order of invocation.
 pub fn by_key<'a, M: Model>(
     model: &M,
     history: &'a [Operation<M::Call, M::Reply>],
@@ -25,7 +25,7 @@ pub fn by_key<'a, M: Model>(
     parts
 }
 
-/// Puts operations in order of invocation.
+/// Sorts operations by invocation time.
 pub(super) fn by_time<C, R>(part: &mut [&Operation<C, R>]) {
     part.sort_by_key(|operation| operation.invoked);
 }

@@ -1,11 +1,14 @@
-//! Checking while the history is still being made.
+//! Checks a history incrementally, while it is being recorded.
 //!
-//! Linearizability of a prefix can only be lost, never regained, so a run can be watched: after
-//! each return the set of all situations that could explain everything so far is carried on, and
-//! when it is empty no future helps. An answer is taken up once every operation invoked before it
-//! has an answer too or was given up; what was answered later prunes earlier guesses, and nothing
-//! has to be guessed twice. Just-in-time linearization (Lowe 2017), breadth first. It shares no
-//! code with the search, which is compared with it.
+//! Once a prefix of a history is not linearizable, no extension of it is, so a violation can be
+//! reported during a run. After each return, [`Stream`] keeps the set of all search states that
+//! could explain the history so far. If that set becomes empty, the history is not linearizable.
+//!
+//! A reply is processed only when every operation invoked before it has completed or been
+//! abandoned. Knowing those outcomes prunes the choices early and avoids backtracking.
+//!
+//! The algorithm is a breadth-first form of just-in-time linearization (Lowe 2017). It shares no
+//! code with the main search, and tests compare the two.
 
 use core::fmt;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -17,54 +20,58 @@ use super::{
 };
 use crate::hash::FixedMap;
 
-/// What is known so far. `Illegal` and `Unknown` are final; `Illegal` on any key wins.
+/// The verdict of a streaming check so far.
+///
+/// `Illegal` is final. `Unknown` never returns to `Ok`, but becomes `Illegal` if another key has a
+/// violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// Every answer taken up so far can be explained.
+    /// The history is linearizable up to the last reply that was processed.
     Ok {
-        /// How many answers were taken up.
+        /// The number of replies processed so far.
         taken_up: u64,
     },
-    /// No future makes this history linearizable.
+    /// The history is not linearizable, whatever happens later.
     Illegal {
-        /// The key, as the model prints it.
+        /// The affected key, in its `Debug` representation.
         key: String,
-        /// The operation whose answer cannot be explained.
+        /// The id of the operation whose reply cannot be explained.
         op: u64,
     },
-    /// The budget of a key is spent; nothing is known from here on.
+    /// The budget for one key ran out, so that key is no longer checked.
     Unknown {
-        /// The key, as the model prints it.
+        /// The undecided key, in its `Debug` representation.
         key: String,
-        /// What ran out.
+        /// The limit that was reached.
         exhausted: Exhausted,
     },
 }
 
-/// What a stream refuses. Nothing is changed by it.
+/// The reason why a [`Stream`] rejected an event. A rejected event leaves the stream unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StreamError {
-    /// The client has an operation open, or gave one up and must go on under a new number.
+    /// The client already has a pending operation. This includes an abandoned one, after which the
+    /// client must continue under a new id.
     StillOpen {
-        /// The client.
+        /// The id of the client.
         client: u64,
-        /// Its operation.
+        /// The id of the client's pending operation.
         op: u64,
     },
-    /// The client has nothing open.
+    /// An outcome was reported for a client that is not waiting for one.
     NothingOpen {
-        /// The client.
+        /// The id of the client.
         client: u64,
     },
-    /// The reply is of a kind its call never gets.
+    /// The reply is of a kind that the operation's call can never produce.
     ForeignReply {
-        /// The operation.
+        /// The id of the operation.
         op: u64,
     },
-    /// The operation was invoked before.
+    /// An operation with the same id was already invoked.
     DuplicateOperation {
-        /// Its id.
+        /// The duplicated id.
         op: u64,
     },
 }
@@ -100,14 +107,14 @@ impl fmt::Display for StreamError {
 
 impl std::error::Error for StreamError {}
 
-/// How an operation ended, as far as is known.
+/// The outcome of an operation, as far as it is known.
 #[derive(Clone, Debug)]
 enum Outcome<R> {
     Open,
     Answered(R),
-    /// Unknown outcome: open for ever.
+    /// The client abandoned the operation, which may take effect at any later time or never.
     GivenUp,
-    /// Definitely without effect.
+    /// The operation definitely had no effect.
     Failed,
 }
 
@@ -124,7 +131,28 @@ enum Event {
     Returned(u64),
 }
 
-/// A check that goes on while the history grows.
+/// An incremental linearizability checker, which consumes invocations and replies in the order in
+/// which they happen.
+///
+/// # Examples
+///
+/// ```
+/// use raft_lin::Budget;
+/// use raft_lin::models::counter::{Call, Counter, Reply};
+/// use raft_lin::stream::{Progress, Stream};
+///
+/// let mut stream = Stream::new(Counter, Budget::default());
+///
+/// // Client 1 adds 5 (operation 0).
+/// stream.invoked(1, 0, Call::Add { key: 0, by: 5 }).unwrap();
+/// let progress = stream.returned(1, Reply::Done).unwrap();
+/// assert!(matches!(progress, Progress::Ok { .. }));
+///
+/// // Client 2 then reads a stale value (operation 1).
+/// stream.invoked(2, 1, Call::Read { key: 0 }).unwrap();
+/// let progress = stream.returned(2, Reply::Sum(0)).unwrap();
+/// assert!(matches!(progress, Progress::Illegal { op: 1, .. }));
+/// ```
 #[derive(Debug)]
 pub struct Stream<M: Model> {
     model: M,
@@ -132,7 +160,8 @@ pub struct Stream<M: Model> {
     entries: BTreeMap<u64, Entry<M>>,
     ids: BTreeSet<u64>,
     next: u64,
-    /// Per client: its entry, the operation's id, and whether it gave up on it.
+    /// For each client with a pending operation: the entry number, the operation id, and whether
+    /// the client abandoned it.
     clients: BTreeMap<u64, (u64, u64, bool)>,
     events: VecDeque<Event>,
     keys: BTreeMap<M::Key, Frontier<M>>,
@@ -142,8 +171,8 @@ pub struct Stream<M: Model> {
 }
 
 impl<M: Model> Stream<M> {
-    /// A stream that has seen nothing. `budget` is for each key: situations visited, and memory
-    /// for those carried on.
+    /// Creates a checker with an empty history. `budget` applies to each key, and limits the total
+    /// number of search states visited and the memory for those that are retained.
     #[must_use]
     pub const fn new(model: M, budget: Budget) -> Self {
         Self {
@@ -161,10 +190,11 @@ impl<M: Model> Stream<M> {
         }
     }
 
-    /// `client` asks `call`, as operation `op`.
+    /// Records that `client` invoked `call` as the operation with id `op`.
     ///
     /// # Errors
-    /// When the client has something open, or `op` was used before.
+    /// Returns an error if the client has a pending or abandoned operation, or if `op` was already
+    /// used.
     pub fn invoked(&mut self, client: u64, op: u64, call: M::Call) -> Result<(), StreamError> {
         if let Some(&(_, op, _)) = self.clients.get(&client) {
             return Err(StreamError::StillOpen { client, op });
@@ -180,10 +210,12 @@ impl<M: Model> Stream<M> {
         Ok(())
     }
 
-    /// `client` is told `reply`.
+    /// Records that `client` received `reply` to its pending operation, and returns the verdict so
+    /// far.
     ///
     /// # Errors
-    /// When it has nothing open, or the reply is of a kind its call never gets.
+    /// Returns an error if the client is not waiting for a reply, or if its call can never produce
+    /// this kind of reply.
     pub fn returned(&mut self, client: u64, reply: M::Reply) -> Result<Progress, StreamError> {
         let number = self.open(client)?;
         if let Some(entry) = self.entries.get_mut(&number) {
@@ -197,11 +229,14 @@ impl<M: Model> Stream<M> {
         Ok(self.process_events())
     }
 
-    /// `client` gives up: its operation may take effect at any later time, or never. It must go on
-    /// under a new number.
+    /// Records that `client` abandoned its pending operation, for example after a timeout, and
+    /// returns the verdict so far.
+    ///
+    /// The operation may take effect at any later time, or never. The client must use a new id for
+    /// further operations.
     ///
     /// # Errors
-    /// When it has nothing open.
+    /// Returns an error if the client is not waiting for a reply.
     pub fn gave_up(&mut self, client: u64) -> Result<Progress, StreamError> {
         let number = self.open(client)?;
         self.end(number, Outcome::GivenUp);
@@ -211,10 +246,11 @@ impl<M: Model> Stream<M> {
         Ok(self.process_events())
     }
 
-    /// `client` learns that its operation definitely had no effect and never will.
+    /// Records that the pending operation of `client` had no effect and never will, and returns the
+    /// verdict so far.
     ///
     /// # Errors
-    /// When it has nothing open.
+    /// Returns an error if the client is not waiting for a reply.
     pub fn failed(&mut self, client: u64) -> Result<Progress, StreamError> {
         let number = self.open(client)?;
         self.end(number, Outcome::Failed);
@@ -222,7 +258,8 @@ impl<M: Model> Stream<M> {
         Ok(self.process_events())
     }
 
-    /// The history ends here: what is open has an unknown outcome.
+    /// Ends the history and returns the final verdict. Operations that are still pending get an
+    /// unknown outcome.
     pub fn finish(mut self) -> Progress {
         for entry in self.entries.values_mut().filter(|entry| matches!(entry.fate, Outcome::Open)) {
             entry.fate = Outcome::GivenUp;
@@ -230,7 +267,7 @@ impl<M: Model> Stream<M> {
         self.process_events()
     }
 
-    /// What is known so far.
+    /// Returns the verdict so far.
     #[must_use]
     pub fn progress(&self) -> Progress {
         match (&self.illegal, &self.spent) {
@@ -255,7 +292,8 @@ impl<M: Model> Stream<M> {
         }
     }
 
-    /// Takes up events until one needs an answer that is not there yet.
+    /// Processes queued events until it reaches the invocation of an operation whose outcome is not
+    /// yet known.
     fn process_events(&mut self) -> Progress {
         while self.illegal.is_none() {
             let Some(&event) = self.events.front() else { break };
@@ -267,7 +305,7 @@ impl<M: Model> Stream<M> {
                 .entry(key.clone())
                 .or_insert_with(|| Frontier::new(self.model.initial_of(&key)));
             match (event, &entry.fate) {
-                // Everything behind it waits for its answer.
+                // All later events must wait for this operation's outcome.
                 (_, Outcome::Open) => break,
                 (Event::Invoked(_), fate) => {
                     let reply = match fate {
@@ -299,25 +337,25 @@ impl<M: Model> Stream<M> {
     }
 }
 
-/// One way in which everything so far could have happened.
+/// A search state: one way in which the history so far could have been linearized.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct SearchState {
     state: u32,
-    /// Operations that took effect and have not returned yet, in order of number.
+    /// The operations that have taken effect but not yet returned, sorted by entry number.
     placed: Vec<u64>,
-    /// Operations of unknown outcome that took effect, likewise.
+    /// The unknown-outcome operations that have taken effect, sorted by entry number.
     used: Vec<u64>,
 }
 
 #[derive(Debug)]
 struct PendingOperation<M: Model> {
     call: M::Call,
-    /// `None`: an unknown outcome.
+    /// The reply, or `None` if the outcome is unknown.
     reply: Option<M::Reply>,
     read: bool,
 }
 
-/// Every situation one key can be in.
+/// The set of all search states that one key can currently be in.
 #[derive(Debug)]
 struct Frontier<M: Model> {
     states: Vec<M::State>,
@@ -347,13 +385,15 @@ impl<M: Model> Frontier<M> {
 
     fn invoke(&mut self, model: &M, number: u64, call: M::Call, reply: Option<M::Reply>) {
         let read = model.is_read(&call, reply.as_ref());
-        // A read nobody saw the answer of does nothing.
+        // Ignore a read with an unknown result, because it neither changes nor constrains the
+        // state.
         if !(read && reply.is_none()) {
             self.pending.insert(number, PendingOperation { call, reply, read });
         }
     }
 
-    /// The operation returns: every situation must have it placed. `false`: none can.
+    /// Processes the return of operation `number`, by advancing to the search states in which it
+    /// has taken effect. Returns `false` if there are none.
     fn take_return(&mut self, model: &M, number: u64, budget: &Budget) -> Result<bool, Exhausted> {
         if let Some(exhausted) = self.spent {
             return Err(exhausted);
@@ -404,7 +444,8 @@ impl<M: Model> Frontier<M> {
         }
     }
 
-    /// Reads that are right now are placed now: that takes nothing from any future.
+    /// Places all pending reads that are valid in the current state. Doing so never rules out a
+    /// later choice.
     fn place_reads(&self, model: &M, situation: &mut SearchState) {
         for (number, pending) in self.pending.iter().filter(|(_, pending)| pending.read) {
             if let Err(at) = situation.placed.binary_search(number) {
@@ -432,7 +473,7 @@ impl<M: Model> Frontier<M> {
             self.states.push(state);
         }
         if unknown && id == situation.state {
-            return None; // Left out instead.
+            return None; // An unknown-outcome operation that changes nothing can be omitted.
         }
         let mut after = SearchState { state: id, ..situation.clone() };
         let list = if unknown { &mut after.used } else { &mut after.placed };
@@ -441,9 +482,10 @@ impl<M: Model> Frontier<M> {
     }
 }
 
-/// A situation in which fewer unknown outcomes were used covers one that is equal otherwise.
+/// Removes each search state that is subsumed by an otherwise equal one which used only a subset of
+/// its unknown-outcome operations.
 fn remove_subsumed(all: BTreeSet<SearchState>) -> BTreeSet<SearchState> {
-    /// Compared with at most so many.
+    /// The maximum number of retained search states that each one is compared with.
     const COMPARED_MAX: usize = 64;
     let mut kept: BTreeMap<(u32, Vec<u64>), Vec<Vec<u64>>> = BTreeMap::new();
     let mut sorted: Vec<SearchState> = all.into_iter().collect();
@@ -465,10 +507,11 @@ fn remove_subsumed(all: BTreeSet<SearchState>) -> BTreeSet<SearchState> {
         .collect()
 }
 
-/// Feeds a whole history to a stream, event by event.
+/// Checks a complete `history` by feeding it to a [`Stream`] one event at a time.
 ///
 /// # Errors
-/// When the operations are no history.
+/// Returns an error if the stream rejects an event, for example because of a duplicate operation
+/// id.
 pub fn replay<M: Model>(
     model: M,
     history: &[super::history::Operation<M::Call, M::Reply>],
@@ -481,7 +524,8 @@ pub fn replay<M: Model>(
     }
     ends.sort();
     let mut stream = Stream::new(model, *budget);
-    // Every operation under a number of its own: then it does not matter how clients were named.
+    // Give each operation its own client id, so that the history's use of client ids cannot cause
+    // errors.
     for (_, returns, position) in ends {
         let operation = &history[position];
         let client = position as u64;
@@ -517,7 +561,7 @@ mod tests {
         stream.invoked(2, 3, Call::Get { key: 0 }).unwrap();
         let illegal = Progress::Illegal { key: "0".into(), op: 3 };
         assert_eq!(stream.returned(2, seen(1)), Ok(illegal.clone()));
-        // It stays so, whatever comes.
+        // The verdict is final, whatever events follow.
         stream.invoked(2, 4, put(1)).unwrap();
         assert_eq!(stream.returned(2, Reply::Done), Ok(illegal.clone()));
         assert_eq!(stream.finish(), illegal);

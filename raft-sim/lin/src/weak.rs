@@ -1,9 +1,10 @@
-//! Weaker levels that can be asked for instead of linearizability.
+//! Checks consistency levels that are weaker than linearizability.
 //!
-//! A system may promise less: an order that respects each client but not real time, or only what
-//! one client may count on from one operation to its next. A history that is linearizable keeps all
-//! of them; one that breaks the weaker promise breaks the stronger too. Lamport 1979 (sequential
-//! consistency); Terry and others 1994 (session guarantees).
+//! A system may promise only an order that respects each client's own sequence of operations but
+//! not real time (sequential consistency, Lamport 1979). Or it may promise only what one client can
+//! rely on from one operation to the next (session guarantees, Terry et al. 1994). A linearizable
+//! history satisfies all of these levels, so a violation of any of them is also a violation of
+//! linearizability.
 
 mod sequential;
 mod session;
@@ -18,31 +19,39 @@ use super::{
     model::Model,
 };
 
-/// What is asked of a history.
+/// A consistency level that a history can be checked against.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Level {
-    /// One order of all operations that respects real time.
+    /// Linearizability: a single order of all operations that respects real time.
     #[default]
     Linearizable,
-    /// One order of all operations that respects the order of each client.
+    /// Sequential consistency: a single order of all operations that respects each client's own
+    /// order, but not necessarily real time.
     Sequential,
-    /// All four of the following together.
+    /// All four session guarantees: monotonic reads, monotonic writes, read your writes, and writes
+    /// follow reads.
     Session,
-    /// What a client read stays visible to its later reads.
+    /// A write that a client has observed remains visible to that client's later reads.
     MonotonicReads,
-    /// Whoever sees a write sees what its client wrote before, and in that order. A single read
-    /// of one key cannot tell, so the reader's reads must be monotonic for this to mean anything.
+    /// A client that observes a write also observes the earlier writes of the same writer, in
+    /// order.
+    ///
+    /// A single read of one key cannot reveal a violation, so this level also requires monotonic
+    /// reads.
     MonotonicWrites,
-    /// What a client wrote is visible to its later reads.
+    /// A client's own writes are visible to its later reads.
     ReadYourWrites,
-    /// Whoever sees a write sees what its client had read before, and in that order; with
-    /// monotonic reads for the same reason.
+    /// A client that observes a write also observes the writes that the writer had read before, and
+    /// these are ordered before it.
+    ///
+    /// A single read of one key cannot reveal a violation, so this level also requires monotonic
+    /// reads.
     WritesFollowReads,
 }
 
 impl Level {
-    /// All of them, the strongest first.
+    /// All levels, with the strongest first.
     pub const ALL: &'static [Self] = &[
         Self::Linearizable,
         Self::Sequential,
@@ -53,7 +62,7 @@ impl Level {
         Self::WritesFollowReads,
     ];
 
-    /// The name used on the command line and in reports.
+    /// Returns the name used on the command line and in reports.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -68,15 +77,17 @@ impl Level {
     }
 }
 
-/// Checks `history` for `level`. `stop` is polled and ends a search with `Unknown`.
+/// Checks whether `history` satisfies the consistency `level` with respect to `model`. `stop` is
+/// polled during the check, and returning `true` ends it with an `Unknown` verdict.
 ///
-/// The session guarantees are defined for reads and writes of registers in which every write has
-/// a value of its own: there must be one order of all writes such that each read returns the last
-/// in it, on its key, of the writes that the guarantee makes visible to it.
+/// The session guarantees are defined only for reads and writes of registers, where every write to
+/// a key has a unique value. They hold if there is one order of all writes in which each read
+/// returns the last write to its key among those that the guarantee makes visible to it.
 ///
 /// # Errors
-/// When the operations are no history, a client has two operations open at once, or a session
-/// guarantee is asked of something else than such registers.
+/// Returns an error if `history` is malformed. For levels other than linearizability, also returns
+/// an error if two operations of one client overlap, or if a session guarantee is requested for a
+/// history that is not of the form above.
 pub fn check_level<M: Model>(
     model: &M,
     history: &[Operation<M::Call, M::Reply>],
@@ -106,7 +117,8 @@ pub fn check_level<M: Model>(
             report
         }
         None => {
-            // Few configurations: most histories are linearizable, and that settles it.
+            // Try linearizability first. It needs few search states, holds for most histories, and
+            // implies sequential consistency.
             let report = check_model(model, history, budget, stop)?;
             if matches!(report.verdict, Verdict::Ok { .. }) {
                 return Ok(report);
@@ -124,7 +136,8 @@ pub fn check_level<M: Model>(
     Ok(report)
 }
 
-/// The operations of each client in its order, as positions; clients in order of number.
+/// Returns the positions of each client's operations in order of invocation, with clients sorted by
+/// id. Fails if two operations of one client overlap.
 fn by_client<C, R>(history: &[Operation<C, R>]) -> Result<Vec<Vec<u32>>, HistoryError> {
     let mut order: Vec<u32> = (0..history.len() as u32).collect();
     order.sort_by_key(|&at| (history[at as usize].client, history[at as usize].invoked));

@@ -1,10 +1,13 @@
-//! A few late operations that contradict each other whatever came before them.
+//! Finds a conflict among the last few operations of a key that holds regardless of the earlier
+//! history.
 //!
-//! Take a moment. What had returned by then can only have left some state behind; what was still open
-//! may have taken effect before or after it, or never; what was invoked later are the facts. If the
-//! facts have no order from any state that the calls before can lead to, the whole has none: in an
-//! order of the whole, what lies behind the moment would be one. The search for it is small and
-//! plain, however long the history is.
+//! The history is divided at a point in time. Operations that had returned by then matter only
+//! through the state that they left. Those still pending may take effect before that point, after
+//! it, or never. Those invoked later are the *facts*, whose replies must be explained.
+//!
+//! If the facts have no valid order from any state that the earlier calls can produce, the whole
+//! history has none, because the end of such an order would be a valid order of the facts. The
+//! search needed for this is small and simple, however long the history is.
 
 use core::cell::Cell;
 
@@ -19,30 +22,33 @@ use super::{
 };
 use crate::hash::FixedSet;
 
-/// States followed from the beginning for each operation of the window, and in all; with more, it
-/// says nothing.
+/// The maximum number of start states per operation in the window. The next constant is the overall
+/// maximum. If there are more, the window gives no result.
 const STATES_EACH: usize = 8;
 const STATES_MAX: usize = 2_000;
-/// Steps taken for that.
+/// The maximum number of transitions to follow when enumerating start states.
 const STEPS_MAX: usize = 1 << 18;
-/// Situations visited to judge one choice of facts.
+/// The maximum number of search states for checking whether one subset of the operations is in
+/// conflict.
 const CONFIGURATIONS_MAX: u64 = 20_000;
 
-/// One key's operations, apart by a moment.
+/// One key's operations, divided at the point in time where the window begins.
 #[derive(Debug)]
 pub(super) struct SplitHistory<'a, C, R> {
-    /// Returned by then.
+    /// The operations that returned before the window.
     before: Vec<&'a Operation<C, R>>,
-    /// Open then, or invoked later; in order of invocation.
+    /// The operations that were pending when the window began or were invoked later, in order of
+    /// invocation.
     pub(super) within: Vec<&'a Operation<C, R>>,
-    /// The same as if nobody had seen their outcome.
+    /// Copies of the operations in `within`, each with an unknown outcome.
     loose: Vec<Operation<C, R>>,
-    /// Those invoked later are behind this place.
+    /// The index in `within` of the first operation that was invoked inside the window.
     pub(super) first_fact: usize,
 }
 
 impl<'a, C: Clone, R: Clone> SplitHistory<'a, C, R> {
-    /// With the last `facts` operations of `part`, which is in order of invocation.
+    /// Divides `part`, which must be in order of invocation, so that its last `facts` operations
+    /// are invoked inside the window.
     pub(super) fn new(part: &[&'a Operation<C, R>], facts: usize) -> Self {
         let from = part.len().saturating_sub(facts);
         let moment = part.get(from).map_or(u64::MAX, |operation| operation.invoked);
@@ -54,61 +60,66 @@ impl<'a, C: Clone, R: Clone> SplitHistory<'a, C, R> {
         Self { before, within, loose, first_fact }
     }
 
-    /// All that can be facts.
+    /// Returns a mask over `within` that selects all operations invoked inside the window.
     pub(super) fn facts(&self) -> Vec<bool> {
         (0..self.within.len()).map(|place| place >= self.first_fact).collect()
     }
 }
 
-/// An operation as if nobody had seen its outcome: it may have taken effect at any time after its
-/// invocation, or never. Whatever has an order keeps it.
+/// Returns a copy of `operation` with an unknown outcome, so that it may take effect at any time
+/// after its invocation, or never. This change never makes a linearizable history non-linearizable.
 pub(super) fn with_unknown_outcome<C: Clone, R: Clone>(
     operation: &Operation<C, R>,
 ) -> Operation<C, R> {
     Operation { returned: None, reply: None, ..operation.clone() }
 }
 
-/// An operation as if nobody had heard its answer: it took effect while it was open, whatever it saw.
+/// Returns a copy of `operation` without its reply. It must still take effect within its interval,
+/// but may have any result.
 pub(super) fn with_unknown_reply<C: Clone, R: Clone>(
     operation: &Operation<C, R>,
 ) -> Operation<C, R> {
     Operation { reply: None, ..operation.clone() }
 }
 
-/// What a choice of facts comes to.
+/// The result of checking whether one subset of the operations is in conflict.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Finding {
-    /// They contradict each other.
+    /// The selected operations have no valid order from any start state.
     Contradiction,
-    /// An order: operations before the window that lead to where it begins, then places in it.
+    /// A valid order, as operation ids: first the earlier operations that produce the start state,
+    /// then those in the window.
     Order(Vec<u64>),
-    /// Not decided.
+    /// The budget ran out before a decision was reached.
     TooMuch,
 }
 
-/// Situations visited so far to answer questions of one kind.
+/// A shared counter of the search states visited across related checks.
 pub(super) type Work = Cell<u64>;
 
-/// A [`SplitHistory`] ready for questions.
+/// A [`SplitHistory`] with its state space and possible start states, ready for checking subsets of
+/// its last operations for conflicts.
 pub(super) struct Window<'a, C, R> {
     work: &'a Work,
     room: &'a SplitHistory<'a, C, R>,
     space: Box<dyn Space + 'a>,
-    /// Whether an operation does something even if nobody saw its outcome.
+    /// For each operation in the window, whether it may change the state when its outcome is
+    /// unknown.
     acts: Vec<bool>,
-    /// The states it can begin in, each with the one it came from and the class that led on.
+    /// The possible start states, each with the index of its predecessor and the class of the
+    /// operation that led to it.
     starts: Vec<(StateId, Option<(usize, ClassId)>)>,
 }
 
 impl<'a, C, R> Window<'a, C, R> {
-    /// `None` if there are too many states to begin in.
+    /// Prepares the window, or returns `None` if it has too many possible start states.
     pub(super) fn new<M: Model<Call = C, Reply = R>>(
         model: &'a M,
         room: &'a SplitHistory<'a, C, R>,
         work: &'a Work,
     ) -> Option<Self> {
         let SplitHistory { before, within, loose, .. } = room;
-        // Each operation twice: as it was, and loosened.
+        // Include each operation twice: once as recorded, and once with an unknown outcome.
         let both: Vec<&Operation<C, R>> = within.iter().copied().chain(loose).collect();
         let first = first_state(model, if before.is_empty() { within } else { before });
         let space = model.space_behind(&both, before, first);
@@ -117,7 +128,8 @@ impl<'a, C, R> Window<'a, C, R> {
         window.find_starts().then_some(window)
     }
 
-    /// Follows every call from before the window, in any order and number.
+    /// Enumerates the states that calls from before the window can reach, in any order and with any
+    /// repetition. Returns `false` if there are too many.
     fn find_starts(&mut self) -> bool {
         let within = self.room.within.len();
         let open = within..within + self.room.first_fact;
@@ -131,7 +143,7 @@ impl<'a, C, R> Window<'a, C, R> {
         reached.insert(first);
         self.starts.push((first, None));
         let states_max = (STATES_EACH * within).min(STATES_MAX);
-        // What overwrites leads from everywhere to the same state: once is enough.
+        // An overwrite gives the same result in every state, so apply it only to the first.
         let each: Vec<ClassId> =
             classes.iter().copied().filter(|&class| !self.space.traits(class).overwrites).collect();
         let (mut at, mut steps) = (0, 0);
@@ -153,8 +165,8 @@ impl<'a, C, R> Window<'a, C, R> {
         true
     }
 
-    /// Whether the operations of `facts` (places within the window) contradict each other, whatever
-    /// the others did. `plainly`: by a search that rests on nothing the space foresees.
+    /// Checks whether the operations selected by the mask `facts` conflict, whatever the others
+    /// did. If `plainly` is set, the search does not use lookahead pruning.
     pub(super) fn judge(&mut self, facts: &[bool], plainly: bool) -> Finding {
         let within = self.room.within.len();
         let mut chosen = Vec::with_capacity(within);
@@ -175,7 +187,7 @@ impl<'a, C, R> Window<'a, C, R> {
             let budget = Budget { configurations: left, ..Budget::default() };
             let search = if plainly { search_plainly } else { search };
             let (answer, cost) = search(&chosen, &mut space, &budget, &mut || false);
-            // Beginning costs something too.
+            // Also charge for setting up the search.
             let spent = cost.configurations + 1 + within as u64 / 8;
             self.work.set(self.work.get() + spent);
             match answer {
@@ -184,7 +196,6 @@ impl<'a, C, R> Window<'a, C, R> {
                 Answer::Order(order) => {
                     let mut ids = self.path_to(start);
                     ids.extend(order.iter().map(|&at| chosen[at as usize].op));
-                    // The next question is likely answered from here as well.
                     return Finding::Order(ids);
                 }
             }
@@ -192,7 +203,8 @@ impl<'a, C, R> Window<'a, C, R> {
         Finding::Contradiction
     }
 
-    /// Operations from before that lead to a start: of several that do the same, the latest.
+    /// Returns the ids of earlier operations that lead to the start state with index `start`. Among
+    /// equivalent operations, the latest is chosen.
     fn path_to(&self, start: usize) -> Vec<u64> {
         let within = self.room.within.len();
         let mut way = Vec::new();
@@ -215,7 +227,7 @@ impl<'a, C, R> Window<'a, C, R> {
     }
 }
 
-/// A space that begins in another state, for some of its operations.
+/// A view of a state space with a different initial state and a subset of its operations.
 struct ResumedSpace<'a> {
     inner: &'a mut dyn Space,
     classes: &'a [ClassId],
@@ -278,10 +290,11 @@ impl Space for ResumedSpace<'_> {
     }
 }
 
-/// Sizes of windows that are tried.
+/// The window sizes to try, in operations.
 const FACTS: [usize; 4] = [8, 32, 128, 512];
 
-/// The fewest of the last operations of `part` that contradict each other whatever came before.
+/// Returns the smallest of the tried windows at the end of `part` whose operations conflict
+/// regardless of the earlier history.
 pub(super) fn contradiction<'a, M: Model>(
     model: &M,
     part: &[&'a Operation<M::Call, M::Reply>],
@@ -291,7 +304,7 @@ pub(super) fn contradiction<'a, M: Model>(
         Window::new(model, room, &work)
             .is_some_and(|mut window| window.judge(&room.facts(), true) == Finding::Contradiction)
     };
-    // Those that are larger than the history are all alike.
+    // All windows that cover the whole history are equivalent, so try only the first of them.
     let larger = FACTS.iter().position(|&facts| facts >= part.len()).unwrap_or(FACTS.len() - 1);
     FACTS[..=larger].iter().map(|&facts| SplitHistory::new(part, facts)).find(enough)
 }

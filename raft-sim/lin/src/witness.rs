@@ -1,57 +1,63 @@
-//! The witness: try the order the system itself says it used.
+//! Verifies the linearization order that the system itself claims through its log indexes.
 //!
-//! A replicated log is an order of all writes, and a read names the state it saw.
-//! If that order agrees with real time and replaying it gives every answer, it *is* a
-//! linearization, whoever proposed it: the hints need no trust, they only save the search. If it
-//! fails nothing follows from that, and the search decides without hints.
+//! A replicated log orders all writes, and the index of a read identifies the state that it
+//! observed. If that order respects real time and replaying it reproduces every reply, it is a
+//! valid linearization. The indexes therefore need not be trusted, and only serve to avoid a
+//! search. If verification fails, nothing is concluded and the search decides without them.
 
 use std::collections::BTreeMap;
 
 use super::{history::Operation, model::Model};
 
-/// What became of the witness.
+/// The result of verifying the order claimed by the operations' log indexes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Witness {
-    /// Not looked at: the level asked for needs none.
+    /// The order implied by the operations' log indexes was not examined, because the requested
+    /// consistency level does not use it.
     Untried,
-    /// The order was verified: the history is linearizable.
+    /// The order is valid, so the history is linearizable.
     Verified,
-    /// A completed operation carries no index, so there is no order to verify.
+    /// A completed operation has no log index, so there is no order to verify.
     Unavailable {
-        /// That operation.
+        /// The id of the operation without an index.
         op: u64,
     },
-    /// Two writes claim one index.
+    /// Two writes claim the same log index.
     IndexShared {
-        /// One.
+        /// The id of one of the writes.
         op: u64,
-        /// The other.
+        /// The id of the other write.
         other: u64,
     },
-    /// The order puts an operation after one that was invoked only after it had returned.
+    /// The order violates real time: `after` returned before `before` was invoked, yet is ordered
+    /// later.
     AgainstRealTime {
-        /// Placed before.
+        /// The id of the operation that comes first in the claimed order.
         before: u64,
-        /// Placed after it, though it returned first.
+        /// The id of the operation that comes later in the claimed order, although it had already
+        /// returned.
         after: u64,
     },
-    /// Replaying the order gives another answer than the client saw.
+    /// Replaying the order produces a different reply from the one that a client received.
     WrongReply {
-        /// The operation with the wrong answer.
+        /// The id of the operation whose reply differs.
         op: u64,
     },
 }
 
-/// Verifies the order given by the hints: writes by index, reads behind the write of their index
-/// in order of invocation. Operations of unknown outcome take part where they carry an index and
-/// are left out otherwise. Costs a sort, one scan and one replay.
+/// Verifies the order given by the operations' `index` hints.
+///
+/// Writes are ordered by index. Reads follow the write with the same index, in order of invocation.
+/// A write with an unknown outcome is included if it has an index, and other unknown-outcome
+/// operations are omitted. The cost is one sort, one scan and one replay.
 pub fn verify<M: Model>(model: &M, history: &[Operation<M::Call, M::Reply>]) -> Witness {
     let mut order = Vec::with_capacity(history.len());
     for operation in history {
         let read = model.is_read(&operation.call, operation.reply.as_ref());
         match operation.index {
-            // A read nobody saw the answer of has no effect.
+            // Skip a read with an unknown result, because it neither changes nor constrains the
+            // state.
             _ if read && operation.returned.is_none() => {}
             Some(index) => order.push((index, read, operation.invoked, operation)),
             None if operation.returned.is_none() => {}
@@ -66,8 +72,8 @@ pub fn verify<M: Model>(model: &M, history: &[Operation<M::Call, M::Reply>]) -> 
         }
     }
 
-    // Going backwards, everything seen so far is placed later; the one that returned first is
-    // the only one that can contradict real time.
+    // Scan backwards, tracking the earliest return among the operations ordered later. If any of
+    // them violates real time, that one does.
     let mut earliest: Option<(u64, u64)> = None;
     for (_, _, _, operation) in order.iter().rev() {
         if let Some((returned, after)) = earliest

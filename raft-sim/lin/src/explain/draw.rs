@@ -1,5 +1,5 @@
-//! How an explanation is drawn: the operations among their neighbours, why none can come next, and
-//! their times as text.
+//! Builds the visual parts of an explanation: the neighbouring operations, the reasons why no
+//! operation can come next, and a text timeline.
 
 use core::fmt::{Debug, Write};
 use std::collections::BTreeSet;
@@ -7,13 +7,15 @@ use std::collections::BTreeSet;
 use super::Drawn;
 use crate::{hash::FixedMap, history::Operation, model::Model};
 
-/// Neighbours drawn before and behind the core.
+/// The number of neighbouring operations shown before and after those that demonstrate the
+/// violation.
 const NEIGHBOURS: usize = 50;
-/// Operations drawn at most; of a core spread over a long time the gaps are left out.
+/// The maximum number of operations shown. If the conflicting operations span more, operations in
+/// between are omitted.
 const DRAWN_MAX: usize = 400;
 
-/// The core among its neighbours in `part`, one key's operations in order of invocation. Of a large
-/// core the last ones.
+/// Selects the core and its neighbours from `part`, which holds one key's operations in order of
+/// invocation. Only the end of a very large core is included.
 pub(crate) fn draw<C: Debug, R: Debug>(
     part: &[&Operation<C, R>],
     core: &[u64],
@@ -30,7 +32,7 @@ pub(crate) fn draw<C: Debug, R: Debug>(
     let from = first.saturating_sub(NEIGHBOURS);
     let to = last.saturating_add(NEIGHBOURS + 1).min(part.len());
     let room = DRAWN_MAX.saturating_sub(chosen.len());
-    // Nearest to the end of the core first: that is where it broke.
+    // Prefer the neighbours closest to the first or last conflicting operation.
     let mut near: Vec<usize> = (from..to).filter(|&at| !is_core(at)).collect();
     near.sort_by_key(|&at| at.abs_diff(last).min(at.abs_diff(first)));
     chosen.extend(near.into_iter().take(room));
@@ -59,8 +61,8 @@ fn in_words<C: Debug, R: Debug>(operation: &Operation<C, R>) -> String {
     }
 }
 
-/// Everything that could be placed behind `prefix`, which leads to `state`, with the reason why it
-/// leads nowhere.
+/// Returns each operation that is not in `prefix`, with the reason why it cannot come next. `state`
+/// is the state after `prefix`.
 pub(super) fn candidates<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
@@ -94,10 +96,10 @@ pub(super) fn candidates<M: Model>(
         .collect()
 }
 
-/// Columns of the drawing of time.
+/// The width of the timeline, in characters.
 const COLUMNS: usize = 48;
 
-/// A bar for each span of time, from its begin to its end if it has one, all on one scale.
+/// Draws one bar per time span on a common scale. A span without an end extends to the right edge.
 pub(crate) fn bars(columns: usize, spans: &[(u64, Option<u64>)]) -> Vec<String> {
     let mut ends: Vec<u64> =
         spans.iter().flat_map(|(begin, end)| [Some(*begin), *end]).flatten().collect();
@@ -121,7 +123,8 @@ pub(crate) fn bars(columns: usize, spans: &[(u64, Option<u64>)]) -> Vec<String> 
     spans.iter().map(bar).collect()
 }
 
-/// One line an operation: client, interval, call and reply. Time is by order, not by length.
+/// Draws one line per operation with its client, interval, call and reply. Positions reflect the
+/// order of events, not their durations.
 pub(super) fn timeline<C: Debug, R: Debug>(part: &[&Operation<C, R>]) -> String {
     let spans: Vec<_> = part.iter().map(|of| (of.invoked, of.returned)).collect();
     let mut text = String::new();

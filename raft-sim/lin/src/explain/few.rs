@@ -1,11 +1,13 @@
-//! Which few operations are enough for a contradiction.
+//! Minimizes a violation by delta debugging (Zeller and Hildebrandt, 2002).
 //!
-//! An operation is loosened rather than removed: nobody saw its outcome, so it may have taken effect
-//! at any time after its invocation, or never. Loosen as many as possible while the rest still
-//! contradicts itself; what cannot be loosened are the facts. Whatever the others did, the facts
-//! cannot all be true. Some of the others are needed to see that: without the write, a read of it
-//! would contradict itself alone. Those are the sources. They are found by loosening one fact at a
-//! time: what the order uses that exists then, is one. Zeller and Hildebrandt 2002 (delta debugging).
+//! Operations are *loosened* rather than removed. A loosened operation has an unknown outcome, so
+//! it may take effect at any time after its invocation, or never. As many operations as possible
+//! are loosened while the history remains non-linearizable. The rest are the *facts*, which
+//! conflict whatever the others did.
+//!
+//! Some loosened operations are still needed to understand the conflict. For example, a read makes
+//! no sense without the write that it observed. These *sources* are found by loosening one fact at
+//! a time and collecting the operations that the resulting valid order uses.
 
 use std::collections::BTreeSet;
 
@@ -18,14 +20,15 @@ use crate::{
     window::{Finding, Work, with_unknown_outcome},
 };
 
-/// Operations that are enough, by id.
+/// The ids of a small set of operations that demonstrates a violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ConflictSet {
-    /// They contradict each other.
+    /// The operations that conflict with each other.
     pub(super) facts: BTreeSet<u64>,
-    /// What the facts saw comes from them.
+    /// The operations whose effects the conflicting operations observed.
     pub(super) sources: BTreeSet<u64>,
-    /// Whether no fact can be loosened any more.
+    /// Whether the conflict is known to disappear if the outcome of any one conflicting operation
+    /// is treated as unknown.
     pub(super) minimal: bool,
 }
 
@@ -35,11 +38,11 @@ impl ConflictSet {
     }
 }
 
-/// Answers which choices of facts contradict themselves.
+/// A function that checks whether a subset of the operations, given as a mask, is in conflict.
 type SubsetCheck<'a> = dyn FnMut(&[bool]) -> Finding + 'a;
 
-/// Loosens as many of `facts` as possible, of which `ids` are the names; those first in `order`
-/// before others. `None` from `again` ends it.
+/// Loosens as many of `facts` as possible, trying them in the given `order`. `ids` holds the
+/// operation id for each index. Stops early when `again` returns `false`.
 pub(super) fn shrink(
     ids: &[u64],
     mut facts: Vec<bool>,
@@ -89,8 +92,8 @@ pub(super) fn shrink(
     ConflictSet { facts, sources, minimal }
 }
 
-/// The places of `part` in the order in which they are better loosened: reads first, then the
-/// oldest.
+/// Returns the indexes of `part` in the preferred order for loosening: reads first, and older
+/// operations before newer ones.
 pub(super) fn relaxation_order<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
@@ -100,13 +103,16 @@ pub(super) fn relaxation_order<M: Model>(
     reads.into_iter().chain(others).collect()
 }
 
-/// Situations one question may take where there is no window.
+/// The budget, in search states, for checking one candidate outside a window.
 const CONFIGURATIONS_MAX: u64 = 50_000;
-/// Of up to this many operations whose outcome is forgotten only those are looked at that matter.
+/// The maximum number of loosened operations for which unobservable ones are filtered out before a
+/// search.
 const SIFTED_MAX: usize = 250;
 
-/// Judges choices of facts among `part`, which is one key's in order of invocation, from its
-/// beginning or from `first`. `around` may have happened as well.
+/// A checker for candidate sets of facts within one key's operations.
+///
+/// It starts from the initial state or from `first`. The operations in `around` are always
+/// loosened, so they may or may not have taken effect.
 pub(super) struct FullHistoryCheck<'a, M: Model> {
     work: &'a Work,
     model: &'a M,
@@ -128,7 +134,7 @@ impl<'a, M: Model> FullHistoryCheck<'a, M> {
         Self { work, model, part, loose, around, first: None }
     }
 
-    /// The same from `first` on.
+    /// Sets `first` as the state from which the search starts.
     pub(super) fn from(self, first: M::State) -> Self {
         Self { first: Some(first), ..self }
     }
@@ -167,8 +173,8 @@ impl<'a, M: Model> FullHistoryCheck<'a, M> {
     }
 }
 
-/// Leaves out what may have happened and nobody can have seen: if there is an order with it, there is
-/// one without.
+/// Removes the operations with an unknown outcome that no completed operation can have observed,
+/// even indirectly. If a valid order exists with them, one also exists without them.
 fn drop_unobserved<M: Model>(model: &M, chosen: &mut Vec<&Operation<M::Call, M::Reply>>) {
     let (mut seen, mut optional): (Vec<_>, Vec<_>) =
         chosen.iter().copied().partition(|operation| operation.returned.is_some());

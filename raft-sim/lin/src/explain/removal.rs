@@ -1,13 +1,14 @@
-//! What can be taken out of a history without making it impossible.
+//! Removes operations from a history in a way that cannot introduce a violation.
 
 use std::collections::BTreeSet;
 
 use crate::{history::Operation, model::Model};
 
-/// `part` without the operations in `range`, or `None` if that removal is not sound. Removing
-/// reads is: an order of the whole is, without them, an order of the rest. Writes take with them
-/// every operation that could have seen them, which the model tells by `may_see`; if one of those
-/// is itself a write, so on.
+/// Returns `part` without the operations in `range`, or `None` if nothing would remain.
+///
+/// Removing a read is always safe, because a valid order stays valid without it. Removing a write
+/// also removes, transitively, every operation that may have observed it according to the model's
+/// `may_see`.
 pub(crate) fn without<'a, M: Model>(
     model: &M,
     part: &[&'a Operation<M::Call, M::Reply>],
@@ -30,11 +31,12 @@ pub(crate) fn without<'a, M: Model>(
     (!rest.is_empty()).then_some(rest)
 }
 
-/// Answers whether some operations have no order; `None`: no more questions.
+/// A function that returns whether the given operations have no valid order, or `None` to stop
+/// minimizing.
 type ConflictTest<'a, 'b, C, R> = dyn FnMut(&[&'a Operation<C, R>]) -> Option<bool> + 'b;
 
-/// The operations of `part` that are left when as much as possible is taken out while the rest
-/// stays `impossible`.
+/// Removes as many operations from `part` as possible while `impossible` still holds, and returns
+/// the rest.
 pub(super) fn reduce<'a, M: Model>(
     model: &M,
     part: &[&'a Operation<M::Call, M::Reply>],

@@ -1,8 +1,10 @@
-//! Few operations where a state comes from thousands, as in a counter or a bank.
+//! Finds a small conflict in objects whose state depends on thousands of operations, such as a
+//! counter or a bank.
 //!
-//! Every addition is behind a sum, so no few of them are enough. But an answer may show all of the
-//! state. Whatever returned before its operation began is in there, and whatever began after it
-//! returned is not: from there on few operations matter.
+//! Every addition contributes to a sum, so no small subset explains a wrong one. However, a reply
+//! may reveal the whole state. That state includes every operation that returned before the reply's
+//! invocation, and excludes every operation invoked after its return. Starting from there, only a
+//! few operations matter.
 
 use super::few::{ConflictSet, FullHistoryCheck, relaxation_order, shrink};
 use crate::{
@@ -11,19 +13,19 @@ use crate::{
     window::{Finding, Work},
 };
 
-/// Answers that are tried, the latest first.
+/// The maximum number of state-revealing replies to try, latest first.
 const ANSWERS_MAX: usize = 12;
-/// Operations behind them.
+/// The maximum number of operations concurrent with or after such a reply.
 const BEHIND_MAX: usize = 250;
 
-/// An answer that shows a state, with that state.
+/// An operation whose reply reveals the whole state, and that state.
 pub(super) struct ObservedState<'a, M: Model> {
     pub(super) by: &'a Operation<M::Call, M::Reply>,
     pub(super) state: M::State,
 }
 
-/// A few operations that contradict what was shown before the one at `wrong` began. `part` is known
-/// until that one returned.
+/// Looks for a small conflict with a state that was revealed before `wrong` was invoked. `part`
+/// must be truncated at the return of `wrong`.
 pub(super) fn conflict_since_last_read<'a, M: Model>(
     model: &M,
     part: &[&'a Operation<M::Call, M::Reply>],
@@ -39,7 +41,8 @@ pub(super) fn conflict_since_last_read<'a, M: Model>(
         let ObservedState { by, state } = &shown;
         let over = |op: &Operation<_, _>| op.returned.is_some_and(|end| end < by.invoked);
         let rest = part.iter().copied().filter(|op| op.op != by.op && !over(op));
-        // What was open beside it may be in what it shows already.
+        // Concurrent operations are loosened, because the revealed state may or may not include
+        // them.
         let (behind, beside): (Vec<_>, Vec<_>) =
             rest.partition(|op| by.returned.is_some_and(|end| end < op.invoked));
         if behind.len() + beside.len() > BEHIND_MAX || !again() {

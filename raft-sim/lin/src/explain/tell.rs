@@ -1,5 +1,5 @@
-//! From a few operations to what is told of them: how far they have an order, and what the one without
-//! a place finds there.
+//! Builds the structured explanation of a minimized conflict: its longest valid order, and the
+//! state that the unplaceable operation would encounter.
 
 use std::collections::BTreeSet;
 
@@ -17,12 +17,14 @@ use crate::{
     window::{with_unknown_outcome, with_unknown_reply},
 };
 
-/// A way to take the operations that are no facts.
+/// A transformation that may drop the reply or return time of an operation that is not itself part
+/// of the conflict.
 type Relaxation<M> = fn(
     &Operation<<M as Model>::Call, <M as Model>::Reply>,
 ) -> Operation<<M as Model>::Call, <M as Model>::Reply>;
 
-/// Tells of a few operations how far they have an order, from the beginning or from what was `shown`.
+/// Builds the explanation for the operations in `few`, starting from the initial state or from the
+/// `shown` one.
 pub(super) fn tell<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
@@ -38,8 +40,8 @@ pub(super) fn tell<M: Model>(
     };
     let behind: Vec<&Operation<_, _>> =
         core.iter().copied().filter(|operation| Some(operation.op) != by).collect();
-    // As they were, unless a source then has no place itself. Of those matters what they did, and at
-    // last not even when.
+    // Keep the observed operations unchanged if the search then blames one of the conflicting
+    // operations. Otherwise drop their replies, and as a last resort their return times too.
     let ways: [Relaxation<M>; 3] = [Clone::clone, with_unknown_reply, with_unknown_outcome];
     let (told, prefix, stuck) = ways.iter().enumerate().find_map(|(number, way)| {
         let told: Vec<Operation<_, _>> = behind
@@ -105,8 +107,8 @@ pub(super) fn tell<M: Model>(
     })
 }
 
-/// What `fact`, which is wrong whatever the others did, would have found behind an order of what was
-/// known by then, and the operation that left it so.
+/// For a `fact` that is wrong regardless of the other operations, returns the state after a valid
+/// order of the operations known by its return, and the operation that produced that state.
 fn state_seen_by<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],

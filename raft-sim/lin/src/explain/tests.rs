@@ -1,4 +1,4 @@
-//! What is blamed for a violation, and what is not.
+//! Tests of which operations an explanation blames.
 
 use super::Right;
 use crate::{
@@ -16,7 +16,8 @@ use crate::{
     },
 };
 
-/// Operations numbered in order, each with when it was invoked and returned.
+/// Builds a history from `(invoked, returned, call, reply)` tuples, numbering the operations in
+/// order.
 fn history<C, R>(
     operations: impl IntoIterator<Item = (u64, Option<u64>, C, Option<R>)>,
 ) -> Vec<Operation<C, R>> {
@@ -110,7 +111,8 @@ fn a_stale_read_tells_what_it_saw_and_since_when_that_is_over() {
     assert_eq!((found.facts, found.sources), (vec![0, 1, 2], vec![]));
 }
 
-/// What two appends left is told whole, although only the first of them is a fact.
+/// The reported state includes both appends, although only the first is one of the conflicting
+/// operations.
 #[test]
 fn a_list_in_the_wrong_order_is_told_with_all_of_it() {
     let append = |value| Call::Append { key: 0, value };
@@ -123,7 +125,8 @@ fn a_list_in_the_wrong_order_is_told_with_all_of_it() {
     assert_eq!((found.stuck, found.state, found.since), (2, Some(vec![1, 2]), Some(1)));
 }
 
-/// One read is wrong whatever the transfers did; beside it stands what it should have found.
+/// A read that is wrong regardless of the transfers is reported with the state that it should have
+/// seen.
 #[test]
 fn a_read_that_contradicts_alone_is_told_with_what_was_there() {
     let read = |one, two| {
@@ -144,7 +147,7 @@ fn a_read_that_contradicts_alone_is_told_with_what_was_there() {
     assert_eq!((found.stuck, found.met, found.state, found.since), (2, true, held, Some(1)));
 }
 
-/// Thousands of additions make a sum, and still two reads are enough.
+/// A conflict after thousands of additions is explained starting from the previous read.
 #[test]
 fn a_sum_of_thousands_is_explained_from_the_last_read_on() {
     let add = |at: u64| {
@@ -166,7 +169,8 @@ fn a_sum_of_thousands_is_explained_from_the_last_read_on() {
     assert_eq!((found.stuck, found.since), (many + 2, Some(many)));
 }
 
-/// A long history of one register, in which a late read shows `value` instead.
+/// Returns a long register history in which one late read returns `value` instead of its true
+/// result.
 fn misread(value: u64) -> Vec<Operation> {
     let shape = Shape {
         operations: 20_000,

@@ -1,4 +1,4 @@
-//! Checking a file: read it, judge it, and tell people what was found in their own words.
+//! Checks a history file, and describes the result using the file's own names and values.
 
 use std::collections::BTreeMap;
 
@@ -19,38 +19,40 @@ use crate::{
     initial::{Starting, suspect},
 };
 
-/// How a file is to be read where it does not say so itself.
+/// Options for interpreting a history file where its contents are ambiguous.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ReadOptions {
-    /// Whether values are `[key value]`, as `jepsen.independent` writes them. `None`: if the file
-    /// proves it.
+    /// Whether values are `[key value]` pairs, as `jepsen.independent` writes them. With `None`,
+    /// this is inferred from the file.
     pub keyed: Option<bool>,
-    /// What was there before the first operation.
+    /// The state of the objects before the first operation.
     pub initial: Initial,
 }
 
-/// What is known of a file that was checked.
+/// The result of checking a history file, with a description of any violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FileAnswer {
-    /// The outcome.
+    /// The detected format and model, and the verdict.
     pub file: FileReport,
-    /// Operations that clients asked for. The ones that had no effect for certain are not among
-    /// those that were checked.
+    /// The number of operations invoked. This includes those that definitely failed, which are not
+    /// checked.
     pub asked: usize,
-    /// Why it is illegal, if it is.
+    /// A description of the violation, if there is one.
     pub violation: Option<Violation>,
-    /// What may be behind the verdict, and what to do about it.
+    /// Suggestions about possible causes of the verdict and how to address them.
     pub hints: Vec<String>,
 }
 
-/// Checks one file and tells what was found. `stop` is polled during a search; `enough` while the
-/// few operations behind a violation are looked for although nobody asked for an explanation.
+/// Parses and checks the history in `content`, and describes any violation.
+///
+/// `stop` is polled during the search, and ends it by returning `true`. If `options` does not
+/// request an explanation, `enough` is polled instead while a violation is minimized.
 ///
 /// # Errors
-/// When the file cannot be read as a history, or can be read in two ways that lead to different
-/// verdicts; nothing is guessed.
+/// Fails if the content cannot be parsed as a history, or if it is ambiguous and its two
+/// interpretations give different verdicts.
 pub fn check_file_as(
     content: &[u8],
     options: &FileOptions,
@@ -111,14 +113,15 @@ pub fn check_file_as(
     answer
 }
 
-/// What a file leaves open.
+/// The ambiguities found in a file: whether values have keys, and whether lines are in time order.
 #[derive(Clone, Copy, Debug, Default)]
 struct Ambiguities {
     keyed: bool,
     order: bool,
 }
 
-/// The answer, if both readings lead to the same.
+/// Returns `one` if both interpretations have the same kind of verdict, and otherwise an error that
+/// describes the ambiguity.
 fn require_same_verdict(
     one: FileAnswer,
     other: &FileAnswer,
@@ -142,7 +145,7 @@ fn require_same_verdict(
     Err(HistoryError::Format { reason })
 }
 
-/// Whether accounts may be overdrawn is for people to say.
+/// Returns a hint to use `bank-overdrawn` if some read shows a negative balance.
 fn overdraft_hint(events: &[Event]) -> Option<String> {
     let negative = |(_, held): &(Datum, Datum)| matches!(held, Datum::Int(held) if *held < 0);
     let shows = |event: &&Event| matches!(&event.ret, Datum::Map(all) if all.iter().any(negative));
@@ -155,7 +158,8 @@ fn overdraft_hint(events: &[Event]) -> Option<String> {
     })
 }
 
-/// Two keys that differ only in kind are hardly meant to be two.
+/// Returns a hint if two keys differ only in type, such as `1` and `"1"`, which is probably
+/// unintended.
 fn similar_keys_hint(events: &[Event]) -> Option<String> {
     let kind = |event: &Event| match event.key {
         Datum::Int(_) => 1,
@@ -180,7 +184,7 @@ fn similar_keys_hint(events: &[Event]) -> Option<String> {
     })
 }
 
-/// Judges what was read and tells of it.
+/// Checks a parsed file and builds the description of the result.
 fn check(
     file: Read,
     options: &FileOptions,
@@ -220,7 +224,7 @@ fn check(
         Verdict::Illegal(illegal) => {
             let (mut violation, hint) = explainer.violation(illegal, found.as_ref());
             if !matches!(options.level, Level::Linearizable | Level::Sequential) {
-                // Promises to one client: there is no state that an answer could contradict.
+                // A session guarantee violation has no single state to describe.
                 let many = illegal.ops.len();
                 violation.sentence =
                     format!("these {many} operations together violate the consistency model");
@@ -228,7 +232,8 @@ fn check(
             let hint = hint.or_else(|| {
                 let InitialValueGuess { state, by, all, key } = begun?;
                 let value = meaning.begun(&state)?;
-                // Other keys may have begun with nothing.
+                // Name the key unless the initial value works for all keys, because the others may
+                // start empty.
                 let name = Some(meaning.key_of(by));
                 let name = name.filter(|name| !all && *name != Datum::Nil);
                 let more =
@@ -252,26 +257,26 @@ fn check(
     Ok(answer)
 }
 
-/// What was found out about a history, whatever its model.
+/// The model-independent result of checking a history.
 struct CheckResult {
     report: Report,
-    /// The operations that contradict each other, if there are some.
+    /// The minimized conflict, if one was found.
     found: Option<Contradiction<State>>,
     begun: Option<InitialValueGuess>,
 }
 
-/// An answer shows something that may have been there from the beginning.
+/// A value that was read but never written, and so may have been the initial state.
 struct InitialValueGuess {
     state: State,
-    /// The place of that answer's operation.
+    /// The index of the operation that read the value.
     by: usize,
-    /// Whether the history is linearizable if every key began with it.
+    /// Whether the history is linearizable if every key starts with this state.
     all: bool,
-    /// Whether that key is.
+    /// Whether this key's operations are linearizable if it starts with this state.
     key: bool,
 }
 
-/// `model` is `plain`, begun as the user says.
+/// Checks `history` and explains any violation. `model` is `plain` with the user's initial states.
 fn judge(
     plain: Erased<'_>,
     model: &Starting<Erased<'_>>,
@@ -301,7 +306,7 @@ fn infer_initial_state(
     illegal: &Illegal,
     stop: &mut dyn FnMut() -> bool,
 ) -> Option<InitialValueGuess> {
-    // A hint is worth about as much as a legal history takes.
+    // Limit the cost of a hint to about that of checking a linearizable history.
     let budget = &Budget { configurations: 2 * history.len() as u64 + 5_000, ..Budget::default() };
     let found = suspect(&model, history, illegal, budget, stop)?;
     let by = history.iter().position(|operation| operation.op == found.op)?;
@@ -311,7 +316,7 @@ fn infer_initial_state(
     Some(InitialValueGuess { state: found.first, by, all, key: found.settles })
 }
 
-/// The checker names operations by number; people look for lines.
+/// Converts an error that refers to operation ids into one that refers to line numbers.
 fn with_line(error: HistoryError, history: &[Op], lines: &[Lines]) -> HistoryError {
     let line = |op: u64| {
         let at = history.iter().position(|operation| operation.op == op);

@@ -1,7 +1,8 @@
-//! Codecs: what the names and values of a file mean to a model.
+//! Codecs, which translate between the names and values in a file and the calls and replies of a
+//! model.
 //!
-//! A file says "write 3"; a model wants a call. The mapping is total and strict:
-//! an unknown name or a value of the wrong kind is an error with a reason, never a guess.
+//! For example, a codec turns `write 3` into a put call. An unknown name or a value of the wrong
+//! type is always an error with a reason.
 
 use std::sync::OnceLock;
 
@@ -10,15 +11,18 @@ use crate::{hash::FixedMap, model::Model};
 
 pub use super::codecs::{kv::KvCodec, register::RegisterCodec, strings::StringsCodec};
 
-/// Gives meaning to the values of a file.
+/// A translation between the contents of a history file and a model.
+///
+/// `call` and `reply` parse operations. The optional methods let messages use the file's own names
+/// and values.
 pub trait Codec {
-    /// The model whose calls come out.
+    /// The model whose calls and replies this codec produces.
     type Model: Model;
 
-    /// The call named `f`.
+    /// Parses the invocation of the operation named `f`.
     ///
     /// # Errors
-    /// An unknown name, or a key or argument of the wrong kind; the reason in words.
+    /// Returns a message if the name is unknown, or if the key or the argument has the wrong type.
     fn call(
         &mut self,
         f: &str,
@@ -26,18 +30,18 @@ pub trait Codec {
         arg: &Datum,
     ) -> Result<<Self::Model as Model>::Call, String>;
 
-    /// The answer to `call`.
+    /// Parses `ret` as the reply to `call`.
     ///
     /// # Errors
-    /// A value of the wrong kind; the reason in words.
+    /// Returns a message if the value is not a possible reply to that call.
     fn reply(
         &mut self,
         call: &<Self::Model as Model>::Call,
         ret: &Datum,
     ) -> Result<<Self::Model as Model>::Reply, String>;
 
-    /// What a definite failure of `call` says about the state; `None`: nothing, the operation did
-    /// not happen and is dropped.
+    /// Returns the reply implied by a definite failure of `call`. With the default, `None`, the
+    /// failure reveals nothing and the operation is dropped from the history.
     fn refusal(
         &self,
         _call: &<Self::Model as Model>::Call,
@@ -45,13 +49,13 @@ pub trait Codec {
         None
     }
 
-    /// The key of `call` as the file has it; nil if there are none.
+    /// Returns the key of `call` as written in the file, or nil if the model has no keys.
     fn key_of(&self, _call: &<Self::Model as Model>::Call) -> Datum {
         Datum::Nil
     }
 
-    /// What was asked and answered, in the words of the file. `reply` is `None` where nobody saw
-    /// the outcome.
+    /// Describes an operation using the file's names and values. `reply` is `None` if the outcome
+    /// is unknown.
     fn words(
         &self,
         call: &<Self::Model as Model>::Call,
@@ -63,7 +67,8 @@ pub trait Codec {
         }
     }
 
-    /// What `call` would find in `state`, as a clause: "it held 3".
+    /// Returns a clause that describes the part of `state` that is relevant to `call`, such as "it
+    /// held 3".
     fn finds(
         &self,
         state: &<Self::Model as Model>::State,
@@ -72,7 +77,7 @@ pub trait Codec {
         format!("the state was {state:?}")
     }
 
-    /// One sentence on `reply`, which is wrong in `state`.
+    /// Returns a sentence that explains why `reply` is wrong in `state`.
     fn contradiction(
         &self,
         state: &<Self::Model as Model>::State,
@@ -82,25 +87,27 @@ pub trait Codec {
         format!("{}, but {}", self.words(call, reply), self.finds(state, call))
     }
 
-    /// The state that `value` stands for, of an object that begins with it.
+    /// Parses `value` as the initial state of an object.
     ///
     /// # Errors
-    /// A value of the wrong kind, or an object that always begins empty; the reason in words.
+    /// Returns a message if the value has the wrong type or the model always starts empty, which is
+    /// the default.
     fn begin(&mut self, _value: &Datum) -> Result<<Self::Model as Model>::State, String> {
         Err("this model always starts empty; remove the initial value".to_owned())
     }
 
-    /// The value that [`Codec::begin`] takes for `state`, if there is one.
+    /// Returns the value that [`Codec::begin`] would parse into `state`, if there is one.
     fn begun(&self, _state: &<Self::Model as Model>::State) -> Option<Datum> {
         None
     }
 
-    /// What `call` puts where others can read it, or take it.
+    /// Returns the value that `call` writes or enqueues, if any.
     fn puts(&self, _call: &<Self::Model as Model>::Call) -> Option<Datum> {
         None
     }
 
-    /// The value that the answer shows to be gone from there, so that nobody else can have it.
+    /// Returns the value that the operation removed, such as a dequeued element, which no other
+    /// operation can then take.
     fn takes(
         &self,
         _call: &<Self::Model as Model>::Call,
@@ -109,7 +116,8 @@ pub trait Codec {
         None
     }
 
-    /// Which value the answer shows to have been there; nil if there was none.
+    /// Returns the value that the reply shows the object to have held, with nil for an empty
+    /// object. Returns `None` if the reply shows no value.
     fn saw(
         &self,
         _call: &<Self::Model as Model>::Call,
@@ -119,10 +127,10 @@ pub trait Codec {
     }
 }
 
-/// The longest that a value is told in words.
+/// The maximum number of characters of a value shown in a message.
 const VALUE_MAX: usize = 120;
 
-/// A value in the middle of a sentence.
+/// Formats a value for use in a sentence, truncating it if it is long.
 #[must_use]
 pub(super) fn format_value(value: &Datum) -> String {
     if *value == Datum::Nil {
@@ -135,9 +143,10 @@ pub(super) fn format_value(value: &Datum) -> String {
     }
 }
 
-/// `text` in a sentence that tells it from `other`: of a long one, what is around the difference.
+/// Quotes `text`. If either string is long, shows only the part around its first difference from
+/// `other`.
 pub(super) fn format_near_difference(text: &str, other: &str) -> String {
-    /// Characters before the difference, and in all.
+    /// The number of characters shown before the difference, and in total.
     const SHOWN: (usize, usize) = (20, 60);
     if text.chars().count().max(other.chars().count()) <= VALUE_MAX {
         return format!("{text:?}");
@@ -150,37 +159,39 @@ pub(super) fn format_near_difference(text: &str, other: &str) -> String {
     format!("{before}{shown:?}{behind}")
 }
 
-/// An operation in words: its name, what was asked, and whether anybody knows how it ended.
+/// Formats an operation's name and argument, with a note if its outcome is not `known`.
 pub(super) fn asked(f: &str, arg: &Datum, known: bool) -> String {
     let arg = if *arg == Datum::Nil { String::new() } else { format!(" {}", format_value(arg)) };
     format!("{f}{arg}{}", if known { "" } else { ", outcome unknown" })
 }
 
-/// An error for an unknown name.
+/// Returns the error message for an unknown operation name `f`. `known` lists the valid names.
 pub fn unknown_name(f: &str, known: &str) -> String {
     format!("unknown operation {f:?}; this model supports: {known}")
 }
 
-/// An error for a value of the wrong kind.
+/// Returns the error message for `what` having the value `found` instead of the `wanted` type.
 pub fn wrong_kind(what: &str, wanted: &str, found: &Datum) -> String {
     format!("{what} must be {wanted}, found {found}")
 }
 
-/// Numbers for values: small numbers keep their own, everything else gets one as it appears; nil
-/// is 0 unless the number 0 came first.
+/// An interner that maps the values in a file to `u64` tokens and back.
+///
+/// A positive integer below 2^62 is its own token. Token 0 goes to nil or to the integer 0,
+/// whichever appears first. All other values are numbered in order of appearance.
 #[derive(Debug, Default)]
 pub struct Tokens {
     others: FixedMap<Datum, u64>,
     zero: Option<Datum>,
-    /// The other way round, once somebody asks.
+    /// The mapping from numeric tokens back to the values that they represent, built on demand.
     names: OnceLock<FixedMap<u64, Datum>>,
 }
 
 impl Tokens {
-    /// From here on for values that are no small numbers.
+    /// The first token for values that are not small integers.
     const OTHERS: u64 = 1 << 62;
 
-    /// The number of `value`, the same whenever it is asked for.
+    /// Returns the token for `value`, assigning one if the value is new.
     pub fn number(&mut self, value: &Datum) -> u64 {
         match value.unsigned() {
             Some(small @ 1..Self::OTHERS) => return small,
@@ -197,7 +208,7 @@ impl Tokens {
         number
     }
 
-    /// The value that has this number.
+    /// Returns the value for the token `number`.
     #[must_use]
     pub fn name(&self, number: u64) -> Datum {
         match number {

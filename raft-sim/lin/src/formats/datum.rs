@@ -1,21 +1,21 @@
-//! Values as files write them, before a model gives them meaning.
+//! A format-independent representation of the values in a history file.
 //!
-//! JSON and EDN say the same few things in two spellings. One plain type in
-//! between means each format is read once and each model understood once.
+//! JSON and EDN values are both parsed into [`Datum`]. Each format then needs only one parser, and
+//! each model only one codec.
 
 use core::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-/// Whole numbers up to here are the same in a float and in an integer.
+/// 2^53, the limit below which a float represents every integer exactly.
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 
-/// A value.
+/// A JSON or EDN value from a history file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Datum {
-    /// `null`, `nil`, or nothing.
+    /// JSON `null`, EDN `nil`, or a missing field.
     Nil,
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
     /// An integer.
     Int(i128),
@@ -23,14 +23,15 @@ pub enum Datum {
     Text(String),
     /// An EDN keyword, without its colon.
     Keyword(String),
-    /// A list or vector.
+    /// A list, vector or set. The elements of a set are sorted.
     List(Vec<Self>),
-    /// A map. Files are read with its entries sorted, as their order means nothing.
+    /// A map. The parsers sort its entries, so that equal maps compare equal.
     Map(Vec<(Self, Self)>),
 }
 
 impl Datum {
-    /// The entry of a map under a keyword or string.
+    /// Returns the value of the map entry whose key is the keyword or string `name`. Returns `None`
+    /// if there is none or this is not a map.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Self> {
         let Self::Map(entries) = self else { return None };
@@ -40,14 +41,15 @@ impl Datum {
         })
     }
 
-    /// A value that is compared and shown, and means nothing else: a float, a character, a date.
+    /// Creates an opaque value that can only be compared and displayed, such as a float, a
+    /// character or a date.
     #[must_use]
     pub fn atom(text: impl Into<String>) -> Self {
-        // No map of a history has nil as its one key.
+        // Encode it as a map whose only key is nil, which does not occur in real histories.
         Self::Map(vec![(Self::Nil, Self::Text(text.into()))])
     }
 
-    /// What [`Datum::atom`] was given.
+    /// Returns the text of a value created by [`Datum::atom`], or `None` for any other value.
     #[must_use]
     pub fn as_atom(&self) -> Option<&str> {
         match self {
@@ -59,7 +61,8 @@ impl Datum {
         }
     }
 
-    /// A number that may be written with a fraction.
+    /// Converts a float to an opaque value. Fails from 2^53 upwards, where it may be an integer
+    /// that has lost precision.
     pub(super) fn float(number: f64) -> Result<Self, String> {
         if number.abs() >= EXACT_MAX {
             return Err(format!("{number} is not a 64-bit integer; write it as a string"));
@@ -67,7 +70,7 @@ impl Datum {
         Ok(Self::atom(format!("{number:?}")))
     }
 
-    /// As an unsigned number.
+    /// Returns the value as a `u64`, if it is an integer in that range.
     #[must_use]
     pub fn unsigned(&self) -> Option<u64> {
         match self {
@@ -76,7 +79,8 @@ impl Datum {
         }
     }
 
-    /// The same where a number is sure to be meant, so that it may be spelled as text.
+    /// Returns the value as a `u64`, also accepting a string of digits. Use this only for fields
+    /// that must be numeric.
     pub(super) fn as_count(&self) -> Option<u64> {
         match self {
             Self::Text(digits) => digits.trim().parse().ok(),
@@ -84,15 +88,15 @@ impl Datum {
         }
     }
 
-    /// From JSON.
+    /// Converts a JSON value.
     ///
     /// # Errors
-    /// A number that is no integer.
+    /// Fails on a floating-point number with a magnitude of 2^53 or more.
     pub fn from_json(value: serde_json::Value) -> Result<Self, String> {
         Self::deserialize(value).map_err(|error| error.to_string())
     }
 
-    /// The word of a keyword, a string or a symbol.
+    /// Returns the text of a keyword or string.
     pub(super) fn word(&self) -> Option<&str> {
         match self {
             Self::Keyword(word) | Self::Text(word) => Some(word),
@@ -101,7 +105,7 @@ impl Datum {
     }
 }
 
-/// JSON straight into a [`Datum`].
+/// Deserializes JSON directly into a [`Datum`], without an intermediate `Value`.
 impl<'de> Deserialize<'de> for Datum {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(AnyValue)
@@ -134,7 +138,7 @@ impl<'de> Visitor<'de> for AnyValue {
     }
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<Datum, E> {
-        // JSON has one kind of number: 3.0 is 3.
+        // JSON has only one number type, so treat 3.0 as the integer 3.
         if number.fract() == 0.0 && number.abs() < EXACT_MAX {
             return Ok(Datum::Int(number as i128));
         }
@@ -201,7 +205,7 @@ impl fmt::Display for Datum {
     }
 }
 
-/// Text that is shown without quotes; what would steer a terminal is spelled out.
+/// Writes `text` without quotes, escaping control characters so that they cannot affect a terminal.
 fn write_escaped(text: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     for c in text.chars() {
         if c.is_control() {

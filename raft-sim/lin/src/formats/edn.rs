@@ -1,9 +1,9 @@
-//! EDN: what histories use of it, and histories as EDN maps.
+//! A parser for the subset of EDN that histories use.
 //!
-//! Jepsen writes one map an event: `{:process 0, :type :invoke, :f :write, :value 3}`, with further
-//! entries (`:time`, `:index`, `:error`) that may be there. A file is such maps one after another,
-//! or all in one vector or list. What Clojure prints beside data (records, dates, objects, floats)
-//! is kept as it is spelled: it can be compared, and means nothing else.
+//! Jepsen writes one map per event, such as `{:process 0, :type :invoke, :f :write, :value 3}`,
+//! with optional entries such as `:time`, `:index` and `:error`. The maps follow each other
+//! directly or are enclosed in one vector or list. Other values that Clojure prints, such as dates,
+//! objects and floats, are kept as opaque text that can only be compared.
 
 use super::{
     datum::Datum,
@@ -13,13 +13,13 @@ use super::{
 };
 use crate::history::HistoryError;
 
-/// Nesting allowed; more is refused rather than followed.
+/// The maximum nesting depth. Deeper values are rejected.
 const DEPTH_MAX: usize = 64;
 
-/// Reads exactly one value.
+/// Parses `text` as exactly one EDN value.
 ///
 /// # Errors
-/// What was found instead, in words.
+/// Returns a message if the text is not valid EDN or has trailing content.
 pub fn read_one(text: &str) -> Result<Datum, String> {
     let mut reader = Reader { text, at: 0 };
     let value = reader.value(0)?;
@@ -29,14 +29,15 @@ pub fn read_one(text: &str) -> Result<Datum, String> {
     }
 }
 
-/// Reads one value at the start of `text`, and gives what stands behind it.
+/// Parses one value at the start of `text`, and returns it with the remaining text.
 pub(super) fn read_first(text: &str) -> Result<(Datum, &str), String> {
     let mut reader = Reader { text, at: 0 };
     let value = reader.value(0)?;
     Ok((value, &text[reader.at..]))
 }
 
-/// The events of `text`: maps, one after another or in one vector.
+/// Parses the events in `text`, a sequence of EDN maps that may be enclosed in a vector. Parsing
+/// stops at the first error, which is then the last element.
 pub fn events(text: &str) -> Vec<Result<Event, HistoryError>> {
     read(text, &mut JepsenReader::default())
 }
@@ -83,8 +84,8 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// The next character that means something: not white space, comma, comment, a discarded value
-    /// or notes on the next one.
+    /// Returns the next significant character, skipping whitespace, commas, comments, discarded
+    /// values and metadata.
     fn peek(&mut self) -> Result<Option<char>, String> {
         self.peek_within(0)
     }
@@ -113,7 +114,7 @@ impl<'a> Reader<'a> {
         self.text[self.at..].chars().take(20).collect()
     }
 
-    /// The map of one event, perhaps as a record.
+    /// Parses the map of one event, which may be tagged as a record.
     fn event(&mut self) -> Result<Fields, String> {
         if self.text[self.at..].starts_with('#') && !self.text[self.at..].starts_with("#{") {
             self.at += 1;
@@ -168,7 +169,7 @@ impl<'a> Reader<'a> {
             '\\' => {
                 let start = self.at;
                 self.at += 1;
-                // The character itself may be one that ends a word.
+                // Consume one character unconditionally, because it may be a delimiter, as in `\(`.
                 self.at += self.text[self.at..].chars().next().map_or(0, char::len_utf8);
                 self.word();
                 Ok(Datum::atom(&self.text[start..self.at]))
@@ -212,8 +213,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// `#{…}` is a set; `#jepsen.history.Op{…}` is a map under a name; the rest is what Clojure
-    /// prints for things that are no data.
+    /// Parses a value that starts with `#`. A set becomes a sorted list, and a record such as
+    /// `#jepsen.history.Op{…}` becomes a map. Anything else is kept as an opaque value.
     fn tagged(&mut self, depth: usize) -> Result<Datum, String> {
         let start = self.at;
         self.at += 1;
@@ -231,7 +232,7 @@ impl<'a> Reader<'a> {
         if rest.starts_with('"') {
             return self.string().map(|pattern| Datum::atom(format!("#{pattern:?}")));
         }
-        // `##Inf`
+        // Handle symbolic values such as `##Inf`.
         self.at += usize::from(rest.starts_with('#'));
         let tag = self.word();
         if rest.starts_with('#') {
@@ -310,7 +311,7 @@ fn number_or_symbol(word: &str) -> Result<Datum, String> {
     if !unsigned.starts_with(|c: char| c.is_ascii_digit()) {
         return Ok(Datum::atom(word));
     }
-    // Clojure marks large numbers with N or M.
+    // Clojure adds the suffix `N` to big integers and `M` to big decimals.
     let digits = word.strip_suffix('N').unwrap_or(word);
     if let Ok(number) = digits.parse::<i128>() {
         return Ok(Datum::Int(number));

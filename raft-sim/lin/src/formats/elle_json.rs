@@ -1,12 +1,13 @@
-//! Jepsen's operations as JSON, in any layout.
+//! A parser for Jepsen-style events in JSON, in any layout.
 //!
-//! What Elle's command line takes: `{"process":0,"type":"ok","f":"txn",
-//! "value":[["append",1,2],["r",1,[2]]]}`. The maps say what EDN maps say.
+//! This is the input format of elle-cli, for example
+//! `{"process":0,"type":"ok","f":"txn","value":[["append",1,2],["r",1,[2]]]}`. The fields have the
+//! same meaning as in EDN.
 
 use super::{events::Event, fields::JepsenReader, json::Values};
 use crate::history::HistoryError;
 
-/// The events of `text`.
+/// Parses the events in `text`. Parsing stops at the first error, which is then the last element.
 pub fn events(text: &str) -> Vec<Result<Event, HistoryError>> {
     read(text, &mut JepsenReader::default())
 }

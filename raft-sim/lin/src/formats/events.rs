@@ -1,8 +1,8 @@
-//! Events of a file, and pairing them into operations.
+//! The events of a history file, and their pairing into operations.
 //!
-//! A file is a list of "client asked" and "client was told". Pairing is strict: a client waits for
-//! one answer at a time, and every answer belongs to the question that is open. Whatever breaks that
-//! is named by its line, never repaired. The four kinds of events are Jepsen's.
+//! A file is a sequence of invocation and completion events, with the four event types that Jepsen
+//! uses. Pairing is strict. Each client has at most one pending operation, and a completion must
+//! match it. Any violation of these rules is reported with its line number.
 
 use std::collections::BTreeMap;
 
@@ -17,71 +17,73 @@ use crate::{
     model::Model,
 };
 
-/// What an event tells.
+/// The type of an event, as in Jepsen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// The client asks.
+    /// The client invokes an operation.
     Invoke,
-    /// It is told the result.
+    /// The operation succeeded, and the client received its result.
     Ok,
-    /// It is told that nothing happened, for certain.
+    /// The operation definitely had no effect.
     Fail,
-    /// It gives up: the outcome is unknown.
+    /// The outcome is unknown, for example after a timeout.
     Info,
 }
 
-/// One event.
+/// One invocation or completion in a history file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// Line it is on, from 1.
+    /// The line number of the event, starting at 1.
     pub line: usize,
-    /// When, on the recorder's clock.
+    /// The timestamp on the recorder's clock, if the file has one.
     pub time: Option<u64>,
-    /// Which client.
+    /// The id of the client.
     pub client: u64,
-    /// What it tells.
+    /// Whether this is an invocation or one of the three kinds of completion.
     pub kind: Kind,
-    /// Name of the operation.
+    /// The name of the operation, such as `read`.
     pub f: String,
-    /// Key, where the model has keys.
+    /// The key, or nil if the model has no keys.
     pub key: Datum,
-    /// What is asked.
+    /// The argument of the operation.
     pub arg: Datum,
-    /// What is answered. With [`Kind::Fail`] anything but nil is an error, which says nothing of
-    /// the state.
+    /// The result of the operation. For [`Kind::Fail`], any value other than nil denotes an error,
+    /// which reveals nothing about the state.
     pub ret: Datum,
-    /// Id of the operation, where the format has one.
+    /// The id of the operation, if the format has ids.
     pub op: Option<u64>,
-    /// Hint: log index.
+    /// The log index that the system reported for the operation, used as a hint for the order.
     pub index: Option<u64>,
 }
 
-/// Operations in order of invocation.
+/// The operations of a history, in order of invocation.
 pub(super) type History<M> = Vec<Operation<<M as Model>::Call, <M as Model>::Reply>>;
 
-/// Where an operation stands in its file.
+/// The line numbers of an operation's invocation and completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lines {
     pub(super) asked: u32,
-    /// 0: never.
+    /// The line of the completion, or 0 if there is none.
     pub(super) answered: u32,
 }
 
-/// What a file says of its operations beside what they mean.
+/// The source locations and the count of the operations in a file.
 #[derive(Debug)]
 pub(super) struct PairedEvents {
-    /// For each operation, without those that had no effect for certain.
+    /// The line numbers of each operation, excluding those that definitely had no effect.
     pub(super) lines: Vec<Lines>,
-    /// Operations asked for, those without effect among them.
+    /// The number of operations invoked, including those that had no effect.
     pub(super) asked: usize,
 }
 
-/// Pairs `events` into operations, in order of invocation. An operation without an answer, or
-/// with an unknown outcome, stays open.
+/// Pairs `events` into operations, in order of invocation. An operation with no completion, or with
+/// an `info` completion, has an unknown outcome. Operations that definitely had no effect are
+/// dropped.
 ///
 /// # Errors
-/// The first line that does not fit, or [`HistoryError::Empty`].
+/// Returns the first line that is invalid, cannot be paired or goes back in time, or
+/// [`HistoryError::Empty`] if no operation remains.
 pub fn pair<C: Codec>(
     codec: &mut C,
     events: impl IntoIterator<Item = Result<Event, HistoryError>>,
@@ -92,7 +94,8 @@ pub fn pair<C: Codec>(
     if record.history.is_empty() { Err(HistoryError::Empty) } else { Ok(record.history) }
 }
 
-/// The same events; if `strict`, up to the first whose time is earlier than that of one before it.
+/// Passes `events` through. If `strict` is set, an event with an earlier timestamp than its
+/// predecessors becomes an error.
 pub(super) fn in_time(
     events: impl IntoIterator<Item = Result<Event, HistoryError>>,
     strict: bool,
@@ -112,7 +115,7 @@ pub(super) fn in_time(
     })
 }
 
-/// An open question: where its operation is, and the line that asked.
+/// A client's pending invocation, with its index in the history and its line number.
 struct PendingOperation {
     position: usize,
     op: u64,
@@ -123,17 +126,18 @@ struct PendingOperation {
     gave_up: bool,
 }
 
-/// Pairs `events` into a record; `who` names a client.
+/// Pairs `events` into operations and adds them to `record`. `who` formats a client's name for
+/// error messages.
 ///
 /// # Errors
-/// The first line that does not fit.
+/// Returns the first line that is invalid or cannot be paired.
 pub(super) fn pair_all(
     record: &mut dyn Record,
     events: &mut dyn Iterator<Item = Result<Event, HistoryError>>,
     who: &dyn Fn(u64) -> String,
 ) -> Result<PairedEvents, HistoryError> {
     let mut open: BTreeMap<u64, PendingOperation> = BTreeMap::new();
-    // Most operations have two events.
+    // Most operations have two events, so reserve half as many.
     let mut lines: Vec<Lines> = Vec::with_capacity(events.size_hint().0 / 2 + 1);
     let mut without_effect: Vec<usize> = Vec::new();
     let mut ids = Ids::default();
@@ -143,7 +147,8 @@ pub(super) fn pair_all(
         let endpoint = endpoint as u64;
         let wrong = |reason: String| HistoryError::Line { line, reason };
         if event.kind == Kind::Invoke {
-            // A client that gave up goes on; what it asked for may still happen.
+            // After an unknown outcome, the client may invoke again while the earlier operation can
+            // still take effect.
             if let Some(pending) = open.get(&client).filter(|pending| !pending.gave_up) {
                 return Err(wrong(format!(
                     "{} invokes an operation while its operation from line {} is still pending; \
@@ -202,7 +207,7 @@ pub(super) fn pair_all(
     Ok(PairedEvents { lines, asked })
 }
 
-/// Whether `event` belongs to the question that is open.
+/// Checks that the completion `event` matches the `pending` invocation.
 fn check_response(
     event: &Event,
     pending: &PendingOperation,
@@ -210,7 +215,7 @@ fn check_response(
 ) -> Result<(), String> {
     let Event { client, .. } = *event;
     let op = pending.op;
-    // Some leave the name out where it is the same.
+    // Some tools omit the operation name in a completion.
     if pending.f != event.f && !event.f.is_empty() {
         return Err(format!(
             "this is a response to {:?}, but {} invoked {:?} on line {}; a response must name \
@@ -242,7 +247,7 @@ fn check_response(
     Ok(())
 }
 
-/// Ids seen. They rise in most files, and then the last one tells everything.
+/// A set of operation ids, optimized for the common case in which they are ascending.
 #[derive(Debug, Default)]
 struct Ids {
     last: Option<u64>,
@@ -251,7 +256,7 @@ struct Ids {
 }
 
 impl Ids {
-    /// `false` if it was there.
+    /// Inserts `id`. Returns `false` if it was already present.
     fn insert(&mut self, id: u64) -> bool {
         if self.all.is_empty() {
             if self.last.is_none_or(|last| last < id) {

@@ -1,7 +1,7 @@
-//! The entries of one operation's map, and what they mean where Jepsen's names are used.
+//! Parses the fields of an event map, and interprets Jepsen's field names.
 //!
-//! EDN and JSON spell the same maps. Names are compared without regard to case, as a program that
-//! writes its own structures capitalises them.
+//! The same maps occur in EDN and JSON. Names are matched case-insensitively, because programs that
+//! serialize their own structs often capitalize them.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -13,7 +13,8 @@ use super::{
     events::{Event, Kind},
 };
 
-/// The entries that are known: ours first, then Jepsen's. They share some.
+/// The recognized field names: first those of the simulator's format, then Jepsen's. Both use
+/// `type`, `f` and `key`.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Name {
     I,
@@ -37,15 +38,15 @@ const NAMES: [&str; 14] = [
     "index",
 ];
 
-/// One map.
+/// The fields of one event map.
 #[derive(Debug, Default)]
 pub(super) struct Fields {
     known: [Option<Datum>; NAMES.len()],
-    /// The type, where it is one of the four.
+    /// The event type, if it was already recognized during parsing.
     kind: Option<Kind>,
-    /// The first entry of another name.
+    /// The name of the first unrecognized field.
     pub(super) unknown: Option<String>,
-    /// An entry that is there twice.
+    /// The name of a field that occurs twice.
     twice: Option<&'static str>,
 }
 
@@ -62,12 +63,12 @@ impl Fields {
         self.known[name as usize].is_some()
     }
 
-    /// The value under `name`, once; nil if there is none.
+    /// Removes and returns the value of field `name`, or nil if it is absent.
     pub(super) fn take(&mut self, name: Name) -> Datum {
         self.known[name as usize].take().unwrap_or(Datum::Nil)
     }
 
-    /// Which of the four kinds of events it is.
+    /// Returns the event type, or an error if it is missing or unknown.
     pub(super) fn kind(&mut self) -> Result<Kind, String> {
         if let Some(kind) = self.kind {
             return Ok(kind);
@@ -84,7 +85,7 @@ impl Fields {
         kind_named(word)
     }
 
-    /// The name of the operation, in small letters; nil if there is none.
+    /// Returns the normalized operation name, or `None` if it is absent.
     pub(super) fn operation(&mut self) -> Result<Option<String>, String> {
         match self.take(Name::F) {
             Datum::Nil => Ok(None),
@@ -102,7 +103,8 @@ impl Fields {
     }
 }
 
-/// The name of an operation as models know it: in small letters, and one for each thing.
+/// Normalizes an operation name by lowercasing it and mapping synonyms, such as `lock` to
+/// `acquire`.
 pub(super) fn operation_named(word: String) -> String {
     let plain = |byte: u8| byte.is_ascii_lowercase();
     let word = if word.bytes().all(plain) { word } else { word.trim().to_ascii_lowercase() };
@@ -116,7 +118,7 @@ pub(super) fn operation_named(word: String) -> String {
     known.to_owned()
 }
 
-/// The kind of event with this name.
+/// Parses an event type, ignoring case.
 pub(super) fn kind_named(word: &str) -> Result<Kind, String> {
     let kinds =
         [("invoke", Kind::Invoke), ("ok", Kind::Ok), ("fail", Kind::Fail), ("info", Kind::Info)];
@@ -141,7 +143,7 @@ impl<'de> Deserialize<'de> for Fields {
                 let mut fields = Fields::default();
                 while let Some(name) = map.next_key::<FieldName>()? {
                     if matches!(name, FieldName::Known(TYPE)) && fields.kind.is_none() {
-                        // Every event has one, so it is worth not to copy it.
+                        // Parse the type without allocating, because every event has one.
                         match map.next_value()? {
                             Type::Known(kind) => fields.kind = Some(kind),
                             Type::Other(word) => fields.set(name, Datum::Text(word)),
@@ -163,10 +165,10 @@ impl<'de> Deserialize<'de> for Fields {
     }
 }
 
-/// The place of the type among the names.
+/// The index of `type` among the recognized field names.
 const TYPE: usize = Name::Type as usize;
 
-/// The type of an event.
+/// The value of a `type` field: a recognized event type or other text.
 enum Type {
     Known(Kind),
     Other(String),
@@ -192,10 +194,10 @@ impl<'de> Deserialize<'de> for Type {
     }
 }
 
-/// The name of an entry.
+/// The name of a field, either recognized or not.
 #[derive(Debug)]
 pub(super) enum FieldName {
-    /// Its place among the known ones.
+    /// A recognized name, by its index in the list of names.
     Known(usize),
     Other(String),
 }
@@ -235,14 +237,14 @@ impl<'de> Deserialize<'de> for FieldName {
     }
 }
 
-/// Clients by the names a file gives them: small numbers stand for themselves.
+/// A mapping from the client names in a file to numeric ids. Small numbers map to themselves.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Clients {
     named: BTreeMap<Datum, u64>,
 }
 
 impl Clients {
-    /// From here on for clients that are no numbers.
+    /// The first id for clients whose names are not small numbers.
     const NAMED: u64 = 1 << 62;
 
     pub(super) fn number(&mut self, name: Datum) -> u64 {
@@ -253,19 +255,20 @@ impl Clients {
         *self.named.entry(name).or_insert(fresh)
     }
 
-    /// What `client` is called.
+    /// Returns the name of `client` for use in messages.
     pub(super) fn name(&self, client: u64) -> String {
         let named = self.named.iter().find(|(_, number)| **number == client);
         match named {
             None => format!("client {client}"),
-            // No event says who asked, so all are one.
+            // Events without a `process` field all belong to one anonymous client.
             Some((Datum::Nil, _)) => "the client".to_owned(),
             Some((name, _)) => format!("client {name}"),
         }
     }
 }
 
-/// Gives clients with names small numbers that nobody has, for formats without names.
+/// Renumbers named clients with small unused ids, for output formats that have only numeric
+/// clients.
 pub(super) fn number_from_zero(events: &mut [Event]) {
     let is_small = |client: u64| client < Clients::NAMED;
     let taken = events.iter().map(|event| event.client).filter(|&client| is_small(client)).max();
@@ -275,7 +278,7 @@ pub(super) fn number_from_zero(events: &mut [Event]) {
     }
 }
 
-/// Reads maps with Jepsen's names.
+/// A reader for event maps that use Jepsen's field names.
 #[derive(Debug, Default)]
 pub(super) struct JepsenReader {
     pub(super) clients: Clients,
@@ -283,7 +286,8 @@ pub(super) struct JepsenReader {
 }
 
 impl JepsenReader {
-    /// The event of one map; `None` for the nemesis.
+    /// Converts one map to an event. Returns `None` for events of the nemesis, Jepsen's fault
+    /// injector.
     pub(super) fn event(&mut self, line: usize, mut map: Fields) -> Result<Option<Event>, String> {
         map.check()?;
         let process = map.take(Name::Process);
@@ -292,7 +296,8 @@ impl JepsenReader {
         }
         let has_value = map.has(Name::Value);
         let (kind, f) = (map.kind()?, map.operation()?);
-        // Times are notes here: threads take them before they write.
+        // Timestamps do not determine the order here, because threads take them before they write
+        // the event.
         let time = map.take(Name::Time).as_count();
         if let Some(index) = map.take(Name::Index).as_count() {
             if let Some(seen) = self.index.filter(|&seen| index <= seen) {
@@ -305,7 +310,7 @@ impl JepsenReader {
         let (key, value) = (map.take(Name::Key), map.take(Name::Value));
         let f = match f {
             Some(f) => f,
-            // Elle leaves the name out: its values say that they are transactions.
+            // Elle omits the operation name, so recognize transactions by their value.
             None if kind != Kind::Invoke => String::new(),
             None if is_steps(&value) => "txn".to_owned(),
             None => return Err("the event has no :f; add the name of the operation".into()),
@@ -318,7 +323,8 @@ impl JepsenReader {
             );
         }
         let client = self.clients.number(process);
-        // In these formats one entry holds the argument and later the result.
+        // In these formats, `value` holds the argument in an invocation and the result in a
+        // completion.
         let (arg, ret) = match kind {
             Kind::Invoke => (value, Datum::Nil),
             Kind::Ok => (Datum::Nil, value),
@@ -328,10 +334,10 @@ impl JepsenReader {
     }
 }
 
-/// What steps of transactions are called.
+/// The names of the steps in a transaction.
 const STEPS: [&str; 3] = ["r", "w", "append"];
 
-/// Writes the names of the steps of `txn` in small letters.
+/// Converts the step names in `txn` to lowercase.
 pub(super) fn name_steps(txn: &mut Datum) {
     let Datum::List(steps) = txn else { return };
     for step in steps {
@@ -344,7 +350,7 @@ pub(super) fn name_steps(txn: &mut Datum) {
     }
 }
 
-/// Whether `value` is a transaction: a list of `[name key …]`.
+/// Returns whether `value` is a transaction: a non-empty list of `[name key …]` steps.
 pub(super) fn is_steps(value: &Datum) -> bool {
     let is_name = |name: &str| STEPS.iter().any(|step| step.eq_ignore_ascii_case(name.trim()));
     let is_step = |item: &Datum| match item {

@@ -1,4 +1,5 @@
-//! A file as events: decoded, recognised, and with keys and questions where they belong.
+//! Turns the bytes of a file into normalized events: decodes the text, detects the format, and
+//! separates keys from values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,24 +16,24 @@ use super::{
 };
 use crate::history::HistoryError;
 
-/// Which of several possible readings is meant.
+/// A choice among the possible interpretations of an ambiguous file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Interpretation {
-    /// Values are `[key value]`; `None`: if the file proves it.
+    /// Whether values are `[key value]` pairs. With `None`, this is inferred from the file.
     pub(super) keyed: Option<bool>,
-    /// Events in order of their times instead of their lines.
+    /// Whether to order the events by timestamp instead of by line.
     pub(super) by_time: bool,
 }
 
-/// What a file says, before it is given a meaning.
+/// The events of a file, before a codec interprets them.
 #[derive(Debug)]
 pub(super) struct File {
     pub(super) format: Format,
     pub(super) events: Vec<Event>,
     pub(super) clients: Clients,
-    /// Values may be `[key value]`, and were not read so.
+    /// Whether the values might be `[key value]` pairs although they were not read that way.
     pub(super) maybe_keyed: bool,
-    /// It seems to be several files, joined one behind the other.
+    /// Whether the file appears to be a concatenation of per-client logs.
     pub(super) joined: bool,
 }
 
@@ -81,13 +82,13 @@ impl File {
                 keyed::split(&mut events)?;
             }
             for event in &mut events {
-                // Some name a transaction after what its steps do.
+                // Some tools name a transaction `read` or `write` after its steps.
                 if matches!(&event.f[..], "read" | "write")
                     && (is_steps(&event.arg) || is_steps(&event.ret))
                 {
                     event.f.replace_range(.., "txn");
                 }
-                // Knossos writes what a read will see into the question already.
+                // Knossos copies the result of a read into its invocation, so discard it there.
                 if event.kind == Kind::Invoke && matches!(&event.f[..], "read" | "get" | "dequeue")
                 {
                     event.arg = Datum::Nil;
@@ -101,7 +102,7 @@ impl File {
         Ok(Self { format, events, clients, maybe_keyed, joined })
     }
 
-    /// The model asked for, or the one that the operations name.
+    /// Returns the requested model, or the one inferred from the operations.
     pub(super) fn model(&mut self, options: &FileOptions) -> Result<ModelName, HistoryError> {
         let model = match options.model {
             Some(model) => model,
@@ -114,7 +115,7 @@ impl File {
     }
 }
 
-/// Whether a value of the event lost characters in decoding.
+/// Returns whether a value in the event contains a replacement character from lossy decoding.
 fn has_lost_characters(event: &Event) -> bool {
     fn lost(value: &Datum) -> bool {
         match value {
@@ -155,7 +156,7 @@ fn events_of(format: Format, text: &str) -> Result<(Vec<Event>, Clients), Histor
     Ok((events, jepsen.clients))
 }
 
-/// Some leave the name of the operation out of an answer, as its question has it.
+/// Copies the operation name from each invocation to its completion, for tools that omit it there.
 fn fill_names(events: &mut [Event]) {
     if events.iter().all(|event| !event.f.is_empty()) {
         return;
@@ -170,9 +171,11 @@ fn fill_names(events: &mut [Event]) {
     }
 }
 
-/// Whether logs of several clients stand one behind the other: all events of a client together, and
-/// the next client begins when the one before was half-way at most. Times that cross otherwise are
-/// those of threads that take the time before they write.
+/// Returns whether the events look like concatenated per-client logs.
+///
+/// That is the case if each client's events are contiguous, and some client starts before the
+/// previous one's middle event. Smaller inversions are normal, because threads take a timestamp
+/// before they write.
 fn is_concatenated(events: &[Event]) -> bool {
     let mut clients = BTreeSet::new();
     let (mut middle, mut joined) = (None, false);
@@ -186,8 +189,8 @@ fn is_concatenated(events: &[Event]) -> bool {
     joined
 }
 
-/// A key that was never written reads as the empty text; some say nil, which is the same as long as
-/// nobody writes or reads an empty text besides.
+/// Converts nil results of `get` to the empty string, which is the value of a key that was never
+/// written. Does nothing if the history also uses the empty string explicitly.
 fn missing_is_empty(events: &mut [Event]) {
     let is_missing =
         |event: &Event| event.kind == Kind::Ok && event.f == "get" && event.ret == Datum::Nil;

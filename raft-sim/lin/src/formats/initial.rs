@@ -1,4 +1,4 @@
-//! Objects that begin with something: what people say of it, and as states of a model.
+//! Parses user-supplied initial values and converts them to model states.
 
 use super::{datum::Datum, edn, meaning::DecodedHistory};
 use crate::{
@@ -8,28 +8,29 @@ use crate::{
     model::Model,
 };
 
-/// What was there before the first operation.
+/// The state of the objects before the first operation, as given with `--initial`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Initial {
-    /// Nothing; a counter at 0.
+    /// Every object starts in the model's default state: empty, or 0 for a counter.
     #[default]
     Empty,
-    /// The same under every key.
+    /// Every key starts with this value.
     Everywhere(Datum),
-    /// Something under these keys, nothing under the others.
+    /// The listed keys start with these values, and all others start empty.
     Keys(Vec<(Datum, Datum)>),
 }
 
 impl Initial {
-    /// Reads one `VALUE`, or any number of `KEY=VALUE`. Values are JSON or EDN, and words are text.
+    /// Parses either a single `VALUE` or any number of `KEY=VALUE` items. Keys and values are JSON
+    /// or EDN, and a bare word is a string.
     ///
     /// # Errors
-    /// Several values without keys.
+    /// Fails if there are several items and one of them has no key.
     pub fn parse<S: AsRef<str>>(given: &[S]) -> Result<Self, String> {
         let entry = |text: &S| {
             let text = text.as_ref();
-            // Within quotes or brackets it belongs to the value.
+            // An `=` after a quote or bracket is part of the value.
             let (key, value) =
                 text.split_once('=').filter(|(key, _)| !key.contains(['"', '{', '[']))?;
             Some((literal(key), literal(value)))
@@ -47,7 +48,8 @@ impl Initial {
         }
     }
 
-    /// What that is to a model.
+    /// Converts the initial values to states of the model. Fails if a value is invalid or a key is
+    /// not used by any operation.
     pub(super) fn states(
         &self,
         meaning: &mut dyn DecodedHistory,
@@ -81,15 +83,15 @@ impl Initial {
     }
 }
 
-/// States that keys begin in.
+/// The initial states of the keys.
 pub(super) enum InitialStates {
     Everywhere(State),
-    /// Each for the key of the operation at a place.
+    /// A state per key. Each key is identified by the index of an operation on it.
     Keys(Vec<(usize, State)>),
 }
 
 impl InitialStates {
-    /// `model`, begun like this.
+    /// Wraps `model` so that it starts from these states.
     pub(super) fn of<'a>(self, model: Erased<'a>, history: &[Op]) -> Starting<Erased<'a>> {
         match self {
             Self::Everywhere(state) => Starting::every(model, state),
@@ -101,7 +103,7 @@ impl InitialStates {
     }
 }
 
-/// A value as people type it.
+/// Parses a command-line value as JSON or EDN, falling back to a plain string.
 fn literal(text: &str) -> Datum {
     if let Ok(value) = serde_json::from_str(text) {
         return value;
@@ -112,14 +114,14 @@ fn literal(text: &str) -> Datum {
     }
 }
 
-/// How to type `value`, under `key` if it is not the same everywhere.
+/// Formats `value`, with its `key` if given, as a shell-quoted argument for `--initial`.
 pub(super) fn initial_flag_value(key: Option<&Datum>, value: &Datum) -> String {
     let text = key.map_or_else(|| value.to_string(), |key| format!("{}={value}", unquoted(key)));
     let plain = |c: char| c.is_ascii_alphanumeric() || "=_-:.".contains(c);
     if text.chars().all(plain) { text } else { format!("'{}'", text.replace('\'', "'\\''")) }
 }
 
-/// A key without quotes, where it can do without.
+/// Formats a key, omitting the quotes around a string if it parses the same without them.
 fn unquoted(key: &Datum) -> String {
     match key {
         Datum::Text(text) if literal(text) == *key && !text.contains('=') => text.clone(),

@@ -1,9 +1,10 @@
-//! What Jepsen prints while it runs: lines of a `jepsen.log`, and the `history.txt` beside it.
+//! Parsers for Jepsen's `jepsen.log` and `history.txt` files.
 //!
-//! `0 :invoke :cas [1 2]`, separated by tabs, behind whatever the logger of the year puts before it:
-//! `INFO  jepsen.util - `, `INFO [date] jepsen worker 0 - jepsen.util `, `… [jepsen worker 0]
-//! jepsen.util: `. A log has other lines too (the nemesis, set-up, stack traces); only lines of a
-//! client are events, and those must be complete. Behind the value may stand an error.
+//! An event is a tab-separated line such as `0 :invoke :cas [1 2]`, optionally followed by an
+//! error. In a log it comes after a prefix that depends on the Jepsen version:
+//! `INFO jepsen.util - `, `INFO [date] jepsen worker 0 - jepsen.util ` or
+//! `… [jepsen worker 0] jepsen.util: `. Other log lines, such as nemesis events, setup messages and
+//! stack traces, are ignored. A client's event line must be complete.
 
 use super::{
     datum::Datum,
@@ -13,17 +14,17 @@ use super::{
 };
 use crate::history::HistoryError;
 
-/// What introduced an event until 2017.
+/// The prefix of an event line in Jepsen logs up to 2017.
 pub const MARKER: &str = "jepsen.util - ";
-/// Who logs events, in all years.
+/// The name of the logger that writes events in every Jepsen version.
 const LOGGER: &str = "jepsen.util";
 
-/// The events of `text`, line by line.
+/// Parses the client events in the text of a `jepsen.log`, ignoring all other lines.
 pub fn events(text: &str) -> impl Iterator<Item = Result<Event, HistoryError>> {
     text.lines().enumerate().filter_map(|(line, content)| {
         let rest = event_text(content)?;
-        // Behind a dash a refusal says that the value differed; later logs tell of errors in the same
-        // way.
+        // In the old format, which has a dash after the logger name, a failed compare-and-set means
+        // that the value differed. Newer logs report errors in the same form.
         let before = &content[..content.len() - rest.len()];
         let answers = before.trim_end_matches(is_gap).ends_with(DASHES);
         let event = event(rest, answers, &mut Clients::default());
@@ -31,9 +32,9 @@ pub fn events(text: &str) -> impl Iterator<Item = Result<Event, HistoryError>> {
     })
 }
 
-/// The events of a `history.txt`.
+/// Parses the events in the text of a `history.txt`.
 pub(super) fn history(text: &str, clients: &mut Clients) -> Vec<Result<Event, HistoryError>> {
-    // An error may go on over several lines.
+    // An error message may continue over several lines.
     let mut in_error = false;
     let mut events = Vec::new();
     for (line, content) in text.lines().enumerate() {
@@ -64,25 +65,26 @@ fn at(line: usize, event: Result<Event, String>) -> Option<Result<Event, History
     })
 }
 
-/// What the logger of events said on this line, if it is an event of a client.
+/// Returns the part of a log line after the logger prefix, if the line is a client event.
 pub(super) fn event_text(content: &str) -> Option<&str> {
     let (_, rest) = content.split_once(LOGGER)?;
     let rest = rest.trim_start_matches(|c| is_gap(c) || c == ':' || DASHES.contains(&c));
-    // A process is a number; anything else (":nemesis", words) is no client.
+    // A client's process is a number. Anything else, such as `:nemesis`, is not a client.
     let (process, after) = rest.split_once(is_gap)?;
     let is_client = !process.is_empty() && process.bytes().all(|byte| byte.is_ascii_digit());
     (is_client && after.trim_start_matches(is_gap).starts_with(':')).then_some(rest)
 }
 
-/// What a dash becomes in word processors and chats.
+/// A hyphen, and the dashes that word processors and chat tools substitute for it.
 const DASHES: [char; 3] = ['-', '\u{2013}', '\u{2014}'];
 
-/// What stands between the words: tabs, and whatever people and spreadsheets make of them.
+/// Returns whether `c` separates fields: a tab, or the whitespace, comma or semicolon that an
+/// editor or spreadsheet may substitute.
 fn is_gap(c: char) -> bool {
     c.is_whitespace() || matches!(c, ',' | ';')
 }
 
-/// Whether a line reads like one of `history.txt`.
+/// Returns whether `line` looks like an event in `history.txt`.
 pub(super) fn is_event(line: &str) -> bool {
     let mut words = line.split(is_gap).filter(|word| !word.is_empty());
     let starts = words.next().is_some_and(|word| {
@@ -95,8 +97,8 @@ fn is_kind(word: &str) -> bool {
     kind_named(word).is_ok()
 }
 
-/// The event that `rest` tells of; `None` for the nemesis. `answers`: whether a failure without an
-/// error is an answer.
+/// Parses one event line, or returns `None` for the nemesis. If `answers` is set, a failure without
+/// an error message counts as a reply about the state.
 fn event(rest: &str, answers: bool, clients: &mut Clients) -> Result<Option<Event>, String> {
     let mut rest = rest;
     let mut word = |what: &str| {
@@ -126,7 +128,7 @@ fn event(rest: &str, answers: bool, clients: &mut Clients) -> Result<Option<Even
         Kind::Invoke => arg = parse_value(rest)?,
         Kind::Ok => ret = parse_value(rest)?,
         Kind::Fail => {
-            // The argument again, and nothing else.
+            // A plain failure repeats the argument and has nothing after it.
             let alone = |(value, behind): (Datum, &str)| {
                 !matches!(value, Datum::Keyword(_)) && behind.trim().is_empty()
             };
@@ -140,7 +142,7 @@ fn event(rest: &str, answers: bool, clients: &mut Clients) -> Result<Option<Even
     Ok(Some(Event { line, time, client, kind, f, key, arg, ret, op, index }))
 }
 
-/// The value; an error may stand behind it, after a tab.
+/// Parses the value field, ignoring an error message that follows it after a separator.
 fn parse_value(rest: &str) -> Result<Datum, String> {
     let (value, behind) = edn::read_first(rest)?;
     if behind.starts_with(['\t', ',', ';']) || behind.trim().is_empty() {

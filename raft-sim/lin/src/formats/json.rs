@@ -1,19 +1,20 @@
-//! JSON maps one after another: a line each, in one array, pretty-printed, or between commas.
+//! A reader for a sequence of JSON values in any layout: one per line, in an array, pretty-printed,
+//! or separated by commas.
 //!
-//! `json.dump`, `jq`, an editor and a logger each lay out the same maps in their own way. The layout
-//! means nothing, so it is read away here.
+//! Tools such as `json.dump`, `jq`, editors and loggers lay out the same events differently, so the
+//! layout is ignored.
 
 use serde::de::DeserializeOwned;
 use serde_json::Deserializer;
 
 use crate::history::HistoryError;
 
-/// The values of a text, each with the line it begins on.
+/// A reader that yields each JSON value in a text with its starting line number.
 #[derive(Clone, Debug)]
 pub(super) struct Values<'a> {
     text: &'a str,
     at: usize,
-    /// The line of `counted`.
+    /// The line number at byte offset `counted`.
     line: usize,
     counted: usize,
     in_array: bool,
@@ -24,8 +25,8 @@ impl<'a> Values<'a> {
         Self { text, at: 0, line: 1, counted: 0, in_array: false }
     }
 
-    /// The next value, or why there is none although there is more text. Behind an error there is
-    /// nothing more to be had.
+    /// Returns the next value with its line number, or `None` at the end of the text. The caller
+    /// must stop after an error.
     pub(super) fn next<T: DeserializeOwned>(&mut self) -> Option<Result<(usize, T), HistoryError>> {
         loop {
             self.skip_blanks();
@@ -97,21 +98,21 @@ impl<'a> Values<'a> {
         self.line
     }
 
-    /// Characters of the line before the place reached.
+    /// Returns the number of bytes between the start of the line and the current position.
     fn column(&self) -> usize {
         self.at - self.text[..self.at].rfind('\n').map_or(0, |end| end + 1)
     }
 }
 
-/// Lines that end in `text`.
+/// Returns the number of newlines in `text`.
 pub(super) fn newlines(text: &str) -> usize {
     memchr::memchr_iter(b'\n', text.as_bytes()).count()
 }
 
-/// `text` without the white space, commas and notes it begins with. JSON knows no comments; people
-/// put a line about the file above it all the same, or copy the fence of a code block along.
+/// Skips leading whitespace, commas, comments and Markdown code fences. JSON has no comments, but
+/// hand-edited or pasted files often contain them.
 pub(super) fn skip_notes(text: &str) -> &str {
-    // A mark in the middle comes from files joined together.
+    // A byte order mark in the middle comes from concatenated files.
     let blank = |c: char| c.is_whitespace() || matches!(c, ',' | '\u{feff}' | '\u{1e}');
     let mut rest = text.trim_start_matches(blank);
     while ["//", "```", "# "].iter().any(|note| rest.starts_with(note)) {

@@ -1,8 +1,9 @@
-//! Our own history format: one JSON object an event, usually one a line.
+//! The native history format: one JSON object per event, usually one per line.
 //!
-//! `{"i":0,"t":12,"client":1,"op":7,"type":"invoke","f":"put","key":3,"arg":9}` and
-//! later `{"i":4,"t":30,"client":1,"op":7,"type":"ok","f":"put","key":3,"ret":null,"idx":2}`. The
-//! order of the lines is the order of events; `t` is the recorder's clock and only has to agree.
+//! For example, the invocation
+//! `{"i":0,"t":12,"client":1,"op":7,"type":"invoke","f":"put","key":3,"arg":9}` is later completed by `{"i":4,"t":30,"client":1,"op":7,"type":"ok","f":"put","key":3,"ret":null,"idx":2}`.
+//! The order of the lines defines the order of the events. `t` is the recorder's clock, which only
+//! has to be consistent with that order. See docs/FORMATS.md.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -18,7 +19,8 @@ use crate::{
     models::kv::{Call, Reply},
 };
 
-/// A line as we write it ourselves. Most are, and this is the quickest way to read them.
+/// An event in exactly the form that this crate writes. Most input has this form, so it is the fast
+/// path for parsing.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line {
@@ -48,7 +50,7 @@ const fn nil() -> Datum {
     Datum::Nil
 }
 
-/// The events of `text`.
+/// Parses `text` into events. The iterator ends after the first error.
 pub fn events(text: &str) -> impl Iterator<Item = Result<Event, HistoryError>> {
     let mut values = Values::new(text);
     let mut next = 0;
@@ -65,8 +67,8 @@ pub fn events(text: &str) -> impl Iterator<Item = Result<Event, HistoryError>> {
                 let f = operation_named(f);
                 Ok(Event { line, time, client, kind, f, key, arg, ret, op, index })
             }
-            // Once more without haste: it may only be spelled differently, or needs to be told why
-            // not.
+            // Parse the object again on the slow path, which either accepts an alternative spelling
+            // or produces a precise error.
             _ => {
                 values = before;
                 values.next()?.and_then(|(line, map)| {
@@ -80,8 +82,8 @@ pub fn events(text: &str) -> impl Iterator<Item = Result<Event, HistoryError>> {
     })
 }
 
-/// The event of one map, which must be number `next`. Any other entry is an error: a misspelt one
-/// must not be silently without effect.
+/// Converts one JSON object into an event, whose sequence number must be `next`. Unknown fields are
+/// rejected, so that a misspelled field is not silently ignored.
 fn event(line: usize, mut map: Fields, next: u64) -> Result<Event, String> {
     map.check()?;
     for (foreign, name) in [
@@ -141,11 +143,13 @@ fn event(line: usize, mut map: Fields, next: u64) -> Result<Event, String> {
     Ok(event)
 }
 
-/// Writes a history of the simulator's key-value machine. Reading it back gives the same
-/// operations with endpoints numbered from 0; `t` is the endpoint as it was.
+/// Serializes a history of the key-value model in the native JSONL format.
+///
+/// Reading the result back gives the same operations, with invocation and return times renumbered
+/// from 0. The original times are written to the `t` field.
 ///
 /// # Errors
-/// When the operations are no history.
+/// Returns an error if `history` is malformed.
 pub fn write(history: &[Operation]) -> Result<String, HistoryError> {
     validate(history)?;
     let mut ends: Vec<(u64, usize, bool)> = Vec::with_capacity(history.len() * 2);
@@ -181,8 +185,8 @@ pub fn write(history: &[Operation]) -> Result<String, HistoryError> {
             key,
             arg: if invoke { arg } else { Value::Null },
             ret,
-            // A hint is known when the operation returns; for one that never does, it goes with the
-            // invocation.
+            // The log index is normally written with the return event. An operation that never
+            // returns has it in its invocation instead.
             idx: index.filter(|_| !invoke || reply.is_none()),
         };
         text += &serde_json::to_string(&line).expect("numbers and strings always serialize");

@@ -1,8 +1,9 @@
-//! Many objects in one history: values that are `[key value]`.
+//! Detects and unpacks histories whose values are `[key value]` pairs.
 //!
-//! `jepsen.independent` runs one test on many keys at once and puts the key into every value. The
-//! file does not say so, and a register may hold lists as well. A question cannot know its answer,
-//! so `[key nil]` in one is proof, and so is a compare-and-set with one part too many.
+//! `jepsen.independent` runs one test on many keys at once and wraps every value in such a pair.
+//! The file does not declare this, and a register can also hold ordinary lists, so it has to be
+//! inferred. The invocation of a read cannot contain its result, so `[key nil]` there is proof of
+//! pairs. So is a compare-and-set with three elements instead of two.
 
 use std::collections::BTreeMap;
 
@@ -13,31 +14,33 @@ use super::{
 };
 use crate::history::HistoryError;
 
-/// Whether values are `[key value]`.
+/// Whether the values of a history are `[key value]` pairs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Keyed {
-    /// They cannot be.
+    /// The values are not pairs.
     No,
-    /// They may be, or they are lists.
+    /// The values could be either pairs or ordinary lists.
     Maybe,
-    /// They are.
+    /// The values are pairs.
     Yes,
 }
 
-/// How much a question tells.
+/// How strongly one invocation indicates that values are `[key value]` pairs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Proof {
     None,
-    /// Unless something else speaks against it.
+    /// The values are pairs unless another event contradicts this.
     Likely,
-    /// It means nothing otherwise.
+    /// The invocation has no other valid interpretation.
     Certain,
 }
 
-/// Judges `events`, which have one entry for argument and result.
+/// Determines whether the values in `events` are `[key value]` pairs. The events must come from a
+/// format that uses one field for both argument and result.
 ///
 /// # Errors
-/// When one event proves that they are, and another that they are not.
+/// Returns an error if one event proves that the values are pairs and another proves that they are
+/// not.
 pub(super) fn judge(events: &[Event]) -> Result<Keyed, HistoryError> {
     let mut open: BTreeMap<u64, &Datum> = BTreeMap::new();
     let (mut proof, mut by, mut against) = (Proof::None, None, None);
@@ -50,7 +53,7 @@ pub(super) fn judge(events: &[Event]) -> Result<Keyed, HistoryError> {
                 }
                 is_pair
             }
-            // An answer has the key of its question, or leaves the value out.
+            // A reply must repeat the key of its invocation, or omit the value.
             Kind::Ok => event.ret == Datum::Nil || same_key(&event.ret, open.get(&event.client)),
             Kind::Fail | Kind::Info => true,
         };
@@ -79,10 +82,10 @@ pub(super) fn judge(events: &[Event]) -> Result<Keyed, HistoryError> {
     }
 }
 
-/// Takes the key out of every value.
+/// Splits every `[key value]` pair in `events` into the event's key and value.
 ///
 /// # Errors
-/// The first value that is no `[key value]`.
+/// Returns an error for the first value that is not such a pair.
 pub(super) fn split(events: &mut [Event]) -> Result<(), HistoryError> {
     for event in events {
         let value = match event.kind {
@@ -96,7 +99,8 @@ pub(super) fn split(events: &mut [Event]) -> Result<(), HistoryError> {
             return Err(HistoryError::Line { line: event.line, reason });
         };
         if event.f == "txn" || is_steps(&rest) {
-            // A transaction names keys of its own: those of one object are not those of another.
+            // A transaction has its own keys. Qualify them with the outer key, because equal names
+            // under different outer keys refer to different objects.
             *value = within(&key, rest);
         } else {
             (event.key, *value) = (key, rest);
@@ -105,7 +109,7 @@ pub(super) fn split(events: &mut [Event]) -> Result<(), HistoryError> {
     Ok(())
 }
 
-/// The steps of `txn` on keys `[key name]`.
+/// Returns `txn` with the key `name` of each step replaced by `[key name]`.
 fn within(key: &Datum, mut txn: Datum) -> Datum {
     if let Datum::List(steps) = &mut txn {
         for step in steps {
@@ -119,7 +123,7 @@ fn within(key: &Datum, mut txn: Datum) -> Datum {
     txn
 }
 
-/// Whether `value` can be key and value.
+/// Returns whether `value` has the shape of a `[key value]` pair for the operation named `f`.
 fn is_pair(f: &str, value: &Datum) -> bool {
     let Datum::List(parts) = value else { return false };
     match &parts[..] {
@@ -130,7 +134,7 @@ fn is_pair(f: &str, value: &Datum) -> bool {
     }
 }
 
-/// Key and value.
+/// Splits `value` into key and value, or returns `None` if it is not a pair.
 fn pair(f: &str, value: &Datum) -> Option<(Datum, Datum)> {
     match value {
         Datum::List(parts) if is_pair(f, value) => {
@@ -153,12 +157,13 @@ fn same_key(answer: &Datum, question: Option<&&Datum>) -> bool {
     }
 }
 
-/// What a question that is a pair proves.
+/// Returns how strongly an invocation with a pair-shaped `value` indicates that the history uses
+/// pairs.
 fn proves(f: &str, value: &Datum) -> Proof {
     let Datum::List(parts) = value else { return Proof::None };
     match (f, &parts[..]) {
         ("cas", [_, _, _]) => Proof::Certain,
-        // Lists may be compared and set too.
+        // This could also be an ordinary compare-and-set of list values.
         ("cas", [Datum::List(_), _]) => Proof::None,
         ("cas", _) => Proof::Likely,
         ("read" | "get" | "dequeue" | "acquire" | "release", [_, Datum::Nil]) => Proof::Certain,

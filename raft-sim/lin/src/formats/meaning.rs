@@ -1,8 +1,9 @@
-//! The operations of a file in the terms of their model, for code that knows no model.
+//! Model-independent access to the operations of a history file.
 //!
-//! Pairing, judging and telling are much code. It works with places in the history, so that it is
-//! made once; what the operation at a place means and how it is said is asked here, a few lines a
-//! model.
+//! The code that pairs events, checks them and reports violations is large. It refers to operations
+//! only by their index in the history, so that it is compiled once for all models. The traits in
+//! this module give it the model-specific meaning and description of each operation, which takes
+//! only a few lines of code per model.
 
 use super::{
     codec::Codec,
@@ -15,26 +16,27 @@ use crate::{
     model::Model,
 };
 
-/// Takes a history down while it is read.
+/// A sink that builds a typed history as the events of a file are read.
 pub(super) trait Record {
-    /// The next operation: `event` asks for it at `time`.
+    /// Appends a new operation with id `op`, which `event` invokes at `time`.
     fn ask(&mut self, event: &Event, op: u64, time: u64) -> Result<(), String>;
 
-    /// `event` ends the operation at `place`. Tells whether anybody knows what it did.
+    /// Records that `event` completes the operation at index `place`. Returns whether the operation
+    /// now has a reply.
     fn answer(&mut self, place: usize, event: &Event, time: u64) -> Result<bool, String>;
 
-    /// Forgets the operations that are not `kept`.
+    /// Removes each operation whose entry in `kept` is `false`.
     fn retain(&mut self, kept: &[bool]);
 }
 
-/// A history in the calls and answers of one model.
+/// A history under construction, in the call and reply types of one model.
 pub(super) struct Recorder<'c, C: Codec> {
     codec: &'c mut C,
     pub(super) history: History<C::Model>,
 }
 
 impl<'c, C: Codec> Recorder<'c, C> {
-    /// `expected`: about how many operations there will be.
+    /// Creates an empty history with capacity for `expected` operations.
     pub(super) fn new(codec: &'c mut C, expected: usize) -> Self {
         Self { codec, history: Vec::with_capacity(expected) }
     }
@@ -60,7 +62,8 @@ impl<C: Codec> Record for Recorder<'_, C> {
         operation.index = event.index.or(operation.index);
         operation.reply = match event.kind {
             Kind::Ok => Some(self.codec.reply(&operation.call, &event.ret)?),
-            // With an error it says nothing of the state.
+            // A failure that carries an error reveals nothing about the state, so only one without
+            // an error can count as a reply.
             Kind::Fail if event.ret == Datum::Nil => self.codec.refusal(&operation.call),
             Kind::Fail | Kind::Info | Kind::Invoke => None,
         };
@@ -74,12 +77,14 @@ impl<C: Codec> Record for Recorder<'_, C> {
     }
 }
 
-/// A history with its model and its words. Operations are named by their places.
+/// A history together with its model and codec. Operations are identified by their index in the
+/// history.
 pub(super) trait DecodedHistory {
     fn model(&self) -> Erased<'_>;
     fn operations(&self) -> Vec<Op>;
 
-    /// See [`Codec::key_of`], and so on.
+    /// Calls [`Codec::key_of`] for the operation at index `at`. The methods below likewise forward
+    /// to the codec methods of the same name.
     fn key_of(&self, at: usize) -> Datum;
     fn words(&self, at: usize) -> String;
     fn finds(&self, state: &State, at: usize) -> String;
@@ -90,11 +95,12 @@ pub(super) trait DecodedHistory {
     fn saw(&self, at: usize) -> Option<Datum>;
     fn takes(&self, at: usize) -> Option<Datum>;
 
-    /// Call and answer as the model has them, to compare two readings.
+    /// Formats the call and reply in the model's own representation, for comparing two parses of a
+    /// history.
     fn plain(&self, at: usize) -> String;
 }
 
-/// What a codec and a model know of one history.
+/// A typed history with the codec and model that interpret it.
 pub(super) struct TypedHistory<C: Codec> {
     codec: C,
     known: BoundModel<C::Model>,

@@ -1,21 +1,23 @@
-//! Histories in files: recognise, read strictly, check.
+//! Reads history files, checks them and converts them between formats.
 //!
-//! Every format is a spelling of the same events; every model gives names and values their meaning.
-//! So a file is decoded, recognised from its content, read to events, paired, and checked.
+//! All formats encode the same kind of events, and a model gives meaning to the operation names and
+//! values in them. A file is decoded to text, its format is detected from the content, and it is
+//! parsed strictly into events. The events are then paired into operations and checked. Start with
+//! [`check_file`], and see docs/FORMATS.md for the formats.
 //!
-//! | file | job |
+//! | module | purpose |
 //! | --- | --- |
-//! | `text` | bytes to text: gzip, UTF-16, marks |
-//! | `edn`, `json` | text to values, in any layout |
-//! | `fields` | the map of one event |
-//! | `jsonl`, `elle_json`, `jepsen_log` | formats |
-//! | `recognise`, `keyed` | what a file is, and whether its values have keys in them |
-//! | `events` | pairing questions and answers |
-//! | `codec`, `codecs/` | what names and values mean to a model |
-//! | `meaning` | the same for code that knows no model |
-//! | `initial` | what was there before the first operation |
-//! | `check`, `tell` | the verdict, in the words of the file |
-//! | `write` | the same history in another format |
+//! | `text` | decodes bytes to text: gzip, UTF-16, byte-order marks |
+//! | `edn`, `json` | parse text into values, in any layout |
+//! | `fields` | holds the fields of one event |
+//! | `jsonl`, `elle_json`, `jepsen_log` | parse the individual formats |
+//! | `recognise`, `keyed` | detect the format, the model, and `[key value]` pairs |
+//! | `events` | pairs invocations with replies |
+//! | `codec`, `codecs/` | translate names and values for each model |
+//! | `meaning` | exposes a codec to model-independent code |
+//! | `initial` | handles the state before the first operation |
+//! | `check`, `tell` | reach the verdict and report it in the file's own terms |
+//! | `write` | writes a history in another format |
 
 mod check;
 pub mod codec;
@@ -67,7 +69,7 @@ use super::{
     },
 };
 
-/// Codecs of objects that are no registers.
+/// Codecs for the models other than registers and key-value stores.
 pub mod objects {
     pub use super::codecs::{
         bank::BankCodec, counter::CounterCodec, list_append::ListAppendCodec, lock::LockCodec,
@@ -75,35 +77,37 @@ pub mod objects {
     };
 }
 
-/// What to check a file against.
+/// Options that select how a history file is read and checked.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FileOptions {
-    /// The format; recognised from the content if not given.
+    /// The file format, or `None` to detect it from the content.
     pub format: Option<Format>,
-    /// The model; recognised from the operations' names if not given.
+    /// The model to check against, or `None` to infer it from the operation names and values.
     pub model: Option<ModelName>,
-    /// What is asked of it.
+    /// The consistency level to check.
     pub level: Level,
-    /// Budget per key.
+    /// The search budget for each key.
     pub budget: Budget,
-    /// Whether to explain an illegal verdict; only linearizability is explained.
+    /// Whether to compute an explanation of a violation. Only violations of linearizability are
+    /// explained.
     pub explain: bool,
 }
 
-/// The outcome of checking a file.
+/// The result of checking a history file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileReport {
-    /// The format it was read as.
+    /// The format that the file was read as.
     pub format: Format,
-    /// The model it was checked against.
+    /// The model that the history was checked against.
     pub model: ModelName,
-    /// The outcome.
+    /// The verdict and statistics of the check.
     pub report: Report,
-    /// Why it is illegal, if it is and that was asked for and found within its own budget.
+    /// The explanation of the violation. This is `None` if there is no violation, no explanation
+    /// was requested, or none was found within the separate budget for explanations.
     pub explanation: Option<Explanation>,
 }
 
-/// A file that was read as far as its events, with the model for them.
+/// A file that has been parsed into events, and the model chosen for it.
 struct Subject {
     format: Format,
     model: ModelName,
@@ -121,7 +125,7 @@ impl Subject {
     }
 }
 
-/// A file that was understood: its operations, in the terms of its model.
+/// A file whose events have been paired into operations of its model.
 struct Read {
     format: Format,
     model: ModelName,
@@ -130,7 +134,7 @@ struct Read {
     meaning: Box<dyn DecodedHistory>,
 }
 
-/// Takes the operations of a file down.
+/// A function that pairs the events of a file and passes the operations to a sink.
 type Reader<'a> = dyn FnMut(&mut dyn Record) -> Result<PairedEvents, HistoryError> + 'a;
 
 impl Read {
@@ -141,7 +145,8 @@ impl Read {
         Self::with(subject, numbered)
     }
 
-    /// `numbered`: keys and values are numbers of ours, and no names like any others.
+    /// Pairs the events into operations. If `numbered` is set, the key-value model uses the file's
+    /// numeric keys and values directly instead of treating them as arbitrary names.
     fn with(subject: Subject, numbered: bool) -> Result<Self, HistoryError> {
         let Subject { format, model, events, clients } = subject;
         let ours = format == Format::Jsonl;
@@ -192,11 +197,33 @@ fn understand<C: Codec<Model: Model<State: 'static> + 'static> + 'static>(
     Ok((paired, Box::new(TypedHistory::new(codec, model, history))))
 }
 
-/// Checks one file. `stop` is polled during a search; the command line ends a search by time
-/// with it.
+/// Parses `content` as a history file and checks it.
+///
+/// `stop` is polled during a search, and returning `true` ends the search with an unknown verdict.
+/// Use it to impose a time limit.
 ///
 /// # Errors
-/// When the file cannot be read as a history; nothing is guessed.
+/// Returns an error if `content` cannot be read as a history. Malformed or ambiguous input is
+/// rejected rather than repaired.
+///
+/// # Examples
+///
+/// ```
+/// use raft_lin::{FileOptions, Verdict, check_file};
+///
+/// // A stale read: it returns 1 although the write of 2 had already completed.
+/// let history = "
+///     {:process 0, :type :invoke, :f :write, :value 1}
+///     {:process 0, :type :ok, :f :write, :value 1}
+///     {:process 0, :type :invoke, :f :write, :value 2}
+///     {:process 0, :type :ok, :f :write, :value 2}
+///     {:process 1, :type :invoke, :f :read, :value nil}
+///     {:process 1, :type :ok, :f :read, :value 1}
+/// ";
+/// let options = FileOptions::default();
+/// let file = check_file(history.as_bytes(), &options, &mut || false).unwrap();
+/// assert!(matches!(file.report.verdict, Verdict::Illegal(_)));
+/// ```
 pub fn check_file(
     content: &[u8],
     options: &FileOptions,
@@ -206,19 +233,22 @@ pub fn check_file(
     check_file_as(content, options, &read, stop, &mut || true).map(|answer| answer.file)
 }
 
-/// Reads a history of the simulator's key-value machine in our own format.
+/// Parses a history of the key-value model from the native JSONL format.
 ///
 /// # Errors
-/// The first bad line; nothing is guessed.
+/// Returns an error for the first invalid line. Malformed input is never repaired.
 pub fn read_jsonl(text: &str) -> Result<Vec<Operation>, HistoryError> {
     pair(&mut KvCodec, jsonl::events(text))
 }
 
-/// Writes one file in another format. What was written is read back and compared: it is the same
-/// history or an error.
+/// Converts the history file `content` to the format `to`.
+///
+/// The output is parsed again and compared with the input, so a successful conversion always
+/// describes the same history.
 ///
 /// # Errors
-/// When the file cannot be read as a history, or the history cannot be said in `to`.
+/// Returns an error if `content` cannot be read as a history, or if the history cannot be expressed
+/// in `to`.
 pub fn convert(content: &[u8], options: &FileOptions, to: Format) -> Result<String, HistoryError> {
     let mut subject = Subject::read(content, options)?;
     fields::number_from_zero(&mut subject.events);
@@ -243,9 +273,10 @@ pub fn convert(content: &[u8], options: &FileOptions, to: Format) -> Result<Stri
     }
 }
 
-/// A history as plain text, to compare two readings of it.
+/// Returns the history in a format-independent form, for comparing two parses of it.
 fn plain(subject: Subject) -> Result<Vec<write::OperationSummary>, HistoryError> {
-    // Readings of two formats are compared.
+    // Treat keys and values as arbitrary names even in the native format, so that parses of
+    // different formats are comparable.
     let Read { meaning, .. } = Read::with(subject, false)?;
     Ok(write::plain(&meaning.operations(), &|at| meaning.plain(at)))
 }

@@ -1,4 +1,4 @@
-//! The names of formats and models, as the command line and reports use them.
+//! The names of history formats and models, as used on the command line and in reports.
 
 use core::fmt;
 
@@ -10,16 +10,16 @@ macro_rules! names {
         pub enum $type { $($(#[$vdoc])* $variant),+ }
 
         impl $type {
-            /// All of them.
+            /// All variants.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
-            /// The name used on the command line and in reports.
+            /// Returns the name used on the command line and in reports.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name),+ }
             }
 
-            /// The one with this name.
+            /// Returns the variant called `name`, or `None` if there is none.
             #[must_use]
             pub fn from_name(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|known| known.name() == name)
@@ -35,60 +35,62 @@ macro_rules! names {
 }
 
 names! {
-    /// Spellings of histories.
+    /// A file format for histories. See docs/FORMATS.md.
     Format {
-        /// One JSON object a line.
+        /// The native format, with one JSON object per line.
         Jsonl => "jsonl",
-        /// Lines of a `jepsen.log`.
+        /// The operation lines of a `jepsen.log` file.
         JepsenLog => "jepsen-log",
-        /// EDN maps.
+        /// Jepsen operations as EDN maps.
         Edn => "edn",
-        /// EDN maps with string keys and values: get, put, append.
+        /// Porcupine's test format: EDN maps for get, put and append, with string keys and values.
         Porcupine => "porcupine",
-        /// EDN maps with list-append transactions.
+        /// Elle transactions, such as list-append, as EDN maps.
         Elle => "elle",
-        /// The same as JSON.
+        /// Elle transactions as JSON objects.
         ElleJson => "elle-json",
-        /// Jepsen's operations as JSON: what EDN maps say.
+        /// Jepsen operations as JSON objects, with the same fields as the EDN maps.
         Json => "json",
-        /// The `history.txt` that Jepsen writes beside its EDN.
+        /// The `history.txt` file that Jepsen writes next to `history.edn`.
         HistoryTxt => "history-txt",
     }
 }
 
 impl Format {
-    /// Whether one entry holds the argument and later the result.
+    /// Returns whether the format uses one field for both the argument of an invocation and the
+    /// result of its completion.
     pub(super) const fn has_one_value(self) -> bool {
         !matches!(self, Self::Jsonl)
     }
 }
 
 names! {
-    /// Models a file can be checked against.
+    /// A built-in model that a history file can be checked against.
     ModelName {
-        /// The simulator's key-value machine: get, put, delete, cas, append of number tokens.
+        /// The simulator's key-value store, whose values are lists of numbers: get, put, delete,
+        /// compare-and-set and append.
         Kv => "kv",
-        /// Read and write.
+        /// A register with read and write.
         Register => "register",
-        /// Read, write and compare-and-set.
+        /// A register with read, write and compare-and-set.
         CasRegister => "cas-register",
-        /// String values, empty at first: get, put, append.
+        /// A key-value store of initially empty strings, with get, put and append.
         KvString => "kv-string",
-        /// Add and read.
+        /// A counter with add and read.
         Counter => "counter",
-        /// Add, remove, contains and read.
+        /// A set with add, remove, contains and read.
         Set => "set",
-        /// Enqueue and dequeue.
+        /// A queue with enqueue and dequeue.
         Queue => "queue",
-        /// Acquire and release.
+        /// A lock with acquire and release.
         Lock => "lock",
-        /// Transactions that append to lists and read them.
+        /// Transactions that append to and read lists.
         ListAppend => "list-append",
-        /// Transactions that write registers and read them.
+        /// Transactions that write and read registers.
         RwRegister => "rw-register",
-        /// Transfers between accounts, and reads of all balances.
+        /// A bank with transfers between accounts and reads of all balances.
         Bank => "bank",
-        /// The same where accounts may be below zero.
+        /// A bank whose account balances may be negative.
         BankOverdrawn => "bank-overdrawn",
     }
 }

@@ -1,7 +1,8 @@
-//! What a file is, from what is in it.
+//! Detects the format and model of a history file from its content.
 //!
-//! The first thing in it tells the format, the names of the operations and the shape of their values
-//! tell the model. Where that leaves a choice, nothing is guessed: the error names what there is.
+//! The start of the file determines the format. The operation names and the shapes of their values
+//! determine the model. If the result is ambiguous, detection fails with an error that lists the
+//! choices.
 
 use super::{
     Format, ModelName,
@@ -13,7 +14,7 @@ use super::{
 };
 use crate::history::HistoryError;
 
-/// The format of `text`, by what it begins with.
+/// Detects the format of `text`, mainly from how it begins.
 pub(super) fn format(text: &str) -> Result<Format, HistoryError> {
     let start = skip_blanks(text);
     let inside = start.strip_prefix(['[', '(']).map_or(start, skip_blanks);
@@ -51,7 +52,7 @@ pub(super) fn format(text: &str) -> Result<Format, HistoryError> {
     })
 }
 
-/// `text` without the notes it begins with, in either notation.
+/// Returns `text` without leading whitespace and comments, in either JSON or EDN syntax.
 fn skip_blanks(text: &str) -> &str {
     let mut rest = skip_notes(text);
     while rest.starts_with(';') {
@@ -60,7 +61,8 @@ fn skip_blanks(text: &str) -> &str {
     rest
 }
 
-/// Jepsen's operations have a process and a value, ours a client.
+/// Distinguishes the two JSON formats: Jepsen's events have `process` and `value` fields, and
+/// native events have `client`.
 fn kind_of_json(text: &str) -> Format {
     let ours = match Values::new(text).next::<Fields>() {
         Some(Ok((_, map))) => {
@@ -75,7 +77,7 @@ fn kind_of_json(text: &str) -> Format {
     if ours { Format::Jsonl } else { Format::Json }
 }
 
-/// Maps of a special kind have a name of their own.
+/// Refines a generic EDN or JSON format to Elle or Porcupine if all events have that shape.
 pub(super) fn kind_of(format: Format, events: &[Event]) -> Format {
     let all = |is: &dyn Fn(&Event) -> bool| !events.is_empty() && events.iter().all(is);
     let txn = |event: &Event| event.f == "txn" || event.f.is_empty();
@@ -87,7 +89,7 @@ pub(super) fn kind_of(format: Format, events: &[Event]) -> Format {
     }
 }
 
-/// The names of operations in `events`.
+/// Returns the distinct operation names in `events`.
 fn names(events: &[Event]) -> Vec<&str> {
     let mut names: Vec<&str> = Vec::new();
     for event in events {
@@ -98,7 +100,8 @@ fn names(events: &[Event]) -> Vec<&str> {
     names
 }
 
-/// The model that knows all names used, if exactly one is meant.
+/// Infers the model from the operation names and values. Fails if no model fits or the choice is
+/// ambiguous.
 pub(super) fn model(format: Format, events: &[Event]) -> Result<ModelName, HistoryError> {
     let names = names(events);
     let only = |known: &[&str]| names.iter().all(|name| known.contains(name));
@@ -106,7 +109,7 @@ pub(super) fn model(format: Format, events: &[Event]) -> Result<ModelName, Histo
     if events.is_empty() {
         return Err(HistoryError::Empty);
     }
-    // A bank that nobody moved money in.
+    // A history that only reads maps is a bank without transfers.
     let is_map = |ret: &Datum| matches!(ret, Datum::Map(_)) && ret.as_atom().is_none();
     if only(&["read"]) && answers(events, "read").next().is_some_and(is_map) {
         return Ok(ModelName::Bank);
@@ -148,7 +151,8 @@ pub(super) fn model(format: Format, events: &[Event]) -> Result<ModelName, Histo
     Err(unknown(&names))
 }
 
-/// A register, unless reads show all that was written.
+/// Chooses the register model. Fails if a read returns a list of values that were written
+/// individually, which no register can do.
 fn register(events: &[Event]) -> Result<ModelName, HistoryError> {
     let mut shown = events.iter().filter(|event| event.kind == Kind::Ok && event.f == "read");
     let Some((line, all)) = shown.find_map(|event| match &event.ret {
@@ -172,7 +176,8 @@ fn register(events: &[Event]) -> Result<ModelName, HistoryError> {
     })
 }
 
-/// Transactions are told apart by what they do; reads alone by what they see.
+/// Chooses a transaction model from the kind of writes or, if there are only reads, from the values
+/// read.
 fn transactions(events: &[Event]) -> Result<ModelName, HistoryError> {
     let steps = events.iter().flat_map(|event| match (&event.arg, &event.ret) {
         (Datum::List(steps), _) | (_, Datum::List(steps)) => &steps[..],
@@ -204,7 +209,8 @@ fn unknown(names: &[&str]) -> HistoryError {
     }
 }
 
-/// Get and put: of lists, of strings that grow, or of any values.
+/// Chooses the model for a get/put history, depending on whether its values are lists, appendable
+/// strings or opaque values.
 fn key_value(format: Format, events: &[Event], names: &[&str]) -> Result<ModelName, HistoryError> {
     let (mut lists, mut others, mut missing) = (false, false, false);
     for ret in answers(events, "get") {
@@ -251,7 +257,7 @@ fn key_value(format: Format, events: &[Event], names: &[&str]) -> Result<ModelNa
     }
 }
 
-/// Whether keys and arguments are numbers, as in the simulator's own histories.
+/// Returns whether all keys and arguments are numbers, as in histories that the simulator records.
 pub(super) fn numbered(events: &[Event]) -> bool {
     let is_number = |value: &Datum| matches!(value, Datum::Int(_) | Datum::Nil);
     events.iter().all(|event| {
@@ -263,7 +269,7 @@ pub(super) fn numbered(events: &[Event]) -> bool {
     })
 }
 
-/// What operations named `f` answered.
+/// Returns the results of the successful operations named `f`.
 fn answers<'a>(events: &'a [Event], f: &'a str) -> impl Iterator<Item = &'a Datum> {
     events
         .iter()

@@ -1,7 +1,8 @@
-//! A violation in the words of the file: its names and values, and the lines that say so.
+//! Describes a violation using the names, values and line numbers of the history file.
 //!
-//! The checker works with numbers for names. People want to read `key "beta": read "pear" after
-//! "plum" was written`, and to find the lines.
+//! The checker replaces names and values with numbers. This module translates them back, to produce
+//! messages like `key "beta": read "pear" after "plum" was written` that point to the relevant
+//! lines.
 
 use core::fmt::Write;
 
@@ -17,41 +18,41 @@ use crate::{
     model::Model,
 };
 
-/// Why a history is not what was asked of it.
+/// A description of why a history file violates the requested consistency level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Violation {
-    /// The key as the file has it, if it has keys.
+    /// The affected key as written in the file, or `None` if the file has no keys.
     pub key: Option<String>,
-    /// One sentence without the key: `read "pear" after "plum" was written`.
+    /// A one-sentence summary that omits the key, such as `read "pear" after "plum" was written`.
     pub sentence: String,
-    /// The operation that has no place, if it is one.
+    /// The id of the operation that cannot be placed in the order, if a single one was identified.
     pub stuck: Option<u64>,
-    /// The operations that contradict each other, in order of invocation; where nobody looked for
-    /// the few that are enough, the ones that the sentence speaks of.
+    /// The conflicting operations, in order of invocation. If the conflict was not narrowed down to
+    /// a small set, this holds only the operations that `sentence` refers to.
     pub operations: Vec<ToldOperation>,
-    /// The operations of [`Explanation::drawn`], if there is one.
+    /// The operations in [`Explanation::drawn`]. Empty if there is no explanation.
     pub drawn: Vec<ToldOperation>,
 }
 
-/// An operation in the words of its file.
+/// An operation as it appears in its history file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ToldOperation {
-    /// Its id.
+    /// The id of the operation.
     pub op: u64,
-    /// Who asked.
+    /// The name of the client that invoked the operation.
     pub client: String,
-    /// The line that asks.
+    /// The line number of the invocation.
     pub asked: usize,
-    /// The line that answers or gives up; `None`: there is none.
+    /// The line number of the completion (a reply or a timeout), or `None` if the file has none.
     pub answered: Option<usize>,
-    /// What was asked and answered.
+    /// A description of the call and its reply.
     pub text: String,
 }
 
 impl ToldOperation {
-    /// Where it stands: "line 3" or "lines 3 and 7".
+    /// Returns the operation's location in the file, such as "line 3" or "lines 3 and 7".
     #[must_use]
     pub fn place(&self) -> String {
         match self.answered {
@@ -63,47 +64,49 @@ impl ToldOperation {
     }
 }
 
-/// Tells of one history.
+/// The context needed to describe violations in one history file.
 pub(super) struct Explainer<'a, 'm> {
     pub(super) meaning: &'a dyn DecodedHistory,
     pub(super) model: &'a Starting<Erased<'m>>,
     pub(super) history: &'a [Op],
     pub(super) lines: &'a [Lines],
     pub(super) clients: &'a Clients,
-    /// Ids rise, as in most files.
+    /// Whether operation ids are ascending, as in most files. This allows binary search by id.
     pub(super) in_order: bool,
 }
 
-/// What is there behind the longest legal order.
+/// The state of a key after the longest valid order.
 struct PrefixOutcome {
     state: State,
-    /// What left it so.
+    /// The index of the operation that produced this state, if known.
     since: Option<usize>,
-    /// The operation without a place.
+    /// The index of the operation that cannot be placed, if known.
     stuck: Option<usize>,
-    /// Whether that one can have found this state.
+    /// Whether the operation that cannot be placed could have run in this state.
     met: bool,
 }
 
-/// What is wrong.
+/// The diagnosis of a violation.
 #[derive(Debug, Default)]
 struct Diagnosis {
     sentence: String,
-    /// The operation that cannot be right.
+    /// The index of the operation whose reply cannot be correct.
     stuck: Option<usize>,
-    /// The one that it contradicts.
+    /// The index of the operation that it conflicts with.
     before: Option<usize>,
     hint: Option<String>,
 }
 
-/// Most operations told one by one.
+/// The largest conflict whose operations are all listed individually.
 const TOLD_MAX: usize = 12;
-/// Most lines of a drawing as text: the last ones tell what broke.
+/// The maximum number of operations in a text timeline. The last ones are kept, because they show
+/// the violation.
 const LINES_MAX: usize = 60;
 
 impl Explainer<'_, '_> {
-    /// Tells why `illegal` is, from what was `found` if anything was. Also gives what may be behind
-    /// it, if a value was read that is only spelled like one that was written.
+    /// Describes the violation `illegal`, using the minimized conflict `found` if there is one.
+    /// Also returns a hint if the value read only looks like one that was written, such as `"1"`
+    /// and `1`.
     pub(super) fn violation(
         &self,
         illegal: &Illegal,
@@ -148,13 +151,14 @@ impl Explainer<'_, '_> {
         (violation, hint)
     }
 
-    /// The key that the model prints as `key`, as the file has it.
+    /// Translates `key` from the model's debug representation to its name in the file.
     pub(super) fn key_named(&self, key: &str) -> Option<String> {
         let is = |operation: &Op| format!("{:?}", self.model.key(&operation.call)) == key;
         self.key(self.history.iter().position(is)?)
     }
 
-    /// The explanation of what was `found`, in the file's words.
+    /// Returns the explanation in `found`, rewritten with the file's names, values and line
+    /// numbers.
     pub(super) fn reword(&self, found: Contradiction<State>) -> Explanation {
         let Contradiction { mut explanation, state, since, .. } = found;
         let core = self.find(&explanation.core);
@@ -195,7 +199,8 @@ impl Explainer<'_, '_> {
         format!(" since line {}", self.lines[at].asked)
     }
 
-    /// What is wrong with `core`, of which `prefix` has an order.
+    /// Diagnoses the conflict among the operations `core`, of which `prefix` is the longest valid
+    /// order.
     fn why(&self, core: &[usize], prefix: &[usize], behind: &PrefixOutcome) -> Diagnosis {
         let PrefixOutcome { state, since, stuck, met } = behind;
         let mut placed = prefix.to_vec();
@@ -203,7 +208,8 @@ impl Explainer<'_, '_> {
         let open = || core.iter().copied().filter(|at| placed.binary_search(at).is_err());
         let returned = |at: usize| self.history[at].returned;
         let first_return = open().filter_map(returned).min();
-        // Of those that could come next, the first whose answer is wrong.
+        // Among the operations that could come next, pick the first to return whose reply is wrong
+        // in this state.
         let wrong = stuck.filter(|&at| !self.is_valid_in(state, at)).or_else(|| {
             open()
                 .filter(|&at| first_return.is_none_or(|end| self.history[at].invoked <= end))
@@ -218,7 +224,7 @@ impl Explainer<'_, '_> {
         let seen = self.meaning.saw(wrong);
         let why = seen.and_then(|seen| self.diagnose_register(core, wrong, &words, &seen));
         let why = why.unwrap_or_else(|| {
-            // Alone it contradicts whatever the others may have done.
+            // This operation is impossible by itself, whatever the others did.
             if core == [wrong] && !met {
                 let sentence =
                     format!("{words}, which is impossible in every order of the other operations");
@@ -249,7 +255,8 @@ impl Explainer<'_, '_> {
         Diagnosis { stuck: Some(wrong), ..why }
     }
 
-    /// The same for an object that holds one value at a time, of which `wrong` saw `seen`.
+    /// Diagnoses a conflict on a single-valued object such as a register, where the operation at
+    /// index `wrong` observed `seen`.
     fn diagnose_register(
         &self,
         core: &[usize],
@@ -297,7 +304,7 @@ impl Explainer<'_, '_> {
                 return Some(Diagnosis { sentence, before: Some(first), ..Diagnosis::default() });
             }
         }
-        // What the register showed last before this began.
+        // Find the last different value that was written or read before this operation was invoked.
         let shown = |at: usize| {
             let put = self.meaning.puts(at).map(|value| (value, "written"));
             let saw = || self.meaning.saw(at).map(|value| (value, "read"));
@@ -314,13 +321,14 @@ impl Explainer<'_, '_> {
         Some(Diagnosis { sentence, before: Some(before), ..Diagnosis::default() })
     }
 
-    /// Whether the answer of the operation at `at` is the right one in `state`.
+    /// Returns whether the reply of the operation at index `at` is correct in `state`.
     fn is_valid_in(&self, state: &State, at: usize) -> bool {
         let operation = &self.history[at];
         self.model.apply(&mut state.clone(), &operation.call, operation.reply.as_ref())
     }
 
-    /// The state of the key that `core` is about, behind `prefix`.
+    /// Returns the state after applying the operations in `prefix`, for the key that the
+    /// conflicting operations `core` access.
     fn state_after(&self, core: &[usize], prefix: &[usize]) -> State {
         let key = core.first().map(|&at| self.model.key(&self.history[at].call));
         let mut state = key.map_or_else(|| self.model.initial(), |key| self.model.initial_of(&key));
@@ -331,7 +339,7 @@ impl Explainer<'_, '_> {
         state
     }
 
-    /// Places in the history of operations with these ids, in order of invocation.
+    /// Returns the history indexes of the operations with these ids, in order of invocation.
     fn find(&self, ids: &[u64]) -> Vec<usize> {
         let mut places = self.find_in_order(ids);
         places.sort();
@@ -371,8 +379,8 @@ impl Explainer<'_, '_> {
         }
     }
 
-    /// One line an operation: its line in the file, when it took place, and what it says. Time is by
-    /// order, not by length.
+    /// Draws a text timeline with one row per operation: its line number, its interval and its
+    /// description. The time axis shows the order of events and is not to scale.
     fn timeline(&self, core: &[usize]) -> String {
         const COLUMNS: usize = 40;
         let shown = &core[core.len().saturating_sub(LINES_MAX)..];
@@ -391,7 +399,7 @@ impl Explainer<'_, '_> {
     }
 }
 
-/// What `value` is, in a sentence about kinds.
+/// Describes `value` together with its type, as in "the number 1".
 fn kind(value: &Datum) -> String {
     let kind = match value {
         Datum::Text(_) => "the text ",
@@ -402,7 +410,7 @@ fn kind(value: &Datum) -> String {
     format!("{kind}{}", format_value(value))
 }
 
-/// Whether two different values are spelled the same: the number 1 and the text "1".
+/// Returns whether two values differ but look alike, such as the number 1 and the string "1".
 pub(super) fn is_spelled_alike(one: &Datum, other: &Datum) -> bool {
     one != other && spelled(one).is_some_and(|text| spelled(other).as_ref() == Some(&text))
 }

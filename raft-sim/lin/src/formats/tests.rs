@@ -1,6 +1,7 @@
-//! Files: what is read, what is refused and with which words, and the recorded histories.
+//! Tests of history files: accepted input, the errors for rejected input, and recorded histories
+//! with known verdicts.
 //!
-//! A reader is judged by what it refuses.
+//! Rejecting bad input matters as much as accepting good input.
 
 use std::{fs, path::Path};
 
@@ -53,7 +54,7 @@ fn what_is_written_is_read_back() {
         }
         let text = jsonl::write(&history).unwrap();
         let back = read_jsonl(&text).unwrap();
-        // Endpoints are renumbered; a second round changes nothing.
+        // The first round trip renumbers the times, and a second one changes nothing.
         assert_eq!(back.len(), history.len());
         for (was, is) in history.iter().zip(&back) {
             assert_eq!((was.op, was.client, &was.call), (is.op, is.client, &is.call));
@@ -144,7 +145,7 @@ fn bad_jsonl_lines_are_named_with_line_and_reason() {
     for (found, expected) in cases {
         assert_eq!(found, expected);
     }
-    // The unknown name with the model given, unknown fields, and nothing at all.
+    // An unknown operation name with an explicit model, an unknown field, and empty input.
     let unknown = r#"{"i":0,"t":5,"client":1,"op":1,"type":"invoke","f":"putt","key":0,"arg":3}"#;
     assert_eq!(
         read_jsonl(unknown).unwrap_err().to_string(),
@@ -171,7 +172,7 @@ fn a_definite_failure_is_dropped_and_an_unknown_outcome_stays_open() {
     assert!(matches!(end("info").verdict, Verdict::Ok { .. }));
     assert!(matches!(end("ok").verdict, Verdict::Ok { .. }));
     assert!(matches!(end("ok").witness, Witness::Unavailable { .. }));
-    // The client goes on; what it gave up may still happen.
+    // The client continues after a timeout, and the abandoned operation may still take effect.
     let gave_up = r#"{"i":1,"t":6,"client":1,"op":1,"type":"info","f":"put"}"#;
     let same_client = |line: &str| line.replace("\"client\":2", "\"client\":1");
     let lines = [INVOKE.to_owned(), gave_up.to_owned(), same_client(get), same_client(saw)];

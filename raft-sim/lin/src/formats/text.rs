@@ -1,8 +1,8 @@
-//! Bytes as text: gzip, byte-order marks, UTF-16, line ends.
+//! Decodes the bytes of a file into text, handling gzip, byte-order marks, UTF-16 and line endings.
 //!
-//! Histories come as editors, shells and archives leave them. What a file marks is undone here, in
-//! one place; what it does not mark, such as a code page, is refused rather than guessed. Nothing
-//! here grows beyond a stated size, and what is no history is noticed early.
+//! Editors, shells and archivers leave histories in various encodings. Those that can be identified
+//! from the content are decoded here. Others, such as legacy code pages, are rejected rather than
+//! guessed. Input size is bounded, and input that is clearly not a history is rejected early.
 
 use std::{
     borrow::Cow,
@@ -13,16 +13,18 @@ use flate2::read::MultiGzDecoder;
 
 use crate::history::HistoryError;
 
-/// The most text one file may hold, unpacked.
+/// The maximum size of a history file after decompression, in bytes (4 GiB).
 pub const TEXT_MAX: u64 = 4 << 30;
-/// Text that begins with this much white space is no history.
+/// Input that begins with this many blank bytes is rejected.
 const BLANK_MAX: usize = 64 << 20;
-/// Real histories shrink to a tenth or a fiftieth; a file that unpacks to more than this many times
-/// its size, and to more than `BLANK_MAX`, was made to fill the memory.
+/// The maximum compression ratio. Real histories compress by a factor of 10 to 50, so a file that
+/// exceeds this ratio and also expands beyond the limit on blank input is treated as a
+/// decompression bomb.
 const RATIO_MAX: u64 = 200;
 
 const GZIP: &[u8] = &[0x1f, 0x8b];
-/// How other packed or binary files begin, and what to do with them.
+/// The magic bytes of unsupported archive and binary formats, each with advice for the error
+/// message.
 const OTHERS: [(&[u8], &str); 7] = [
     (b"PK\x03\x04", "a zip archive; extract the history first"),
     (b"BZh", "compressed with bzip2; decompress it first"),
@@ -33,10 +35,12 @@ const OTHERS: [(&[u8], &str); 7] = [
     (b"%PDF-", "a PDF document; pass the history file instead"),
 ];
 
-/// Reads all of `source`, up to [`TEXT_MAX`] bytes; `expected`: about how many there are.
+/// Reads `source` to the end, up to [`TEXT_MAX`] bytes. `expected` is an estimate of its size in
+/// bytes.
 ///
 /// # Errors
-/// Of reading; and [`io::ErrorKind::InvalidData`] if it is too much or nothing but blanks.
+/// Returns any I/O error from `source`, or [`io::ErrorKind::InvalidData`] if the input is too large
+/// or its first 64 MiB are blank.
 pub fn read_all(source: impl Read, expected: u64) -> io::Result<Vec<u8>> {
     if expected > TEXT_MAX {
         return Err(too_large());
@@ -49,14 +53,15 @@ fn too_large() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
-/// Stops early at blanks, and at sizes that `plausible` denies.
+/// Reads `source` to the end. Fails early if it begins with too many blank bytes, exceeds the size
+/// limit, or reaches a size that `plausible` rejects.
 fn read_limited(
     mut source: impl Read,
     expected: u64,
     plausible: &dyn Fn(u64) -> bool,
 ) -> io::Result<Vec<u8>> {
     let refused = |why: String| Err(io::Error::new(io::ErrorKind::InvalidData, why));
-    // One more, so that the end is noticed without growing.
+    // Reserve one extra byte, so that detecting the end of input does not reallocate.
     let mut content = Vec::with_capacity(expected as usize + 1);
     let mut blank = true;
     loop {
@@ -85,19 +90,21 @@ fn read_limited(
     }
 }
 
-/// The text of a file.
+/// The decoded text of a file.
 #[derive(Debug)]
 pub(super) struct Text<'a> {
     pub(super) text: Cow<'a, str>,
-    /// Where it is not UTF-8. [`char::REPLACEMENT_CHARACTER`] stands there and wherever else it is
-    /// not: that does no harm in a log's other lines, but a value with it is none.
+    /// The error for the first invalid UTF-8 sequence, if any. Every invalid sequence is replaced
+    /// by [`char::REPLACEMENT_CHARACTER`], which is harmless in unrelated log lines but makes a
+    /// value invalid.
     pub(super) broken: Option<HistoryError>,
 }
 
-/// Decodes the content of a file.
+/// Decompresses and decodes the content of a file.
 ///
 /// # Errors
-/// When it is packed in a way that is not known here, or is no text.
+/// Returns an error if the content is compressed in an unsupported format, cannot be decompressed,
+/// or is not text.
 pub(super) fn decode(content: &[u8]) -> Result<Text<'_>, HistoryError> {
     let refused = |reason: String| HistoryError::Format { reason };
     if content.starts_with(GZIP) {
@@ -122,7 +129,8 @@ fn decode_plain(content: &[u8]) -> Result<Text<'_>, HistoryError> {
     let text = match content {
         [0xff, 0xfe, rest @ ..] => Cow::Owned(utf16(rest, u16::from_le_bytes)?),
         [0xfe, 0xff, rest @ ..] => Cow::Owned(utf16(rest, u16::from_be_bytes)?),
-        // Without a mark: a history begins with a character of ASCII.
+        // Detect UTF-16 without a byte-order mark from its zero bytes, since a history begins with
+        // ASCII characters.
         [1..=0x7f, 0, 1..=0x7f, 0, ..] => Cow::Owned(utf16(content, u16::from_le_bytes)?),
         [0, 1..=0x7f, 0, 1..=0x7f, ..] => Cow::Owned(utf16(content, u16::from_be_bytes)?),
         _ => {
@@ -136,7 +144,8 @@ fn decode_plain(content: &[u8]) -> Result<Text<'_>, HistoryError> {
             }
         }
     };
-    // Lines that end in carriage returns alone are one line to everybody else.
+    // Normalize lone carriage returns, because the parsers would otherwise see the whole file as
+    // one line.
     if text.contains('\r') && !text.contains('\n') {
         return Ok(Text { text: Cow::Owned(text.replace('\r', "\n")), broken });
     }
@@ -214,7 +223,7 @@ mod tests {
         assert!(said(b"\xff\xfea\0\n\0b").starts_with("line 2: the file contains an incomplete"));
         assert_eq!(said(b"PK\x03\x04rest"), "the file is a zip archive; extract the history first");
         assert!(said(&packed(b"whole")[..12]).starts_with("cannot decompress the gzip file"));
-        // Small enough to send, large enough to fill a machine.
+        // A decompression bomb: a small file that expands to a very large one.
         let bomb = packed(&vec![b'1'; BLANK_MAX * 2]);
         assert!(said(&bomb).contains("more than 200 times its size"));
         assert!(

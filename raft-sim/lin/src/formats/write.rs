@@ -1,8 +1,8 @@
-//! Writing histories in every format that is read.
+//! Writes histories in each of the supported formats.
 //!
-//! Events are written as they were read, in another spelling. Formats differ in what
-//! they can say, so what was written is read back and compared; a history that would mean
-//! something else is refused rather than written.
+//! Events are written as they were read, only in different syntax. Not every format can express
+//! every history, so the output is parsed again and compared with the input. A conversion that
+//! would change the meaning is rejected.
 
 use core::fmt::Write;
 use std::collections::BTreeMap;
@@ -17,20 +17,23 @@ use super::{
 };
 use crate::erased::Op;
 
-/// What became of each call, which some formats write differently.
+/// The id, argument and outcome of the operation that an event belongs to. Formats differ in how
+/// they write failures.
 #[derive(Debug)]
 struct Invocation<'a> {
     op: u64,
     arg: &'a Datum,
-    /// It failed, and that says something (`Codec::refusal`).
+    /// The operation failed, and the failure counts as a reply (see `Codec::refusal`).
     refused: bool,
-    /// It failed, and that says that nothing happened.
+    /// The operation failed and had no effect.
     dropped: bool,
 }
 
-/// Writes `events`, which were read without error, in `format`. `refusal`: whether a failure of
-/// this operation is an answer where the events come from. `repeats`: whether answers there may
-/// be the argument again, which our own format has no use for.
+/// Serializes `events`, which must have been parsed without error, in `format`.
+///
+/// `refusal` returns whether a failure of the named operation counts as a reply in the source
+/// format. `repeats` says whether a completion in the source format may echo the argument, which
+/// the native format omits.
 pub(super) fn write(
     format: Format,
     events: &[Event],
@@ -38,7 +41,7 @@ pub(super) fn write(
     refusal: &dyn Fn(&str) -> bool,
 ) -> String {
     let asked = pair_up(events, refusal);
-    // Our own format counts on times that never fall.
+    // The native format requires times that never decrease.
     let timed = events.iter().all(|event| event.time.is_some())
         && events.is_sorted_by_key(|event| event.time);
     let mut text = String::new();
@@ -62,7 +65,7 @@ pub(super) fn write(
     text
 }
 
-/// For each event the question it belongs to.
+/// Returns, for each event, the details of the operation that it belongs to.
 fn pair_up<'a>(events: &'a [Event], refusal: &dyn Fn(&str) -> bool) -> Vec<Invocation<'a>> {
     let mut open: BTreeMap<u64, usize> = BTreeMap::new();
     let mut invoked: Vec<usize> = Vec::with_capacity(events.len());
@@ -87,7 +90,7 @@ fn pair_up<'a>(events: &'a [Event], refusal: &dyn Fn(&str) -> bool) -> Vec<Invoc
         .map(|&at| {
             let end = ends.get(&at).filter(|end| end.kind == Kind::Fail);
             let failed = end.is_some();
-            // With an error it says nothing.
+            // A failure that carries an error does not count as a reply.
             let refused = end.is_some_and(|end| end.ret == Datum::Nil) && refusal(&events[at].f);
             Invocation {
                 op: events[at]
@@ -113,7 +116,7 @@ fn kind_name(event: &Event, asked: &Invocation<'_>) -> &'static str {
     }
 }
 
-/// What is answered: a refusal is `false`.
+/// Returns the result in a completion event. A failure that counts as a reply gives `false`.
 fn answer(event: &Event, asked: &Invocation<'_>) -> Datum {
     match event.kind {
         Kind::Fail if asked.refused => Datum::Bool(false),
@@ -148,11 +151,11 @@ fn jsonl(i: u64, event: &Event, asked: &Invocation<'_>, repeats: bool, timed: bo
     line.to_string()
 }
 
-/// The one entry for argument and result.
+/// Returns the content of the `value` field, in formats that use it for both argument and result.
 fn value(event: &Event, asked: &Invocation<'_>) -> Datum {
     match (event.kind, answer(event, asked)) {
         (Kind::Invoke, _) => event.arg.clone(),
-        // Argument repeated, as it was read.
+        // A success without a result echoes the argument.
         (_, Datum::Nil) if kind_name(event, asked) == "ok" => event.arg.clone(),
         (_, answer) => answer,
     }
@@ -202,7 +205,7 @@ fn jepsen_line(event: &Event, asked: &Invocation<'_>) -> String {
     format!("{}\t:{kind}\t:{}\t{}", event.client, event.f, Edn(&value))
 }
 
-/// A value as EDN.
+/// A wrapper that displays a value as EDN.
 struct Edn<'a>(&'a Datum);
 
 impl core::fmt::Display for Edn<'_> {
@@ -239,7 +242,7 @@ impl core::fmt::Display for Edn<'_> {
                 }
                 f.write_str("}")
             }
-            // Readers expect 64 bits with a sign, unless they are told.
+            // EDN parsers assume signed 64-bit integers unless the number has the `N` suffix.
             Datum::Int(number) if i64::try_from(*number).is_err() => write!(f, "{number}N"),
             plain => write!(f, "{plain}"),
         }
@@ -275,7 +278,7 @@ fn to_json(value: &Datum) -> Value {
     }
 }
 
-/// What an operation says, whatever the format it was read from.
+/// A format-independent description of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct OperationSummary {
     client: u64,
@@ -283,7 +286,7 @@ pub(super) struct OperationSummary {
     ranks: (usize, Option<usize>),
 }
 
-/// Every operation of `history`; `text` is what the one at a place says.
+/// Describes every operation of `history`. `text` formats the operation at a given index.
 pub(super) fn plain(history: &[Op], text: &dyn Fn(usize) -> String) -> Vec<OperationSummary> {
     let said = |((at, operation), ranks): ((usize, &Op), _)| OperationSummary {
         client: operation.client,
@@ -293,7 +296,8 @@ pub(super) fn plain(history: &[Op], text: &dyn Fn(usize) -> String) -> Vec<Opera
     history.iter().enumerate().zip(ranks(history)).map(said).collect()
 }
 
-/// The first difference between what was read and what would be read back, in words.
+/// Describes the first difference between the original history `was` and the converted history
+/// `is`, if there is one.
 pub(super) fn difference(was: &[OperationSummary], is: &[OperationSummary]) -> Option<String> {
     for (at, said) in was.iter().enumerate() {
         let OperationSummary { client, text, .. } = said;
@@ -312,7 +316,7 @@ pub(super) fn difference(was: &[OperationSummary], is: &[OperationSummary]) -> O
         .then(|| "failed operations would be read back as if they had taken effect".to_owned())
 }
 
-/// Per operation the places of its endpoints among all.
+/// Returns, for each operation, the ranks of its invocation and return among all event times.
 fn ranks(history: &[Op]) -> Vec<(usize, Option<usize>)> {
     let ends = history.iter().flat_map(|op| [Some(op.invoked), op.returned]);
     let mut sorted: Vec<u64> = ends.flatten().collect();

@@ -1,57 +1,58 @@
-//! A bank: money is moved between accounts, and all balances are read at once.
+//! A bank model, with transfers between accounts and atomic reads of all balances.
 //!
-//! Every balance read must be what the transfers before it left, so the total never changes. What the
-//! accounts held first is usually not in the history. The first read in an order tells it; often it
-//! follows already from a read during which nothing was moved. The shape of histories is that of
-//! Jepsen's bank test.
+//! Every read must show exactly the balances that the preceding transfers left, so the total never
+//! changes. Histories usually do not record the initial balances. They are derived in advance from
+//! a read that overlaps no transfer if there is one, and otherwise from the first read in each
+//! candidate order. Histories have the shape of Jepsen's bank test.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{history::Operation, model::Model};
 
-/// Balances by account.
+/// A map from account to balance.
 pub type Balances = BTreeMap<u64, i128>;
 
-/// What clients ask.
+/// A request to a bank.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Call {
-    /// Move money.
+    /// Moves money from one account to another.
     Transfer {
-        /// Which bank.
+        /// The bank that holds the accounts.
         key: u64,
-        /// The account it leaves.
+        /// The account to debit.
         from: u64,
-        /// The account it comes to.
+        /// The account to credit.
         to: u64,
-        /// How much.
+        /// The amount to move.
         amount: i64,
     },
-    /// Read all balances.
+    /// Reads all balances.
     Read {
-        /// Which bank.
+        /// The bank to read.
         key: u64,
     },
 }
 
-/// What clients are told.
+/// A reply from a bank.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
-    /// The money was moved.
+    /// The transfer succeeded.
     Done,
-    /// All balances.
+    /// The balances that a read returned.
     All(Balances),
 }
 
-/// What is known of the accounts.
+/// The state of a bank, as far as it is known.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Accounts {
-    /// What they hold.
+    /// The current balance of each account.
     Hold(Balances),
-    /// How much each has gained so far, while nobody has read what they held first.
+    /// The net change of each account so far. This is used until a read reveals the actual
+    /// balances.
     Gained(Balances),
 }
 
-/// The model.
+/// The model of a bank with transfers and reads of all balances.
 #[derive(Clone, Debug, Default)]
 pub struct Bank {
     first: BTreeMap<u64, Balances>,
@@ -59,20 +60,21 @@ pub struct Bank {
 }
 
 impl Bank {
-    /// Every bank in `first` begins with the balances given there; what the others hold first is
-    /// told by their reads.
+    /// Creates a model in which each bank in `first` begins with the given balances. The initial
+    /// balances of other banks are inferred from their reads.
     #[must_use]
     pub const fn new(first: BTreeMap<u64, Balances>) -> Self {
         Self { first, may_be_negative: false }
     }
 
-    /// The one that knows what the accounts held first, where `history` tells it beyond doubt.
+    /// Creates a model with the initial balances that `history` determines unambiguously, through
+    /// reads that overlap no transfer.
     #[must_use]
     pub fn of(history: &[Operation<Call, Reply>]) -> Self {
         Self::new(initial_balances_from_quiet_reads(history))
     }
 
-    /// The same, but a read may show a balance below zero.
+    /// Allows reads to show negative balances, which are otherwise a violation.
     #[must_use]
     pub const fn with_negative_balances(mut self) -> Self {
         self.may_be_negative = true;
@@ -124,7 +126,8 @@ impl Model for Bank {
     }
 
     fn is_read(&self, call: &Call, reply: Option<&Reply>) -> bool {
-        // While nobody knows what the accounts held first, a read settles it.
+        // If the initial balances are unknown, a completed read fixes them and therefore changes
+        // the state.
         matches!(call, Call::Read { key } if reply.is_none() || self.first.contains_key(key))
     }
 
@@ -149,8 +152,8 @@ impl Model for Bank {
     }
 }
 
-/// What each bank held first, if it has a read during which no transfer was open: by then exactly
-/// those had taken effect that had returned.
+/// Derives the initial balances of each bank that has a read which overlaps no transfer. Such a
+/// read reflects exactly the transfers that had already returned.
 fn initial_balances_from_quiet_reads(
     history: &[Operation<Call, Reply>],
 ) -> BTreeMap<u64, Balances> {
@@ -161,8 +164,8 @@ fn initial_balances_from_quiet_reads(
     }
     ends.sort();
     let mut first: BTreeMap<u64, Balances> = BTreeMap::new();
-    // Per bank: transfers open, what each account has lost to those that returned, and the reads
-    // that began in the quiet since.
+    // For each bank: the number of pending transfers, each account's net loss from completed
+    // transfers, and the pending reads that have overlapped no transfer so far.
     let mut banks: BTreeMap<u64, (usize, Balances, BTreeSet<usize>)> = BTreeMap::new();
     for (_, returns, position) in ends {
         let operation = &history[position];

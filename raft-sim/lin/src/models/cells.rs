@@ -1,7 +1,8 @@
-//! Lists and registers that transactions use together.
+//! The state space for transactions over several lists or registers.
 //!
-//! Of each matters only what reads can tell of it, as for a single one (`tree.rs`). So orders of
-//! transactions that nobody can tell apart lead to one state, and a search among them ends soon.
+//! As in the state space for a single list, each list is represented only by what the reads in the
+//! history can distinguish. Transaction orders that no read can tell apart thus lead to the same
+//! state, which keeps the search small.
 
 use super::tree::{EMPTY, Tree};
 use crate::{
@@ -9,19 +10,19 @@ use crate::{
     space::{ClassId, Space, StateId, Traits},
 };
 
-/// A step of a transaction on one list, as its model has it. A register is a list of up to one value.
+/// One step of a transaction on one list. A register is treated as a list with at most one element.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum TxnStep<'a> {
-    /// A read, with what it saw.
+    /// A read and the list that it returned.
     Read(&'a [u64]),
-    /// A read whose answer nobody saw.
+    /// A read whose result is unknown.
     ReadUnseen,
     Append(u64),
-    /// Replaces what is there.
+    /// A write that replaces the whole list with one value.
     Write(u64),
 }
 
-/// The same in numbers.
+/// A transaction step with its lists replaced by state ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum InternedStep {
     Get(StateId),
@@ -30,14 +31,15 @@ enum InternedStep {
     Set(StateId),
 }
 
-/// All lists at once, each by its place in the tree of what was read.
+/// The combined state of all lists, each given as a node in the prefix tree of the lists that were
+/// read.
 type Nodes = Box<[StateId]>;
 
-/// The states that the answers of transactions can tell apart.
+/// A state space containing only the states that the transactions' replies can distinguish.
 #[derive(Debug)]
 pub(super) struct Cells {
     class_of: Vec<ClassId>,
-    /// Per class what it does to which list.
+    /// The steps of each transaction class, as pairs of list index and action.
     acts: Vec<Vec<(u32, InternedStep)>>,
     tree: Tree,
     states: Vec<Nodes>,
@@ -46,13 +48,14 @@ pub(super) struct Cells {
 }
 
 impl Cells {
-    /// Makes the space of `transactions`, where lists begin as in `first`.
+    /// Builds the state space for `transactions`. `first` gives the initial contents of lists by
+    /// key.
     pub(super) fn new<'a>(
         transactions: &[Vec<(u64, TxnStep<'a>)>],
         first: impl Iterator<Item = (u64, &'a [u64])>,
     ) -> Self {
         let mut tree = Tree::new();
-        // Each list has a branch of its own.
+        // Each list gets its own branch of the prefix tree.
         let mut cells: FixedMap<u64, (u32, StateId)> = FixedMap::default();
         let mut nodes: Vec<StateId> = Vec::new();
         for &(key, asked) in transactions.iter().flatten() {
@@ -99,7 +102,8 @@ impl Cells {
         Self { class_of, acts, tree, states: vec![nodes], ids, steps: FixedMap::default() }
     }
 
-    /// What `class` makes of `state`.
+    /// Returns the lists after a transaction of `class` runs in `state`, or `None` if one of its
+    /// reads does not match.
     fn apply(&self, state: StateId, class: ClassId) -> Option<Nodes> {
         let mut nodes = self.states[state as usize].clone();
         for &(cell, act) in &self.acts[class as usize] {
@@ -153,7 +157,7 @@ impl Space for Cells {
     }
 
     fn bytes(&self) -> u64 {
-        // States are kept twice.
+        // Each state is stored twice, in the vector and as a map key.
         let state = self.states[0].len() * 4 + 24;
         let states = self.states.len() * 2 * state + self.steps.len() * 24;
         self.tree.bytes() + (states + self.class_of.len() * 4) as u64

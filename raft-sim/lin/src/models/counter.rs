@@ -1,40 +1,40 @@
-//! A counter: add, read.
+//! A counter model, with add and read.
 //!
-//! Additions commute, so only how much has been added matters. Equal additions are
-//! of one class, of which the search takes the first to return: with additions of 1 nothing is
-//! left to guess and a check is a walk over the history.
+//! Additions commute, so the state is just their sum. Equal additions form one class, from which
+//! the search always picks the one that returns first. If every addition is 1, the search has no
+//! choices left and the check is a single pass over the history.
 
 use std::collections::BTreeSet;
 
 use crate::{history::Operation, model::Model};
 
-/// What clients ask.
+/// A request to a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Call {
-    /// Add.
+    /// Adds an amount to a counter.
     Add {
-        /// Which counter.
+        /// The counter to add to.
         key: u64,
-        /// How much; may be negative.
+        /// The amount to add, which may be negative.
         by: i64,
     },
-    /// Read.
+    /// Reads a counter.
     Read {
-        /// Which counter.
+        /// The counter to read.
         key: u64,
     },
 }
 
-/// What clients are told.
+/// A reply from a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
-    /// Added.
+    /// The addition succeeded.
     Done,
-    /// What a read saw, or the sum after an addition.
+    /// The value that a read returned, or the new value after an addition.
     Sum(i128),
 }
 
-/// The model; counters start at 0.
+/// The model of independent counters that each start at 0.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counter;
 
@@ -56,7 +56,7 @@ impl Model for Counter {
 
     fn apply(&self, state: &mut i128, call: &Call, reply: Option<&Reply>) -> bool {
         if let Call::Add { by, .. } = *call {
-            // At most 2^30 operations of 64 bits each: no overflow.
+            // This cannot overflow, because there are at most 2^30 additions of 64-bit values.
             *state += i128::from(by);
         }
         match reply {
@@ -71,7 +71,7 @@ impl Model for Counter {
     }
 
     fn may_see(&self, other: &Operation<Call, Reply>, write: &Operation<Call, Reply>) -> bool {
-        // Every sum depends on every addition that is not nothing.
+        // Every observed sum depends on every nonzero addition.
         matches!(other.reply, Some(Reply::Sum(_)))
             && matches!(write.call, Call::Add { by, .. } if by != 0)
     }
@@ -103,7 +103,8 @@ impl Model for Counter {
     }
 }
 
-/// The first read during which nothing was added, and how much had been added before.
+/// Returns the position of the first read that overlaps no addition, and the sum of the additions
+/// before it.
 fn quiet_read(history: &[&Operation<Call, Reply>]) -> Option<(usize, i128)> {
     let mut ends: Vec<(u64, bool, usize)> = Vec::with_capacity(history.len() * 2);
     for (position, operation) in history.iter().enumerate() {
@@ -112,7 +113,8 @@ fn quiet_read(history: &[&Operation<Call, Reply>]) -> Option<(usize, i128)> {
     }
     ends.sort();
     let (mut added, mut adding) = (0, 0);
-    // Reads that began in the quiet since the last addition.
+    // The reads that began while no addition was pending, and that no addition has overlapped
+    // since.
     let mut quiet = BTreeSet::new();
     for (_, returns, position) in ends {
         match (history[position].call, returns) {

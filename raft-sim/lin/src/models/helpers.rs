@@ -1,8 +1,9 @@
-//! Which operations of unknown outcome could be of use in a state of lists.
+//! Finds the operations with an unknown outcome that could be useful in a given state of the
+//! key-value model.
 //!
-//! An operation of unknown outcome matters only through what follows it. Going back
-//! from the states that open operations ask for, through what could lead there, names the few
-//! that matter, however many there are.
+//! Such an operation matters only if it affects a later one. Working backwards from the states that
+//! pending operations require, through the operations that could produce those states, yields the
+//! few relevant ones however many there are in total.
 
 use super::{
     kv::Step,
@@ -13,36 +14,39 @@ use crate::{
     space::{ClassId, StateId},
 };
 
-/// A token that stands in more places than this is not followed.
+/// The maximum number of positions in the prefix tree at which an appended token is traced. Beyond
+/// this, the result is reported as incomplete.
 const PLACES_MAX: usize = 32;
 
-/// The operations of unknown outcome of one key, by where they lead.
+/// One key's operations with an unknown outcome, indexed by the state that they produce.
 #[derive(Debug, Default)]
 pub(super) struct Helpers {
     sets: FixedMap<StateId, ClassId>,
-    /// By the state they lead to: the state they start from.
+    /// Compare-and-sets, indexed by the new state. Each entry holds the expected state and the
+    /// operation class.
     tries: FixedMap<StateId, Vec<(StateId, ClassId)>>,
     appends: FixedMap<u64, ClassId>,
-    /// For each token the states behind which it stands in the tree.
+    /// For each token, the states that it extends in the prefix tree.
     before: FixedMap<u64, Vec<StateId>>,
     any: bool,
     targets: Targets,
 }
 
-/// Where the search is.
+/// The current state of the search, and the context needed to interpret it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place<'a> {
     pub(super) tree: &'a Tree,
-    /// No refusals in this history.
+    /// Whether the history has no failed compare-and-set.
     pub(super) blind: bool,
     pub(super) state: StateId,
 }
 
-/// States asked for, each once.
+/// A deduplicated work list of the states that pending operations require.
 #[derive(Debug, Default)]
 struct Targets {
     list: Vec<StateId>,
-    /// Per state the last search that asked for it.
+    /// For each state, the number of the last query that added it. This avoids clearing the set
+    /// between queries.
     stamps: Vec<u32>,
     stamp: u32,
 }
@@ -78,7 +82,7 @@ impl Helpers {
         }
     }
 
-    /// Once all are added.
+    /// Builds the token index. Call this after all operations have been added.
     pub(super) fn seal(&mut self, tree: &Tree) {
         if self.any {
             for node in tree.named() {
@@ -100,12 +104,15 @@ impl Helpers {
         let (mut all, mut buries) = (true, false);
         for step in open {
             match step {
-                // Dead writes can ride along with an overwrite that leads back here.
+                // A pending write that no reply observes can be hidden by an overwrite that
+                // restores the current state.
                 Step::Set(ELSEWHERE) if blind => buries = true,
                 Step::Get(target) | Step::Swap { old: target, .. } => targets.want(target, state),
-                // Any change makes it right.
+                // A failed compare-and-set that expects the current state becomes valid after any
+                // change.
                 Step::Refused { old } if old == state => all = false,
-                // Any change takes the grown list where a refusal is right.
+                // Any change before this append could lead to a list in which a failed
+                // compare-and-set is valid.
                 Step::Append(token) if !blind && tree.walk(state, token) != ELSEWHERE => {
                     all = false;
                 }

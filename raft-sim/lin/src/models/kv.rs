@@ -1,8 +1,8 @@
-//! The key-value model: each key is absent or holds a list of tokens.
+//! The key-value model, in which each key is either absent or holds a list of numeric tokens.
 //!
-//! What matters about a list is only what later answers can tell of it (`tree.rs`).
-//! That keeps the space as small as the answers and makes writes that nobody read
-//! interchangeable.
+//! The search represents a list only by what the replies in the history can distinguish, using a
+//! prefix tree of the observed lists. The state space is then no larger than the replies, and
+//! writes that were never read become interchangeable.
 
 mod call;
 
@@ -20,7 +20,8 @@ use crate::{
     space::{ClassId, Space, StateId, Traits},
 };
 
-/// The key-value model of the simulator's clients.
+/// The model of the key-value store that the simulator's clients use, with get, put, delete,
+/// compare-and-set and append.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Kv;
 
@@ -101,8 +102,9 @@ impl Model for Kv {
     }
 
     fn may_see(&self, other: &Operation, write: &Operation) -> bool {
-        // Behind a put or an append of a token every list holds that token until the next
-        // overwrite, so only what shows the token depends on it. A delete leaves no trace.
+        // After a put or append of a token, the list contains it until the next overwrite, so only
+        // operations that can observe the token depend on the write. A delete leaves no such trace,
+        // so anything may depend on it.
         let (Call::Put { value: token, .. }
         | Call::Append { value: token, .. }
         | Call::Cas { new: token, .. }) = write.call
@@ -164,7 +166,7 @@ impl Model for Kv {
     }
 }
 
-/// The token that `call` writes or appends, if it does.
+/// Returns the token that `call` writes or appends, if any.
 const fn written(call: &Call) -> Option<u64> {
     match *call {
         Call::Put { value, .. } | Call::Append { value, .. } | Call::Cas { new: value, .. } => {
@@ -174,15 +176,16 @@ const fn written(call: &Call) -> Option<u64> {
     }
 }
 
-/// Absent: the list without tokens.
+/// The state of an absent key, represented as the empty list.
 const ABSENT: StateId = EMPTY;
 
-/// What a class does, in numbers.
+/// The effect of an operation class, in terms of state ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Step {
-    /// Legal in one state.
+    /// A read that is valid only in the given state.
     Get(StateId),
-    /// A read whose answer nobody saw, or one that no state can give.
+    /// A read with an unknown result, which is valid in every state. The next variant is a reply
+    /// that is valid in none.
     GetAny,
     Never,
     Set(StateId),
@@ -194,42 +197,47 @@ pub(super) enum Step {
     Refused {
         old: StateId,
     },
-    /// A compare-and-set of unknown outcome.
+    /// A compare-and-set with an unknown outcome.
     Try {
         old: StateId,
         new: StateId,
     },
 }
 
-/// The states one key's answers can tell apart.
+/// The state space of one key in the key-value model, reduced to the states that its replies can
+/// distinguish.
 #[derive(Debug)]
 pub struct Lists {
     first: StateId,
     class_of: Vec<ClassId>,
     steps: Vec<Step>,
     tree: Tree,
-    /// No refused compare-and-set: then nothing at all is legal in `ELSEWHERE` except writes.
+    /// Whether the history has no failed compare-and-set. If so, only writes are valid in the
+    /// catch-all state for unobserved lists.
     blind: bool,
-    /// A compare-and-set of unknown outcome may succeed in `ELSEWHERE`.
+    /// Whether a compare-and-set with an unknown outcome may succeed in the catch-all state for
+    /// unobserved lists.
     blurred: bool,
     helpers: Helpers,
 }
 
 impl Lists {
-    /// Makes the space of one key's `history`.
+    /// Builds the state space for one key's `history`, with the key initially absent.
     #[must_use]
     pub fn new(history: &[&Operation]) -> Self {
         Self::starting(history, &[])
     }
 
-    /// Makes the space of one key's `history`, which begins with the list `first`.
+    /// Builds the state space for one key's `history`, with the key initially holding the list
+    /// `first`.
     #[must_use]
     pub fn starting(history: &[&Operation], first: &[u64]) -> Self {
         Self::make(history, None, first)
     }
 
-    /// With something `before`, `history` is a window of a longer one: there a compare-and-set of
-    /// unknown outcome may succeed wherever what it expects cannot be told apart.
+    /// Builds the state space. If `before` is given, `history` is the end of a longer history. A
+    /// compare-and-set with an unknown outcome may then succeed in any state that cannot be
+    /// distinguished from its expected value.
     fn make(history: &[&Operation], before: Option<&[&Operation]>, first: &[u64]) -> Self {
         let mut lists = Self {
             first: ABSENT,
@@ -240,7 +248,8 @@ impl Lists {
             blurred: false,
             helpers: Helpers::default(),
         };
-        // First everything that answers can tell apart, then what each operation does there.
+        // First collect the states that replies can distinguish, then work out each operation's
+        // effect on them.
         for operation in history {
             match (&operation.call, &operation.reply) {
                 (Call::Get { .. }, Some(Reply::Value { value: Some(list) })) => {
@@ -287,7 +296,7 @@ impl Lists {
             (Call::Get { .. }, None) => Step::GetAny,
             (Call::Get { .. }, Some(Reply::Value { value: None })) => Step::Get(ABSENT),
             (Call::Get { .. }, Some(Reply::Value { value: Some(list) })) => {
-                // An empty list is no state: a key without tokens is absent.
+                // A read can never return an empty list, because a key without tokens is absent.
                 if list.is_empty() {
                     return Step::Never;
                 }
@@ -295,7 +304,8 @@ impl Lists {
             }
             (&Call::Put { value, .. }, None | Some(Reply::Done)) => Step::Set(self.single(value)),
             (Call::Delete { .. }, None | Some(Reply::Done)) => Step::Set(ABSENT),
-            // What no answer shows: from here on nothing can tell what the list holds.
+            // No reply contains this token, so after the append the list cannot match any observed
+            // one.
             (&Call::Append { value, .. }, None | Some(Reply::Done)) if self.tree.lacks(value) => {
                 Step::Set(ELSEWHERE)
             }
@@ -337,7 +347,8 @@ impl Space for Lists {
         Traits {
             read: matches!(step, Step::Get(_) | Step::GetAny | Step::Refused { .. }),
             overwrites: matches!(step, Step::Set(_)),
-            // Nothing that was read grows from elsewhere.
+            // A move to the catch-all state is not a jump, because no observed list can grow from
+            // there.
             jumps: matches!(step, Step::Set(_) | Step::Swap { .. } | Step::Try { .. }) && !leaves,
             dead: self.blind && leaves,
         }

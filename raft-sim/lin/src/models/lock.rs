@@ -1,39 +1,41 @@
-//! A lock: acquire, release.
+//! A lock model, with acquire and release.
 //!
-//! Free or held by one. With owners, only the owner releases; without, anybody does.
-//! An attempt that was refused saw that the lock was held.
+//! A lock is either free or held by one owner. If calls name an owner, only that owner can release
+//! the lock, and otherwise anyone can. A refused acquire is an observation that the lock was held.
 
 use crate::{history::Operation, model::Model};
 
-/// What clients ask.
+/// A request to a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Call {
-    /// Take it, if it is free.
+    /// Acquires the lock if it is free.
     Acquire {
-        /// Which lock.
+        /// The lock to acquire.
         key: u64,
-        /// For whom.
+        /// The new owner, or `None` if the history does not track owners.
         owner: Option<u64>,
     },
-    /// Give it back.
+    /// Releases the lock.
     Release {
-        /// Which lock.
+        /// The lock to acquire.
         key: u64,
-        /// Whose it is.
+        /// The owner that releases the lock, or `None` if the history does not track owners.
         owner: Option<u64>,
     },
 }
 
-/// What clients are told.
+/// A reply from a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
-    /// It was done.
+    /// The acquire or release succeeded.
     Done,
-    /// It was not: held by somebody at an acquire, not held by this owner at a release.
+    /// The call failed: an acquire found the lock held, or a release found it not held by the given
+    /// owner.
     Refused,
 }
 
-/// The model; locks start free. The state is the holder.
+/// The model of independent locks that are initially free. The state of a lock is its current
+/// holder, if any.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lock;
 

@@ -1,18 +1,18 @@
-//! The models that come with the checker.
+//! The built-in models.
 //!
-//! | file | model |
+//! | file | contents |
 //! | --- | --- |
-//! | `kv.rs` | put, get, delete, compare-and-set, append on numbered keys: the simulator's clients |
+//! | `kv.rs` | the simulator's key-value store: get, put, delete, compare-and-set, append |
 //! | `strings.rs` | string values: get, put, append |
-//! | `counter.rs` | add, read |
-//! | `lock.rs` | acquire, release, with or without owners |
-//! | `queue.rs` | enqueue, dequeue, first in first out |
-//! | `set.rs` | add, remove, contains, read |
-//! | `txn.rs` | transactions of list appends and reads |
-//! | `rw_register.rs` | transactions of writes and reads of registers |
-//! | `bank.rs` | transfers between accounts, all balances read at once |
-//! | `tree.rs`, `helpers.rs` | the states of the first two, and what leads to them |
-//! | `cells.rs` | the states of transactions |
+//! | `counter.rs` | counters: add, read |
+//! | `lock.rs` | locks with or without owners: acquire, release |
+//! | `queue.rs` | FIFO queues: enqueue, dequeue |
+//! | `set.rs` | sets: add, remove, contains, read |
+//! | `txn.rs` | transactions that append to and read lists |
+//! | `rw_register.rs` | transactions that write and read registers |
+//! | `bank.rs` | transfers between accounts and atomic reads of all balances |
+//! | `tree.rs`, `helpers.rs` | state-space support for the two key-value models |
+//! | `cells.rs` | the state space for the transaction models |
 
 pub mod bank;
 mod cells;

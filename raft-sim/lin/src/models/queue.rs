@@ -1,11 +1,16 @@
-//! A first-in first-out queue: enqueue, dequeue.
+//! A FIFO queue model, with enqueue and dequeue.
 //!
-//! With values of their own, only four things can be wrong: something is taken that was not put in
-//! before, or taken twice; of two values put in one after the other the second is taken before the
-//! first; or a dequeue finds nothing although at every moment of it some value was surely inside.
-//! Each is found by sorting. Henzinger, Sezgin and Vafeiadis 2013 (the four violations are all
-//! there are). Published monitors of this kind have been wrong, so this one is compared with brute
-//! force.
+//! If all enqueued values are distinct, there are only four kinds of violation (Henzinger, Sezgin
+//! and Vafeiadis 2013):
+//!
+//! 1. A value is dequeued without having been enqueued before.
+//! 2. A value is dequeued twice.
+//! 3. Two values are enqueued one after the other, but the second is dequeued first.
+//! 4. A dequeue finds the queue empty, although at every instant of that dequeue some value was
+//!    certainly in it.
+//!
+//! Each can be detected by sorting, without a search. Published algorithms of this kind have had
+//! errors, so this one is tested against brute force.
 
 use crate::{
     hash::FixedMap,
@@ -15,33 +20,33 @@ use crate::{
     quick::Quick,
 };
 
-/// What clients ask.
+/// A request to a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Call {
-    /// Put in at the end.
+    /// Adds a value at the back of a queue.
     Enqueue {
-        /// Which queue.
+        /// The queue to add to.
         key: u64,
-        /// What.
+        /// The value to add.
         value: u64,
     },
-    /// Take out the first.
+    /// Removes the value at the front of a queue.
     Dequeue {
-        /// Which queue.
+        /// The queue to remove from.
         key: u64,
     },
 }
 
-/// What clients are told.
+/// A reply from a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
-    /// It is in.
+    /// The enqueue succeeded.
     Done,
-    /// What was taken out; `None`: the queue was empty.
+    /// The value that a dequeue removed, or `None` if the queue was empty.
     Taken(Option<u64>),
 }
 
-/// The model; queues start empty.
+/// The model of independent FIFO queues that are initially empty.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Queue;
 
@@ -83,19 +88,21 @@ impl Model for Queue {
     }
 
     fn may_see(&self, other: &Operation<Call, Reply>, write: &Operation<Call, Reply>) -> bool {
-        // A value can be forgotten as a whole: what is left keeps its order. A dequeue that found
-        // nothing, or of which nobody knows what it found, may depend on anything.
+        // Removing a value's enqueue and dequeue together leaves the other values in order.
+        // Dequeues that found the queue empty or have an unknown outcome need more care, because
+        // they are not tied to one value.
         match (write.call, write.reply) {
             (Call::Enqueue { value, .. }, _) => match other.call {
                 Call::Enqueue { .. } => false,
                 Call::Dequeue { .. } => match other.reply {
                     Some(Reply::Taken(Some(taken))) => taken == value,
-                    // Found nothing: without the value, still nothing.
+                    // A dequeue that found the queue empty would still do so without this value.
                     Some(_) => false,
                     None => true,
                 },
             },
-            // Without its dequeue a value stays in: the enqueue must go with it.
+            // Without its dequeue, a value would stay in the queue, so its enqueue has to be
+            // removed too.
             (Call::Dequeue { .. }, Some(Reply::Taken(Some(taken)))) => {
                 matches!(other.call, Call::Enqueue { value, .. } if value == taken)
             }
@@ -112,7 +119,7 @@ impl Model for Queue {
     }
 }
 
-/// A value: who put it in and who took it out.
+/// The positions of the enqueue and dequeue of one value.
 #[derive(Clone, Copy, Debug)]
 struct QueueItem {
     put: u32,
@@ -155,7 +162,8 @@ fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
             _ => {}
         }
     }
-    // A value of unknown outcome that nobody took may never have been there.
+    // Ignore an enqueue with an unknown outcome whose value was never dequeued, because it may not
+    // have taken effect.
     stays.retain(|stay| stay.taken.is_some() || history[stay.put as usize].returned.is_some());
     let in_order = check_order(history, &mut stays).filter(|_| !planted(Mistake::QueueOrderFree));
     let found_nothing =
@@ -170,23 +178,26 @@ fn illegal(core: impl IntoIterator<Item = u32>) -> Quick {
     Quick::Illegal(core)
 }
 
-/// When a value was surely put in; `None`: never surely.
+/// Returns the time by which a value had certainly been enqueued, or `None` if the outcome of its
+/// enqueue is unknown.
 fn put_by(history: &[&Operation<Call, Reply>], stay: &QueueItem) -> Option<u64> {
     history[stay.put as usize].returned
 }
 
-/// Until when a value surely was not taken out.
+/// Returns the time before which a value had certainly not been dequeued.
 fn taken_from(history: &[&Operation<Call, Reply>], stay: &QueueItem) -> u64 {
     stay.taken.map_or(u64::MAX, |taken| history[taken as usize].invoked)
 }
 
-/// Two values, the first surely put in before the second and surely taken after it.
+/// Finds a FIFO violation: two values of which one was certainly enqueued first but was dequeued
+/// later or never.
 fn check_order(history: &[&Operation<Call, Reply>], stays: &mut [QueueItem]) -> Option<Vec<u32>> {
     let mut by_put: Vec<(u64, QueueItem)> =
         stays.iter().filter_map(|stay| Some((put_by(history, stay)?, *stay))).collect();
     by_put.sort_by_key(|&(at, _)| at);
     stays.sort_by_key(|stay| history[stay.put as usize].invoked);
-    // Of all values put in before this one: the one that stayed longest.
+    // Among the values that were certainly enqueued before the current one, track the one that is
+    // dequeued last.
     let (mut next, mut longest): (usize, Option<QueueItem>) = (0, None);
     for stay in stays.iter() {
         let begins = history[stay.put as usize].invoked;
@@ -206,20 +217,21 @@ fn check_order(history: &[&Operation<Call, Reply>], stays: &mut [QueueItem]) -> 
     None
 }
 
-/// A dequeue that found nothing although some value was inside at every moment of it.
+/// Finds a dequeue that reported an empty queue although, at every instant of its interval, some
+/// value was certainly in the queue.
 fn check_empty(
     history: &[&Operation<Call, Reply>],
     stays: &[QueueItem],
     empty: &[u32],
 ) -> Option<Vec<u32>> {
-    // From when to when each value surely was inside.
+    // Compute the interval during which each value was certainly in the queue.
     let mut inside: Vec<(u64, u64, QueueItem)> = stays
         .iter()
         .filter_map(|stay| Some((put_by(history, stay)?, taken_from(history, stay), *stay)))
         .filter(|&(from, to, _)| from < to)
         .collect();
     inside.sort_by_key(|&(from, to, _)| (from, to));
-    // Stretches without a gap, as ranges of `inside`.
+    // Merge overlapping intervals, and record the range of `inside` that each merged one covers.
     let mut stretches: Vec<(u64, u64, usize, usize)> = Vec::new();
     for (at, &(from, to, _)) in inside.iter().enumerate() {
         match stretches.last_mut() {
@@ -235,7 +247,7 @@ fn check_empty(
             continue;
         };
         if returned < end {
-            // As few values as cover it.
+            // Report the fewest values whose intervals cover the dequeue.
             let mut core = vec![position];
             let mut reached = operation.invoked;
             while reached <= returned {

@@ -1,10 +1,9 @@
-//! Transactions that read and write registers.
+//! A model of transactions that read and write registers, as in Elle's rw-register workload.
 //!
-//! All registers that are used together are one state, and a transaction is one operation on it: an
-//! order that respects real time is then exactly strict serializability. Registers that no
-//! transaction connects do not affect each other, so each group of connected ones is a key of its
-//! own (Herlihy and Wing 1990, locality). Where every write has a value of its own, `order.rs` finds
-//! the order. The shape of histories is that of Elle's rw-register.
+//! Registers that are used together form one state, and a transaction is a single operation on it.
+//! Linearizability is then exactly strict serializability. Registers that no transaction connects
+//! are independent, so each connected group is checked as a separate key (locality, Herlihy and
+//! Wing 1990). If all written values are unique, a specialized algorithm finds the order.
 
 mod order;
 
@@ -14,25 +13,25 @@ use std::collections::BTreeMap;
 use super::cells::{Cells, TxnStep};
 use crate::{hash::FixedSet, history::Operation, model::Model, quick::Quick, space::Space};
 
-/// One step of a transaction.
+/// One read or write within a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Step {
-    /// Write a register.
+    /// Writes a register.
     Write {
-        /// Which register.
+        /// The register to write.
         key: u64,
-        /// What.
+        /// The value to write.
         value: u64,
     },
-    /// Read a register.
+    /// Reads a register.
     Read {
-        /// Which register.
+        /// The register to read.
         key: u64,
     },
 }
 
 impl Step {
-    /// The register it is about.
+    /// Returns the register that this step accesses.
     #[must_use]
     pub const fn key(self) -> u64 {
         match self {
@@ -41,20 +40,23 @@ impl Step {
     }
 }
 
-/// A transaction.
+/// A transaction, as the sequence of its steps.
 pub type Call = Vec<Step>;
-/// What its reads saw, in their order; `None`: nothing was written yet.
+/// The results of a transaction's reads, in order. `None` means that the register had not been
+/// written.
 pub type Reply = Vec<Option<u64>>;
 
-/// The model; registers start without a value.
+/// The model of transactions over registers that initially have no value.
 #[derive(Clone, Debug, Default)]
 pub struct RwRegister {
-    /// The first register of each one's group; without groups all are together.
+    /// Maps each register to the lowest-numbered register of its connected group. If the map is
+    /// empty, all registers form one group.
     groups: BTreeMap<u64, u64>,
 }
 
 impl RwRegister {
-    /// The one that splits `history` best.
+    /// Creates a model that splits the registers of `history` into as many independent groups as
+    /// possible.
     #[must_use]
     pub fn of(history: &[Operation<Call, Reply>]) -> Self {
         let mut groups: BTreeMap<u64, u64> = BTreeMap::new();
@@ -63,7 +65,7 @@ impl RwRegister {
             while groups[&root] != root {
                 root = groups[&root];
             }
-            // The way is short for whoever comes next.
+            // Union-find path compression.
             let mut at = key;
             while at != root {
                 at = groups.insert(at, root).unwrap_or(root);
@@ -91,7 +93,7 @@ impl Model for RwRegister {
     type Call = Call;
     type Reply = Reply;
     type State = BTreeMap<u64, u64>;
-    /// The first register of those that are used together.
+    /// The lowest-numbered register of a connected group.
     type Key = u64;
 
     fn key(&self, call: &Call) -> u64 {
@@ -172,7 +174,7 @@ impl Model for RwRegister {
     }
 }
 
-/// The steps of a transaction, with what its reads saw.
+/// Pairs the steps of a transaction with the results of its reads.
 fn steps_of(operation: &Operation<Call, Reply>) -> Vec<(u64, TxnStep<'_>)> {
     let mut seen = operation.reply.iter().flatten();
     let step = |step: &Step| match *step {
@@ -184,7 +186,7 @@ fn steps_of(operation: &Operation<Call, Reply>) -> Vec<(u64, TxnStep<'_>)> {
     operation.call.iter().map(step).collect()
 }
 
-/// What a transaction read, and what it saw there.
+/// Returns each register that a transaction read, with the value that it saw.
 fn reads(operation: &Operation<Call, Reply>) -> impl Iterator<Item = (u64, Option<u64>)> {
     let keys = operation.call.iter().filter_map(|step| match *step {
         Step::Read { key } => Some(key),

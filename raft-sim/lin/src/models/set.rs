@@ -1,10 +1,11 @@
-//! A set: add, remove, contains, read.
+//! A set model, with add, remove, contains and read.
 //!
-//! Elements do not affect each other, so without reads of the whole set each element is a key of
-//! its own. If the set only grows, each element is added once and reads see all of it, the reads
-//! are a ladder: each element belongs to the first read that has it and to no earlier one, and what
-//! must come before what is a graph of linear size. Locality (Herlihy and Wing 1990) for the
-//! elements.
+//! Elements are independent, so if the history never reads a whole set, each element is checked as
+//! a separate key (locality, Herlihy and Wing 1990).
+//!
+//! A fast path handles grow-only sets in which each element is added once and reads return the
+//! whole set. The reads must then form a chain of supersets, and each add falls just before the
+//! first read that contains its element. These constraints form a precedence graph of linear size.
 
 use std::collections::BTreeSet;
 
@@ -17,61 +18,63 @@ use crate::{
     quick::Quick,
 };
 
-/// What clients ask.
+/// A request to a set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Call {
-    /// Put an element in.
+    /// Adds an element.
     Add {
-        /// Which set.
+        /// The set to add to.
         key: u64,
-        /// Which element.
+        /// The element to add.
         value: u64,
     },
-    /// Take an element out.
+    /// Removes an element.
     Remove {
-        /// Which set.
+        /// The set to add to.
         key: u64,
-        /// Which element.
+        /// The element to add.
         value: u64,
     },
-    /// Ask for one element.
+    /// Tests whether an element is present.
     Contains {
-        /// Which set.
+        /// The set to add to.
         key: u64,
-        /// Which element.
+        /// The element to add.
         value: u64,
     },
-    /// Read all elements.
+    /// Reads all elements.
     Read {
-        /// Which set.
+        /// The set to read.
         key: u64,
     },
 }
 
-/// What clients are told.
+/// A reply from a set.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
-    /// Done.
+    /// The add or remove completed, without saying whether it changed the set.
     Done,
-    /// Whether the element was there; for add and remove, whether something changed.
+    /// For `Contains`, whether the element was present. For `Add` and `Remove`, whether the set
+    /// changed.
     Is(bool),
-    /// All elements.
+    /// The elements that a read returned.
     All(BTreeSet<u64>),
 }
 
-/// The model; sets start empty.
+/// The model of independent sets that are initially empty.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Set {
     whole: bool,
 }
 
 impl Set {
-    /// For histories without reads of the whole set; such reads do not fit it.
+    /// A model that checks each element separately. It rejects histories with a completed read of a
+    /// whole set.
     pub const BY_ELEMENT: Self = Self { whole: false };
-    /// For all histories.
+    /// A model that checks each set as a whole, which works for any history.
     pub const WHOLE: Self = Self { whole: true };
 
-    /// The one that fits `history` and splits it best.
+    /// Returns the model that checks each element separately, unless `history` reads a whole set.
     #[must_use]
     pub fn of(history: &[Operation<Call, Reply>]) -> Self {
         Self { whole: history.iter().any(|op| matches!(op.call, Call::Read { .. })) }
@@ -134,7 +137,8 @@ impl Model for Set {
         let adds = matches!(write.call, Call::Add { .. });
         match (&other.call, &other.reply) {
             (_, None | Some(Reply::Done)) => false,
-            // An element that no read has may go unless something could have removed it again.
+            // A whole-set read depends on an add only if it contains the element, but it may depend
+            // on any remove.
             (_, Some(Reply::All(all))) => !adds || all.contains(&value),
             (
                 Call::Add { value: own, .. }
@@ -178,12 +182,12 @@ fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
     let mut graph = Graph::new(history.len() as u32);
     let mut takes_part: Vec<bool> = history.iter().map(|op| op.returned.is_some()).collect();
     let mut seen: BTreeSet<u64> = BTreeSet::new();
-    // The ladder: between `from` and `to` a read sees what the last one saw; behind `to` the next
-    // elements come in.
+    // Each distinct read result gets a pair of auxiliary nodes. Reads with that result lie between
+    // `from` and `to`, and the adds of further elements come after `to`.
     let (mut from, mut to) = (graph.node(), graph.node());
     graph.edge(from, to);
     let mut last: Option<u32> = None;
-    // A read on each rung, to show for it.
+    // For each auxiliary node, a read that represents it in a reported conflict.
     let mut shown: FixedMap<u32, u32> = FixedMap::default();
     for &(read, all) in &reads {
         if *all != seen {

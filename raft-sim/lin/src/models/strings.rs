@@ -1,6 +1,6 @@
-//! Keys that hold strings, empty at first: get, put, append.
+//! A key-value model with string values that are initially empty, and get, put and append.
 //!
-//! Append concatenates, so an answer tells the order of all appends before it.
+//! Append concatenates, so the result of a read reveals the order of the appends before it.
 
 use super::tree::{ELSEWHERE, EMPTY, Tree};
 use crate::{
@@ -10,40 +10,40 @@ use crate::{
     space::{ClassId, Space, StateId, Traits},
 };
 
-/// What clients ask.
+/// A request to a store of strings.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Call {
-    /// Read.
+    /// Reads the value of a key.
     Get {
-        /// Key.
+        /// The key to read.
         key: String,
     },
-    /// Write.
+    /// Replaces the value of a key.
     Put {
-        /// Key.
+        /// The key to write.
         key: String,
-        /// New value.
+        /// The new value.
         value: String,
     },
-    /// Add at the end.
+    /// Appends to the value of a key.
     Append {
-        /// Key.
+        /// The key to write.
         key: String,
-        /// What is added.
+        /// The text to append.
         value: String,
     },
 }
 
-/// What clients are told.
+/// A reply from a store of strings.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
-    /// What a read saw.
+    /// The value that a get returned.
     Value(String),
-    /// Done.
+    /// The put or append succeeded.
     Done,
 }
 
-/// The model.
+/// The model of a key-value store whose values are initially empty strings.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Strings;
 
@@ -86,7 +86,7 @@ impl Model for Strings {
     }
 
     fn may_see(&self, other: &Operation<Call, Reply>, write: &Operation<Call, Reply>) -> bool {
-        // Behind a put or an append of a string every value contains it until the next put.
+        // After a put or append of a string, the value contains that string until the next put.
         match (&write.call, &other.reply) {
             (Call::Put { value, .. }, _) if value.is_empty() => true,
             (Call::Put { value, .. } | Call::Append { value, .. }, Some(Reply::Value(seen))) => {
@@ -121,7 +121,8 @@ impl Model for Strings {
         Box::new(Texts::new(window, before, &first))
     }
 
-    /// Of the answers that end before anything is put, the first: without what was appended.
+    /// Guesses the initial value by taking the first read to return and stripping written strings
+    /// from its end.
     fn seems_to_begin(&self, history: &[&Operation<Call, Reply>]) -> Option<(u32, String)> {
         let first = |op: &&&Operation<_, _>| matches!(op.reply, Some(Reply::Value(_)));
         let operation = history.iter().filter(first).min_by_key(|operation| operation.returned)?;
@@ -140,18 +141,18 @@ impl Model for Strings {
     }
 }
 
-/// What a class does, in the tree of prefixes.
+/// The effect of an operation class, in terms of the prefix tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Step<'a> {
     Get(StateId),
-    /// A read whose answer nobody saw.
+    /// A read whose result is unknown.
     GetAny,
     Never,
     Set(StateId),
     Append(&'a [u8]),
 }
 
-/// The strings one key's answers can tell apart, byte by byte.
+/// The state space of one string-valued key: a byte-level prefix tree of the values that were read.
 #[derive(Debug)]
 struct Texts<'a> {
     first: StateId,
@@ -161,7 +162,8 @@ struct Texts<'a> {
 }
 
 impl<'a> Texts<'a> {
-    /// `before` can tell no states apart.
+    /// Builds the state space. The operations in `before` get classes, but their replies add no
+    /// states.
     fn new(
         history: &[&'a Operation<Call, Reply>],
         before: &[&'a Operation<Call, Reply>],

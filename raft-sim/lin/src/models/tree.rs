@@ -1,29 +1,29 @@
-//! The tree of everything that answers name: sequences, as prefixes of one another.
+//! A prefix tree of all the sequences that replies mention.
 //!
-//! A value built by appending matters only as far as some answer can tell. The
-//! values that answers name, and what they grew from, form a tree; a value outside can never grow
-//! back into it, so all values outside are one state, "elsewhere".
+//! A value built by appending matters only as far as some reply can distinguish it. The observed
+//! values and their prefixes form a tree. Appending to a value outside the tree can never lead back
+//! into it, so all such values share one catch-all state.
 
 use crate::{
     hash::{FixedMap, FixedSet},
     space::StateId,
 };
 
-/// The empty sequence: the root.
+/// The root of the tree, which represents the empty sequence.
 pub(super) const EMPTY: StateId = 0;
-/// Every sequence that no answer of the history names or extends.
+/// The catch-all state for every sequence that is not a prefix of one that a reply mentions.
 pub(super) const ELSEWHERE: StateId = 1;
 
 #[derive(Debug)]
 pub(super) struct Tree {
     children: FixedMap<(StateId, u64), StateId>,
     parents: Vec<StateId>,
-    /// For each node the range of places its descendants have in a walk of the tree.
+    /// For each node, the range of pre-order positions that its subtree occupies.
     spans: Vec<(u32, u32)>,
-    /// For each node the first node on the way to it from the root.
+    /// For each node, the child of the root whose subtree contains it.
     tops: Vec<StateId>,
     tokens: FixedSet<u64>,
-    /// For each node behind the first two its last token.
+    /// The last token of each node, excluding the root and the catch-all state.
     last: Vec<u64>,
 }
 
@@ -39,7 +39,7 @@ impl Tree {
         }
     }
 
-    /// The node behind `node`, made if it is not there.
+    /// Returns the child of `node` for `token`, creating it if necessary.
     pub(super) fn grow(&mut self, node: StateId, token: u64) -> StateId {
         *self.children.entry((node, token)).or_insert_with(|| {
             self.tokens.insert(token);
@@ -49,9 +49,10 @@ impl Tree {
         })
     }
 
-    /// Ends growing: numbers the nodes so that [`Tree::holds`] costs nothing.
+    /// Finishes construction by numbering the nodes, so that [`Tree::holds`] takes constant time.
     pub(super) fn seal(&mut self) {
-        // Children are younger than their parents: sizes add up backwards, places forwards.
+        // Children have higher ids than their parents, so a backward pass computes subtree sizes
+        // and a forward pass assigns positions.
         let mut sizes = vec![1; self.parents.len()];
         for (node, &parent) in self.parents.iter().enumerate().skip(2).rev() {
             sizes[parent as usize] += sizes[node];
@@ -73,12 +74,12 @@ impl Tree {
         }
     }
 
-    /// The node behind `node`, or elsewhere.
+    /// Returns the child of `node` for `token`, or the catch-all state if there is none.
     pub(super) fn walk(&self, node: StateId, token: u64) -> StateId {
         self.children.get(&(node, token)).copied().unwrap_or(ELSEWHERE)
     }
 
-    /// Whether `node` is `ancestor` or an extension of it.
+    /// Returns whether `node` is `ancestor` or one of its descendants.
     pub(super) fn holds(&self, ancestor: StateId, node: StateId) -> bool {
         if ancestor == ELSEWHERE || node == ELSEWHERE {
             return ancestor == node;
@@ -87,37 +88,37 @@ impl Tree {
         (start..end).contains(&self.spans[node as usize].0)
     }
 
-    /// The branch of `node`: what it began with.
+    /// Returns the branch of `node`, which is identified by the node for its first token.
     pub(super) fn branch(&self, node: StateId) -> StateId {
         self.tops[node as usize]
     }
 
-    /// Whether `token` stands nowhere in the tree.
+    /// Returns whether `token` appears nowhere in the tree.
     pub(super) fn lacks(&self, token: u64) -> bool {
         !self.tokens.contains(&token)
     }
 
-    /// All nodes but the empty sequence and elsewhere.
+    /// Returns all nodes except the root and the catch-all state.
     pub(super) fn named(&self) -> impl Iterator<Item = StateId> {
         2..self.parents.len() as StateId
     }
 
-    /// The last token of a named node.
+    /// Returns the last token of `node`, which must not be the root or the catch-all state.
     pub(super) fn token(&self, node: StateId) -> u64 {
         self.last[node as usize - 2]
     }
 
-    /// What a named node grew from.
+    /// Returns the parent of `node`, which must not be the root or the catch-all state.
     pub(super) fn parent(&self, node: StateId) -> StateId {
         self.parents[node as usize]
     }
 
-    /// What `node` grew from, if it is a named one.
+    /// Returns the parent of `node`, or `None` for the root and the catch-all state.
     pub(super) fn parent_of(&self, node: StateId) -> Option<StateId> {
         (node > ELSEWHERE).then(|| self.parent(node))
     }
 
-    /// How many nodes there are, elsewhere included.
+    /// Returns the number of nodes, including the catch-all state.
     pub(super) fn nodes(&self) -> usize {
         self.parents.len()
     }

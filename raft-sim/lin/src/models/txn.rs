@@ -1,10 +1,12 @@
-//! Transactions that append to lists and read them.
+//! A model of transactions that append to and read lists, as in Elle's list-append workload.
 //!
-//! A read of a list tells the order of everything appended to it, so what each transaction saw says
-//! which others it must follow and which it must precede. Together with real time that is a graph;
-//! if it has no circle, any order along it explains every read. Adya 1999 (dependencies);
-//! list-append as in Elle (Alvaro and Kingsbury 2020). The treatment of appends nobody read is
-//! ours, and makes the answer exact.
+//! A read reveals the order of all earlier appends to its list, so each transaction's results
+//! determine which others it must follow and precede. Together with real-time order, these
+//! dependencies form a graph. If the graph is acyclic, any topological order explains every read.
+//!
+//! The dependencies are those of Adya 1999, applied to lists as in Elle (Alvaro and Kingsbury
+//! 2020). This implementation also constrains appends that were never read, which makes the verdict
+//! exact.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,29 +21,30 @@ use crate::{
     space::Space,
 };
 
-/// One step of a transaction.
+/// One append or read within a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Step {
-    /// Append to a list.
+    /// Appends a value to a list.
     Append {
-        /// Which list.
+        /// The list to append to.
         key: u64,
-        /// What.
+        /// The value to append.
         value: u64,
     },
-    /// Read a list.
+    /// Reads a whole list.
     Read {
-        /// Which list.
+        /// The list to read.
         key: u64,
     },
 }
 
-/// A transaction.
+/// A transaction, as the sequence of its steps.
 pub type Call = Vec<Step>;
-/// What its reads saw, in their order.
+/// The lists that a transaction's reads returned, in order.
 pub type Reply = Vec<Vec<u64>>;
 
-/// The model; lists start empty. All lists together are one state.
+/// The model of transactions over lists that are initially empty. All lists form a single state, so
+/// histories are not split by key.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ListAppend;
 
@@ -113,7 +116,7 @@ impl Model for ListAppend {
     }
 }
 
-/// The steps of a transaction, with what its reads saw.
+/// Pairs the steps of a transaction with the results of its reads.
 fn steps_of(operation: &Operation<Call, Reply>) -> Vec<(u64, TxnStep<'_>)> {
     let mut seen = operation.reply.iter().flatten();
     let step = |step: &Step| match *step {
@@ -125,21 +128,21 @@ fn steps_of(operation: &Operation<Call, Reply>) -> Vec<(u64, TxnStep<'_>)> {
     operation.call.iter().map(step).collect()
 }
 
-/// What a transaction saw of a list before its own appends.
+/// The contents of a list as one transaction saw it, excluding that transaction's own appends.
 #[derive(Clone, Copy, Debug)]
 struct View<'a> {
     reader: u32,
     before: &'a [u64],
 }
 
-/// What is known of one list.
+/// All reads and appends of one list.
 #[derive(Debug, Default)]
 struct List<'a> {
-    /// The longest that was read, and by whom.
+    /// The longest value that was read. The next field is the transaction that read it.
     longest: &'a [u64],
     by: u32,
     views: Vec<View<'a>>,
-    /// Everything read, own appends included.
+    /// Every read, as the transaction and the value that it saw, including its own appends.
     seen: Vec<(u32, &'a [u64])>,
     appends: Vec<(u64, u32)>,
 }
@@ -206,7 +209,8 @@ fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
     if replays { Quick::Ok } else { Quick::NotApplicable }
 }
 
-/// Notes what a transaction saw; `false` if that contradicts itself.
+/// Records the reads of one transaction. Returns `false` if they are inconsistent with each other
+/// or with its own appends.
 fn note_reads<'a>(
     lists: &mut BTreeMap<u64, List<'a>>,
     reader: u32,
@@ -248,7 +252,8 @@ fn note_reads<'a>(
     true
 }
 
-/// The demands of one list.
+/// Adds the dependency edges for one list. Fails with the conflicting transactions if it finds a
+/// conflict directly.
 fn connect(
     graph: &mut Graph,
     key: u64,
@@ -279,7 +284,7 @@ fn connect(
             None => full.push(reader),
         }
     }
-    // Appends that no read shows come behind everything that was read.
+    // Appends that no read observed must come after all those that were observed.
     let shown: FixedSet<u64> = list.longest.iter().copied().collect();
     let mut hidden: Vec<u32> = list
         .appends
@@ -292,7 +297,8 @@ fn connect(
     if hidden.is_empty() {
         return Ok(());
     }
-    // Half of its appends shown and half not: whoever saw the first half came too early and too late.
+    // The last observed writer also has unobserved appends. Any other reader of the longest value
+    // would have to come both after and before it, so add the edges that close this cycle.
     if let Some(split) = last.filter(|last| hidden.binary_search(last).is_ok()) {
         for reader in full.into_iter().filter(|&reader| reader != split) {
             graph.edge(reader, split);
@@ -304,7 +310,8 @@ fn connect(
     }
     let (both, only): (Vec<u32>, Vec<u32>) =
         full.iter().partition(|reader| hidden.binary_search(reader).is_ok());
-    // Of two that read everything and then appended, the second should have seen the first.
+    // If two transactions both read the longest value and then appended, the later one should have
+    // seen the earlier one's append.
     if let [one, other, ..] = both[..] {
         return Err(vec![one, other]);
     }
@@ -323,7 +330,8 @@ fn connect(
     Ok(())
 }
 
-/// With whoever read most of each list in question: that shows the order of the appends.
+/// Extends the conflicting transactions `core` with the transaction that read the longest value of
+/// each list involved, because that read shows the order of the appends.
 fn with_longest(
     history: &[&Operation<Call, Reply>],
     lists: &BTreeMap<u64, List<'_>>,

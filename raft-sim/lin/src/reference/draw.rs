@@ -1,18 +1,21 @@
-//! A random history, whatever the model.
+//! Generates small random histories for any model.
 //!
-//! Clients take turns. An operation takes effect on one machine at some moment between its invocation
-//! and its return; one of unknown outcome at any time after its client gave up, or never. Half of
-//! the histories are answered as that machine answered, mostly, and half at random.
+//! Clients take steps in random order. An operation takes effect on a single state machine at some
+//! point between its invocation and its return. An abandoned operation may also take effect later,
+//! or never. In half of the histories, most replies are the correct ones from that state machine.
+//! In the other half, all replies are random.
 
 use std::collections::BTreeMap;
 
 use crate::{generate::Dice, history::Operation, model::Model};
 
-/// Calls and replies of a model.
+/// A history with the call and reply types of model `M`.
 type History<M> = Vec<Operation<<M as Model>::Call, <M as Model>::Reply>>;
 
-/// A history of up to `ops_max` operations by up to four clients. `ask` draws a call, given the
-/// operation's number; `truth` tells the right answer and changes the state; `lie` tells any.
+/// Generates a history of up to `ops_max` operations by up to four clients.
+///
+/// `ask` generates the call for a given operation number. `truth` applies a call to the state and
+/// returns the correct reply. `lie` returns a random reply.
 pub(super) fn draw<M: Model>(
     model: &M,
     dice: &mut Dice,
@@ -39,16 +42,16 @@ pub(super) fn draw<M: Model>(
     operations
 }
 
-/// What clients ask, by the place of their operations.
+/// The model-specific part of history generation. Operations are identified by their index.
 trait Workload {
     fn ask(&mut self, dice: &mut Dice, number: u64);
-    /// The operation at `place` takes effect, and is answered rightly.
+    /// Applies the operation at index `place` and records its correct reply.
     fn take_effect(&mut self, place: usize);
-    /// It is answered anyhow.
+    /// Replaces the reply of the operation at index `place` with a random one.
     fn random_reply(&mut self, dice: &mut Dice, place: usize);
 }
 
-/// One machine with the calls made so far and what they are answered.
+/// A single state machine, with the calls made so far and their replies.
 struct ModelWorkload<'a, M: Model, A, T, L> {
     model: &'a M,
     ask: A,
@@ -84,21 +87,22 @@ where
     }
 }
 
-/// When an operation was open.
+/// The client and time interval of an operation.
 struct Span {
     client: u64,
     invoked: u64,
     returned: Option<u64>,
 }
 
-/// A client.
+/// A simulated client.
 struct Client {
     number: u64,
-    /// The place of its open operation, and whether that took effect.
+    /// The index of the client's pending operation, and whether it has taken effect.
     open: Option<(usize, bool)>,
 }
 
-/// Lets clients ask and be answered at random.
+/// Interleaves the clients' invocations, effects and returns at random, and returns the interval of
+/// each operation.
 fn take_turns(dice: &mut Dice, ops_max: u64, asked: &mut dyn Workload) -> Vec<Span> {
     let ops = 1 + dice.below(ops_max);
     let clients = 1 + dice.below(4);
@@ -123,7 +127,7 @@ fn take_turns(dice: &mut Dice, ops_max: u64, asked: &mut dyn Workload) -> Vec<Sp
             }
             None => {}
             Some((place, took_effect)) if dice.one_in(8) => {
-                // Unknown: the client goes on under a new number.
+                // The client abandons the operation and continues under a new id.
                 given_up.extend((!took_effect).then_some(place));
                 client.number = numbers;
                 numbers += 1;

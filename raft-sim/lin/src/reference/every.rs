@@ -1,8 +1,8 @@
-//! Every small history of a register.
+//! Enumerates all small histories of a register.
 //!
-//! Two clients, two values, all shapes of overlap, all answers, and whatever is open
-//! has an unknown outcome. Names do not matter, so the first client and the first value that
-//! appear are always the same ones.
+//! The histories have two clients and two values, with every possible overlap and every possible
+//! reply. Operations that are still pending at the end have an unknown outcome. Renaming clients or
+//! values changes nothing, so the first of each to appear is fixed.
 
 use super::{Disagreement, Tally, subjects::judge};
 use crate::{
@@ -10,11 +10,11 @@ use crate::{
     models::kv::{Call, Kv, Reply},
 };
 
-/// Compares everything that decides with the twin, on every history of up to `ops_max` reads and
-/// writes by two clients over two values.
+/// Compares every decision procedure with brute force on all histories of up to `ops_max` reads and
+/// writes, with two clients and two values.
 ///
 /// # Errors
-/// The first disagreement.
+/// Returns the first disagreement.
 pub fn every_register_history(ops_max: usize) -> Result<Tally, Box<Disagreement>> {
     let mut every = Enumerator { history: Vec::new(), tally: Tally::default() };
     every.extend([None, None], 0, ops_max, 0)?;
@@ -27,8 +27,8 @@ struct Enumerator {
 }
 
 impl Enumerator {
-    /// Judges the history so far and adds every possible next event: an invocation or an answer of
-    /// either client. `values` have appeared.
+    /// Checks the current history, then recursively extends it with every possible invocation or
+    /// return of either client. `values` is the number of distinct values that have appeared.
     fn extend(
         &mut self,
         open: [Option<usize>; 2],

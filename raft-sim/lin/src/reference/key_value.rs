@@ -1,4 +1,5 @@
-//! Histories of keys that hold values: the simulator's lists of tokens, and strings.
+//! Random histories for the two key-value models, whose values are lists of tokens and strings
+//! respectively.
 
 use super::draw::draw;
 use crate::{
@@ -11,15 +12,19 @@ use crate::{
     },
 };
 
-/// A history of one key of the key-value machine. `mix` chooses the kinds of calls: 0 register,
-/// 1 with compare-and-set, 2 with append, else all.
+/// Generates a random single-key history of the key-value model with up to `ops_max` operations. It
+/// may or may not be linearizable.
+///
+/// `mix` selects the calls: 0 gives get and put, 1 adds compare-and-set to those, 2 adds append
+/// instead, and any other value gives all calls.
 pub fn random_kv(dice: &mut Dice, ops_max: u64, mix: u64) -> Vec<Operation> {
     random_keys(dice, ops_max, mix, 1)
 }
 
-/// The same on up to `keys` keys.
+/// Generates a random history of the key-value model on up to `keys` keys. `mix` selects the kinds
+/// of calls.
 pub(super) fn random_keys(dice: &mut Dice, ops_max: u64, mix: u64, keys: u32) -> Vec<Operation> {
-    // Values of their own, or few.
+    // Either give each put a unique value, or draw from very few values.
     let distinct = dice.one_in(2);
     let values = if distinct { ops_max } else { 1 + dice.below(3) };
     let ask = |dice: &mut Dice, number| {
@@ -65,7 +70,7 @@ fn random_reply(dice: &mut Dice, call: &Call, values: u64) -> Reply {
     }
 }
 
-/// Strings on one key.
+/// Generates a random single-key history of the string model.
 pub(super) fn random_strings(dice: &mut Dice) -> Vec<Operation<TextCall, TextReply>> {
     let texts = ["", "a", "b", "ab", "c"];
     let values = 2 + dice.below(4);

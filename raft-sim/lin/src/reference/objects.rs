@@ -1,4 +1,4 @@
-//! Histories of counters, sets, queues, locks and banks.
+//! Random histories of counters, sets, queues, locks and banks.
 
 use std::collections::BTreeSet;
 
@@ -103,7 +103,7 @@ pub(super) fn random_queue(dice: &mut Dice, run: u64) -> Vec<Operation<queue::Ca
     };
     let mut history = draw(&Queue, dice, 8, ask, correct_reply, random_reply);
     if dice.one_in(2) {
-        // Without dequeues of unknown outcome the quick decision applies.
+        // Remove dequeues with an unknown outcome, so that the specialized queue algorithm applies.
         history.retain(|op| op.returned.is_some() || matches!(op.call, Call::Enqueue { .. }));
     }
     history
@@ -135,7 +135,8 @@ pub(super) fn random_lock(dice: &mut Dice) -> Vec<Operation<lock::Call, lock::Re
     draw(&Lock, dice, 7, ask, correct_reply, random_reply)
 }
 
-/// A bank of three accounts, whose first balances the model is not told.
+/// Generates a history of a bank with three accounts, whose initial balances the checker has to
+/// infer.
 pub(super) fn random_bank(dice: &mut Dice) -> Vec<Operation<bank::Call, bank::Reply>> {
     use bank::{Call, Reply};
     let held: Balances = (0..3).map(|account| (account, i128::from(dice.below(4)))).collect();

@@ -1,6 +1,7 @@
-//! What is compared: every model, each with the ways its histories are drawn.
+//! The models and history generators that are compared with brute force.
 //!
-//! Few values and few clients make conflicts likely, and both verdicts common.
+//! The generators use few values and few clients, so that conflicts are likely and both verdicts
+//! are common.
 
 use std::collections::BTreeMap;
 
@@ -22,40 +23,40 @@ use crate::{
     },
 };
 
-/// A model with the way its histories are drawn.
+/// A model and a generator of random histories for it, for comparing the checker with brute force.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Subject {
-    /// Get and put.
+    /// The key-value model with get and put.
     Register,
-    /// Get, put, compare-and-set.
+    /// The key-value model with get, put and compare-and-set.
     CasRegister,
-    /// Get, put, append.
+    /// The key-value model with get, put and append.
     Append,
-    /// Everything the key-value machine can do.
+    /// The key-value model with all of its calls.
     Kv,
-    /// Strings: get, put, append.
+    /// The string model with get, put and append.
     Strings,
-    /// Add and read.
+    /// A counter with add and read.
     Counter,
-    /// Add, remove, contains.
+    /// A set with add, remove and contains, checked separately for each element.
     SetByElement,
-    /// Add and read the whole set; sometimes remove.
+    /// A set with add, whole-set reads and sometimes remove.
     SetWhole,
-    /// Enqueue and dequeue.
+    /// A queue with enqueue and dequeue.
     Queue,
-    /// Acquire and release.
+    /// A lock with acquire and release.
     Lock,
-    /// Transactions on lists.
+    /// Transactions that append to and read lists.
     ListAppend,
-    /// Transactions on registers.
+    /// Transactions that write and read registers.
     RwRegister,
-    /// Transfers and reads of all balances.
+    /// A bank with transfers and reads of all balances.
     Bank,
 }
 
 impl Subject {
-    /// All of them.
+    /// All subjects.
     pub const ALL: [Self; 13] = [
         Self::Register,
         Self::CasRegister,
@@ -72,7 +73,7 @@ impl Subject {
         Self::Bank,
     ];
 
-    /// For people.
+    /// Returns the subject's name for display.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -92,10 +93,10 @@ impl Subject {
         }
     }
 
-    /// Draws one history, compares, and tells whether it is linearizable and whether it has an
-    /// operation of unknown outcome.
+    /// Generates one history and compares the decision procedures on it. Returns whether it is
+    /// linearizable and whether it has an unknown outcome.
     pub(super) fn run(self, dice: &mut Dice, run: u64) -> Result<(bool, bool), Disagreement> {
-        // Some on two keys, which must be told apart.
+        // Use two keys in some runs, to test that keys are kept separate.
         let keys = if run.is_multiple_of(5) { 2 } else { 1 };
         match self {
             Self::Register => judge(Kv, random_keys(dice, 7, 0, keys)),
@@ -121,15 +122,15 @@ impl Subject {
     }
 }
 
-/// Compares without the model's types, so that all deciders are compiled once. Also tells whether an
-/// outcome is unknown.
+/// Compares the decision procedures on `history` through the type-erased model, so that they are
+/// compiled only once. Returns whether it is linearizable and whether it has an unknown outcome.
 pub(super) fn judge<M: Model<State: 'static>>(
     model: M,
     history: Vec<Operation<M::Call, M::Reply>>,
 ) -> Result<(bool, bool), Disagreement> {
     let unknown = history.iter().any(|op| op.returned.is_none());
     let known = BoundModel::new(model, history);
-    // Files are judged by the same code.
+    // Use the same model wrapper as file checking does, so that the same code is tested.
     let model = Starting::keys(known.model(), BTreeMap::new());
     let legal = compare(&model, &known.operations_compared()).map_err(|differs| Disagreement {
         history: format!("{:#?}", known.history()),

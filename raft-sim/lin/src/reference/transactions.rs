@@ -1,4 +1,4 @@
-//! Histories of transactions, on lists and on registers.
+//! Random histories of transactions on lists and on registers.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,8 @@ pub(super) fn random_lists(dice: &mut Dice, run: u64) -> Vec<Operation<Vec<Step>
     draw(&ListAppend, dice, 6, ask, correct_reply, random_reply)
 }
 
-/// Every write has a value of its own, but for one history in eight.
+/// Generates a history of register transactions. Written values are unique in seven out of eight
+/// runs.
 pub(super) fn random_registers(
     dice: &mut Dice,
     run: u64,

@@ -1,14 +1,16 @@
-//! For the seventh rule of the search: which branches of the state are still needed, and from when
-//! they can be supplied.
+//! Bookkeeping for pruning rule 7 of the search: which branches of the state space are still
+//! needed, and when they can be re-entered.
 //!
-//! A read needs the branch of states that holds what it saw. While such a read must
-//! be placed before anything that leads back into that branch is even invoked, leaving the branch
-//! leads nowhere.
+//! A read needs the branch that contains the value that it returned. If it must be placed before
+//! any operation that leads back into that branch is invoked, leaving the branch is a dead end.
 
 use super::{Layout, NONE};
 
-/// For rule 7, per branch: the reads that need it by return, and what supplies it by invocation.
-/// Both are kept as ranks of returns: a read ends at its rank, a supply is there from its rank.
+/// For each branch, the reads that need it in order of return, and the operations that lead into it
+/// in order of invocation.
+///
+/// Both kinds of time are expressed as ranks of returns: the return at which a read ends, and the
+/// first return before which the other operation is available.
 #[derive(Debug)]
 pub(super) struct Branches {
     pub(super) needs: RankedOperations,
@@ -28,7 +30,8 @@ impl Branches {
                     supplies.push((branch, from, position));
                 }
             };
-            // Completed operations are in order of invocation, so one sweep tells from when.
+            // Completed operations are sorted by invocation, so one pass finds the first return
+            // before which each is available.
             let mut from = 0;
             for (number, known) in layout.known.iter().enumerate() {
                 while layout.entered[from as usize] as usize <= number {
@@ -57,7 +60,8 @@ impl Branches {
         self.supplies.undo(position);
     }
 
-    /// Whether `branch` must not be left.
+    /// Returns whether the search must stay in `branch`, because a read needs it before any
+    /// operation could re-enter it.
     pub(super) fn holds(&mut self, branch: u32) -> bool {
         let Some(needed) = self.needs.first(branch) else { return false };
         self.supplies.first(branch).is_none_or(|from| from > needed)
@@ -68,14 +72,15 @@ impl Branches {
     }
 }
 
-/// Operations by branch and rank, of which the first unplaced one is asked for.
+/// An index of operations by branch and rank, for finding the first unplaced one in a branch.
 #[derive(Debug)]
 pub(super) struct RankedOperations {
-    /// Rank and whether placed, sorted by branch and rank.
+    /// Each operation's rank and whether it is placed, sorted by branch and then by rank.
     pub(super) items: Vec<(u32, bool)>,
-    /// Per branch: where its items end, and up to where they are known to be placed.
+    /// For each branch, the end of its range in `items`, and the index before which all of its
+    /// items are known to be placed.
     pub(super) branches: Vec<(u32, u32)>,
-    /// By position: item and branch.
+    /// For each position in the history, the operation's index in `items` and its branch.
     pub(super) item_of: Vec<(u32, u32)>,
 }
 
@@ -115,7 +120,7 @@ impl RankedOperations {
         }
     }
 
-    /// The least rank among the unplaced items of `branch`.
+    /// Returns the lowest rank among the unplaced operations of `branch`.
     pub(super) fn first(&mut self, branch: u32) -> Option<u32> {
         let (end, placed) = self.branches.get_mut(branch as usize)?;
         while *placed < *end && self.items[*placed as usize].1 {

@@ -1,8 +1,8 @@
-//! The history in the shape the search walks.
+//! Precomputed tables that describe a history to the search.
 //!
-//! Everything the search asks again and again is worked out once: the order of the returns, the
-//! slot each operation has while it is open, and which operations of unknown outcome do the same as
-//! which others. Just-in-time linearization (Lowe 2017) for the slots.
+//! They hold what the search looks up repeatedly: the order of the returns, the slot that each
+//! operation occupies while it is pending, and the groups of equivalent unknown-outcome operations.
+//! The slots follow just-in-time linearization (Lowe 2017).
 
 use crate::{
     history::Operation,
@@ -11,55 +11,59 @@ use crate::{
 };
 
 pub(super) const NONE: u32 = u32::MAX;
-/// Marks a candidate as an unknown outcome; the rest of the number is its group.
+/// The flag bit that marks a search candidate as an operation with an unknown outcome. The
+/// remaining bits identify its group of equivalent operations.
 pub(super) const UNKNOWN: u32 = 1 << 31;
 
-/// A completed operation.
+/// An operation that returned a reply.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CompletedOp {
     pub(super) position: u32,
     pub(super) class: ClassId,
     pub(super) slot: u32,
-    /// Place among all returns.
+    /// The rank of its return among all returns.
     pub(super) rank: u32,
 }
 
-/// Operations of unknown outcome that do the same.
+/// A group of equivalent operations with an unknown outcome.
 #[derive(Clone, Debug)]
 pub(super) struct Group {
     pub(super) class: ClassId,
-    /// Position, and the first return it was invoked before; in order of invocation.
+    /// Each member's position and the rank of the first return after its invocation, in order of
+    /// invocation.
     pub(super) members: Vec<(u32, u32)>,
 }
 
-/// The history in the shape the search walks.
+/// One key's history, preprocessed for the search.
 #[derive(Clone, Debug)]
 pub(super) struct Layout {
     pub(super) known: Vec<CompletedOp>,
-    /// Completed operations in order of return.
+    /// The completed operations, in order of return.
     pub(super) returns: Vec<u32>,
-    /// How many completed operations were invoked before each return.
+    /// For each return, the number of completed operations that were invoked before it.
     pub(super) entered: Vec<u32>,
     pub(super) groups: Vec<Group>,
-    /// The most operations open at once.
+    /// The maximum number of completed operations that are pending at the same time.
     pub(super) slots: usize,
     pub(super) traits: Vec<Traits>,
-    /// Per class, for rule 7: the branch a read needs and the branch an operation supplies.
+    /// For each class, the branch that it needs if it is a read. The next field holds the branch
+    /// that it leads into. Both serve rule 7.
     pub(super) needs: Vec<Option<u32>>,
     pub(super) supplies: Vec<Option<u32>>,
-    /// Class by position.
+    /// The class of the operation at each position.
     pub(super) class_of: Vec<ClassId>,
-    /// Group by class.
+    /// The group of unknown-outcome operations for each class.
     pub(super) group_of: Vec<u32>,
-    /// Per branch the first return before which an unknown outcome that leads into it is invoked,
-    /// and the same for all branches together.
+    /// For each branch, the rank of the first return before which an unknown-outcome operation that
+    /// jumps into it is available. The next field is the earliest such rank for any jump.
     jump_from: Vec<u32>,
     jump_from_any: u32,
     bytes: u64,
 }
 
 impl Layout {
-    /// `plain`: for a search without the rules that rest on what a space foresees.
+    /// Preprocesses `history`. Set `plain` for a search without lookahead pruning, which ignores
+    /// whether writes are dead.
     pub(super) fn new<C, R>(history: &[&Operation<C, R>], space: &dyn Space, plain: bool) -> Self {
         let known = |class| {
             let traits = space.traits(class as ClassId);
@@ -86,7 +90,7 @@ impl Layout {
         times.sort_unstable();
         let invoked = |op: &CompletedOp| history[op.position as usize].invoked;
 
-        // One sweep over the returns gives every operation its slot for as long as it is open.
+        // One pass over the returns assigns each operation a slot for as long as it is pending.
         let (mut free, mut slots, mut next) = (Vec::new(), 0, 0);
         let mut entered = Vec::with_capacity(times.len() + 1);
         for (rank, &(returned, op)) in times.iter().enumerate() {
@@ -108,7 +112,8 @@ impl Layout {
         for (position, class, invoked) in open {
             let from = times.partition_point(|&(returned, _)| returned < invoked);
             if from == times.len() {
-                continue; // Nothing returns after it, so nothing can depend on it.
+                // No operation returns after this one is invoked, so no reply can depend on it.
+                continue;
             }
             let group = &mut group_of[class as usize];
             if *group == NONE {
@@ -155,9 +160,11 @@ impl Layout {
         }
     }
 
-    /// The first return before which an unknown outcome is invoked that could lead to a state
-    /// from which what a read of `class` saw can grow; `NONE` if there is none. Such a state lies
-    /// in the read's own branch, or it is the root, from which every branch grows.
+    /// Returns the rank of the first return before which an unknown-outcome operation is available
+    /// that could make a read of `class` reachable, or `u32::MAX` if there is none.
+    ///
+    /// Such an operation leads either into the read's own branch or to the root, from which every
+    /// branch can grow.
     pub(super) fn unknown_jump(&self, class: ClassId) -> u32 {
         match self.needs[class as usize] {
             Some(branch) if planted(Mistake::RootForgotten) => self.jump_from[branch as usize],
@@ -166,7 +173,7 @@ impl Layout {
         }
     }
 
-    /// The class of a candidate.
+    /// Returns the class of the candidate encoded in `code`.
     pub(super) fn class(&self, code: u32) -> ClassId {
         if code & UNKNOWN == 0 {
             self.known[code as usize].class

@@ -1,17 +1,18 @@
-//! Sets in a search: which of the open operations are placed.
+//! Bit sets that record which pending operations the search has placed.
 //!
-//! A situation is remembered by value, so its sets must be small and quick to compare: one word for
-//! up to 64 slots. Bitset memos as in Lowe 2017.
+//! Search states are memoized by value, so these sets must be small and fast to compare. Up to 64
+//! slots fit in one word. Memoizing with bit sets follows Lowe 2017.
 
 use core::hash::Hash;
 
-/// A set of slots.
+/// A set of pending operations, each identified by the slot number that it occupies while it is
+/// pending.
 pub(crate) trait Mask: Clone + Eq + Hash {
     fn empty(slots: usize) -> Self;
     fn has(&self, slot: u32) -> bool;
     fn set(&mut self, slot: u32);
     fn clear(&mut self, slot: u32);
-    /// How many slots are in it.
+    /// Returns the number of pending operations in the set.
     fn count(&self) -> u32;
     fn heap_bytes(&self) -> usize;
 }
@@ -42,7 +43,7 @@ impl Mask for u64 {
     }
 }
 
-/// More than 64 operations open at once.
+/// A set of pending operations, for histories in which more than 64 are pending at once.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Wide(Box<[u64]>);
 

@@ -1,8 +1,8 @@
-//! Which operations of unknown outcome are candidates.
+//! Selects which operations with an unknown outcome the search tries next.
 //!
-//! There may be thousands of them and hardly any is of use here. Those that help
-//! something open at once are candidates like others; the rest hides behind one candidate that
-//! is looked at when everything else has failed.
+//! There may be thousands of them, of which few are useful in any one state. Those that directly
+//! help a pending operation become ordinary candidates. The rest are represented by one
+//! placeholder, which is expanded only after all other candidates have failed.
 
 use super::{Group, Mask, NONE, REST, Search, UNKNOWN};
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl<M: Mask> Search<'_, M> {
-    /// Candidates of unknown outcome.
+    /// Adds the unknown-outcome candidates for the current search state.
     pub(super) fn push_unknown(&mut self, awaited_class: ClassId) {
         if self.layout.groups.is_empty() {
             return;
@@ -31,7 +31,8 @@ impl<M: Mask> Search<'_, M> {
         }
     }
 
-    /// The unknown outcomes that are of use; `false`: there may be more.
+    /// Adds the unknown-outcome operations that the state space reports as useful. Returns `false`
+    /// if there may be others.
     fn push_helpers(&mut self, deep: bool, awaited_class: ClassId) -> bool {
         self.helpers.clear();
         let all = self.space.helpers(self.state, &self.wanted, deep, &mut self.helpers);
@@ -55,7 +56,8 @@ impl<M: Mask> Search<'_, M> {
         }
     }
 
-    /// Replaces the candidate `REST` of the topmost frame, which is where we are.
+    /// Expands the placeholder candidate of the top frame, which must be the current search state,
+    /// into the remaining unknown-outcome operations.
     pub(super) fn expand_rest(&mut self) {
         let awaited = self.layout.returns[self.next_return as usize];
         self.scratch.clear();

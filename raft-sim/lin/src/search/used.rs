@@ -1,9 +1,9 @@
-//! Sets of operations of unknown outcome that were used on the way to a situation.
+//! Compact sets of the unknown-outcome operations that were used to reach a search state.
 //!
-//! A history can have thousands of groups of unknown outcomes while two situations differ in one or
-//! two. So a set is a tree of small nodes, each kept once: adding one operation makes a handful of
-//! new nodes, equal sets have equal numbers, and comparing two sets skips everything they share.
-//! Hash-consing (Ershov 1958) of a radix tree.
+//! A history can have thousands of groups of such operations, while two search states usually
+//! differ in only one or two. Each set is therefore a hash-consed radix tree (Ershov 1958). Adding
+//! an operation creates only a few nodes, equal sets have equal ids, and a comparison skips shared
+//! subtrees.
 
 use crate::{
     hash::FixedMap,
@@ -12,11 +12,12 @@ use crate::{
 
 const FANOUT: usize = 8;
 
-/// Counts on the lowest level, numbers of nodes above. The node of zeros is number 0 on every
-/// level.
+/// A tree node, which holds counts at the lowest level and child ids above it. On every level, the
+/// all-zero node has id 0.
 type Node = [u32; FANOUT];
 
-/// Counts per group, each combination numbered once; 0 is "none used".
+/// An interner for sets of used operations, each stored as a count per group. Id 0 is the empty
+/// set.
 #[derive(Debug)]
 pub(super) struct UsageCounts {
     nodes: Vec<Node>,
@@ -43,7 +44,7 @@ impl UsageCounts {
         at
     }
 
-    /// The set with one more of `group`.
+    /// Returns the set that extends `set` by one more operation of `group`.
     pub(super) fn add(&mut self, set: u32, group: usize) -> u32 {
         self.add_below(set, group, self.levels - 1)
     }
@@ -63,8 +64,8 @@ impl UsageCounts {
         id
     }
 
-    /// Whether `few` is contained in `many`. Groups are used first invoked first, so counts are
-    /// enough.
+    /// Returns whether `few` is a subset of `many`. Comparing counts is enough, because the members
+    /// of a group are always used in order of invocation.
     pub(super) fn within(&self, few: u32, many: u32) -> bool {
         planted(Mistake::SearchCoversTooMuch) || self.within_below(few, many, self.levels - 1)
     }

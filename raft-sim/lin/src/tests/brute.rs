@@ -1,6 +1,7 @@
-//! The checker against its brute-force twin.
+//! Tests that compare the checker with a brute-force reference implementation.
 //!
-//! Small histories, random ones and all of them, judged by everything that decides.
+//! Every decision procedure is run on small histories, which are both generated at random and
+//! enumerated exhaustively.
 
 use crate::{
     Budget, How, Verdict, Witness, check, check_model,
@@ -51,7 +52,8 @@ fn a_stale_read_is_illegal_and_named() {
     assert_eq!((illegal.stuck, illegal.prefix.len()), (2, 2));
 }
 
-/// An unknown write may take effect much later; it is neither dropped nor closed.
+/// A write with an unknown outcome may take effect much later, so it must be neither dropped nor
+/// given a return time.
 #[test]
 fn an_unknown_write_may_be_seen_much_later() {
     let unknown = op(0, (0, None), Call::Put { key: 0, value: 7 }, None);
@@ -60,7 +62,8 @@ fn an_unknown_write_may_be_seen_much_later() {
     assert_eq!(report.verdict, Verdict::Ok { how: How::Sorting });
 }
 
-/// A dead write can be buried by an overwrite of unknown outcome that leaves the state as it was.
+/// A delete with an unknown outcome can hide a write that no read observed, even though the delete
+/// restores the earlier state.
 #[test]
 fn an_unknown_delete_buries_a_write_that_nobody_saw() {
     let delete = op(2, (3, None), Call::Delete { key: 0 }, None);
@@ -69,7 +72,8 @@ fn an_unknown_delete_buries_a_write_that_nobody_saw() {
     assert_eq!(reference::compare(&Kv, &history), Ok(true));
 }
 
-/// An unknown delete leads to the empty state, from which what was read grows.
+/// A delete with an unknown outcome can produce the empty state, from which appends then build the
+/// list that was read.
 #[test]
 fn an_unknown_delete_leads_to_what_grows_from_nothing() {
     let swap = Call::Cas { key: 0, old: Some(1), new: 3 };
@@ -81,12 +85,14 @@ fn an_unknown_delete_leads_to_what_grows_from_nothing() {
         get(4, (5, 6), Some(2)),
     ];
     assert_eq!(reference::compare(&Kv, &history), Ok(true));
-    // Histories like this are rare: random ones would not notice that it is forgotten.
+    // Such histories are too rare for random testing, so verify here that omitting this case is
+    // detected.
     let forgotten = planted::with(Mistake::RootForgotten, || reference::compare(&Kv, &history));
     assert_eq!(forgotten.unwrap_err().decider, "the check of the last operations");
 }
 
-/// The second search overrules a first one that looks ahead wrongly, however long the history is.
+/// If the first search wrongly finds no order because of a lookahead bug, the confirming search
+/// overrules it, even for a long history.
 #[test]
 fn a_long_history_is_searched_again_before_it_is_called_illegal() {
     let long = 7_000;

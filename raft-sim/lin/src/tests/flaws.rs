@@ -1,8 +1,7 @@
-//! Known mistakes of checkers, planted from outside: each must be noticed.
+//! Mutation tests for the comparison with brute force.
 //!
-//! The comparison with brute force is what the tests rely on. So mistakes that
-//! checkers have made, or could make here, are put around the unbroken search one by one, and the
-//! comparison must see each.
+//! The checker's tests rely on that comparison. This module wraps the real search in known checker
+//! bugs, one at a time, and verifies that the comparison detects each.
 
 use crate::{
     Budget, Witness,
@@ -16,27 +15,28 @@ use crate::{
     split::by_key,
 };
 
-/// Mistakes that checkers have made, or could make here.
+/// A bug that other checkers have had, or that this one could have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Flaw {
     None,
-    /// An operation of unknown outcome is forgotten.
+    /// Operations with an unknown outcome are dropped.
     DropsUnknown,
-    /// An operation of unknown outcome is taken as done when the client gave up.
+    /// An operation with an unknown outcome is treated as completed when its client times out.
     ClosesUnknownAtTimeout,
-    /// Running out of budget is read as a pass.
+    /// An exhausted budget is reported as linearizable.
     UnknownVerdictIsOk,
-    /// An operation may be placed before one that returned before it began.
+    /// An operation may be ordered before one that returned before it was invoked.
     ForgetsRealTime,
-    /// The witness is replayed but its agreement with real time is not verified.
+    /// The claimed order is replayed without checking it against real time.
     TrustsWitnessOrder,
-    /// Dead writes ride along although a refused compare-and-set may see them.
+    /// A write that no read returned is treated as unobserved, although a failed compare-and-set
+    /// may have observed it.
     DeadThoughRefused,
-    /// A compare-and-set that took effect is treated like a read.
+    /// A successful compare-and-set is treated as a read.
     SwapIsRead,
-    /// An append is taken to overwrite.
+    /// An append is treated as an overwrite.
     AppendOverwrites,
-    /// A read is taken to be out of reach of the state it grew from.
+    /// The search assumes that no state can grow into the value that a read returned.
     NothingGrows,
 }
 
@@ -52,7 +52,7 @@ const FLAWS: [Flaw; 9] = [
     Flaw::NothingGrows,
 ];
 
-/// A space that says something false about its classes.
+/// A state space that reports false properties for its operation classes.
 struct Flawed<'a> {
     inner: Box<dyn Space + 'a>,
     flaw: Flaw,
@@ -116,14 +116,14 @@ impl Space for Flawed<'_> {
     }
 }
 
-/// The checker with one flaw planted in it.
+/// Checks `history` with `flaw` planted, and returns whether the flawed checker accepts it.
 fn flawed_check(history: &[Operation], flaw: Flaw) -> bool {
     let mut history = history.to_vec();
     match flaw {
         Flaw::DropsUnknown => history.retain(|op| op.returned.is_some()),
         Flaw::ClosesUnknownAtTimeout => {
             for operation in &mut history {
-                // Twice the time, so that the timeout ties with nothing.
+                // Double all times, so that the timeout cannot coincide with another event.
                 operation.invoked *= 2;
                 operation.returned = operation.returned.map(|at| at * 2);
                 let plain = matches!(operation.call, Call::Put { .. } | Call::Append { .. });
@@ -163,7 +163,8 @@ fn flawed_check(history: &[Operation], flaw: Flaw) -> bool {
     })
 }
 
-/// How many of `runs` random histories show that the checker with `flaw` is wrong.
+/// Returns the number of `runs` random histories on which the checker with `flaw` disagrees with
+/// brute force.
 fn noticed(flaw: Flaw, runs: u64) -> u64 {
     let mut dice = Dice::new(17);
     let mut noticed = 0;
@@ -178,7 +179,8 @@ fn noticed(flaw: Flaw, runs: u64) -> u64 {
     noticed
 }
 
-/// After knossos #10, etcd #14890, elasticsearch #101357, porcupine #35, knossos #6.
+/// The flaws are modelled on Knossos issues 6 and 10, etcd issue 14890, Elasticsearch issue 101357
+/// and Porcupine issue 35.
 #[test]
 fn planted_mistakes_are_noticed_by_the_comparison() {
     assert_eq!(noticed(Flaw::None, 20_000), 0);

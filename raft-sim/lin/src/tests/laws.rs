@@ -1,9 +1,14 @@
-//! Laws of the checker: what it must accept, what it must refuse, and what must not matter.
+//! Property tests of the checker: what it must accept, what it must reject, and what must not
+//! affect its verdict.
 //!
-//! A checker can be wrong in two ways, and only one of them is loud. So besides
-//! comparing with brute force: histories that are right by construction must pass, each way of
-//! breaking one must be caught, changes that mean nothing must change nothing, and known mistakes
-//! of checkers, planted on purpose, must be noticed by the very comparison the tests rely on.
+//! A false alarm is noticed quickly, but a missed violation is silent. So in addition to the
+//! comparison with brute force, the tests require that:
+//!
+//! - Histories that are linearizable by construction pass.
+//! - Each way of corrupting a history is detected.
+//! - Changes that preserve meaning preserve the verdict.
+//! - Known checker bugs, injected on purpose, are caught by the same comparison that the tests rely
+//!   on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,7 +67,8 @@ fn what_is_right_by_construction_is_accepted() {
 fn more_than_64_operations_may_be_open_at_once() {
     let wide = Shape { clients: 150, ..shape(3_000, Calls::Register) };
     assert!(is_ok(&without_hints(&linearizable(3, &wide))));
-    // The same by searching: all open at once, and a delete, so that sorting does not apply.
+    // Now exercise the search: make all writes concurrent, and add a delete so that the register
+    // algorithm does not apply.
     let operation = |op: u64, invoked, returned, call| {
         let reply = match call {
             Call::Get { .. } => Reply::Value { value: Some(vec![199_u64.saturating_sub(op)]) },
@@ -85,7 +91,7 @@ fn more_than_64_operations_may_be_open_at_once() {
     assert!(!is_ok(&history));
 }
 
-/// Sorting and searching decide the same on histories too long for brute force.
+/// The register algorithm and the search agree on histories that are too long for brute force.
 #[test]
 fn sorting_and_searching_agree() {
     let mut dice = Dice::new(23);
@@ -117,7 +123,7 @@ fn sorting_and_searching_agree() {
     assert!(legal > 500 && illegal > 500, "{legal} {illegal}");
 }
 
-/// What explains a violation is illegal by itself, and none of it can go.
+/// The core of an explanation is not linearizable by itself, and no read can be removed from it.
 #[test]
 fn explanations_are_illegal_and_minimal() {
     let mut dice = Dice::new(29);
@@ -131,7 +137,8 @@ fn explanations_are_illegal_and_minimal() {
             history.iter().filter(|op| explanation.core.contains(&op.op)).cloned().collect();
         assert_eq!(core.len(), explanation.core.len());
         assert!(explanation.minimal && !reference::linearizable(&Kv, &core), "{core:#?}");
-        // Writes are there for what was read, and refused ones in case they had worked.
+        // Try removing only reads. Writes are in the core because a read observed them, and failed
+        // compare-and-sets because they might otherwise have succeeded.
         for read in positions(&core, |op| matches!(op.call, Call::Get { .. })) {
             let mut fewer = core.clone();
             fewer.remove(read);
@@ -143,7 +150,7 @@ fn explanations_are_illegal_and_minimal() {
     assert!(explained > 300 && largest < 9, "{explained} {largest}");
 }
 
-/// The order told beside a verdict really is the longest.
+/// The order reported with a violation is the longest valid one.
 #[test]
 fn no_legal_order_is_longer_than_the_one_told() {
     fn longest(part: &[Operation], placed: &mut [bool], state: &Option<Vec<u64>>) -> usize {
@@ -172,7 +179,7 @@ fn no_legal_order_is_longer_than_the_one_told() {
         let report = check(&history, &Budget::default()).unwrap();
         let Verdict::Illegal(illegal) = &report.verdict else { continue };
         if report.keys_sorted > 0 {
-            continue; // Only a few operations were looked at.
+            continue; // The register algorithm reports an order of only the conflicting operations.
         }
         let told = |op: &&Operation| illegal.prefix.contains(&op.op) && op.returned.is_some();
         let most = longest(&history, &mut vec![false; history.len()], &None);
@@ -182,7 +189,8 @@ fn no_legal_order_is_longer_than_the_one_told() {
     assert!(compared > 300, "{compared}");
 }
 
-/// Of a long history the order told is at least one: the log it would be is verified.
+/// For a long history, the reported order is at least valid: it passes verification as a claimed
+/// log order.
 #[test]
 fn the_order_told_of_a_long_history_is_one() {
     for (number, calls) in CALLS.into_iter().enumerate() {
@@ -205,7 +213,7 @@ fn the_order_told_of_a_long_history_is_one() {
     }
 }
 
-/// Ways to break a history. Each returns whether it found something to break.
+/// A function that corrupts a history, and returns whether it found something to change.
 type Mutation = fn(&mut Vec<Operation>, &mut Dice) -> bool;
 
 const MUTATIONS: [(&str, Mutation); 7] = [
@@ -240,7 +248,7 @@ const MUTATIONS: [(&str, Mutation); 7] = [
     }),
     ("shorten an interval past a conflict", |history, dice| {
         let one = dice.below(history.len() as u64) as usize;
-        // Times are spread first, so that there is room for the moved invocation.
+        // Double all times first to make room for the moved invocation.
         let Some(returned) = history[one].returned else { return false };
         for operation in history.iter_mut() {
             operation.invoked *= 2;
@@ -323,8 +331,9 @@ fn one_wrong_answer_deep_inside_a_long_history_is_found() {
     }
 }
 
-/// The hard case: one huge key, many unknown outcomes, one stale read far inside. An honest
-/// `Unknown` is allowed, `Ok` is not. What was read was overwritten long ago, or never written.
+/// A hard case: one very long key with many unknown outcomes, and a read in the middle that returns
+/// a value that was overwritten long before or never written. The verdict may be `Unknown` but must
+/// not be `Ok`.
 #[test]
 fn one_stale_read_among_many_unknown_outcomes_is_never_ok() {
     let budget = Budget { configurations: 300_000, ..Budget::default() };
@@ -345,7 +354,7 @@ fn one_stale_read_among_many_unknown_outcomes_is_never_ok() {
             }
         }
     }
-    // Half of them are decided within this budget; none may be called legal.
+    // About half of the cases are decided within this budget.
     assert!(found >= 3, "{found}");
 }
 
@@ -366,7 +375,7 @@ fn what_means_nothing_changes_nothing() {
         }
         assert_eq!(is_ok(&renamed), ok, "names and time: {history:#?}");
 
-        // Two keys interleaved: legal exactly when both are.
+        // Two interleaved keys are linearizable exactly when each one is.
         let second = reference::random_kv(&mut dice, 9, round % 4);
         let mut both = history.clone();
         both.extend(second.iter().map(|operation| {
@@ -441,8 +450,8 @@ fn rename(operation: &mut Operation, token: impl Fn(u64) -> u64, to: u32) {
     }
 }
 
-/// Hints that lie in every way: wrong order, right order with wrong answers, shared, missing. No
-/// illegal history becomes ok, and no legal one illegal.
+/// Incorrect index hints never change the verdict, whether they give a wrong order, give the right
+/// order for wrong replies, are duplicated or are missing.
 #[test]
 fn a_lying_witness_changes_no_verdict() {
     let mut dice = Dice::new(13);

@@ -1,10 +1,13 @@
-//! Sequential consistency: one order that respects each client.
+//! Checks sequential consistency (Lamport 1979): a single order of all operations that respects
+//! each client's own order.
 //!
-//! Walk through the clients' programs in step: which operation of which client comes next? A
-//! situation is how far each client is and what the keys hold. Unlike linearizability this is not a
-//! matter of each key alone, but a key that has no order by itself settles it. Lamport 1979;
-//! deciding it is NP-complete (Gibbons and Korach 1997), so there is a budget. Reads at once: a
-//! read that is next and right changes nothing and hinders nobody.
+//! The search interleaves the clients' operation sequences. A search state consists of each
+//! client's progress and the state of each key. A read that is next for its client and valid is
+//! placed immediately, because it changes nothing and blocks no other operation.
+//!
+//! Unlike linearizability, sequential consistency cannot be established key by key, although one
+//! key without a valid order is enough to refute it. The problem is NP-complete (Gibbons and Korach
+//! 1997), so the search has a budget.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +20,7 @@ use crate::{
     space::{Space, StateId},
 };
 
-/// Decides the whole `history`, key by key first.
+/// Checks each key of `history` separately, and then all keys together.
 pub(super) fn check<M: Model>(
     model: &M,
     history: &[Operation<M::Call, M::Reply>],
@@ -67,14 +70,14 @@ pub(super) fn check<M: Model>(
     (verdict, sum)
 }
 
-/// How far each client is, and the state of each key.
+/// A search state: the number of operations placed for each client, and the state of each key.
 type SearchState = (Box<[u32]>, Box<[StateId]>);
 
 struct Walk<'a, C, R> {
     history: &'a [Operation<C, R>],
     programs: Vec<Vec<u32>>,
     spaces: Vec<Box<dyn Space + 'a>>,
-    /// By position: which space, and which class there.
+    /// For each operation, the index of its key's state space and its class in that space.
     of: Vec<(u32, u32)>,
     seen: FixedSet<SearchState>,
     cost: Cost,
@@ -104,7 +107,8 @@ impl<'a, C, R> Walk<'a, C, R> {
     fn run(&mut self, key: &str, budget: &Budget, stop: &mut dyn FnMut() -> bool) -> Verdict {
         let at: Box<[u32]> = vec![0; self.programs.len()].into();
         let states: Box<[StateId]> = self.spaces.iter().map(|space| space.initial()).collect();
-        // Depth first; how each situation was reached, to tell the longest order.
+        // Search depth first, recording how each search state was reached so that the longest order
+        // can be reported.
         let mut stack: Vec<(SearchState, usize, u32)> = vec![((at, states), usize::MAX, u32::MAX)];
         let mut came: Vec<(usize, u32)> = Vec::new();
         let mut best = (0, usize::MAX, u32::MAX);
@@ -160,7 +164,7 @@ impl<'a, C, R> Walk<'a, C, R> {
         Verdict::Illegal(Illegal { key: key.to_owned(), ops, prefix, stuck })
     }
 
-    /// A completed operation that is not placed yet.
+    /// Returns a completed operation that has not been placed yet, if there is one.
     fn waiting(&self, (at, _): &SearchState) -> Option<u32> {
         self.programs.iter().zip(at).find_map(|(own, &at)| {
             let next = *own.get(at as usize)?;
@@ -174,7 +178,7 @@ impl<'a, C, R> Walk<'a, C, R> {
         let state = situation.1[space as usize];
         let next = self.spaces[space as usize].step(state, class)?;
         if self.history[op as usize].returned.is_none() && next == state {
-            return None; // Left out instead.
+            return None; // An unknown-outcome operation that changes nothing can be omitted.
         }
         let mut after = situation.clone();
         after.0[client] += 1;

@@ -1,11 +1,14 @@
-//! Session guarantees: what one client may count on from one operation to its next.
+//! Checks session guarantees, which say what a client can rely on from one operation to the next.
 //!
-//! With values of their own, a read names the write it saw. A guarantee says which writes are
-//! visible to a read besides that one; all of those on its key must come before it in the one order
-//! of writes. The fewest visible writes demand the least, so they are worked out exactly, and what
-//! they demand is a graph: a circle in it breaks the guarantee. Terry and others 1994 (the four
-//! guarantees); Viotti and Vukolic 2016 (as demands on one order). At every level nobody reads what
-//! depends on their own later writes.
+//! Written values are unique, so each read identifies the write that it observed. A guarantee makes
+//! further writes visible to the read, and all of those on the same key must precede the observed
+//! one in a single order of writes. The checker computes the smallest visible sets, which impose
+//! the fewest constraints, and builds a graph from them. A cycle in the graph is a violation.
+//!
+//! Every level also forbids a client from reading a value that depends on its own later writes.
+//!
+//! The four guarantees are from Terry et al. 1994. Their formulation as constraints on one order
+//! follows Viotti and Vukolic 2016.
 
 use std::collections::BTreeMap;
 
@@ -18,20 +21,20 @@ use crate::{
     register::Access,
 };
 
-/// Which guarantees are asked for.
+/// The set of session guarantees to check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Guarantees {
-    /// Monotonic reads.
+    /// Whether to check monotonic reads.
     pub(super) reads: bool,
-    /// Monotonic writes.
+    /// Whether to check monotonic writes.
     pub(super) writes: bool,
-    /// Read your writes.
+    /// Whether to check read your writes.
     pub(super) own: bool,
-    /// Writes follow reads.
+    /// Whether to check writes follow reads.
     pub(super) follow: bool,
 }
 
-/// A set of writes.
+/// A set of writes, as a bit set of their numbers.
 #[derive(Clone, Debug)]
 struct Bits(Vec<u64>);
 
@@ -50,7 +53,7 @@ impl Bits {
         }
     }
 
-    /// The members from `start` up to `end` that are not in `without`.
+    /// Returns the members in `start..end` that are not in `without`.
     fn between(&self, start: u32, end: u32, without: &Self) -> Vec<u32> {
         let mut found = Vec::new();
         for at in start / 64..end.div_ceil(64) {
@@ -67,12 +70,13 @@ impl Bits {
     }
 }
 
-/// What an operation is here.
+/// The role of an operation in the session check.
 #[derive(Clone, Copy, Debug)]
 enum Kind {
-    /// Number of the write.
+    /// A write, with its number.
     Write(u32),
-    /// What it saw, and the range of the writes of its key.
+    /// A read, with the number of the write that it observed and the range of write numbers for its
+    /// key.
     Read {
         saw: Option<u32>,
         key: (u32, u32),
@@ -92,7 +96,8 @@ pub(super) fn check<M: Model>(
         Ok(found) => found,
         Err(read) => return Ok(broken(history, vec![read])),
     };
-    // Nobody reads what comes from their own future; the order found is one to work in.
+    // Client order and reads-from edges must be acyclic, or a client would read from its own
+    // future. The topological order also serves as the processing order below.
     let mut causes = Graph::new(history.len() as u32);
     for own in clients {
         for pair in own.windows(2) {
@@ -122,7 +127,8 @@ pub(super) fn check<M: Model>(
     }
     let mut demands = Constraints { graph: Graph::new(count as u32), by: FixedMap::default() };
     let empty = Bits::new(count);
-    // What each write brings with it, where that is more than itself.
+    // For each write, the set of writes that become visible with it. This is needed only for
+    // monotonic writes and writes follow reads.
     let mut brings: Vec<Bits> = vec![empty.clone(); if deep { count } else { 0 }];
     let mut sessions: Vec<Session> = clients.iter().map(|_| Session::new(count)).collect();
     for (step, position) in order.into_iter().enumerate() {
@@ -159,7 +165,8 @@ pub(super) fn check<M: Model>(
                     for &saw in &session.saw_since_write {
                         demands.add(saw, write, position);
                     }
-                    // Through this write, if the client's writes are ordered; else again.
+                    // If the client's writes are ordered, later ones inherit these constraints
+                    // through this one. Otherwise each later write needs its own edges.
                     if promises.writes {
                         session.saw_since_write.clear();
                     }
@@ -177,7 +184,8 @@ pub(super) fn check<M: Model>(
                 if let Some(saw) = saw {
                     if deep { visible.join(&brings[saw as usize]) } else { visible.insert(saw) }
                 }
-                // What an earlier read of the key settled is settled through what that one saw.
+                // Skip writes that are already ordered before the one that this client last read
+                // from the key. An edge from that write covers them by transitivity.
                 let settled = if promises.reads { &session.settled } else { &empty };
                 let mut before = visible.between(start, end, settled);
                 before.extend(session.saw.get(&(start, end)).filter(|_| promises.reads));
@@ -219,15 +227,18 @@ pub(super) fn check<M: Model>(
     })
 }
 
-/// What one client has done so far.
+/// The accumulated reads and writes of one client.
 #[derive(Debug)]
 struct Session {
-    /// What its writes bring, and what its reads saw brings.
+    /// The writes made visible by this client's own writes. The next field holds those made visible
+    /// by its reads.
     own: Bits,
     read: Bits,
-    /// Writes that come before what it last saw of their key.
+    /// The writes that are already ordered no later than the one that this client last read from
+    /// their key.
     settled: Bits,
-    /// What it last saw of each key, by the key's range.
+    /// The last write that this client read from each key, indexed by the key's range of write
+    /// numbers.
     saw: BTreeMap<(u32, u32), u32>,
     last_write: Option<u32>,
     saw_since_write: Vec<u32>,
@@ -246,7 +257,7 @@ impl Session {
     }
 }
 
-/// Which write must come before which, and the operation because of which.
+/// The ordering constraints between writes, each with the operation that caused it.
 #[derive(Debug)]
 struct Constraints {
     graph: Graph,
@@ -272,8 +283,8 @@ fn broken<C, R>(history: &[Operation<C, R>], mut core: Vec<u32>) -> Verdict {
 
 type Classified = (Vec<Kind>, Vec<u32>);
 
-/// Numbers the writes, those of one key together. The inner error: a read of something nobody
-/// wrote.
+/// Classifies the operations and numbers the writes, so that those of one key are consecutive. The
+/// inner error is the position of a read that returned a value which was never written.
 fn classify<M: Model>(
     model: &M,
     history: &[Operation<M::Call, M::Reply>],

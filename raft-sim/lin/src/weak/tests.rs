@@ -1,4 +1,5 @@
-//! The weaker levels against their definitions, read literally.
+//! Tests that compare the weaker consistency levels with literal implementations of their
+//! definitions.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +10,8 @@ use crate::{
     reference,
 };
 
-/// A random history of reads and writes with values of their own, of up to three clients and two
-/// keys. Writes of unknown outcome end their client.
+/// Generates a random history of reads and uniquely valued writes, with up to three clients and two
+/// keys. After an unknown outcome, a client continues under a new id.
 fn draw(dice: &mut Dice) -> Vec<Operation> {
     let clients = 1 + dice.below(3);
     let mut ids: Vec<u64> = (0..clients).collect();
@@ -26,7 +27,7 @@ fn draw(dice: &mut Dice) -> Vec<Operation> {
             values.push(value);
             (Call::Put { key, value }, Some(Reply::Done))
         } else {
-            // Also values of the other key, and ones that come later.
+            // The read may also return a value of the other key, or one that is written later.
             let value = dice.below(values.len() as u64 + 1);
             let value = (value > 0).then(|| vec![value]);
             (Call::Get { key }, Some(Reply::Value { value }))
@@ -42,7 +43,7 @@ fn draw(dice: &mut Dice) -> Vec<Operation> {
     history
 }
 
-/// One order of all, each client's in its own, tried one by one.
+/// Decides sequential consistency by trying every order that respects each client's own order.
 fn sequential(history: &[Operation]) -> bool {
     fn rest(history: &[Operation], placed: &mut [bool], states: &mut [Option<Vec<u64>>]) -> bool {
         if history.iter().zip(&*placed).all(|(op, placed)| *placed || op.returned.is_none()) {
@@ -98,8 +99,8 @@ fn sequential_consistency_agrees_with_trying_every_order() {
     assert!(legal > 2_000 && illegal > 2_000 && weaker > 500, "{legal} {illegal} {weaker}");
 }
 
-/// The definition: some order of all writes, and for each read the least set of visible writes
-/// that the guarantees ask for, grown until nothing changes.
+/// Decides the session guarantees from their definition, by trying orders of all writes. The
+/// smallest set of writes visible to each read is computed as a fixed point.
 fn keeps(history: &[Operation], promises: Guarantees) -> bool {
     let write = |op: &Operation| matches!(op.call, Call::Put { .. });
     let key = |at: usize| Kv.key(&history[at].call);
@@ -119,7 +120,7 @@ fn keeps(history: &[Operation], promises: Guarantees) -> bool {
         return false;
     }
     let saw = |at: usize| saw(at).flatten();
-    // Nothing comes from one's own future.
+    // No client may read from its own future.
     let mut leads: BTreeSet<(usize, usize)> = BTreeSet::new();
     for a in all.clone() {
         for b in all.clone() {
@@ -228,7 +229,7 @@ fn session_guarantees_agree_with_their_definition() {
     assert!(broken[2..].iter().all(|&count| (600..5_400).contains(&count)), "{broken:?}");
 }
 
-/// Each level on its own textbook case: kept by everything weaker, broken from there on.
+/// Each level rejects its textbook anomaly, as do stronger levels, while weaker levels accept it.
 #[test]
 fn the_levels_differ_where_they_should() {
     let op = |op: u64, client: u64, call: Call, reply: Reply| Operation {

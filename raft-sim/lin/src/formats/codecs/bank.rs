@@ -1,4 +1,4 @@
-//! Money moved between accounts, as Jepsen's bank test writes it.
+//! The codec for transfers between accounts, in the format of Jepsen's bank test.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +8,8 @@ use super::super::{
 };
 use crate::models::bank::{Accounts, Balances, Bank, Call, Reply};
 
-/// `transfer` with `{:from 1, :to 2, :amount 5}`, and `read`, which answers the balance of each
-/// account.
+/// A codec for the bank model. It accepts `transfer` with an argument such as
+/// `{:from 1, :to 2, :amount 5}`, and `read`, which returns all balances.
 #[derive(Debug, Default)]
 pub struct BankCodec {
     keys: Tokens,
@@ -17,7 +17,8 @@ pub struct BankCodec {
 }
 
 impl BankCodec {
-    /// JSON names accounts in text, where transfers have numbers.
+    /// Returns the token of an account. `"1"` and `1` are the same account, because JSON object
+    /// keys must be strings.
     fn account(&mut self, name: &Datum) -> u64 {
         match name.as_count() {
             Some(number) => self.accounts.number(&Datum::Int(number.into())),
@@ -38,7 +39,7 @@ impl BankCodec {
                 .iter()
                 .map(|(account, held)| Ok((self.account(account), balance(held)?)))
                 .collect(),
-            // Accounts 0, 1, 2, ….
+            // A list holds the balances of accounts 0, 1, 2 and so on.
             Datum::List(items) => items
                 .iter()
                 .enumerate()
@@ -128,7 +129,8 @@ impl Codec for BankCodec {
             let account = format_value(&self.accounts.name(account));
             return format!("{words}, but account {account} had a negative balance");
         }
-        // Money that appears or is lost is what people look for first.
+        // Mention the totals if they differ, because created or lost money is the most telling
+        // symptom.
         let sum = |balances: &Balances| balances.values().sum::<i128>();
         if sum(all) == sum(held) {
             return plain;

@@ -1,4 +1,4 @@
-//! Counters.
+//! The codec for counters.
 
 use super::{
     super::{
@@ -12,8 +12,10 @@ use crate::{
     models::counter::{self, Counter},
 };
 
-/// `add` with a number, `read`. An `add` may answer the sum behind it, if that differs from its
-/// argument it is taken as such only in our own format, where answers never repeat arguments.
+/// A codec for the counter model. It accepts `add` with a number, and `read`.
+///
+/// The result of an `add` is the new sum in the simulator's format, and a repetition of the
+/// argument in other formats.
 #[derive(Debug, Default)]
 pub struct CounterCodec {
     keys: Tokens,
@@ -21,7 +23,8 @@ pub struct CounterCodec {
 }
 
 impl CounterCodec {
-    /// `adds_answer`: whether what an `add` answers is the sum, rather than its argument again.
+    /// Creates a codec. If `adds_answer` is set, the result of an `add` is the new sum rather than
+    /// a repetition of its argument.
     #[must_use]
     pub fn new(adds_answer: bool) -> Self {
         Self { keys: Tokens::default(), adds_answer }

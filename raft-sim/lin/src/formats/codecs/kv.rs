@@ -1,4 +1,4 @@
-//! The simulator's own key-value operations: numbers on numbered keys.
+//! The codec for the simulator's key-value histories, in which keys and values are numbers.
 
 use super::{
     super::{
@@ -12,7 +12,8 @@ use crate::{
     models::kv::{Call, Kv, Reply},
 };
 
-/// The simulator's own key-value operations (docs/FORMATS.md, history).
+/// A codec for the simulator's key-value operations: `get`, `put`, `delete`, `cas` and `append`.
+/// `docs/FORMATS.md` specifies the format.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KvCodec;
 
@@ -110,7 +111,7 @@ impl Codec for KvCodec {
     }
 }
 
-/// A list as a value; nil if there is none.
+/// Converts a list of tokens to a value, or to nil if the key is absent.
 fn list(value: Option<&[u64]>, name: &dyn Fn(u64) -> Datum) -> Datum {
     value.map_or(Datum::Nil, |tokens| Datum::List(tokens.iter().copied().map(name).collect()))
 }

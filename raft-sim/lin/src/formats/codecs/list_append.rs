@@ -1,4 +1,4 @@
-//! Transactions that append to lists and read them, as Elle writes them.
+//! The codec for Elle's list-append transactions.
 
 use super::{
     super::{
@@ -12,8 +12,8 @@ use crate::{
     models::txn::{ListAppend, Step},
 };
 
-/// `txn` with a list of `[:append key value]` and `[:r key nil]`; it answers the same list with
-/// what the reads saw.
+/// A codec for the list-append model. It accepts `txn` with a list of `[:append key value]` and
+/// `[:r key nil]` steps. The reply is the same list with the results of the reads filled in.
 #[derive(Debug, Default)]
 pub struct ListAppendCodec {
     keys: Tokens,
@@ -23,7 +23,7 @@ pub struct ListAppendCodec {
 const TXN: &str = "a list of [append key value] and [r key nil]";
 
 impl ListAppendCodec {
-    /// The steps, and what stands in the third place of each read.
+    /// Parses a transaction into its steps and the result field of each read.
     fn steps<'a>(&mut self, txn: &'a Datum) -> Result<(Vec<Step>, Vec<&'a Datum>), String> {
         let Datum::List(items) = txn else { return Err(wrong_kind("the transaction", TXN, txn)) };
         let (mut steps, mut seen) = (Vec::new(), Vec::new());
@@ -66,7 +66,7 @@ impl Codec for ListAppendCodec {
             return Err(unknown_name(f, "txn"));
         }
         expect_nil("the key of a transaction", key)?;
-        // What an invoked read is said to have seen comes from its answer.
+        // Ignore any read results in the invocation. They are taken from the reply.
         self.steps(arg).map(|(steps, _)| steps)
     }
 
@@ -80,7 +80,7 @@ impl Codec for ListAppendCodec {
         }
         seen.into_iter()
             .map(|value| match value {
-                // An empty list is often written as nil.
+                // Tools often write nil for an empty list.
                 Datum::Nil => Ok(Vec::new()),
                 Datum::List(items) => {
                     Ok(items.iter().map(|item| self.values.number(item)).collect())

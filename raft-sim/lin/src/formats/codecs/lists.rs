@@ -1,7 +1,7 @@
-//! Codec of keys that hold lists: `get`, `put`, `append`, `delete`, `cas`, with any keys and values.
+//! The codec for keys that hold lists, with arbitrary keys and values.
 //!
-//! The simulator's own histories number both; other people's have names. `put` makes a list of one,
-//! `append` adds to it, `get` answers all of it.
+//! It accepts `get`, `put`, `append`, `delete` and `cas`. A `put` creates a one-element list, an
+//! `append` extends the list, and a `get` returns all of it.
 
 use super::{
     super::{
@@ -15,7 +15,7 @@ use crate::{
     models::kv::{Call, Kv, Reply},
 };
 
-/// Names instead of numbers.
+/// A codec for the key-value model that maps arbitrary keys and values to numbers.
 #[derive(Debug, Default)]
 pub(in crate::formats) struct ListsCodec {
     keys: FixedMap<Datum, u32>,
@@ -71,7 +71,7 @@ impl Codec for ListsCodec {
         let again = match (call, ret) {
             (Call::Get { .. }, Datum::Nil) => return Ok(Reply::Value { value: None }),
             (Call::Get { .. }, Datum::List(items)) => {
-                // An empty list is often written for nothing.
+                // Tools often write an empty list for an absent key.
                 let list: Vec<u64> = items.iter().map(|item| self.tokens.number(item)).collect();
                 return Ok(Reply::Value { value: (!list.is_empty()).then_some(list) });
             }

@@ -1,4 +1,4 @@
-//! Locks, with owners or without.
+//! The codec for locks, with or without owners.
 
 use super::{
     super::{
@@ -12,7 +12,8 @@ use crate::{
     models::lock::{self, Lock},
 };
 
-/// `acquire` and `release`, with an owner or nil; they answer nil or true, or false if refused.
+/// A codec for the lock model. It accepts `acquire` and `release` with an optional owner. A result
+/// of `false` means that the request was rejected, and nil or `true` means success.
 #[derive(Debug, Default)]
 pub struct LockCodec {
     keys: Tokens,

@@ -1,4 +1,4 @@
-//! One codec a file; what they share.
+//! The codecs of the built-in models, and their shared helpers.
 
 pub(super) mod bank;
 pub(super) mod counter;
@@ -22,7 +22,7 @@ use crate::{
     models::kv::{Call, Kv, Reply},
 };
 
-/// The name of the key of `call`.
+/// Returns the key of `call` as written in the file.
 fn named(keys: &FixedMap<Datum, u32>, call: &Call) -> Datum {
     let number = Kv.key(call);
     let found = keys.iter().find(|(_, other)| **other == number);
@@ -42,7 +42,7 @@ fn expect_nil(what: &str, value: &Datum) -> Result<(), String> {
     if *value == Datum::Nil { Ok(()) } else { Err(wrong_kind(what, "nil", value)) }
 }
 
-/// An answer that is nothing, or the argument again.
+/// Checks that the result `ret` is nil or, as `arg_again` indicates, a repetition of the argument.
 fn expect_echo(arg_again: bool, ret: &Datum) -> Result<(), String> {
     if *ret == Datum::Nil || arg_again {
         Ok(())

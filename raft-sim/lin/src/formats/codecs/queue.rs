@@ -1,4 +1,4 @@
-//! Queues of any values.
+//! The codec for FIFO queues of arbitrary values.
 
 use super::{
     super::{
@@ -12,7 +12,8 @@ use crate::{
     models::queue::{self, Queue},
 };
 
-/// `enqueue` with a value, `dequeue`, which answers a value, or nil if it found none.
+/// A codec for the queue model. It accepts `enqueue` with a value, and `dequeue`, which returns a
+/// value or nil if the queue was empty.
 #[derive(Debug, Default)]
 pub struct QueueCodec {
     keys: Tokens,

@@ -1,4 +1,4 @@
-//! Registers of any values.
+//! The codec for registers of arbitrary values.
 
 use super::{
     super::{
@@ -12,22 +12,27 @@ use crate::{
     models::kv::{Call, Kv, Reply},
 };
 
-/// Registers of any values: `read`, `write`, and `cas` with `[from to]`; or `get`, `put`, `delete`.
-/// Values and keys become numbers and are checked by the key-value model, where a register is a key
-/// that holds one token.
+/// A codec for registers. It accepts `read`, `write` and `cas` with `[from to]`, and also the names
+/// `get`, `put` and `delete`.
+///
+/// Keys and values are mapped to numbers for the key-value model, in which a register is a key that
+/// holds a single value.
 #[derive(Debug)]
 pub struct RegisterCodec {
     cas: bool,
     cas_failure_is_answer: bool,
     tokens: Tokens,
     keys: FixedMap<Datum, u32>,
-    /// The file says get and put, not read and write.
+    /// Whether the file uses `get` and `put` rather than `read` and `write`, so that messages can
+    /// do the same.
     gets: bool,
 }
 
 impl RegisterCodec {
-    /// `cas`: whether that operation is known. `cas_failure_is_answer`: whether its failure says
-    /// that the value differed (`jepsen.log`), or only that nothing happened.
+    /// Creates a codec. `cas` enables the compare-and-set operation.
+    ///
+    /// If `cas_failure_is_answer` is set, a failed compare-and-set means that the value differed,
+    /// as in `jepsen.log`. Otherwise it only means that the operation had no effect.
     #[must_use]
     pub fn new(cas: bool, cas_failure_is_answer: bool) -> Self {
         let (tokens, keys) = (Tokens::default(), FixedMap::default());
@@ -38,7 +43,7 @@ impl RegisterCodec {
         self.tokens.number(value)
     }
 
-    /// `nil` is "no value".
+    /// Returns the token for `value`, or `None` for nil, which denotes an empty register.
     fn held(&mut self, value: &Datum) -> Option<u64> {
         (*value != Datum::Nil).then(|| self.token(value))
     }
@@ -87,12 +92,12 @@ impl Codec for RegisterCodec {
     }
 
     fn reply(&mut self, call: &Call, ret: &Datum) -> Result<Reply, String> {
-        // Formats with one entry for argument and result repeat the argument here.
+        // Formats that use one field for both argument and result repeat the argument in the reply.
         let repeated = match (call, ret) {
             (Call::Get { .. }, _) => {
                 return Ok(Reply::Value { value: self.held(ret).map(|token| vec![token]) });
             }
-            // Ours: whether it took effect.
+            // The simulator's format reports whether the swap took effect.
             (Call::Cas { .. }, &Datum::Bool(ok)) => return Ok(Reply::Swapped { ok }),
             (_, Datum::Nil) | (Call::Delete { .. }, _) => true,
             (&Call::Put { value, .. }, ret) => self.token(ret) == value,

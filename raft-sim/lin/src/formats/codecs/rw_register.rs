@@ -1,4 +1,4 @@
-//! Transactions that read and write registers, as Elle writes them.
+//! The codec for Elle's read-write register transactions.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ use crate::{
     models::rw_register::{RwRegister, Step},
 };
 
-/// `txn` with a list of `[:w key value]` and `[:r key nil]`; it answers the same list with what the
-/// reads saw.
+/// A codec for the `rw-register` model. It accepts `txn` with a list of `[:w key value]` and
+/// `[:r key nil]` steps. The reply is the same list with the results of the reads filled in.
 #[derive(Debug, Default)]
 pub struct RwRegisterCodec {
     keys: Tokens,
@@ -25,7 +25,7 @@ pub struct RwRegisterCodec {
 const TXN: &str = "a list of [w key value] and [r key nil]";
 
 impl RwRegisterCodec {
-    /// The steps, and what stands in the third place of each read.
+    /// Parses a transaction into its steps and the result field of each read.
     fn steps<'a>(&mut self, txn: &'a Datum) -> Result<(Vec<Step>, Vec<&'a Datum>), String> {
         let Datum::List(items) = txn else { return Err(wrong_kind("the transaction", TXN, txn)) };
         let (mut steps, mut seen) = (Vec::new(), Vec::new());

@@ -1,4 +1,4 @@
-//! Sets of any elements.
+//! The codec for sets of arbitrary elements.
 
 use super::{
     super::{
@@ -9,7 +9,8 @@ use super::{
 };
 use crate::models::set::{self, Set};
 
-/// `add`, `remove`, `contains` with an element, `read`.
+/// A codec for the set model. It accepts `add`, `remove` and `contains` with an element, and
+/// `read`.
 #[derive(Debug, Default)]
 pub struct SetCodec {
     keys: Tokens,
@@ -18,8 +19,8 @@ pub struct SetCodec {
 }
 
 impl SetCodec {
-    /// `repeats`: whether what an `add` or `remove` answers may be its argument again, which is
-    /// then not taken for whether it changed something.
+    /// Creates a codec. If `repeats` is set, the result of an `add` or `remove` may repeat its
+    /// argument. Such a result is then not read as a boolean that reports a change.
     #[must_use]
     pub fn new(repeats: bool) -> Self {
         Self { repeats, ..Self::default() }
@@ -38,7 +39,7 @@ impl SetCodec {
     }
 }
 
-/// Elements of a set or queue that are told one by one.
+/// The maximum number of elements listed in a message.
 const ELEMENTS_MAX: usize = 20;
 
 impl Codec for SetCodec {

@@ -1,4 +1,4 @@
-//! Keys that hold text, empty at first.
+//! The codec for keys that hold strings.
 
 use super::super::{
     codec::{Codec, asked, format_near_difference, format_value, unknown_name, wrong_kind},
@@ -6,7 +6,7 @@ use super::super::{
 };
 use crate::{model::Model, models::strings};
 
-/// String values that start empty: `get`, `put`, `append`.
+/// A codec for string values that start empty. It accepts `get`, `put` and `append`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StringsCodec;
 

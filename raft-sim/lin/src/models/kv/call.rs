@@ -2,67 +2,66 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What a client asks for. Values are unique tokens; a key that was never written or was deleted
-/// is absent.
+/// A client operation on the key-value store. A key is absent if it was never written or has been
+/// deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(tag = "f", rename_all = "kebab-case")]
 pub enum Call {
-    /// Read.
+    /// Reads the list of values of a key.
     Get {
-        /// Key.
+        /// The key to read.
         key: u32,
     },
-    /// Write.
+    /// Replaces the contents of a key with a single value.
     Put {
-        /// Key.
+        /// The key to write.
         key: u32,
-        /// New value.
+        /// The new value.
         value: u64,
     },
-    /// Remove.
+    /// Removes a key.
     Delete {
-        /// Key.
+        /// The key to read.
         key: u32,
     },
-    /// Write `new` if the key holds `old` (`None`: is absent).
+    /// Compare-and-set: writes `new` if the key holds exactly `old`.
     Cas {
-        /// Key.
+        /// The key to update.
         key: u32,
-        /// Expected value.
+        /// The expected value, or `None` if the key must be absent.
         old: Option<u64>,
-        /// New value.
+        /// The value to write.
         new: u64,
     },
-    /// Append a token to the key's list of values.
+    /// Appends a value to the list of a key, creating the key if necessary.
     Append {
-        /// Key.
+        /// The key to write.
         key: u32,
-        /// Token.
+        /// The value to append.
         value: u64,
     },
 }
 
-/// What a client is told. A key's value is a list of tokens: `Put` makes it one token, `Append`
-/// adds one.
+/// The response to a client operation on the key-value store.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(tag = "r", rename_all = "kebab-case")]
 pub enum Reply {
-    /// What a read saw; `None` for absent.
+    /// The result of a read.
     Value {
-        /// The list.
+        /// The key's list of values, or `None` if the key is absent.
         value: Option<Vec<u64>>,
     },
-    /// Put, delete or append was done.
+    /// A put, delete or append has been applied.
     Done,
-    /// Compare-and-set: whether it took effect.
+    /// The result of a compare-and-set.
     Swapped {
-        /// Whether.
+        /// Whether the comparison matched and the value was written.
         ok: bool,
     },
 }
 
 impl Call {
-    /// The key it is about.
+    /// Returns the key on which the call operates.
     #[must_use]
     pub const fn key(&self) -> u32 {
         match self {
@@ -74,7 +73,7 @@ impl Call {
         }
     }
 
-    /// Whether it only reads.
+    /// Returns whether the call is read-only.
     #[must_use]
     pub const fn is_read(&self) -> bool {
         matches!(self, Self::Get { .. })

@@ -1,10 +1,13 @@
-//! An order of transactions on registers whose writes are all different.
+//! A specialized search for register transactions in which every written value is unique.
 //!
-//! Then a read names its writer, and a value that somebody will still read must not be overwritten. So
-//! what the registers hold follows, as far as it matters, from which transactions are placed, and
-//! nearly every wrong turn is seen at once. Walk the returns in order of time as the general search
-//! does, but without states. A transaction of unknown outcome took effect exactly if somebody read
-//! what it wrote: in any other order it can be left out.
+//! A read then identifies its writer, and a value must not be overwritten while an unplaced
+//! transaction still has to read it. The relevant contents of the registers therefore follow from
+//! the set of placed transactions, and nearly every wrong choice is detected immediately. The
+//! algorithm processes returns in time order like the general search, but does not need model
+//! states.
+//!
+//! A transaction with an unknown outcome is treated as committed exactly if another one read a
+//! value that it wrote. Otherwise it can be left out of any valid order.
 
 use std::collections::BTreeSet;
 
@@ -20,20 +23,21 @@ use crate::{
 
 const NONE: u32 = u32::MAX;
 
-/// What a register holds from a write on; the first of each register is what it began with.
+/// One version of a register, created by a write. The first version of each register is its initial
+/// state.
 #[derive(Clone, Copy, Debug)]
 struct Version {
     key: u32,
-    /// Transactions that read it and are not placed yet.
+    /// The number of unplaced transactions that read this version.
     readers: u32,
     writer: u32,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Transaction {
-    /// Versions read from others, each once.
+    /// The distinct versions that the transaction read, excluding its own writes.
     reads: Vec<u32>,
-    /// Versions left behind, one a register.
+    /// The versions that the transaction installs, one for each register that it writes.
     writes: Vec<u32>,
     takes_part: bool,
 }
@@ -43,7 +47,7 @@ fn illegal(core: impl IntoIterator<Item = u32>) -> Quick {
     Quick::Illegal(core.into_iter().collect())
 }
 
-/// Decides one group of registers, in order of invocation.
+/// Decides the transactions of one group of registers, given in order of invocation.
 pub(super) fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
     let (transactions, versions) = match resolve_reads(history) {
         Ok(understood) => understood,
@@ -57,7 +61,7 @@ pub(super) fn decide(history: &[&Operation<Call, Reply>]) -> Quick {
     }
 }
 
-/// Dead ends of which the circle is looked at.
+/// The maximum number of dead ends that are examined for a dependency cycle to report.
 const CIRCLES_MAX: usize = 64;
 
 fn walk<M: Mask>(
@@ -74,8 +78,9 @@ fn walk<M: Mask>(
     if !matches!(decided, Quick::Illegal(_)) {
         return decided;
     }
-    // The same way again, to see what stood in the way where it led furthest. A circle may be due to
-    // an earlier choice; what contradicts itself has no order alone either.
+    // Repeat the search to find what blocked it at its furthest point. A cycle found there may be
+    // due to an earlier choice, so report it only if its transactions also have no valid order by
+    // themselves.
     let mut left = CIRCLES_MAX;
     let few = Walk::<M>::new(transactions, versions, events).run(&mut |walk| {
         if walk.next_return < furthest || left == 0 {
@@ -91,7 +96,8 @@ fn walk<M: Mask>(
     }
 }
 
-/// Whether the transactions of `core` have no order whenever what they read was written.
+/// Returns whether the transactions in `core` have no valid order, even if the writers that they
+/// read from may take effect at any time after their invocation.
 fn is_contradiction(
     history: &[&Operation<Call, Reply>],
     transactions: &[Transaction],
@@ -115,13 +121,15 @@ fn is_contradiction(
     matches!(decided, Quick::Illegal(_))
 }
 
-/// Finds out who read what from whom.
+/// Resolves every read to the version that it observed. Returns a verdict early if a read is
+/// impossible or the algorithm does not apply.
 fn resolve_reads(
     history: &[&Operation<Call, Reply>],
 ) -> Result<(Vec<Transaction>, Vec<Version>), Quick> {
     let mut keys: FixedMap<u64, u32> = FixedMap::default();
     let mut versions: Vec<Version> = Vec::new();
-    // Every write, and the version it is if its transaction does not overwrite it itself.
+    // Maps each write to its transaction and version. A write that its own transaction overwrites
+    // has no version.
     let mut written: FixedMap<(u64, u64), (u32, u32)> = FixedMap::default();
     let mut transactions = vec![Transaction::default(); history.len()];
     for key in history.iter().flat_map(|operation| &operation.call).map(|step| step.key()) {
@@ -192,7 +200,8 @@ fn resolve_reads(
                     {
                         version
                     }
-                    // Overwritten before anybody else could see it, or not written yet.
+                    // The value was overwritten within its own transaction, or had not been written
+                    // yet.
                     Some(&(writer, _)) => return Err(illegal([writer, reader])),
                     None => return Err(Quick::Illegal(vec![reader])),
                 },
@@ -207,18 +216,21 @@ fn resolve_reads(
     Ok((transactions, versions))
 }
 
-/// Who begins when, and by when each must be placed.
+/// The order in which transactions begin, and the return by which each must be placed.
 #[derive(Debug)]
 struct Events {
-    /// By position: a place among those open at once, and by which return it is placed.
+    /// For each transaction, its slot among those that are pending at the same time. The next field
+    /// holds the rank of the return by which it must be placed.
     slot: Vec<u32>,
     end: Vec<u32>,
-    /// Positions in order of return.
+    /// The positions of the completed transactions, in order of return.
     returns: Vec<u32>,
-    /// In order of invocation; `entered` tells how many before each return.
+    /// The positions of the participating transactions, in order of invocation. The next field
+    /// counts how many are invoked before each return.
     begins: Vec<u32>,
     entered: Vec<u32>,
-    /// Positions that are surely placed once each return is passed.
+    /// For each return, the transactions that must be in the serial order by then, and so free
+    /// their slots in the table of pending transactions.
     leaves: Vec<Vec<u32>>,
     slots: usize,
 }
@@ -235,7 +247,7 @@ impl Events {
         let mut returns: Vec<u32> = begins.iter().copied().filter(|at| end(at).is_some()).collect();
         returns.sort_by_key(end);
         let mut rank = vec![NONE; history.len()];
-        // A write of unknown outcome is there before the first that read it returns.
+        // A write with an unknown outcome must take effect before the first of its readers returns.
         for (number, &reader) in returns.iter().enumerate() {
             for &version in &transactions[reader as usize].reads {
                 if let Some(writer) = rank.get_mut(versions[version as usize].writer as usize) {
@@ -271,10 +283,10 @@ impl Events {
     }
 }
 
-/// Situations visited for each transaction; with more, the general search has to decide.
+/// The number of search states allowed per transaction. Beyond this, the general search takes over.
 const VISITED_EACH: usize = 64;
 
-/// A situation on the way, and what can still be tried there.
+/// A search state on the current path, with its untried candidates.
 struct Frame<M> {
     next_return: u32,
     placed: M,
@@ -288,12 +300,13 @@ struct Walk<'a, M> {
     events: &'a Events,
     next_return: u32,
     placed: M,
-    /// By slot, placed or not.
+    /// The pending transactions by slot number, including those already added to the order being
+    /// built.
     open: Vec<u32>,
-    /// By register: its version now.
+    /// The current version of each register.
     current: Vec<u32>,
     order: Vec<u32>,
-    /// Versions overwritten, to take a placement back.
+    /// A stack of overwritten versions, for undoing placements.
     overwritten: Vec<u32>,
     seen: FixedSet<(u32, M)>,
 }
@@ -307,7 +320,7 @@ impl<'a, M: Mask> Walk<'a, M> {
             next_return: 0,
             placed: M::empty(events.slots),
             open: vec![NONE; events.slots],
-            // Registers are numbered by their first versions.
+            // A register is identified by the number of its initial version.
             current: (0..versions.len() as u32).collect(),
             order: Vec::new(),
             overwritten: Vec::new(),
@@ -317,7 +330,8 @@ impl<'a, M: Mask> Walk<'a, M> {
         walk
     }
 
-    /// `at_dead_end` may end it with a core.
+    /// Runs the search. `at_dead_end` is called at each dead end, and can end the search by
+    /// returning a verdict.
     fn run(mut self, at_dead_end: &mut dyn FnMut(&Self) -> Option<Quick>) -> Quick {
         let visited_max = VISITED_EACH * self.transactions.len() + 1_000;
         let mut frames: Vec<Frame<M>> = Vec::new();
@@ -326,7 +340,7 @@ impl<'a, M: Mask> Walk<'a, M> {
             let mut candidates = Vec::new();
             if self.seen.insert((self.next_return, self.placed.clone())) {
                 candidates.extend(self.unplaced().filter(|&at| self.can_follow(at)));
-                // The first to return is tried first.
+                // Candidates are popped from the end, so the one that returns first is tried first.
                 candidates.sort_by_key(|&at| core::cmp::Reverse(self.events.end[at as usize]));
             }
             if self.seen.len() > visited_max {
@@ -365,7 +379,8 @@ impl<'a, M: Mask> Walk<'a, M> {
         open.filter(|&(slot, &at)| at != NONE && !self.placed.has(slot as u32)).map(|(_, &at)| at)
     }
 
-    /// Whether everything it read is there, and nothing it overwrites will be read.
+    /// Returns whether transaction `at` can be placed next: all versions that it read are current,
+    /// and no other transaction still has to read one that it overwrites.
     fn can_follow(&self, at: u32) -> bool {
         let Transaction { reads, writes, .. } = &self.transactions[at as usize];
         let now = |version: u32| self.current[self.versions[version as usize].key as usize];
@@ -407,8 +422,11 @@ impl<'a, M: Mask> Walk<'a, M> {
         }
     }
 
-    /// Places what hinders nobody, and passes every return that is satisfied. A transaction hinders
-    /// nobody if nobody reads what it writes: take an order in which it comes later and move it here.
+    /// Places all transactions that need no branching, and advances past each return whose
+    /// transaction is placed.
+    ///
+    /// A transaction whose writes are never read can be placed as soon as it is able to run,
+    /// because any valid order that has it later stays valid if it is moved here.
     fn settle(&mut self) {
         loop {
             let harmless = |at: &u32| {
@@ -455,8 +473,8 @@ impl<'a, M: Mask> Walk<'a, M> {
         }
     }
 
-    /// At a dead end everything waits for something else: whoever follows that goes in a circle,
-    /// which cannot be.
+    /// Returns the transactions of a dependency cycle at a dead end. Every unplaced transaction
+    /// there waits for another, so following the waits must lead to a cycle.
     fn blocked(&self) -> BTreeSet<u32> {
         let placed: FixedSet<u32> = self.order.iter().copied().collect();
         let awaited = self.events.returns[self.next_return as usize];
@@ -464,7 +482,7 @@ impl<'a, M: Mask> Walk<'a, M> {
         let mut at = awaited;
         while !way.contains(&at) {
             way.push(at);
-            // What has not begun yet waits until the awaited one has returned.
+            // A transaction that has not been invoked yet waits for the one that returns next.
             let begun = self.unplaced().any(|open| open == at);
             at = if begun { self.waits_for(at, &placed, &mut seen_by) } else { awaited };
         }
@@ -472,7 +490,8 @@ impl<'a, M: Mask> Walk<'a, M> {
         way.drain(start..).chain(seen_by).filter(|&at| at != NONE).collect()
     }
 
-    /// What must come before `at`. `writers` gets who wrote what that one will read.
+    /// Returns a transaction that must precede `at`. If that is a reader of a version that `at`
+    /// would overwrite, also adds the writer of the version to `writers`.
     fn waits_for(&self, at: u32, placed: &FixedSet<u32>, writers: &mut Vec<u32>) -> u32 {
         let Transaction { reads, writes, .. } = &self.transactions[at as usize];
         let now = |version: u32| self.current[self.versions[version as usize].key as usize];
