@@ -1,8 +1,9 @@
-//! `check`: a campaign in one line, for tests.
+//! Helpers that run the simulator from a Rust test.
 //!
-//! A test that runs seeds should say, when it fails, what happened and how to see
-//! it again. The failing schedule is written beside the test's other temporary files, complete
-//! with every exceptional fate, so the command works on any machine that has the file.
+//! [`check`] runs a range of seeds, and [`replay`] runs a saved schedule. When a seed fails, the
+//! panic message describes the failure and gives a command that reproduces it. The failing schedule
+//! is written to the temporary directory with every injected outcome (drop, delay, duplicate)
+//! listed, so the command works on any host that has the file.
 
 use core::ops::Range;
 use std::fmt::Write as _;
@@ -17,13 +18,14 @@ use crate::{
     trace::document::{read_schedule, write_schedule},
 };
 
-/// Lines of the trace that the story ends with.
+/// The number of trace lines, counted from the end, that a failure message includes.
 const STORY_LINES: usize = 16;
 
 /// Runs `plan` on `system` once for each of `seeds`.
 ///
 /// # Panics
-/// On the first run that is not clean (or excused by its own plan), with the story and the one
+/// Panics on the first run whose verdict is neither clean nor excused. A run is excused if its own
+/// plan made a liveness goal unreachable. The message contains the last events of the run and a
 /// command that reproduces it.
 pub fn check(system: &System, plan: &Plan, seeds: Range<u64>) {
     for seed in seeds {
@@ -36,10 +38,12 @@ pub fn check(system: &System, plan: &Plan, seeds: Range<u64>) {
     }
 }
 
-/// Runs `schedule`, the text of a `schedule.json`, on `system`, without the oracles in `without`.
+/// Replays `schedule`, the contents of a `schedule.json` file, on `system`. The oracles listed in
+/// `without` are disabled.
 ///
 /// # Panics
-/// With the story if a rule is broken, the system panics or hangs, and if the text is no schedule.
+/// Panics with an explanation if an invariant is violated, if the system panics or hangs, or if
+/// `schedule` cannot be parsed.
 pub fn replay(system: &System, schedule: &str, without: &[OracleId]) {
     let schedule = match read_schedule(schedule.as_bytes()) {
         Ok(schedule) => schedule,
@@ -77,7 +81,8 @@ fn failed(system: &System, schedule: &Schedule, seed: u64, outcome: &RunOutcome)
         }
         let _ = writeln!(text);
     }
-    // Once the bug is mended it goes on, as hard as its seed.
+    // Flag the saved run as generated from a seed, so that once the bug is fixed, its replay
+    // continues past the failure with the seed's random faults.
     let complete = again.materialised.map(|listed| Schedule { drawn: true, ..listed });
     let complete = complete.as_ref().unwrap_or(schedule);
     let path = std::env::temp_dir().join(format!("raft-sim-{}-{seed}.schedule.json", system.name));

@@ -1,12 +1,13 @@
-//! Hash maps with one fixed hasher, for look-ups that are never iterated.
+//! Hash maps and sets with a fixed hasher, for lookups only.
 //!
-//! A map with a per-process hash seed makes a run depend on the process. These
-//! aliases always hash the same way, and the lint `iter_over_hash_type` keeps anyone from
-//! depending on their order.
+//! A per-process hash seed would make runs differ between processes. These aliases always hash the
+//! same way, and the `iter_over_hash_type` lint prevents code from depending on their iteration
+//! order.
 
 use core::hash::{BuildHasherDefault, Hasher};
 
-/// A fixed multiply-and-rotate hasher. Not resistant to chosen keys; nothing here is hostile.
+/// A deterministic multiply-and-rotate hasher. It does not resist hash flooding, because the
+/// simulator's keys are trusted.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FixedHash(u64);
 
@@ -22,13 +23,15 @@ impl FixedHash {
 impl Hasher for FixedHash {
     #[inline]
     fn finish(&self) -> u64 {
-        // hashbrown takes its control byte from the top bits: spread the low ones upwards.
+        // hashbrown uses both the top bits (control byte) and the low bits (bucket). Fold the
+        // well-mixed high half into the low half.
         self.0 ^ (self.0 >> 32)
     }
 
     #[inline]
     fn write(&mut self, bytes: &[u8]) {
-        // Whole words are read in place; a copy of unknown length would be a call for each.
+        // Read whole words in place, because a variable-length copy would cost a function call per
+        // word.
         let (words, rest) = bytes.as_chunks();
         for word in words {
             self.mix(u64::from_le_bytes(*word) ^ 8 << 56);
@@ -60,9 +63,9 @@ impl Hasher for FixedHash {
     }
 }
 
-/// The one hasher.
+/// The `BuildHasher` for [`FixedHash`].
 pub type FixedHasher = BuildHasherDefault<FixedHash>;
-/// A map for look-ups only; never iterate it.
+/// A hash map with a deterministic hasher. Use it for lookups only and do not iterate over it.
 pub type FixedMap<K, V> = hashbrown::HashMap<K, V, FixedHasher>;
-/// A set for look-ups only; never iterate it.
+/// A hash set with a deterministic hasher. Use it for lookups only and do not iterate over it.
 pub type FixedSet<K> = hashbrown::HashSet<K, FixedHasher>;

@@ -1,10 +1,10 @@
-//! The rolling digest: one 64-bit number that depends on everything that happened.
+//! The rolling digest of a run: a 64-bit hash of every event so far.
 //!
-//! Each event folds its content and the visible state it changed into the digest;
-//! two runs with equal digests were the same run. Frozen: a change of this function changes every
-//! stored digest.
+//! Each event adds its content, and the visible state that it changed, to the digest. Two runs with
+//! equal digests are considered identical. The hash function must never change, because that would
+//! invalidate every stored digest.
 
-/// A running digest.
+/// An incremental, order-sensitive 64-bit hash of words and byte strings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Digest(u64);
 
@@ -19,24 +19,25 @@ impl Default for Digest {
 }
 
 impl Digest {
-    /// The digest of nothing.
+    /// Creates the digest of empty input.
     #[must_use]
     pub const fn new() -> Self {
         Self(START)
     }
 
-    /// Folds in one word.
+    /// Adds one 64-bit word to the digest.
     #[inline]
     pub const fn word(&mut self, word: u64) {
         let product = ((self.0 ^ K1) as u128).wrapping_mul((word ^ K2) as u128 | 1 << 64);
         self.0 = (product as u64) ^ ((product >> 64) as u64) ^ word;
     }
 
-    /// Folds in bytes, with their length.
+    /// Adds the length of `bytes` and then their contents to the digest.
     #[inline]
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.word(bytes.len() as u64);
-        // Whole words are read in place; a copy of unknown length would be a call for each.
+        // Read whole words in place, because a variable-length copy would cost a function call per
+        // word.
         let (words, rest) = bytes.as_chunks();
         for word in words {
             self.word(u64::from_le_bytes(*word));
@@ -46,20 +47,20 @@ impl Digest {
         }
     }
 
-    /// The digest so far.
+    /// Returns the hash of everything added so far.
     #[must_use]
     pub const fn value(&self) -> u64 {
         self.0
     }
 }
 
-/// A digest as it stands in files.
+/// Formats a digest as 16 lowercase hex digits, the form used in files.
 #[must_use]
 pub fn hex(digest: u64) -> String {
     format!("{digest:016x}")
 }
 
-/// A digest out of a file; `None` unless it is 16 lower-case hex digits.
+/// Parses a digest from a file. Returns `None` unless `text` is exactly 16 lowercase hex digits.
 #[must_use]
 pub fn unhex(text: &str) -> Option<u64> {
     let plain = text.len() == 16 && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
@@ -79,7 +80,7 @@ mod tests {
         digest.value()
     }
 
-    /// Words that real events are made of, small ones above all.
+    /// Returns test inputs: small numbers as in real events, random words, and the hash constants.
     fn samples() -> Vec<u64> {
         let random = ChaCha8Rng::seed_from_u64(1).random_iter::<u64>();
         (0..200).chain(random.take(200)).chain([K1, K2, START, u64::MAX]).collect()
@@ -113,7 +114,7 @@ mod tests {
 
     #[test]
     fn one_flipped_bit_changes_about_half() {
-        // Flips of one bit of an early word, seen right after it and one word later.
+        // Flip one bit of a word, and compare the digests both immediately and one word later.
         for later in [&[][..], &[7][..]] {
             let mut flips = [0_u32; 64];
             let mut cases = 0_u32;
@@ -145,14 +146,15 @@ mod tests {
 
     #[test]
     fn no_word_and_no_state_swallows_the_past() {
-        // A product with a zero factor must not make all histories equal.
+        // A zero factor in the multiplication must not erase earlier input.
         for word in [0, K1, K2, u64::MAX, 1] {
             let ends: std::collections::BTreeSet<u64> =
                 samples().iter().map(|first| of(&[*first, word, word])).collect();
             let starts: std::collections::BTreeSet<u64> = samples().into_iter().collect();
             assert_eq!(ends.len(), starts.len(), "{word:x}");
         }
-        // Nor may the state that meets the first factor forget what comes.
+        // A state equal to `K1` makes the first factor zero, but must still be affected by the next
+        // word.
         let mut zero = Digest(K1);
         zero.word(5);
         let mut other = Digest(K1);

@@ -1,84 +1,86 @@
-//! What can be wrong before or around a command, and what to do about it.
+//! Errors that prevent a command from doing its work.
 //!
-//! Every message names the thing that was wrong, why, and the next step. Bad
-//! arguments and unreadable input are the caller's (2); a full disk or a forbidden folder is the
-//! machine's (6).
+//! Each message names what was wrong, why, and what to do next. Invalid arguments and unreadable
+//! input are usage errors (exit code 2). Environment failures, such as a full disk or missing write
+//! permission, have exit code 6.
 
 use core::fmt;
 use std::path::PathBuf;
 
 use crate::exit::Exit;
 
-/// Why a command could not do its work.
+/// The error returned when a command cannot do its work.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum CliError {
-    /// A name that is none of the known ones.
+    /// A name matches none of the known names.
     UnknownName {
-        /// What kind of name (`system`, `axis`, …).
+        /// The category of the name, such as `system` (a Raft implementation) or `axis` (a kind of
+        /// fault).
         what: &'static str,
-        /// What was given.
+        /// The name that was given.
         given: String,
-        /// What exists.
+        /// The valid names.
         known: Vec<String>,
     },
-    /// A value that cannot be understood.
+    /// A flag or field has an invalid value.
     BadValue {
-        /// The flag or field.
+        /// The name of the flag or field.
         what: String,
-        /// What was given.
+        /// The value that was given.
         given: String,
-        /// What would be right.
+        /// A description of the valid values.
         expected: String,
     },
-    /// A file or folder that cannot be read.
+    /// A file or directory cannot be read.
     Unreadable {
-        /// Which.
+        /// The path that could not be read.
         path: PathBuf,
-        /// Why, in the system's words.
+        /// The operating system's error message.
         why: String,
     },
-    /// A file that was read and makes no sense.
+    /// A file was read, but its contents are invalid.
     Malformed {
-        /// Which.
+        /// The path that could not be read.
         path: PathBuf,
-        /// What is wrong and where.
+        /// A description of the problem and its location in the file.
         why: String,
     },
-    /// A path for output that can never work, whatever the permissions.
+    /// An output path is unusable regardless of permissions, for example because one of its parents
+    /// is a file.
     BadOutput {
-        /// Which.
+        /// The path that could not be read.
         path: PathBuf,
-        /// Why.
+        /// The reason why the path is unusable.
         why: String,
     },
-    /// Output that the operating system refused.
+    /// The operating system rejected a write to the output location.
     Unwritable {
-        /// Which.
+        /// The path that could not be read.
         path: PathBuf,
-        /// Why, in the system's words.
+        /// The operating system's error message.
         why: String,
     },
-    /// The same of a place that another flag than `--out` names.
+    /// The operating system rejected a write to a path given by a flag other than `--out`.
     UnwritableFor {
-        /// The flag.
+        /// The flag that specified the path.
         flag: &'static str,
-        /// Which.
+        /// The path that could not be read.
         path: PathBuf,
-        /// Why, in the system's words.
+        /// The operating system's error message.
         why: String,
     },
-    /// Results that stdout did not take.
+    /// Writing the results to stdout failed.
     Unprintable {
-        /// Why, in the system's words.
+        /// The operating system's error message.
         why: String,
     },
-    /// The simulator itself failed.
+    /// The simulator itself failed, for the given reason.
     Internal(String),
 }
 
 impl CliError {
-    /// The exit code it leads to.
+    /// Returns the exit code for this error.
     #[must_use]
     pub const fn exit(&self) -> Exit {
         match self {
@@ -94,7 +96,7 @@ impl CliError {
         }
     }
 
-    /// The same error of a place that `flag` names, and not `--out`.
+    /// Converts an output error so that its message refers to `flag` instead of `--out`.
     pub(crate) fn for_flag(self, flag: &'static str) -> Self {
         match self {
             Self::BadOutput { path, why } => Self::BadValue {

@@ -1,35 +1,36 @@
-//! Exit codes: what a shell, a bisect or a CI job may rely on.
+//! The exit codes that shell scripts, `git bisect` and CI jobs can rely on.
 //!
-//! One number must say what matters most. A broken harness must never look like a bug, a bug never
-//! like a pass, and an empty campaign never like either. Clap's 2, Jepsen's 1, nextest's 4.
+//! A command reports only its most urgent outcome. The codes distinguish a simulator failure from a
+//! bug in the system under test, a bug from a pass, and a fuzz campaign that tested nothing from
+//! both. They follow existing conventions: 2 as in clap, 1 as in Jepsen and 4 as in nextest.
 
 use std::process::ExitCode;
 
-/// How a command ended.
+/// The outcome of a command, which determines its exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Exit {
-    /// Everything passed and every gate was satisfied.
+    /// All checks passed and all coverage requirements were met (exit code 0).
     Clean,
-    /// A property was broken.
+    /// A checked property was violated (exit code 1).
     Violation,
-    /// A bad argument, or an input that cannot be read or understood.
+    /// An argument was invalid, or an input could not be read or parsed (exit code 2).
     Usage,
-    /// A checker ran out of budget and nothing worse happened.
+    /// A checker exhausted its budget, and nothing more urgent happened (exit code 3).
     Inconclusive,
-    /// Nothing ran, or what ran showed nothing.
+    /// Nothing ran, or the runs covered too little to count as a pass (exit code 4).
     Vacuous,
-    /// The same input gave two results: reproducers cannot be trusted.
+    /// One input produced two different results, so reproducers cannot be trusted (exit code 5).
     Nondeterminism,
-    /// The simulator itself failed, or the operating system refused a read or a write.
+    /// The simulator itself failed, or the operating system rejected a read or write (exit code 6).
     Internal,
-    /// Stopped by SIGINT after a valid partial report.
+    /// SIGINT stopped the command after it wrote a valid partial report (exit code 130).
     Interrupted,
-    /// Stopped by SIGTERM after a valid partial report.
+    /// SIGTERM stopped the command after it wrote a valid partial report (exit code 143).
     Terminated,
 }
 
 impl Exit {
-    /// From least to most urgent: the order in which one code hides another.
+    /// All outcomes from least to most urgent. A more urgent outcome overrides a less urgent one.
     const PRECEDENCE: [Self; 9] = [
         Self::Clean,
         Self::Vacuous,
@@ -42,7 +43,7 @@ impl Exit {
         Self::Terminated,
     ];
 
-    /// The number a shell sees.
+    /// Returns the numeric process exit code.
     #[must_use]
     pub const fn code(self) -> u8 {
         match self {
@@ -58,7 +59,7 @@ impl Exit {
         }
     }
 
-    /// Name in reports.
+    /// Returns the name of this outcome as it appears in reports.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -74,7 +75,7 @@ impl Exit {
         }
     }
 
-    /// The more urgent of the two.
+    /// Returns the more urgent of `self` and `other`.
     #[must_use]
     pub fn worse(self, other: Self) -> Self {
         if other.rank() > self.rank() { other } else { self }
@@ -97,7 +98,7 @@ mod tests {
 
     #[test]
     fn the_more_urgent_code_hides_the_other() {
-        // 2 > 6 > 5 > 1 > 3 > 4 > 0, and an interrupt is always told.
+        // The precedence is 2 > 6 > 5 > 1 > 3 > 4 > 0, and a signal overrides all of them.
         let order = [143_u8, 130, 2, 6, 5, 1, 3, 4, 0];
         let mut by_rank = Exit::PRECEDENCE;
         by_rank.reverse();

@@ -1,7 +1,8 @@
-//! Files that are whole or not there: written beside their place, then renamed into it.
+//! Atomic file output.
 //!
-//! A report may be read by another process at any moment, and we may be killed at any moment. A
-//! rename is the one step that is seen entirely or not at all. POSIX `rename`.
+//! Each file is written under a temporary name in its target directory and then moved into place
+//! with an atomic POSIX `rename`. Another process therefore never reads a partial report, even if
+//! the simulator is killed while writing.
 
 use std::{
     fs, io,
@@ -10,11 +11,11 @@ use std::{
 
 use crate::error::CliError;
 
-/// Creates `folder` and shows that a file can be written into it.
+/// Creates the directory `folder` and verifies that it is writable.
 ///
 /// # Errors
-/// [`CliError::BadOutput`] if the path itself cannot work (a file is in the way),
-/// [`CliError::Unwritable`] if the system refuses.
+/// Returns [`CliError::BadOutput`] if the path or one of its ancestors is a file, and
+/// [`CliError::Unwritable`] if the operating system rejects the write.
 pub fn prepare(folder: &Path) -> Result<(), CliError> {
     can_be_folder(folder)?;
     fs::create_dir_all(folder).map_err(|error| unwritable(folder, &error))?;
@@ -23,28 +24,29 @@ pub fn prepare(folder: &Path) -> Result<(), CliError> {
     fs::remove_file(&probe).map_err(|error| unwritable(folder, &error))
 }
 
-/// Shows that no file is in the way of `folder`. Nothing is made yet.
+/// Checks that `folder` could be a directory, without creating anything.
 ///
 /// # Errors
-/// [`CliError::BadOutput`] if one is.
+/// Returns [`CliError::BadOutput`] if the path or one of its ancestors is a file.
 pub fn can_be_folder(folder: &Path) -> Result<(), CliError> {
     let Some(file) = folder.ancestors().find(|part| part.is_file()) else { return Ok(()) };
     let why = format!("`{}` is a file, not a directory", file.display());
     Err(CliError::BadOutput { path: folder.to_path_buf(), why })
 }
 
-/// The file that is meant by `path`: one called `name` in it if that is a folder, as one variable may
-/// name for every command.
+/// Returns `path` joined with `name` if `path` is a directory or ends in a separator, and `path`
+/// itself otherwise. This lets one environment variable specify an output directory for every
+/// command.
 #[must_use]
 pub fn in_folder(path: &Path, name: &str) -> PathBuf {
     let is_folder = path.is_dir() || path.to_string_lossy().ends_with(std::path::MAIN_SEPARATOR);
     if is_folder { path.join(name) } else { path.to_path_buf() }
 }
 
-/// Writes `content` to `path` in one step; its folder is made if needed.
+/// Writes `content` to `path` atomically, creating parent directories as needed.
 ///
 /// # Errors
-/// [`CliError::Unwritable`], with nothing left at `path` that was not there before.
+/// Returns [`CliError::Unwritable`] if the write fails. `path` is then unchanged.
 pub fn write(path: &Path, content: &[u8]) -> Result<(), CliError> {
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder).map_err(|error| unwritable(folder, &error))?;
@@ -52,16 +54,16 @@ pub fn write(path: &Path, content: &[u8]) -> Result<(), CliError> {
     let beside = temporary(path);
     let written = fs::write(&beside, content).and_then(|()| fs::rename(&beside, path));
     written.map_err(|error| {
-        // Whatever is left of the attempt is of no use; the first error is the one to tell.
+        // Remove the temporary file if possible, and report the original error.
         drop(fs::remove_file(&beside));
         unwritable(path, &error)
     })
 }
 
-/// Reads a text file.
+/// Reads a UTF-8 text file.
 ///
 /// # Errors
-/// [`CliError::Unreadable`].
+/// Returns [`CliError::Unreadable`] if the file cannot be read or is not valid UTF-8.
 pub fn read(path: &Path) -> Result<String, CliError> {
     fs::read_to_string(path)
         .map_err(|error| CliError::Unreadable { path: path.to_path_buf(), why: error.to_string() })

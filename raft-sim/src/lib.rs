@@ -1,8 +1,8 @@
-//! A discrete-event fault simulator for Raft, and a linearizability checker.
+//! A deterministic fault simulator for Raft, and a linearizability checker.
 //!
-//! One thread, virtual time, and a seed that decides everything: a failure that was seen once is a
-//! file that shows it again. The command line is `raft-sim`; this crate is what it is made of, and
-//! what puts your own Raft in the place of ours.
+//! The simulator runs a whole cluster on one thread in virtual time, and derives every fault from a
+//! seed, so any failure can be replayed exactly. This crate implements the `raft-sim` command. Use
+//! it as a library to run simulations in your tests, or to test your own Raft implementation.
 //!
 //! # Run a seed
 //!
@@ -10,14 +10,14 @@
 //! use raft_sim::{outcome::{RunOptions, Verdict}, process::core::Core, schedule::swarm, system::System};
 //!
 //! let system = System::of::<Core>();
-//! let plan = swarm::plan("smoke", 7)?; // which kinds of trouble, how much of each
+//! let plan = swarm::plan("smoke", 7)?; // the kinds and rates of faults
 //! let schedule = swarm::schedule(plan, 7, system.name); // every operation and fault, as data
 //! let outcome = system.run(&schedule, &RunOptions::default());
 //! assert_eq!(outcome.verdict, Verdict::Clean);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! [`check()`] does the same for many seeds in one line of a test.
+//! [`check()`] runs many seeds in one line of a test.
 //!
 //! # Replay a schedule
 //!
@@ -26,7 +26,7 @@
 //!
 //! let system = Bug::HalfIsMajority.as_system(); // a small Raft with a planted bug
 //! let schedule = swarm::schedule(swarm::plan("default", 0)?, 0, system.name);
-//! let file = document::write_schedule(&schedule); // what a finding leaves behind
+//! let file = document::write_schedule(&schedule); // the file that a finding contains
 //! let again = system.run(&document::read_schedule(file.as_bytes())?, &RunOptions::default());
 //! assert!(matches!(again.verdict, Verdict::Violation(_)));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
@@ -44,41 +44,42 @@
 //!     r#"{"i":3,"t":40,"client":1,"op":1,"type":"ok","f":"get","key":1,"ret":null}"#, "\n",
 //! ))?;
 //! let report = lin::check(&history, &Budget::default())?;
-//! assert!(matches!(report.verdict, Verdict::Illegal(_)), "the write was over when the read began");
+//! assert!(matches!(report.verdict, Verdict::Illegal(_)), "the read missed a completed write");
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! # Bring your own system
+//! # Test your own Raft implementation
 //!
-//! Implement [`host::Raft`] for a core that waits for its disk, or [`process::Process`] for one that
-//! does not, and your binary has every command:
+//! Implement [`host::Raft`] if your implementation waits for each disk write, or
+//! [`process::Process`] if it has several writes in flight. Your program then has every command of
+//! `raft-sim`:
 //!
 //! ```no_run
 //! use raft_sim::{process::core::Core, system::System};
 //!
 //! fn main() -> std::process::ExitCode {
-//!     raft_sim::cli::main(&[System::of::<Core>()]) // yours in the place of `Core`
+//!     raft_sim::cli::main(&[System::of::<Core>()]) // replace `Core` with your system
 //! }
 //! ```
 //!
-//! # Where things are
+//! # Modules
 //!
-//! Modules use only those below them. Those without a link are internal: they are hidden from this
-//! documentation, and are public only so that existing programs keep compiling.
+//! Each module uses only the modules listed below it. Modules without a link are internal, and are
+//! public only so that existing programs keep compiling.
 //!
-//! | module | holds |
+//! | module | contents |
 //! | --- | --- |
-//! | [`cli`] | the commands |
-//! | `export` | a run in the formats of other tools |
-//! | [`fuzz`], [`report`], [`replay`], `story` | campaigns, and what is told of them and of one run |
-//! | [`trace`] | what is written down and read again |
-//! | [`pipe`] | systems that are a command to run |
-//! | `world`, [`system`] | one run from the first boot to the verdict |
-//! | [`oracle`], [`outcome`] | the rules that are checked after every event; what a run leaves |
-//! | [`process`], [`host`], [`layer`], `disk`, `net`, `fault`, [`naive`] | the system under test and what surrounds it |
-//! | [`schedule`] | plans and schedules, and how a seed draws them |
-//! | [`lin`], [`workload`] | the linearizability checker (the package `raft-lin`), and the simulated clients |
-//! | [`random`], [`digest`], [`units`], `collections`, `files` | keyed chance and small tools |
+//! | [`cli`] | The commands. |
+//! | `export` | Conversion of a run to the formats of other tools. |
+//! | [`fuzz`], [`report`], [`replay`], `story` | Fuzz campaigns, their reports, replay and explanations. |
+//! | [`trace`] | The file formats of schedules and traces. |
+//! | [`pipe`] | Systems under test that run as a child process. |
+//! | `world`, [`system`] | The execution of one run. |
+//! | [`oracle`], [`outcome`] | The rules that are checked, and the result of a run. |
+//! | [`process`], [`host`], [`layer`], `disk`, `net`, `fault`, [`naive`] | Systems under test, and the simulated disk and network. |
+//! | [`schedule`] | Plans and schedules, and their generation from a seed. |
+//! | [`lin`], [`workload`] | The linearizability checker (the package `raft-lin`), and the simulated clients. |
+//! | [`random`], [`digest`], [`units`], `collections`, `files` | Deterministic randomness and small utilities. |
 
 pub mod check;
 pub mod cli;

@@ -1,4 +1,4 @@
-//! The command `raft-sim` on the systems of this package.
+//! The `raft-sim` binary, which runs the systems that ship with this package.
 
 use std::process::ExitCode;
 

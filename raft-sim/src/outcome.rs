@@ -1,7 +1,7 @@
-//! What a run leaves behind: verdict, digest and counts.
+//! The options and the result of a run: verdict, digest and statistics.
 //!
-//! A run is judged once and then only added up: everything a campaign, a report or
-//! a test wants to know of it is a plain value here, so nobody keeps a finished world alive.
+//! The result is plain data and contains everything that a fuzz campaign, report or test needs, so
+//! the simulated cluster can be dropped as soon as the run ends.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -13,82 +13,86 @@ use crate::{
     units::Ns,
 };
 
-/// How a run ended.
+/// The overall result of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Every check passed.
+    /// All checks passed.
     Clean,
-    /// The goal of a late phase was out of reach by the plan's own doing; safety held.
+    /// All safety checks passed, but the plan itself made a liveness goal unreachable, for the
+    /// given reason.
     Excused(String),
-    /// A property was broken.
+    /// An invariant was violated.
     Violation(Violation),
     /// The system under test panicked.
     Panic {
-        /// What it said, with the place in its source.
+        /// The panic message, with its source location.
         message: String,
-        /// The node whose turn it was; 0 for none.
+        /// The node that was executing, or 0 for none.
         node: u64,
-        /// Number of the event.
+        /// The number of the event during which the panic occurred.
         event: u64,
-        /// World time.
+        /// The global simulated time, in nanoseconds.
         at: Ns,
     },
-    /// The linearizability search ran out of budget.
+    /// The linearizability checker exhausted its budget.
     Inconclusive(String),
-    /// The simulator itself failed.
+    /// The simulator itself failed, for the given reason.
     Internal(String),
 }
 
-/// Counts of one axis in one run.
+/// Statistics for one kind of fault, such as message loss, in one run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AxisCount {
-    /// The plan had it on.
+    /// Whether this kind of fault was enabled in the run.
     pub on: bool,
-    /// Faults made.
+    /// The number of faults injected.
     pub injected: u64,
-    /// Faults that could not be applied.
+    /// The number of scheduled faults that could not be applied.
     pub refused: u64,
 }
 
-/// How linearizability was decided.
+/// How the linearizability check of a run reached its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LinHow {
-    /// Not reached (the run failed earlier or the oracle was off).
+    /// The check did not run, because the run failed earlier or the oracle was disabled.
     Skipped,
-    /// The log order was a witness.
+    /// The order of the log was a valid linearization, so no search was needed.
     Witness,
-    /// A search found an order, or none.
+    /// A search found a linearization or proved that none exists.
     Search,
-    /// Out of budget.
+    /// The search exhausted its budget.
     Unknown,
 }
 
-/// Counts of one run. Units: docs/FORMATS.md.
+/// Statistics of one run. `docs/FORMATS.md` defines the units.
 #[derive(Clone, Debug)]
 pub struct RunStats {
-    /// Things popped that reached a process or a disk.
+    /// The number of events that were delivered to a process or a disk.
     pub events: u64,
-    /// Client commands committed (applied somewhere, once each).
+    /// The number of client commands committed. A command counts once, when any node first applies
+    /// it.
     pub commits: u64,
-    /// Terms that had an elected leader.
+    /// The number of terms in which a leader was elected.
     pub terms: u64,
-    /// Membership changes committed: entries of any other kind than no-op and command.
+    /// The number of membership changes committed. Every entry that is neither a no-op nor a
+    /// command counts.
     pub config_changes: u64,
-    /// Snapshots installed.
+    /// The number of snapshots installed.
     pub snapshots: u64,
-    /// Operations invoked.
+    /// The number of client operations invoked.
     pub ops: u64,
-    /// Operations whose client never learnt the outcome.
+    /// The number of client operations whose outcome the client never learned.
     pub unknown_ops: u64,
-    /// World time at the end.
+    /// The simulated time at the end of the run, in nanoseconds.
     pub virtual_ns: Ns,
-    /// By [`crate::schedule::plan::AxisId::ALL`].
+    /// The statistics for each kind of fault, in the order of
+    /// [`crate::schedule::plan::AxisId::ALL`].
     pub axes: Vec<AxisCount>,
-    /// Checks made, by [`OracleId::ALL`].
+    /// The number of checks that each oracle performed, in the order of [`OracleId::ALL`].
     pub checks: Vec<u64>,
-    /// Times each mark was hit, by [`Point::ALL`].
+    /// The number of times each coverage point was hit, in the order of [`Point::ALL`].
     pub marks: Vec<u64>,
-    /// How linearizability was decided.
+    /// How the linearizability check reached its result.
     pub lin: LinHow,
 }
 
@@ -99,7 +103,7 @@ impl RunStats {
         self.marks.get(point as usize).copied().unwrap_or(0)
     }
 
-    /// No counts yet.
+    /// Returns statistics with all counters at zero.
     #[must_use]
     pub fn empty() -> Self {
         Self {
@@ -120,7 +124,7 @@ impl RunStats {
 }
 
 impl RunStats {
-    /// The plain counts under the names that traces and reports use.
+    /// Returns the scalar counters with the names used in traces and reports.
     #[must_use]
     pub const fn named(&self) -> [(&'static str, u64); 8] {
         [
@@ -136,68 +140,76 @@ impl RunStats {
     }
 }
 
-/// How many of a schedule's listed fates still found the thing they are about.
+/// How many of the injected outcomes listed in a schedule matched a message, disk operation or
+/// crash of the run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FatesMet {
-    /// Listed fates that were applied.
+    /// The number of listed outcomes that were applied.
     pub applied: u64,
-    /// Fates listed in the schedule.
+    /// The number of outcomes listed in the schedule.
     pub listed: u64,
 }
 
-/// One event of a run, as traces keep it.
+/// One line of a trace, which records one event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Line {
-    /// Number of the event, from 0.
+    /// The event number, starting at 0.
     pub i: u64,
-    /// World time in nanoseconds (scope `node`: local time).
+    /// The global simulated time in nanoseconds, or the node's local time in a trace of scope
+    /// `node`.
     pub t: u64,
-    /// Node it happened to, 0 for none.
+    /// The node on which the event occurred, or 0 for none.
     pub n: u64,
-    /// Kind of event.
+    /// The kind of event.
     pub ev: String,
-    /// Everything else about the event; unknown fields are kept.
+    /// The remaining fields of the event. Unknown fields are preserved.
     #[serde(flatten)]
     pub rest: Map<String, Value>,
-    /// Rolling digest after it, 16 hex digits.
+    /// The rolling digest after this event, as 16 hex digits.
     pub d: String,
 }
 
-/// What a run leaves behind.
+/// The result of one simulated run.
 #[derive(Clone, Debug)]
 pub struct RunOutcome {
-    /// How it ended.
+    /// Whether the run passed, and if not, why.
     pub verdict: Verdict,
-    /// Rolling digest after the last event.
+    /// The rolling digest after the last event.
     pub digest: u64,
-    /// Counts.
+    /// The statistics of the run.
     pub stats: RunStats,
-    /// The schedule with all exceptional fates listed, if recording was asked for.
+    /// The schedule with every exceptional message and disk outcome listed explicitly. Present only
+    /// if [`RunOptions::materialise`] was set.
     pub materialised: Option<Schedule>,
-    /// How many listed fates were applied.
+    /// How many of the outcomes listed in the schedule were applied.
     pub fates: FatesMet,
-    /// Digest after every 256th event, for localising a divergence.
+    /// The digest after every 256th event, used to locate where two runs diverge.
     pub checkpoints: Vec<u64>,
-    /// Lines of the trace, if asked for.
+    /// The events of the run. Empty unless [`RunOptions::trace`] was set.
     pub trace: Vec<Line>,
-    /// What clients saw, if asked for (always when a trace is).
+    /// The history of client operations. If the cluster was forcibly recovered from the loss of a
+    /// majority, this is the history after the recovery, or the history before it if that part is
+    /// not linearizable. It is empty after a panic.
     pub history: Vec<crate::lin::history::Operation>,
 }
 
-/// What to do besides running.
+/// Options that control what a run checks and records.
 #[derive(Clone, Debug)]
 pub struct RunOptions {
-    /// Oracles that are off.
+    /// The oracles to disable.
     pub without: Vec<OracleId>,
-    /// Record exceptional fates.
+    /// Whether to record every exceptional message and disk outcome, such as a drop or a stall, in
+    /// [`RunOutcome::materialised`].
     pub materialise: bool,
-    /// Record the trace.
+    /// Whether to record a trace of all events.
     pub trace: bool,
-    /// Run shadow instances of 1 node in `shadow_one_in` (0: never).
+    /// The sampling rate of the determinism check: one node in this many gets a shadow instance,
+    /// which receives the same inputs and must produce the same outputs. 0 disables the check.
     pub shadow_one_in: u64,
-    /// Oracles: none, safety, all.
+    /// Which oracles run: none, only the safety oracles, or all.
     pub oracles: OracleLevel,
-    /// With a trace: the number of the event after which every process shows its debug output.
+    /// The number of the event after which every process adds its debug output to the trace. Has no
+    /// effect without a trace.
     pub look_at: Option<u64>,
 }
 

@@ -1,9 +1,8 @@
-//! Replaying: run a schedule again and compare with what a trace says happened.
+//! Runs a schedule again and compares the run with a recorded trace.
 //!
-//! With the same release a trace replays bit for bit: every line and every digest
-//! is met again. Later releases replay the schedule as well as they can, and the score says how
-//! far that was: how much of the run was met again, and how many of its exceptional fates still
-//! found the thing they are about.
+//! With the same release, a replay matches every line and digest of the trace. A later release may
+//! behave differently. The result then reports how many events matched, and how many of the listed
+//! drops, delays and duplicates still found their message or disk operation.
 
 use crate::{
     digest::unhex,
@@ -17,37 +16,38 @@ use crate::{
     world::observe::CHECKPOINT_EVERY,
 };
 
-/// How well a replay met its trace.
+/// How much of a trace a replay reproduced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Score {
-    /// Events met again before the first difference, as far as is known.
+    /// The number of events known to match before the first difference.
     pub events_met: u64,
-    /// Events of the trace.
+    /// The total number of events in the trace.
     pub events: u64,
 }
 
-/// The result of a replay.
+/// The result of replaying a trace.
 #[derive(Clone, Debug)]
 pub struct Replayed {
-    /// The new run.
+    /// The outcome of the new run.
     pub outcome: RunOutcome,
-    /// The digest after the last event is the trace's.
+    /// Whether the final digest equals that of the trace.
     pub exact: bool,
-    /// The first difference, if there is one and the trace has the lines to find it.
+    /// The first difference, if there is one and the trace contains the lines needed to find it.
     pub divergence: Option<Divergence>,
-    /// How much was met again.
+    /// How much of the trace was reproduced.
     pub score: Score,
 }
 
-/// Why a trace cannot be replayed.
+/// The error returned when a trace cannot be replayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReplayError {
-    /// The trace is of one node and has no schedule: only a whole run can be replayed here.
+    /// The trace covers a single node and contains no schedule. Only a trace of a whole cluster can
+    /// be replayed.
     NoSchedule,
-    /// The footer's digest is no digest.
+    /// The digest in the trace's footer is not 16 hex digits.
     Digest {
-        /// What stands there.
+        /// The text found in the footer.
         found: String,
     },
 }
@@ -73,10 +73,11 @@ pub fn replay_schedule(system: &System, schedule: &Schedule, options: &RunOption
     system.run(schedule, options)
 }
 
-/// Runs the schedule in the header of `trace` on `system` and compares event by event.
+/// Runs the schedule in the header of `trace` on `system`, and compares the run with the trace
+/// event by event.
 ///
 /// # Errors
-/// When the trace has nothing to replay or to compare with.
+/// Fails if the trace has no schedule or its final digest is malformed.
 pub fn replay_trace(
     system: &System,
     trace: &Trace,
@@ -87,10 +88,11 @@ pub fn replay_trace(
     compare(trace, system.run(schedule, &options))
 }
 
-/// Compares `outcome`, a run with its trace, with `trace`, event by event.
+/// Compares `outcome` with `trace` event by event. `outcome` must come from a run that recorded a
+/// trace.
 ///
 /// # Errors
-/// When there is nothing to compare with.
+/// Returns [`ReplayError::Digest`] if the final digest of `trace` is malformed.
 pub fn compare(trace: &Trace, outcome: RunOutcome) -> Result<Replayed, ReplayError> {
     let found = &trace.footer.digest;
     let digest = unhex(found).ok_or_else(|| ReplayError::Digest { found: found.clone() })?;
@@ -105,7 +107,7 @@ pub fn compare(trace: &Trace, outcome: RunOutcome) -> Result<Replayed, ReplayErr
     Ok(Replayed { outcome, exact, divergence, score: Score { events_met, events } })
 }
 
-/// Events up to the last checkpoint before the first that differs.
+/// Returns the number of events covered by the checkpoints before the first mismatch.
 fn checkpoints_met(expected: &[String], met: &[u64]) -> u64 {
     let equal = expected.iter().zip(met).take_while(|(a, b)| unhex(a) == Some(**b)).count();
     equal as u64 * CHECKPOINT_EVERY

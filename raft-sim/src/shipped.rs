@@ -1,14 +1,15 @@
-//! The systems that the command `raft-sim` runs.
+//! The systems that ship with the `raft-sim` command.
 
 use crate::{naive, process::core::Core, system::System};
 
-/// The core, and a naive Raft with and without planted bugs.
+/// Returns the built-in systems: `raft-core`, the state machine layer if the `layer` feature is
+/// enabled, and a naive Raft with and without planted bugs.
 #[must_use]
 pub fn systems() -> Vec<System> {
     let mut systems = vec![System::of::<Core>()];
     if cfg!(feature = "layer") {
         let mut layer = System::variant::<Core>("layer", Core::LAYER);
-        // What the harsh profile demands it demands of a bare node.
+        // The strict checks of the `harsh` profile apply only to a bare node.
         layer.profile = "default";
         systems.push(layer);
     }

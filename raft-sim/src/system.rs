@@ -1,7 +1,7 @@
-//! A system under test by name: what the command line and campaigns hold.
+//! Type-erased handles to the systems under test.
 //!
-//! This value hides the process type behind function pointers, so a user's binary lists its systems
-//! and gets every command.
+//! A [`System`] hides its process type behind function pointers. A user's binary can therefore pass
+//! a list of its systems to the command line and get every command.
 
 use core::{
     any::Any,
@@ -21,50 +21,60 @@ use crate::{
     },
 };
 
-/// One system. Copy it freely.
+/// A named Raft implementation that the simulator can run. It is cheap to copy.
+///
+/// # Examples
+///
+/// ```
+/// use raft_sim::{process::core::Core, schedule::swarm, system::System};
+///
+/// let system = System::of::<Core>();
+/// raft_sim::check(&system, &swarm::plan("smoke", 7)?, 7..8);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Copy, Debug)]
 pub struct System {
-    /// Name for `--system` and traces.
+    /// The name used by `--system` and in traces.
     pub name: &'static str,
-    /// Version for traces.
+    /// The version recorded in traces.
     pub version: &'static str,
-    /// What it promises.
+    /// The guarantees that the oracles check for this system.
     pub promises: Promises,
-    /// Which liberties it takes.
+    /// The legal deviations that this system declares.
     pub liberties: Liberties,
-    /// The profile of its plans where none is named.
+    /// The profile from which plans are generated when the user names none.
     pub profile: &'static str,
     variant: u8,
     maker: Option<&'static (dyn Any + Send + Sync)>,
     process: fn() -> &'static str,
-    /// By which function of this type it was made.
+    /// The name of the constructor that recreates this value, for generated test code.
     how: &'static str,
-    /// The command line of its process, if it has one of its own.
+    /// The command line, if the system runs as a child process.
     command: Option<&'static str>,
     family: Family,
     /// The rules that runs of this system do not check.
     ignored: RuleSet,
 }
 
-// What a maker refers to is shared by all runs, and none leaves anything in it.
+// The factory is shared by all runs and no run mutates it, so a panic cannot leave it inconsistent.
 impl RefUnwindSafe for System {}
 impl UnwindSafe for System {}
 
 impl System {
-    /// The system of process type `P`.
+    /// Creates the system for process type `P`, with the name that `P` declares.
     #[must_use]
     pub fn of<P: Process>() -> Self {
         Self::variant::<P>(P::NAME, 0)
     }
 
-    /// The system `name`: process type `P`, whose processes are told `variant` when they start. So
-    /// one type stands for systems that differ in one number.
+    /// Creates a system called `name` whose processes of type `P` receive `variant` when they
+    /// start. This lets one type implement several systems.
     #[must_use]
     pub fn variant<P: Process>(name: &'static str, variant: u8) -> Self {
         Self::of_kind::<P>(name, Kind::of::<P>(variant))
     }
 
-    /// The system `name`: process type `P`, whose processes are told `kind` when they start.
+    /// Creates a system called `name` whose processes of type `P` receive `kind` when they start.
     #[must_use]
     pub fn of_kind<P: Process>(name: &'static str, kind: Kind) -> Self {
         let Kind { variant, promises, liberties, maker } = kind;
@@ -84,7 +94,8 @@ impl System {
         }
     }
 
-    /// The system `name`: the Raft core `R` on the simulator's own host, started as `variant`.
+    /// Creates a system under test called `name`, which runs `variant` of the Raft library `R`. The
+    /// simulator performs the library's IO and drives it through the [`Raft`] trait.
     #[must_use]
     pub fn hosted<R: Raft>(name: &'static str, variant: u8) -> Self {
         let system = Self::of_kind::<Hosted>(name, host::kind::<R>(variant));
@@ -116,12 +127,13 @@ impl System {
         oracles.chain(self.ignored.iter().map(Rule::id)).collect()
     }
 
-    /// This system in `version`, whose process is run by `command`.
+    /// Returns a copy of this system that records the command line and version of its child
+    /// process.
     pub(crate) fn run_by(self, command: &str, version: &'static str) -> Self {
         Self { version, command: Some(command.to_owned().leak()), ..self }
     }
 
-    /// The flag that asks for it, and its value.
+    /// Returns the command-line flag and value that select this system.
     pub(crate) const fn flag(&self) -> (&'static str, &'static str) {
         match self.command {
             Some(command) => ("--command", command),
@@ -134,7 +146,8 @@ impl System {
         Kind { variant, promises, liberties, maker }
     }
 
-    /// This system as a Rust expression, by the path of its process type.
+    /// Returns Rust source code for an expression that constructs this system, for use in generated
+    /// tests.
     #[must_use]
     pub fn expression(&self) -> String {
         let (how, process) = (self.how, (self.process)());
@@ -149,27 +162,30 @@ impl System {
         system + &ignored.collect::<String>()
     }
 
-    /// Runs `schedule`. A panic of the system ends the run with [`Verdict::Panic`]; whoever calls
-    /// decides what the panic hook prints meanwhile.
+    /// Runs `schedule` on this system.
+    ///
+    /// A panic in the system is caught and returned as [`Verdict::Panic`]. The panic hook still
+    /// runs, so the caller controls what it prints.
     #[must_use]
     pub fn run(&self, schedule: &Schedule, options: &RunOptions) -> RunOutcome {
-        // Nothing of a run survives it but the outcome, so a broken value cannot be seen later.
+        // Unwinding is safe because only the outcome outlives the run, so no inconsistent state can
+        // be observed.
         let run = || run_kind(schedule, options, self.family, self.kind(), self.ignored);
         let caught = catch_unwind(AssertUnwindSafe(run));
         caught.unwrap_or_else(|payload| cut_short(&place(), panic_text(payload.as_ref())))
     }
 }
 
-/// What is said of a system that hangs; behind it stands for how long nothing moved.
+/// The start of the message for a system that hangs. The duration without progress follows it.
 pub(crate) const HANGS: &str = "it does not come back from a step";
 
-/// The outcome of a run that did not come to its end at `place`, with its trace up to there.
+/// Builds the outcome of a run that panicked or hung at `place`, with the trace up to that point.
 pub(crate) fn cut_short(place: &Place, message: String) -> RunOutcome {
     let (event, at, node) = place.get();
     RunOutcome {
         verdict: Verdict::Panic { message, node, event, at },
         digest: 0,
-        // The event that did not end is one as well: its line stands in the trace.
+        // Count the unfinished event too, because the trace has a line for it.
         stats: RunStats { events: event + 1, virtual_ns: at, ..RunStats::empty() },
         materialised: None,
         fates: FatesMet::default(),

@@ -1,16 +1,19 @@
-//! Numbers with a meaning of their own: world time and probabilities.
+//! Types for simulated time and probabilities.
 
 use serde::{Deserialize, Serialize};
 
-/// Nanoseconds. World time counts from the start of the run; a node's local time is its own.
+/// A time or duration in nanoseconds. Global simulated time counts from the start of the run, and
+/// each node also has its own local clock.
 pub type Ns = u64;
 
-/// A probability in units of 2^-32. `Chance(0)` never, `Chance(u32::MAX)` all but always.
+/// A probability in units of 2^-32. `Chance(0)` means never, and `Chance(u32::MAX)` means almost
+/// always.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Chance(pub u32);
 
-/// A time as people read it: `40 µs`, `0.4 ms`, `312 ms`, `20.8 s`, `2 min 5 s`.
+/// Formats a duration for display, for example `40 µs`, `0.4 ms`, `312 ms`, `20.8 s` or
+/// `2 min 5 s`.
 #[must_use]
 pub fn time(ns: Ns) -> String {
     let tenth = |value: Ns, unit: Ns| format!("{}.{}", value / unit, value / (unit / 10) % 10);
