@@ -1,7 +1,8 @@
-//! `bench`: events per second with oracles none, safety and all.
+//! The `bench` command, which measures events per second with no oracles, the safety oracles, and
+//! all oracles.
 //!
-//! The same seeds three times on one thread: the differences are what the oracles
-//! cost. A run here is a whole run, from drawing the plan to the last check.
+//! It runs the same seeds three times on one thread, so the differences show the cost of the
+//! oracles. Each measurement covers a whole run, from generating the plan to the final check.
 
 use serde_json::json;
 
@@ -21,7 +22,7 @@ use crate::{
     system::System,
 };
 
-/// Runs before the clock starts, to warm caches and the allocator.
+/// The number of untimed runs that warm up the caches and the allocator.
 const WARM_UP: u64 = 5;
 
 struct Measurement {
@@ -34,10 +35,10 @@ struct Measurement {
     failed: u64,
 }
 
-/// Runs the command.
+/// Runs the `bench` command.
 ///
 /// # Errors
-/// Bad arguments; stdout that cannot be written.
+/// Fails if an argument is invalid or stdout cannot be written.
 pub(super) fn run(systems: &[System], args: &BenchArgs) -> Result<Exit, CliError> {
     let recipe = resolve::recipe(systems, &args.plan, None, 0)?;
     let without = resolve::whole_oracles(&args.plan.without_oracle)?;

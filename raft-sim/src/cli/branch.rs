@@ -1,4 +1,5 @@
-//! `replay --branch`: how the run could have gone on, and from where on it was doomed.
+//! `replay --branch`, which explores other continuations of a failing run and finds the event after
+//! which the failure was inevitable.
 
 use crate::{
     cli::{
@@ -18,10 +19,10 @@ use crate::{
     system::System,
 };
 
-/// Runs the command.
+/// Runs `replay --branch`, branching after event number `event`.
 ///
 /// # Errors
-/// Bad arguments, files that cannot be read.
+/// Fails if an argument is invalid or the file cannot be read.
 pub(super) fn run(systems: &[System], args: &ReplayArgs, event: u64) -> Result<Exit, CliError> {
     let [file] = args.files.as_slice() else {
         return Err(CliError::BadValue {
@@ -83,7 +84,7 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs, event: u64) -> Result<E
     Ok(Exit::Clean)
 }
 
-/// `13 of 40 runs break the rule again`.
+/// Formats a tally, for example as `13 of 40 runs break the rule again`.
 fn describe_tally(Tally { broken, runs }: Tally) -> String {
     match broken {
         0 => format!("none of {runs} runs breaks the rule again"),

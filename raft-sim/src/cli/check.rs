@@ -1,7 +1,8 @@
-//! `check`: histories from files, judged for linearizability.
+//! The `check` command, which checks history files for linearizability.
 //!
-//! A checker on its own, for anybody's histories: three verdicts, none of which
-//! stands for another, and the worst of several files decides the exit code.
+//! The command is independent of the simulator and accepts histories from any system. Each file
+//! gets one of three distinct verdicts: linearizable, not linearizable, or unknown. The most urgent
+//! result among the files determines the exit code.
 
 mod input;
 mod measure;
@@ -32,10 +33,10 @@ use crate::{
     report::json::decimal,
 };
 
-/// Runs the command.
+/// Runs the `check` command.
 ///
 /// # Errors
-/// Bad arguments; output that cannot be written.
+/// Fails if an argument is invalid or the output cannot be written.
 pub(super) fn run(args: &CheckArgs) -> Result<Exit, CliError> {
     let options = FileOptions {
         format: parse_name("format", args.format.as_deref(), Format::ALL, Format::name)?,
@@ -92,7 +93,7 @@ pub(super) fn run(args: &CheckArgs) -> Result<Exit, CliError> {
             _ => 3,
         }] += 1;
         match &checked {
-            // One unreadable file among many does not hide what the others say.
+            // Report an unreadable file and continue with the others.
             Err(error) => print::note(&format!("raft-sim: {error}")),
             Ok(answer) if !args.output.json && (!args.output.quiet || ended != Exit::Clean) => {
                 print::result(&verdict::describe(path, answer, options.level, args.explain, took))?;
@@ -140,8 +141,10 @@ pub(super) fn run(args: &CheckArgs) -> Result<Exit, CliError> {
     Ok(exit)
 }
 
-/// Whether an explanation that nobody asked for has taken long enough: a quarter as long as the
-/// verdict, from its first question on. Small files are told the same on a busy machine.
+/// Returns a callback that signals when to abandon an explanation that the user did not request.
+///
+/// The time limit starts at the first call and is a quarter of the time that the verdict took.
+/// Small files get at least a second, so that their output is the same on a busy host.
 fn explanation_timeout(watch: Stopwatch, bytes: usize) -> impl FnMut() -> bool {
     const SMALL: usize = 64 << 10;
     let least = Duration::from_millis(if bytes <= SMALL { 1_000 } else { 5 });
@@ -152,7 +155,8 @@ fn explanation_timeout(watch: Stopwatch, bytes: usize) -> impl FnMut() -> bool {
     }
 }
 
-/// The files of all arguments; a folder without any is told.
+/// Expands the arguments into history files. A directory without any is reported and makes the
+/// result vacuous.
 fn all_files(args: &CheckArgs, exit: &mut Exit) -> Result<Vec<PathBuf>, CliError> {
     let mut files = Vec::new();
     for given in &args.files {
@@ -181,7 +185,7 @@ fn convert_file(args: &CheckArgs, options: &FileOptions, to: Format) -> Result<E
     Ok(Exit::Clean)
 }
 
-/// Writes beside the place and renames into it.
+/// Writes `text` to a temporary file and renames it to `path`.
 fn write_file(path: &Path, text: &str) -> Result<(), CliError> {
     let unwritable = |error: std::io::Error| CliError::Unwritable {
         path: path.to_path_buf(),
@@ -200,12 +204,12 @@ fn write_file(path: &Path, text: &str) -> Result<(), CliError> {
     fs::rename(&beside, path).map_err(unwritable)
 }
 
-/// Milliseconds with three places.
+/// Formats a duration as milliseconds with three decimal places.
 fn millis_us(took: Duration) -> String {
     format!("{}.{:03}", took.as_millis(), took.subsec_micros() % 1000)
 }
 
-/// Seconds with six places.
+/// Formats a duration as seconds with six decimal places.
 fn seconds_us(took: Duration) -> String {
     format!("{}.{:06}", took.as_secs(), took.subsec_micros())
 }

@@ -1,4 +1,5 @@
-//! `diff`: where two runs part, in the words of `explain`.
+//! The `diff` command, which finds the first event at which two runs diverge and describes it as
+//! `explain` would.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -16,10 +17,10 @@ use crate::{
     trace::{diff::lines_divergence, record::Trace},
 };
 
-/// Runs the command.
+/// Runs the `diff` command.
 ///
 /// # Errors
-/// Bad arguments, files that cannot be read.
+/// Fails if an argument is invalid or a file cannot be read.
 pub(super) fn run(systems: &[System], args: &DiffArgs) -> Result<Exit, CliError> {
     let (first, second) = match args.files.as_slice() {
         [one] if args.system.is_none() => {
@@ -38,7 +39,7 @@ pub(super) fn run(systems: &[System], args: &DiffArgs) -> Result<Exit, CliError>
     let left = read(systems, args, first, None)?;
     let right = read(systems, args, second, args.system.as_deref())?;
     let across_systems = family(&left) != family(&right);
-    // Digests of other implementations count other things.
+    // Digests are not comparable between different implementations.
     let hidden = lines_divergence(&left.lines, &right.lines).filter(|_| !across_systems);
     let (one, other) =
         (comparable_events(&left, across_systems), comparable_events(&right, across_systems));
@@ -89,14 +90,15 @@ pub(super) fn run(systems: &[System], args: &DiffArgs) -> Result<Exit, CliError>
     Ok(Exit::Violation)
 }
 
-/// What variants of one implementation have in common: their names up to a `+`.
+/// Returns the system name up to the first `+`, which all variants of one implementation share.
 fn family(trace: &Trace) -> &str {
     let name = &trace.header.system.name;
     name.split_once('+').map_or(name, |(family, _)| family)
 }
 
-/// The events of a run without digests. `across` implementations only time, node, event and what the
-/// node is then can be compared: each writes and sends in its own way.
+/// Returns the events of a trace without their digests. If `across` is set, keeps only the time,
+/// the node, the event kind and the node's state, because different implementations write and send
+/// differently.
 fn comparable_events(trace: &Trace, across_systems: bool) -> Vec<Line> {
     let mut views = BTreeMap::new();
     let mut lines = trace.lines.clone();
@@ -113,7 +115,8 @@ fn comparable_events(trace: &Trace, across_systems: bool) -> Vec<Line> {
     lines
 }
 
-/// A trace as it stands, or what a schedule leads to.
+/// Returns the trace stored at `path`. If `path` holds a schedule or `system` is given, runs the
+/// schedule and returns the new trace.
 fn read(
     systems: &[System],
     args: &DiffArgs,

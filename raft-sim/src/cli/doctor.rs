@@ -1,7 +1,7 @@
-//! `doctor`: is this machine and build fit to trust a seed?
+//! The `doctor` command, which checks that seeds are reproducible on this host and with this build.
 //!
-//! The same seeds must give the same digests twice in one process and, with
-//! `--fresh`, in a process of its own, where addresses and hash seeds are different.
+//! Each seed must produce the same digest twice in one process. With `--fresh` it must also do so
+//! in a new process, which has different addresses and hash seeds.
 
 use std::{process::Command, thread};
 
@@ -23,22 +23,22 @@ use crate::{
     system::System,
 };
 
-/// Inputs and outputs of the keyed hash that no release may change.
+/// Test vectors for the keyed hash, which no release may change.
 const VECTORS: &[(&[u64], u64)] = &[
     (&[], 0xabac_0158_050f_c4dc),
     (&[0], 0x5cb9_6f6b_a2a4_fcfc),
     (&[1, 2], 0x6c63_0018_434b_d4cc),
 ];
 
-/// What a process of one's own has done if equal runs differ.
+/// The advice shown when a system that runs as a child process is nondeterministic.
 const NONDETERMINISM_HINT: &str = "\nThe external process responded differently to identical requests. Its responses must \
      depend only on the requests received since `boot`. Look for use of the system clock, \
      randomness that is not derived from `seed`, hash map iteration, or races between threads.";
 
-/// Runs the command.
+/// Runs the `doctor` command.
 ///
 /// # Errors
-/// Bad arguments; a process that cannot be started; stdout that cannot be written.
+/// Fails if an argument is invalid, the fresh process cannot be run, or stdout cannot be written.
 pub(super) fn run(systems: &[System], args: &DoctorArgs) -> Result<Exit, CliError> {
     let recipe = resolve::recipe(systems, &args.plan, None, 0)?;
     let options = options(&args.plan)?;
@@ -119,10 +119,10 @@ pub(super) fn run(systems: &[System], args: &DoctorArgs) -> Result<Exit, CliErro
     Ok(exit)
 }
 
-/// Prints one line a seed for [`run`] in another process.
+/// Prints one digest line per seed, for [`run`] in the parent process to compare.
 ///
 /// # Errors
-/// As [`run`].
+/// Fails if an argument is invalid or stdout cannot be written.
 pub(super) fn digests(systems: &[System], args: &DigestArgs) -> Result<Exit, CliError> {
     let recipe = resolve::recipe(systems, &args.plan, None, 0)?;
     let options = options(&args.plan)?;
@@ -157,7 +157,7 @@ fn line(recipe: &Recipe, options: &RunOptions, seed: u64) -> Result<String, CliE
     })
 }
 
-/// Runs `seed` twice. Also says where the runs parted, if they did.
+/// Runs `seed` twice. Returns the first digest line and, if the runs differ, where they diverge.
 fn run_twice(
     recipe: &Recipe,
     options: &RunOptions,

@@ -1,6 +1,7 @@
-//! `explain`: how a run came to break a rule, in sentences.
+//! The `explain` command, which describes in sentences how a run came to violate an invariant.
 //!
-//! A schedule is run for it; a trace is told as it stands, also if its system is not at hand.
+//! A schedule or seed is run first. A trace is explained as recorded, so its system need not be
+//! available.
 
 use std::io::{IsTerminal, stdout};
 
@@ -20,10 +21,10 @@ use crate::{
     trace::record::Trace,
 };
 
-/// Runs the command.
+/// Runs the `explain` command.
 ///
 /// # Errors
-/// Bad arguments, files that cannot be read.
+/// Fails if an argument is invalid or the file cannot be read.
 pub(super) fn run(systems: &[System], args: &ExplainArgs) -> Result<Exit, CliError> {
     let trace = trace_of(systems, &args.subject, &args.plan)?;
     let detail = if args.verbose { Detail::Long } else { Detail::Short };
@@ -37,10 +38,11 @@ pub(super) fn run(systems: &[System], args: &ExplainArgs) -> Result<Exit, CliErr
     Ok(Exit::Clean)
 }
 
-/// A trace as it stands, or what a schedule or seed leads to.
+/// Returns the trace that the arguments select, either read from a file or recorded by running a
+/// schedule or seed.
 ///
 /// # Errors
-/// Bad arguments, files that cannot be read.
+/// Fails if an argument is invalid or the file cannot be read.
 pub(super) fn trace_of(
     systems: &[System],
     which: &SubjectArgs,
@@ -54,7 +56,8 @@ pub(super) fn trace_of(
     Ok(traced(&subject::find(systems, which, plan)?))
 }
 
-/// Runs `subject` and writes down what happens, up to a panic or to where it hangs.
+/// Runs `subject` and returns its trace. If the system panics or hangs, the trace ends at that
+/// point.
 pub(super) fn traced(subject: &Subject) -> Trace {
     let Subject { system, schedule, options, .. } = subject;
     let options = RunOptions { trace: true, ..options.clone() };

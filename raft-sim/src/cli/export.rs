@@ -1,4 +1,4 @@
-//! `export`: a run in the formats of other tools.
+//! The `export` command, which converts a run to the formats of other tools.
 
 use std::path::PathBuf;
 
@@ -17,10 +17,11 @@ use crate::{
     system::System,
 };
 
-/// Runs the command.
+/// Runs the `export` command.
 ///
 /// # Errors
-/// Bad arguments, files that cannot be read, what a format cannot say.
+/// Fails if an argument is invalid, the file cannot be read, or the format cannot represent the
+/// run.
 pub(super) fn run(systems: &[System], args: &ExportArgs) -> Result<Exit, CliError> {
     let format = Format::ALL.iter().copied().find(|format| format.name() == args.to);
     let format = format.ok_or_else(|| CliError::UnknownName {
@@ -54,7 +55,7 @@ pub(super) fn run(systems: &[System], args: &ExportArgs) -> Result<Exit, CliErro
     Ok(Exit::Clean)
 }
 
-/// What the file is called if only its folder is named.
+/// Returns the default file name, used when `--out` is a directory.
 const fn default_file_name(format: Format) -> &'static str {
     match format {
         Format::Perfetto => "perfetto.json",
@@ -65,7 +66,7 @@ const fn default_file_name(format: Format) -> &'static str {
     }
 }
 
-/// Makes the run and writes it.
+/// Runs the selected schedule and converts the run to `format`.
 fn run_and_export(
     systems: &[System],
     args: &ExportArgs,
@@ -82,7 +83,8 @@ fn run_and_export(
             subject.name
         ));
     }
-    // With all fates listed it replays on later versions as well.
+    // Prefer the schedule with all injected outcomes listed, because it also replays on later
+    // versions.
     let schedule = ran.outcome.materialised.as_ref().unwrap_or(&subject.schedule);
     let run = Run {
         system: &subject.system,

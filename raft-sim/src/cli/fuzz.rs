@@ -1,7 +1,7 @@
-//! `fuzz`: many seeds, findings as they come, a report at the end and on the way.
+//! The `fuzz` command, which runs many seeds, prints findings as they occur, and writes a report.
 //!
-//! A campaign may be long and may be killed: whatever it has shown so far is on
-//! disk every 30 seconds and at the first signal, always as a whole report.
+//! A fuzz campaign can be long and may be killed. With `--out`, a valid report of the results so
+//! far is therefore written every 30 seconds and on the first signal.
 
 pub(super) mod place;
 pub(super) mod publish;
@@ -41,15 +41,15 @@ use crate::{
     system::System,
 };
 
-/// Milliseconds between two partial reports.
+/// The interval between partial reports, in milliseconds.
 const FLUSH_MS: u64 = 30_000;
-/// Where findings go if no folder is named.
+/// The name of the directory for findings. Without `--out`, it is created in the current directory.
 pub(super) const FINDINGS: &str = "findings";
 
-/// Runs the command.
+/// Runs the `fuzz` command.
 ///
 /// # Errors
-/// Bad arguments; a folder for output that takes none.
+/// Fails if an argument is invalid or the output directory is not writable.
 pub(super) fn run(systems: &[System], args: &FuzzArgs, more: &FuzzMore) -> Result<Exit, CliError> {
     let seeds = resolve::seeds(&args.seeds)?;
     let variable = |name: &str| env::var(name).ok();
@@ -80,7 +80,8 @@ pub(super) fn run(systems: &[System], args: &FuzzArgs, more: &FuzzMore) -> Resul
         },
         max_findings: if args.fail_fast { 1 } else { args.max_findings.max(1) },
         check_determinism: !args.no_determinism_check,
-        // A part reaches less than the whole, which is judged when it is merged.
+        // A shard covers less than the whole fuzz campaign, so coverage is checked only after
+        // merging.
         gate: !args.no_vacuity_gate && shard.is_none(),
         findings_folder: args
             .out
@@ -136,7 +137,8 @@ pub(super) fn run(systems: &[System], args: &FuzzArgs, more: &FuzzMore) -> Resul
     Ok(output_errors.exit(account.exit()))
 }
 
-/// Tells a campaign that is over to everybody who wants to know.
+/// Prints the result of a finished fuzz campaign, and publishes it to the JUnit file and to GitHub
+/// Actions if applicable.
 pub(super) fn print_reports(
     account: &Account<'_>,
     report: &serde_json::Value,
@@ -162,7 +164,7 @@ pub(super) fn print_reports(
     }
 }
 
-/// What is known: by the file of that name, or by the usual one if there is any.
+/// Reads the known findings from `named`, or from the default file if it exists.
 fn read_known(named: Option<&Path>) -> Result<Known, CliError> {
     let path = named.unwrap_or_else(|| Path::new(known::FILE));
     let text = match fs::read_to_string(path) {
@@ -184,7 +186,7 @@ struct Reporter<'a> {
     time_ms: Option<u64>,
     next_flush_ms: u64,
     out: Option<&'a Path>,
-    /// The report's file, once it has one.
+    /// The path of the report, once it has been written for the first time.
     file: Option<PathBuf>,
     subject: Subject,
     asked: Asked,
@@ -194,7 +196,7 @@ struct Reporter<'a> {
 }
 
 impl Reporter<'_> {
-    /// The report so far, which is also written if there is a place for it.
+    /// Builds the current report, and writes it to the output directory if there is one.
     fn report(&mut self, result: &CampaignResult, corpus: Option<Score>) -> serde_json::Value {
         let report = json::of(&Account {
             subject: &self.subject,

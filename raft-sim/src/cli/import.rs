@@ -1,4 +1,5 @@
-//! `import`, and `replay` of recordings: what real servers did, made again and judged.
+//! The `import` command, and `replay` for recordings. Both re-execute what real servers recorded
+//! and check it.
 
 use std::path::Path;
 
@@ -8,17 +9,17 @@ use super::{
     exit::Exit,
 };
 
-/// Whether this is, by its name, a part of a recording, or a folder of such.
+/// Returns whether `path` is a `.part` file of a recording, or a directory that contains one.
 fn is_recording(path: &Path) -> bool {
     let is_part = |path: &Path| path.extension().is_some_and(|ending| ending == "part");
     let inside = std::fs::read_dir(path).into_iter().flatten().flatten();
     is_part(path) || inside.into_iter().any(|file| is_part(&file.path()))
 }
 
-/// Replays recordings, each node by itself. `None` if these are none.
+/// Replays each recording in isolation. Returns `None` unless all the files are recordings.
 ///
 /// # Errors
-/// Recordings that cannot be read.
+/// Fails if a recording cannot be read.
 pub(super) fn replay(args: &ReplayArgs) -> Result<Option<Exit>, CliError> {
     if args.files.iter().all(|path| is_recording(path)) {
         imp::replay_each(args).map(Some)
@@ -27,10 +28,10 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<Option<Exit>, CliError> {
     }
 }
 
-/// Runs the command.
+/// Runs the `import` command.
 ///
 /// # Errors
-/// Recordings that cannot be read, a trace that cannot be written.
+/// Fails if a recording cannot be read or the trace cannot be written.
 pub(super) fn run(args: &ImportArgs) -> Result<Exit, CliError> {
     imp::import_all(args)
 }
@@ -49,7 +50,8 @@ mod imp {
         trace::write::write_trace,
     };
 
-    /// Each recording for itself: whether its node comes to the same digests, and its story.
+    /// Replays each recording separately, checks that its node reproduces the recorded digests, and
+    /// explains the run.
     pub(super) fn replay_each(args: &ReplayArgs) -> Result<Exit, CliError> {
         let mut exit = Exit::Clean;
         let mut all = Vec::new();
@@ -68,7 +70,7 @@ mod imp {
         Ok(exit)
     }
 
-    /// All recordings as one cluster, judged, and written down as a trace.
+    /// Combines all recordings into one cluster, checks the safety invariants, and writes a trace.
     pub(super) fn import_all(args: &ImportArgs) -> Result<Exit, CliError> {
         let without = resolve::rules(&args.without_oracle)?;
         let imported = import_without_rules(&args.recordings, &without, OracleLevel::Safety)?;

@@ -1,8 +1,8 @@
-//! Being stopped politely: the first signal ends a campaign after its report, a later one at once.
+//! Graceful shutdown on SIGINT and SIGTERM.
 //!
-//! A signal only sets a flag; whoever loops looks at it between two runs, so a
-//! partial report is always whole. `timeout` and process managers send one stop twice, to the
-//! process and to its group, so only a signal well after the first ends the process at once.
+//! The first signal only sets a flag. Commands check it between runs, so a partial report is always
+//! consistent. A later signal ends the process immediately. Signals that closely follow the first
+//! are ignored, because `timeout` and process managers signal both the process and its group.
 
 use std::sync::{
     Arc,
@@ -13,14 +13,15 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 
 use crate::{cli::print, exit::Exit};
 
-/// A flag that SIGINT or SIGTERM raises. Clones share it.
+/// A flag that is set by SIGINT or SIGTERM. Clones share the flag.
 #[derive(Clone, Debug, Default)]
 pub struct Interrupt {
     signal: Arc<AtomicUsize>,
 }
 
 impl Interrupt {
-    /// Listens from now on. Where signals cannot be caught, nothing ever raises the flag.
+    /// Installs the signal handlers. If that fails, prints a warning and returns a flag that is
+    /// never set.
     #[must_use]
     pub fn listen() -> Self {
         let interrupt = Self::default();
@@ -33,13 +34,13 @@ impl Interrupt {
         interrupt
     }
 
-    /// Which exit code the signal asks for, if one came.
+    /// Returns the exit code for the signal that was received, if any.
     #[must_use]
     pub fn exit(&self) -> Option<Exit> {
         exit_of(self.signal.load(Ordering::Relaxed))
     }
 
-    /// Whether a signal came.
+    /// Returns whether a signal has been received.
     #[must_use]
     pub fn raised(&self) -> bool {
         self.exit().is_some()
@@ -54,7 +55,8 @@ const fn exit_of(signal: usize) -> Option<Exit> {
     }
 }
 
-/// Ends children and process at the first signal, for commands that do not [`Interrupt::listen`].
+/// Makes the first signal terminate all child processes and exit. Used by commands that do not call
+/// [`Interrupt::listen`].
 pub(super) fn exit_on_first_signal() {
     #[cfg(unix)]
     if let Ok(mut signals) = signal_hook::iterator::Signals::new([SIGINT, SIGTERM]) {
@@ -68,15 +70,15 @@ pub(super) fn exit_on_first_signal() {
     }
 }
 
-/// Raises the flag at the first signal and ends the process at a later one: whoever asks again
-/// does not want to wait for a run that does not end.
+/// Sets `flag` on the first signal and exits on a later one, so that the user can abort a run that
+/// does not finish.
 #[cfg(unix)]
 fn raise_on_signals(flag: &Arc<AtomicUsize>) -> std::io::Result<()> {
     use std::time::Duration;
 
     use crate::cli::progress::Stopwatch;
 
-    /// A signal this soon after the first is the same stop, told twice.
+    /// A signal within this time of the first counts as a duplicate of it.
     const DUPLICATE_WINDOW: Duration = Duration::from_millis(300);
 
     let mut signals = signal_hook::iterator::Signals::new([SIGINT, SIGTERM])?;
@@ -102,7 +104,8 @@ fn raise_on_signals(flag: &Arc<AtomicUsize>) -> std::io::Result<()> {
     Ok(())
 }
 
-/// The same where signals cannot be waited for: the second one ends the process.
+/// Sets `flag` on the first signal and exits on the second, on platforms that cannot wait for
+/// signals.
 #[cfg(not(unix))]
 fn raise_on_signals(flag: &Arc<AtomicUsize>) -> std::io::Result<()> {
     use std::sync::atomic::AtomicBool;

@@ -1,4 +1,5 @@
-//! `replay` with a closer look: all that happens at one node, from one moment, up to one event.
+//! `replay` with `--node`, `--from` or `--until`, which shows every event of a node or time range
+//! in detail.
 
 use serde_json::Value;
 
@@ -14,10 +15,10 @@ use crate::{
     system::System,
 };
 
-/// Runs the command.
+/// Runs the detailed form of the `replay` command.
 ///
 /// # Errors
-/// Bad arguments, files that cannot be read.
+/// Fails if an argument is invalid or the file cannot be read.
 pub(super) fn run(
     systems: &[System],
     args: &ReplayArgs,
@@ -53,7 +54,7 @@ pub(super) fn run(
     }
     let wants_debug_output = more.node.is_some() || more.until.is_some();
     let trace = if wants_debug_output {
-        // What a process says of itself can only be asked while it runs.
+        // Run again, because the debug output of a process can be captured only during the run.
         subject.options = RunOptions { look_at: Some(until), ..subject.options };
         super::explain::traced(&subject)
     } else {
@@ -61,7 +62,7 @@ pub(super) fn run(
     };
     let lines = trace.lines.get(..trace.lines.partition_point(|line| line.i <= until));
     let lines = lines.unwrap_or(&trace.lines);
-    // Without a place to begin, the last moments are what is wanted.
+    // Without `--from`, show all events of the chosen node, or otherwise the last 20 events.
     let from = from.unwrap_or_else(|| {
         let few = if more.node.is_some() { 0 } else { lines.len().saturating_sub(20) };
         lines.get(few).map_or(0, |line| line.t)

@@ -1,4 +1,4 @@
-//! `merge`: the reports of a campaign's parts, joined into that of the whole.
+//! The `merge` command, which combines the reports of a fuzz campaign's shards into one report.
 
 use std::{
     fs,
@@ -27,13 +27,14 @@ use crate::{
     story::words,
 };
 
-/// Folders below a named one that are searched.
+/// The maximum directory depth that is searched for reports.
 const DEPTH_MAX: usize = 16;
 
-/// Runs the command.
+/// Runs the `merge` command.
 ///
 /// # Errors
-/// Reports that cannot be read, or are no parts of one campaign; a folder that takes no files.
+/// Fails if a report cannot be read, the reports belong to different fuzz campaigns, or the output
+/// path is unusable.
 pub(super) fn run(args: &MergeArgs) -> Result<Exit, CliError> {
     let mut paths = Vec::new();
     for path in &args.reports {
@@ -87,7 +88,7 @@ pub(super) fn run(args: &MergeArgs) -> Result<Exit, CliError> {
         args.details,
         &mut output_errors,
     );
-    // Told first: it may be that nothing can be written.
+    // Write the report only after printing the result, in case writing fails.
     let written = copied.and_then(|()| match &args.out {
         Some(out) => place::claim(out, &report).map(drop),
         None => Ok(()),
@@ -96,7 +97,8 @@ pub(super) fn run(args: &MergeArgs) -> Result<Exit, CliError> {
     Ok(output_errors.exit(account.exit()))
 }
 
-/// Adds the report, or all reports in the folder and those below it.
+/// Adds `path` to `found` if it is a file, or all `report*.json` files below it if it is a
+/// directory.
 fn collect(path: &Path, depth: usize, found: &mut Vec<PathBuf>) -> Result<(), CliError> {
     let unreadable = |error: std::io::Error| CliError::Unreadable {
         path: path.to_path_buf(),
@@ -122,7 +124,8 @@ fn collect(path: &Path, depth: usize, found: &mut Vec<PathBuf>) -> Result<(), Cl
 fn part(path: &Path) -> Result<Part, CliError> {
     let malformed = |why| CliError::Malformed { path: path.to_path_buf(), why };
     let mut report: Report = read::read(&files::read(path)?).map_err(malformed)?;
-    // The report names files as its own machine saw them; here they lie beside it.
+    // The report has the paths of the host that wrote it. Look for the findings next to the report
+    // instead.
     let folder = path.parent().unwrap_or(Path::new(""));
     report.result.findings.move_files(&mut |finding: &Finding| {
         let own = finding.folder();
@@ -130,7 +133,7 @@ fn part(path: &Path) -> Result<Part, CliError> {
         let places = [folder.join(FINDINGS).join(name), folder.join(name)];
         places.map(|place| place.join("schedule.json")).into_iter().find(|file| file.is_file())
     });
-    // Where only the report was kept, the seed still shows them.
+    // If a finding's files are missing, give a command that reproduces it from its seed.
     let findings = &mut report.result.findings;
     let gone = findings.list().iter().filter(|finding| !finding.schedule_file.is_file());
     let gone = gone.filter(|finding| findings.unwritten(finding).is_none());

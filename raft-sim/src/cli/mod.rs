@@ -1,15 +1,16 @@
-//! The command line: parse, resolve, run, exit code.
+//! The `raft-sim` command line.
 //!
-//! A user's own binary is three lines: list the systems, call [`main`], and every
-//! command is there. stdout carries results, stderr everything for people.
+//! To get every command for your own Raft implementation, pass its systems to [`main`] or call
+//! [`main_of`]. Results go to stdout, and progress and diagnostics go to stderr. `docs/CLI.md`
+//! describes the commands and exit codes.
 //!
-//! | file | job |
+//! | module | purpose |
 //! | --- | --- |
-//! | `args` | as typed |
-//! | `resolve` | to settings |
-//! | `print`, `progress`, `interrupt` | stdout, stderr, signals |
-//! | `subject` | which run is meant: a file or a seed |
-//! | one file a command | `run`, `fuzz`, `replay`, `look`, `branch`, `shrink`, `explain`, `diff`, `view`, `check`, `doctor`, `selftest`, `bench`, `zoo` |
+//! | `args` | the arguments as typed |
+//! | `resolve` | validation of arguments and conversion to settings |
+//! | `print`, `progress`, `interrupt` | output, progress display and signal handling |
+//! | `subject` | selection of a run from a file or a seed |
+//! | all others | one module per command, such as `run`, `fuzz`, `replay`, `shrink`, `explain` and `check` |
 
 #[doc(hidden)]
 pub mod args;
@@ -52,15 +53,26 @@ use exit::Exit;
 
 use crate::{fuzz::finding, host::Raft, pipe, system::System};
 
-/// The `main` of a program for `R`. The systems have these names; the first is `R` as variant 0, the
-/// next as 1, and so on.
+/// Runs the command line for the Raft core `R`, and returns the exit code.
+///
+/// Each of `names` becomes one system. The first runs `R` as variant 0, the second as variant 1,
+/// and so on.
 #[must_use]
 pub fn main_of<R: Raft>(names: &[&'static str]) -> ExitCode {
     let systems = names.iter().zip(0..).map(|(name, variant)| System::hosted::<R>(name, variant));
     main(&systems.collect::<Vec<_>>())
 }
 
-/// Runs the command in the process's arguments on `systems`, of which the first is the default.
+/// Parses the process's arguments, runs the selected command, and returns the exit code. The first
+/// of `systems` is the default for `--system`.
+///
+/// # Examples
+///
+/// ```no_run
+/// fn main() -> std::process::ExitCode {
+///     raft_sim::cli::main(&raft_sim::systems())
+/// }
+/// ```
 #[must_use]
 pub fn main(systems: &[System]) -> ExitCode {
     let report_error = |error: CliError| {
@@ -89,14 +101,16 @@ pub fn main(systems: &[System]) -> ExitCode {
     });
     pipe::end_all();
     let exit = ended.unwrap_or_else(|error| {
-        // Help and version are no errors and go to stdout; clap knows.
+        // clap returns `--help` and `--version` as errors, but prints them to stdout. Those exit
+        // successfully.
         drop(error.print());
         if error.use_stderr() { Exit::Usage } else { Exit::Clean }
     });
     exit.into()
 }
 
-/// Runs `command`; the outer error is clap's, of a flag that stands beside the command's struct.
+/// Runs `command`. The outer error comes from clap, for flags that are parsed separately from the
+/// command's struct.
 fn dispatch(
     systems: &[System],
     command: &Command,
@@ -138,7 +152,7 @@ fn disable_rules(systems: &mut [System], matches: &ArgMatches) {
     systems.iter_mut().for_each(|system| *system = system.without_rules(&rules));
 }
 
-/// How this program was called, for commands to paste.
+/// Returns the name by which this program was invoked, for use in suggested commands.
 fn program() -> String {
     std::env::args().next().unwrap_or_else(|| "raft-sim".to_owned())
 }

@@ -1,7 +1,7 @@
-//! Printing that survives a closed pipe and notices a full disk.
+//! Output functions that tolerate a closed pipe and report other write errors.
 //!
-//! `raft-sim … | head` closes our stdout half-way; that is the reader's wish, not an
-//! error. Anything else that goes wrong with stdout loses results and is told.
+//! A reader such as `head` may close stdout early, which is not an error. Any other failure, such
+//! as a full disk, loses results and is therefore reported.
 
 use std::io::{ErrorKind, IsTerminal, Write, stderr, stdout};
 
@@ -10,10 +10,10 @@ use crate::{
     story::{lines, words},
 };
 
-/// Prints results.
+/// Prints `text` and a newline to stdout.
 ///
 /// # Errors
-/// When stdout cannot take them, other than for being closed.
+/// Returns [`CliError::Unprintable`] if the write fails for any reason other than a closed pipe.
 pub fn result(text: &str) -> Result<(), CliError> {
     let mut out = stdout().lock();
     let written = writeln!(out, "{text}").and_then(|()| out.flush());
@@ -25,22 +25,24 @@ pub fn result(text: &str) -> Result<(), CliError> {
     }
 }
 
-/// Prints results for people, in lines that fit the terminal.
+/// Prints human-readable `text` to stdout, wrapped to the terminal width and with control
+/// characters made printable.
 ///
 /// # Errors
-/// As [`result`].
+/// Fails in the same cases as [`result`].
 pub fn page(text: &str) -> Result<(), CliError> {
     result(&words::printable(&lines::wrapped(text, width(stdout().is_terminal()))))
 }
 
-/// Letters of a line on the terminal, or elsewhere.
+/// Returns the line width in characters: the terminal's if `terminal` is set and its size is known,
+/// and otherwise the default.
 pub fn width(terminal: bool) -> usize {
     let size = terminal.then(terminal_size::terminal_size).flatten();
     size.map_or(lines::WIDTH, |(width, _)| width.0.into())
 }
 
-/// Prints something for people beside the results.
+/// Prints a diagnostic message to stderr.
 pub fn note(text: &str) {
-    // Without a stderr nobody is there to be told.
+    // If stderr cannot be written, there is nowhere to report that.
     drop(writeln!(stderr().lock(), "{text}"));
 }

@@ -1,7 +1,7 @@
-//! Progress for people: one line on stderr, and the only clock that is not virtual.
+//! The progress display on stderr, and the simulator's wall clock.
 //!
-//! A person wants to see that something moves; a log file wants a line now and
-//! then. Nothing that is decided or written into a trace may depend on this file.
+//! A terminal gets a line that updates in place, and a log file gets an occasional line. No
+//! decision in a run and nothing in a trace may depend on this module.
 
 use std::{
     io::{IsTerminal, stderr},
@@ -17,14 +17,14 @@ use crate::cli::print;
 #[expect(clippy::disallowed_types, reason = "the one clock for people; no run can reach it")]
 type WallClock = std::time::Instant;
 
-/// Real time since it was started; for progress, `--time` and rates, never for a run.
+/// A wall-clock timer for progress, `--time` and throughput. It must never influence a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Stopwatch {
     started: WallClock,
 }
 
 impl Stopwatch {
-    /// Starts it.
+    /// Starts a new timer.
     #[must_use]
     pub fn start() -> Self {
         #[expect(
@@ -35,20 +35,21 @@ impl Stopwatch {
         Self { started }
     }
 
-    /// How long ago it was started.
+    /// Returns the time since the timer was started.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.started.elapsed()
     }
 
-    /// The same in whole milliseconds.
+    /// Returns the time since the timer was started, in whole milliseconds.
     #[must_use]
     pub fn millis(&self) -> u64 {
         u64::try_from(self.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 }
 
-/// The line on stderr: every second on a terminal, every 30 seconds elsewhere, never if quiet.
+/// A progress line on stderr. It is updated every second on a terminal, every 30 seconds otherwise,
+/// and never in quiet mode.
 #[derive(Debug)]
 pub struct Progress {
     watch: Stopwatch,
@@ -59,7 +60,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// A line for `total` runs (0: unknown).
+    /// Creates a progress line for `total` runs. Pass 0 if the total is unknown.
     #[must_use]
     pub fn new(quiet: bool, total: u64) -> Self {
         let terminal = stderr().is_terminal();
@@ -79,7 +80,8 @@ impl Progress {
         Self { watch: Stopwatch::start(), next_ms: period_ms, period_ms, bar, quiet }
     }
 
-    /// Shows `line` if its time has come.
+    /// Updates the display if an update is due. `done` is the number of finished runs, and `line`
+    /// builds the text from the elapsed milliseconds.
     pub fn tick(&mut self, done: u64, line: impl FnOnce(u64) -> String) {
         if self.quiet {
             return;
@@ -98,7 +100,8 @@ impl Progress {
         }
     }
 
-    /// Prints `text` on stderr without disturbing the line. Findings are told even if quiet.
+    /// Prints `text` to stderr without corrupting the progress line. This prints even in quiet
+    /// mode, so that findings are always shown.
     pub fn tell(&self, text: &str) {
         match &self.bar {
             Some(bar) => bar.suspend(|| print::note(text)),
@@ -106,7 +109,7 @@ impl Progress {
         }
     }
 
-    /// Removes the line.
+    /// Clears the progress line.
     pub fn finish(&self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();

@@ -1,9 +1,9 @@
-//! `replay`: run schedules and traces again, and compare.
+//! The `replay` command, which runs schedules and traces again.
 //!
-//! A schedule says what to do: what matters is how it ends. A trace also says what
-//! happened: every line is compared, and the first one that differs is named. Two runs that differ
-//! from each other are the system's own doing; two equal ones that differ from the trace mean that
-//! the program is no longer the one that wrote it.
+//! For a schedule, the command reports the verdict. For a trace, it also compares every event with
+//! the recorded one and reports the first difference. If two replays differ from each other, the
+//! system is nondeterministic. If they agree with each other but not with the trace, the program
+//! has changed since the trace was written.
 
 use std::{
     fs,
@@ -36,34 +36,35 @@ use crate::{
     trace::record::Trace,
 };
 
-/// The schedule of a finding before it was shrunk: once the bug is mended, the hardest of its files.
+/// The file that holds a finding's schedule before shrinking. Once the bug is fixed, it is the most
+/// demanding of the finding's files.
 const UNSHRUNK_FILE: &str = "drawn.json";
 
-/// How a replay went.
+/// The result of replaying one file.
 struct ReplayResult {
     path: PathBuf,
     exit: Exit,
-    /// One sentence.
+    /// A one-sentence summary of the result.
     message: String,
     digest: Option<u64>,
-    /// A trace's digest was met again; none for a schedule.
+    /// Whether the replay reproduced the trace's digest, or `None` for a schedule.
     exact: Option<bool>,
     fingerprint: Option<String>,
-    /// How it came to break a rule.
+    /// The explanation of the failure, if the run failed.
     story: Option<String>,
 }
 
 impl ReplayResult {
-    /// Says `more` in the same sentence.
+    /// Appends the clause `more` to the summary.
     fn append(&mut self, more: &str) {
         self.message = format!("{}; {more}", self.message.trim_end_matches('.'));
     }
 }
 
-/// Runs the command.
+/// Runs the `replay` command.
 ///
 /// # Errors
-/// Bad arguments, files that cannot be read or understood.
+/// Fails if an argument is invalid or a path cannot be read.
 pub(super) fn run(systems: &[System], args: &ReplayArgs) -> Result<Exit, CliError> {
     if let Some(exit) = super::import::replay(args)? {
         return Ok(exit);
@@ -83,7 +84,7 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs) -> Result<Exit, CliErro
         }
         let replayed = match replay(systems, args, &without, &path) {
             Ok(replayed) => replayed,
-            // One bad file among many does not hide what the others say.
+            // Record the error for this file and continue with the others.
             Err(error) => ReplayResult {
                 exit: error.exit(),
                 message: error.to_string(),
@@ -100,7 +101,8 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs) -> Result<Exit, CliErro
         } else if !args.output.json && (!args.output.quiet || replayed.exit != Exit::Clean) {
             let message = format!("{}: {}", replayed.path.display(), replayed.message);
             print::result(&story::words::printable(&message))?;
-            // One story for each cause: a folder may hold many schedules of one.
+            // Print one explanation per fingerprint, because a directory may hold many schedules
+            // with the same cause.
             let known = |earlier: &ReplayResult| earlier.fingerprint == replayed.fingerprint;
             if let Some(story) = &replayed.story
                 && !args.output.quiet
@@ -137,7 +139,7 @@ fn to_json(replayed: &ReplayResult) -> Value {
     })
 }
 
-/// Adds the file, or the schedules and traces below the folder, by name.
+/// Adds `path` to `files`, or all schedules and traces below it in name order if it is a directory.
 fn collect(path: &Path, named: bool, files: &mut Vec<PathBuf>) -> Result<(), CliError> {
     let unreadable = |error: std::io::Error| CliError::Unreadable {
         path: path.to_path_buf(),
@@ -153,12 +155,13 @@ fn collect(path: &Path, named: bool, files: &mut Vec<PathBuf>) -> Result<(), Cli
     for entry in fs::read_dir(path).map_err(unreadable)? {
         entries.push(entry.map_err(unreadable)?.path());
     }
-    // Of a finding, what was drawn comes last: it is the longest.
+    // Replay a finding's unshrunk schedule last, because it takes longest.
     entries.sort_by_key(|entry| (entry.ends_with(UNSHRUNK_FILE), entry.clone()));
     entries.iter().try_for_each(|entry| collect(entry, false, files))
 }
 
-/// Whether a file in a folder is meant: reports, histories and stories lie beside them.
+/// Returns whether `path` is named like a schedule or trace, rather than a report, history or
+/// explanation.
 fn is_replayable(path: &Path) -> bool {
     let name = path.file_name().map(|name| name.to_string_lossy()).unwrap_or_default();
     name.ends_with("schedule.json") || name.ends_with("trace.jsonl") || name == UNSHRUNK_FILE
@@ -277,14 +280,15 @@ impl<'a> Replay<'a> {
         Ok(replayed)
     }
 
-    /// Runs once more: if this differs, nothing else is to be believed.
+    /// Runs the schedule a second time, and marks the result as nondeterministic if the runs
+    /// differ.
     fn check_determinism(
         &self,
         left: &Result<Box<RunOutcome>, Crash>,
         replayed: &mut ReplayResult,
     ) {
         if left.as_ref().is_err_and(Crash::hangs) {
-            // Each time takes ten seconds and a thread that cannot be ended.
+            // Do not repeat a hang, because each one takes ten seconds and leaks a thread.
             return;
         }
         let right = self.run().into_result();
@@ -296,7 +300,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// What is told of `ran`, and how it ended.
+    /// Summarizes `ran`, and also returns its outcome or crash.
     fn summarize(
         &self,
         path: &Path,

@@ -1,7 +1,7 @@
-//! From arguments as typed to settings that hold: every name looked up, every number in range.
+//! Validates command-line arguments and converts them into settings.
 //!
-//! Parse low, resolve high, then run: a command starts only when nothing can be
-//! wrong with its arguments any more.
+//! Each command resolves all names and checks all ranges before it starts, so that an invalid
+//! argument cannot interrupt its work.
 
 mod shard;
 
@@ -29,47 +29,48 @@ use crate::{
     system::System,
 };
 
-/// Runs of a campaign of which neither length nor range nor time was given.
+/// The number of runs in a fuzz campaign when none of `--runs`, `--seeds` and `--time` is given.
 pub const RUNS_DEFAULT: u64 = 1_000;
-/// Profile if none is given, of a system that names no other.
+/// The profile used when neither the user nor the system specifies one.
 pub const PROFILE_DEFAULT: &str = "default";
 
-/// A seed with the profile its token brought along.
+/// A resolved `--seed` argument.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seed {
-    /// The number.
+    /// The seed that was run.
     pub number: u64,
-    /// From a token.
+    /// The profile named by the seed token, if the argument was a token.
     pub profile: Option<String>,
-    /// Drawn here and now: to be printed first.
+    /// Whether the seed was chosen at random. The command must then print it, so that the run can
+    /// be reproduced.
     pub random: bool,
 }
 
-/// Which seeds a campaign runs.
+/// The seeds that a fuzz campaign runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seeds {
-    /// First seed and, if the number is bounded, the one after the last.
+    /// The first seed.
     pub first: u64,
-    /// How many, `None` for as many as fit into the time.
+    /// The number of consecutive seeds, or `None` to run until the time limit.
     pub count: Option<u64>,
-    /// When to stop, in milliseconds.
+    /// The wall-clock time limit, in milliseconds.
     pub time_ms: Option<u64>,
-    /// See [`Seed`].
+    /// The profile named by the seed token, if the first seed was given as a token.
     pub profile: Option<String>,
-    /// See [`Seed`].
+    /// Whether the first seed was chosen at random.
     pub random: bool,
 }
 
-/// Reads one seed.
+/// Parses a `--seed` argument. `None` means seed 0, and `random` chooses a random 32-bit seed.
 ///
 /// # Errors
-/// Says which forms exist.
+/// Fails if the text is not a valid seed. The message lists the accepted forms.
 pub fn seed(text: Option<&str>) -> Result<Seed, CliError> {
     let Some(text) = text else { return Ok(Seed { number: 0, profile: None, random: false }) };
     if text == "random" {
         #[expect(clippy::disallowed_methods, reason = "asked for by name, and printed")]
         let drawn = std::hash::RandomState::new().build_hasher().finish();
-        // 32 bits are plenty and give the short token.
+        // 32 bits are enough, and keep the seed token short.
         return Ok(Seed { number: drawn >> 32, profile: None, random: true });
     }
     match token::parse(text) {
@@ -85,10 +86,10 @@ pub fn seed(text: Option<&str>) -> Result<Seed, CliError> {
     }
 }
 
-/// Reads the seeds of a campaign.
+/// Resolves the `--seed`, `--seeds`, `--runs` and `--time` flags of a fuzz campaign.
 ///
 /// # Errors
-/// Says which of the flags is wrong and what it takes.
+/// Fails if a flag is malformed or the last seed does not fit in 64 bits.
 pub fn seeds(args: &SeedArgs) -> Result<Seeds, CliError> {
     let time_ms = args.time.as_deref().map(duration_ms).transpose()?;
     if let Some(text) = &args.seeds {
@@ -123,10 +124,10 @@ fn range(text: &str) -> Result<Range<u64>, CliError> {
     if range.start > range.end { Err(bad()) } else { Ok(range) }
 }
 
-/// Reads a duration in whole milliseconds.
+/// Parses a `--time` argument such as `90s` into whole milliseconds.
 ///
 /// # Errors
-/// Says which form it takes.
+/// Fails if the text has no unit, is malformed, or is shorter than 1 ms.
 pub fn duration_ms(text: &str) -> Result<u64, CliError> {
     let needs_unit = text.bytes().all(|b| b.is_ascii_digit());
     match nanoseconds(text) {
@@ -139,10 +140,11 @@ pub fn duration_ms(text: &str) -> Result<u64, CliError> {
     }
 }
 
-/// Reads a moment or a length of a run, in nanoseconds.
+/// Parses a simulated time or duration such as `13.3s` into nanoseconds. `flag` is used in the
+/// error message.
 ///
 /// # Errors
-/// Says which form it takes.
+/// Fails if the text has no unit or is malformed.
 pub fn duration_of(flag: &str, text: &str) -> Result<u64, CliError> {
     let has_unit = text.bytes().any(|b| b.is_ascii_alphabetic());
     nanoseconds(text).filter(|_| has_unit).ok_or_else(|| CliError::BadValue {
@@ -152,10 +154,10 @@ pub fn duration_of(flag: &str, text: &str) -> Result<u64, CliError> {
     })
 }
 
-/// Worker threads.
+/// Returns the number of worker threads. The default is the available parallelism.
 ///
 /// # Errors
-/// Refuses 0.
+/// Fails if `given` is 0.
 pub fn jobs(given: Option<usize>) -> Result<usize, CliError> {
     match given {
         Some(0) => Err(CliError::BadValue {
@@ -168,10 +170,10 @@ pub fn jobs(given: Option<usize>) -> Result<usize, CliError> {
     }
 }
 
-/// The system of that name, the first if none is named.
+/// Returns the system called `name`, or the first system if `name` is `None`.
 ///
 /// # Errors
-/// Lists the names there are.
+/// Fails if there is no such system. The message lists the valid names.
 pub fn system(systems: &[System], name: Option<&str>) -> Result<System, CliError> {
     let found = match name {
         None => systems.first(),
@@ -204,11 +206,12 @@ pub fn system(systems: &[System], name: Option<&str>) -> Result<System, CliError
     })
 }
 
-/// The recipe of a command's plan flags; `token_profile` comes from a seed token.
+/// Builds the recipe that generates plans according to a command's flags. `token_profile` is the
+/// profile from a seed token, if one was given.
 ///
 /// # Errors
-/// Unknown names, malformed settings, a profile that contradicts the token; also everything that
-/// only shows when a plan is drawn, by drawing the plan of `first_seed`.
+/// Fails on an unknown name, a malformed setting, or a profile that contradicts the token. The plan
+/// of `first_seed` is generated as a trial, so invalid `--set` values also fail here.
 pub fn recipe(
     systems: &[System],
     args: &PlanArgs,
@@ -251,7 +254,7 @@ pub(super) fn check_profile(name: &str) -> Result<(), CliError> {
     names("profile", &[name.to_owned()], &known, |name| name).map(drop)
 }
 
-/// A recipe that cannot be followed, as a mistake in the flags.
+/// Converts a recipe error into a usage error that names the responsible flag.
 #[must_use]
 pub fn refused(error: &RecipeError) -> CliError {
     CliError::BadValue {
@@ -273,10 +276,10 @@ pub fn refused(error: &RecipeError) -> CliError {
     }
 }
 
-/// Oracles that are off.
+/// Resolves the oracle names given with `--without-oracle`.
 ///
 /// # Errors
-/// Lists the ids there are.
+/// Fails on an unknown name. The message lists the valid names.
 pub fn oracles(ids: &[String]) -> Result<Vec<OracleId>, CliError> {
     names("rule", ids, OracleId::ALL, OracleId::name)
 }

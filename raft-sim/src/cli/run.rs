@@ -1,7 +1,7 @@
-//! `run`: one seed, told as a story.
+//! The `run` command, which runs one seed and describes what happened.
 //!
-//! The quickest way to see what the simulator does to a cluster, and to look at one
-//! seed of a campaign.
+//! It is the quickest way to see what the simulator does to a cluster, or to inspect one seed of a
+//! fuzz campaign.
 
 use std::io::{IsTerminal, stdout};
 
@@ -22,10 +22,10 @@ use crate::{
     system::System,
 };
 
-/// Runs the command.
+/// Executes the `run` command.
 ///
 /// # Errors
-/// Bad arguments; output that cannot be written.
+/// Fails if an argument is invalid or the output cannot be written.
 pub(super) fn run(systems: &[System], args: &RunArgs) -> Result<Exit, CliError> {
     let seed = resolve::seed(args.seed.as_deref())?;
     let recipe = resolve::recipe(systems, &args.plan, seed.profile.as_deref(), seed.number)?;
@@ -58,7 +58,7 @@ pub(super) fn run(systems: &[System], args: &RunArgs) -> Result<Exit, CliError> 
     let exit = exit_of(&outcome.verdict);
     let kept = outcome.materialised.as_ref().unwrap_or(&schedule);
     if args.output.quiet {
-        // A crash was told above.
+        // A panic or hang has already been reported above.
         if exit != Exit::Clean && crash.is_none() && !args.output.json {
             let text = format!("seed {}: {}", seed.number, story::verdict(&outcome.verdict));
             print::result(&story::words::printable(&text))?;
@@ -91,7 +91,7 @@ pub(super) fn run(systems: &[System], args: &RunArgs) -> Result<Exit, CliError> 
         });
         print::result(&format!("{value:#}"))?;
     }
-    // What came of it is told by now, also where nothing can be written.
+    // Write the files last, so that the result is printed even if writing fails.
     let mut output_errors = OutputErrors::default();
     if let Some(out) = &args.out {
         let (system, outcome) = (&recipe.system, Some(&*outcome));
@@ -100,7 +100,7 @@ pub(super) fn run(systems: &[System], args: &RunArgs) -> Result<Exit, CliError> 
     Ok(output_errors.exit(exit))
 }
 
-/// The exit code of a single verdict.
+/// Returns the exit code for the verdict of one run.
 pub(super) const fn exit_of(verdict: &Verdict) -> Exit {
     match verdict {
         Verdict::Clean | Verdict::Excused(_) => Exit::Clean,

@@ -1,8 +1,9 @@
-//! `selftest`: each planted bug of the naive system is found, and by the oracle made for it.
+//! The `selftest` command, which verifies that each bug planted in the naive Raft is caught by its
+//! intended oracle.
 //!
-//! An oracle that never spoke has shown nothing. The default generator must bring
-//! every bug to light, the same seeds without the bug must be clean, and it is worth knowing who
-//! else would have noticed.
+//! An oracle that has never fired may not work. The generated plans must therefore expose every
+//! planted bug, and the same seeds must pass without the bug. The command also reports which other
+//! oracle would have caught each bug.
 
 use core::ops::ControlFlow;
 use std::collections::BTreeMap;
@@ -27,22 +28,24 @@ use crate::{
     system::System,
 };
 
-/// With its oracle off, a bug is looked for in this many seeds more.
+/// The number of seeds searched for another oracle that catches a bug when its own oracle is
+/// disabled.
 const OTHER_RULE_SEEDS: u64 = 64;
 
-/// What became of one bug.
+/// The self-test result for one planted bug.
 struct Detection {
     bug: Bug,
     oracle: OracleId,
     /// The rule of that oracle that was broken, once the bug is found.
     rule: Rule,
-    /// The first seed in which the oracle fired first.
+    /// The first seed in which the intended oracle reported the failure.
     seed: Option<u64>,
-    /// Oracles that fired first in earlier seeds, with counts.
+    /// The other oracles that reported a failure in earlier seeds, with their counts.
     before: BTreeMap<&'static str, u64>,
-    /// Who catches it with the oracle off, and in which seed.
+    /// The oracle that catches the bug when the intended one is disabled, and the seed in which it
+    /// does.
     fallback_rule: Option<(&'static str, u64)>,
-    /// What the same seeds show without the bug; nothing is right.
+    /// A failure of the bug-free system on the same seeds. This should be `None`.
     clean_run_failure: Option<String>,
 }
 
@@ -52,10 +55,10 @@ impl Detection {
     }
 }
 
-/// Runs the command.
+/// Runs the `selftest` command.
 ///
 /// # Errors
-/// Bad arguments; stdout that cannot be written.
+/// Fails if an argument is invalid or stdout cannot be written.
 pub(super) fn run(args: &SelftestArgs) -> Result<Exit, CliError> {
     let jobs = resolve::jobs(args.jobs)?;
     let interrupt = Interrupt::listen();
@@ -83,7 +86,8 @@ pub(super) fn run(args: &SelftestArgs) -> Result<Exit, CliError> {
     let failed = all.iter().filter(|detection| !detection.passed()).count();
     let never_violated: Vec<&str> = OracleId::ALL
         .iter()
-        // Some ask for more than the naive Raft promises; the zoo breaks those.
+        // The later oracles check guarantees that the naive Raft does not make. The bug zoo tests
+        // those.
         .filter(|id| **id < OracleId::Healthy)
         .filter(|id| args.bugs.is_empty() && !all.iter().any(|c| c.oracle == **id && c.passed()))
         .map(|id| id.name())
@@ -134,10 +138,10 @@ fn recipe(systems: &[System], profile: &str) -> Result<Recipe, CliError> {
 }
 
 struct BugSearch {
-    /// Of the bug-free system.
+    /// The recipe for the bug-free system.
     recipe: Recipe,
     jobs: usize,
-    /// The bug-free system is known to be clean in seeds below this.
+    /// The bug-free system is known to pass all seeds below this one.
     clean_below: u64,
 }
 
@@ -164,7 +168,7 @@ impl BugSearch {
             None => ControlFlow::Continue(()),
         });
         if let Some(seed) = detection.seed {
-            // The seed that showed it first, then others.
+            // Start with the seed that exposed the bug, and continue with the following seeds.
             let range = seed..seeds.min(seed + OTHER_RULE_SEEDS);
             self.for_each_seed(system, &[oracle], range, |seed, first_violation| {
                 match first_violation {
@@ -180,7 +184,8 @@ impl BugSearch {
         detection
     }
 
-    /// Runs the bug-free system on all seeds below `end` that were not run yet.
+    /// Runs the bug-free system on the seeds below `end` that it has not run yet, and describes the
+    /// first failure.
     fn failure_without_bug(&mut self, end: u64) -> Option<String> {
         let mut clean_run_failure = None;
         let system = self.recipe.system;
@@ -218,7 +223,7 @@ impl BugSearch {
     }
 }
 
-/// Name of what went wrong in `seed`.
+/// Runs `seed` and returns the name of the oracle or kind of error that failed it, if any.
 fn first_violation(recipe: &Recipe, options: &RunOptions, seed: u64) -> Option<&'static str> {
     let Ok(schedule) = recipe.schedule(seed) else { return Some("no schedule") };
     match guard::run(&recipe.system, &schedule, options) {

@@ -1,7 +1,8 @@
-//! `shrink`: the smallest schedule that still fails for the same reason.
+//! The `shrink` command, which reduces a failing schedule to a minimal one that fails for the same
+//! reason.
 //!
-//! It may take a while, and may be stopped: the best schedule so far is always on disk. Where it cannot
-//! be written, what came of it is told all the same.
+//! Shrinking can be slow and can be interrupted, so the smallest schedule so far is always on disk.
+//! If it cannot be written, the result is still printed.
 
 use std::path::{Path, PathBuf};
 
@@ -30,13 +31,13 @@ use crate::{
     trace::document,
 };
 
-/// Where results go if no folder is named.
+/// The default parent directory for results, used without `--out`.
 const DEFAULT_DIRECTORY: &str = "shrunk";
 
-/// Runs the command.
+/// Runs the `shrink` command.
 ///
 /// # Errors
-/// Bad arguments, files that cannot be read, output that cannot be written.
+/// Fails if an argument is invalid, the input cannot be read, or the output cannot be written.
 pub(super) fn run(systems: &[crate::system::System], args: &ShrinkArgs) -> Result<Exit, CliError> {
     args.out.as_deref().map(files::can_be_folder).transpose()?;
     let subject = subject::find(systems, &args.subject, &args.plan)?;
@@ -106,7 +107,7 @@ pub(super) fn run(systems: &[crate::system::System], args: &ShrinkArgs) -> Resul
     Ok(interrupt.exit().unwrap_or_else(|| output_errors.exit(Exit::Clean)))
 }
 
-/// How the run ends, also if it does not.
+/// Runs `subject` and returns its result, treating a hang as a failure.
 fn run_once(subject: &Subject) -> Ended {
     let (system, schedule) = (subject.system, subject.schedule.clone());
     let options = subject.options.clone();
@@ -114,8 +115,8 @@ fn run_once(subject: &Subject) -> Ended {
     ended.unwrap_or_else(|hangs| trial::crashed(&hangs.crash, subject.schedule.clone()))
 }
 
-/// Each smaller schedule that hangs as well would take ten seconds and a thread that cannot be ended,
-/// so what hangs is kept as it is.
+/// Reports that a hanging run is not shrunk, because each candidate that also hangs would take ten
+/// seconds and leak a thread.
 fn report_hang(
     name: &str,
     node: Option<u64>,
@@ -145,7 +146,7 @@ struct ScheduleWriter {
 
 impl Keeper for ScheduleWriter {
     fn keep(&mut self, best: &Schedule) -> Result<(), CliError> {
-        // One refusal is told, and no other is asked for.
+        // Stop writing after the first error, so that it is reported only once.
         if !self.output_errors.any() {
             let text = document::write_schedule(best);
             self.output_errors.record(files::write(&self.file, text.as_bytes()));

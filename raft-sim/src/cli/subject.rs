@@ -1,4 +1,4 @@
-//! What a command is about: a stored schedule or trace, or the run of a seed.
+//! Selects the run on which a command operates: a stored schedule, a stored trace, or a seed.
 
 use std::{
     fs,
@@ -22,23 +22,23 @@ use crate::{
     trace::{document::read_schedule, read::read_trace, record::Trace},
 };
 
-/// The file of a run in its folder.
+/// The name of the schedule file in a run's directory.
 const SCHEDULE: &str = "schedule.json";
-/// Folders between the one that is named and a finding's.
+/// The maximum number of directory levels searched for the saved files of a failing run.
 const DEPTH_MAX: usize = 2;
-/// Findings listed of a folder that holds several.
+/// The maximum number of findings listed when a directory contains several.
 const LISTED_MAX: usize = 20;
 
-/// A file that can be run again.
+/// The parsed contents of a replayable file.
 pub(super) enum RunFile {
     Schedule(Box<Schedule>),
     Trace(Box<Trace>),
 }
 
-/// Reads a schedule or a trace.
+/// Reads a schedule or a trace, detecting which of the two the file contains.
 ///
 /// # Errors
-/// Says what is wrong with the file and where.
+/// Fails if the file cannot be read or parsed.
 pub(super) fn read(path: &Path) -> Result<RunFile, CliError> {
     let bytes = fs::read(path).map_err(|error| CliError::Unreadable {
         path: path.to_path_buf(),
@@ -46,7 +46,7 @@ pub(super) fn read(path: &Path) -> Result<RunFile, CliError> {
     })?;
     let malformed =
         |why: &dyn ToString| CliError::Malformed { path: path.to_path_buf(), why: why.to_string() };
-    // A trace's first line is its header; a schedule is one value over many lines.
+    // A trace has its header on the first line, whereas a schedule is one multi-line JSON value.
     let first = bytes.split(|&byte| byte == b'\n').next().unwrap_or_default();
     let is_trace = String::from_utf8_lossy(first).contains("raft-sim-trace")
         || path.extension().is_some_and(|ending| ending == "jsonl");
@@ -59,7 +59,7 @@ pub(super) fn read(path: &Path) -> Result<RunFile, CliError> {
     Ok(RunFile::Schedule(Box::new(schedule)))
 }
 
-/// The options a trace was recorded with.
+/// Returns the run options with which `trace` was recorded.
 pub(super) fn flags(trace: &Trace) -> RunOptions {
     let flags = &trace.header.flags;
     let names: Vec<&str> = disabled_ids(trace).collect();
@@ -84,19 +84,20 @@ fn disabled_ids(trace: &Trace) -> impl Iterator<Item = &str> {
     ids.into_iter().flatten().filter_map(Value::as_str)
 }
 
-/// A run that can be made.
+/// The system, schedule and options needed to execute a run.
 pub(super) struct Subject {
     pub(super) system: System,
     pub(super) schedule: Schedule,
     pub(super) options: RunOptions,
-    /// What people call it.
+    /// The name of the run in messages: its path or its seed.
     pub(super) name: String,
 }
 
-/// Finds out which run is meant. A folder stands for the schedule in it, or for its only finding.
+/// Resolves the arguments to a run. A directory selects the schedule in it, or that of its only
+/// finding.
 ///
 /// # Errors
-/// Bad arguments, files that cannot be read or understood.
+/// Fails if an argument is invalid or the file cannot be read or parsed.
 pub(super) fn find(
     systems: &[System],
     args: &SubjectArgs,
@@ -125,10 +126,11 @@ pub(super) fn find(
     stored(systems, path, plan.system.as_deref(), without)
 }
 
-/// The run of a file, on the system it names if no other is wanted.
+/// Loads the run stored at `path`. It uses `system` if given, and otherwise the system named in the
+/// file.
 ///
 /// # Errors
-/// As [`find`].
+/// Fails in the same cases as [`find`].
 pub(super) fn stored(
     systems: &[System],
     path: &Path,
@@ -142,7 +144,8 @@ pub(super) fn stored(
     Ok(Subject { system, schedule, options, name: path.display().to_string() })
 }
 
-/// The schedule in `folder`, or that of the only finding below it.
+/// Returns the schedule in `folder`, or that of the only finding below it. Fails if there is none
+/// or there are several.
 fn only_run_in(folder: &Path) -> Result<PathBuf, CliError> {
     let mut found = Vec::new();
     find_runs(folder, DEPTH_MAX, &mut found);
@@ -166,19 +169,19 @@ fn only_run_in(folder: &Path) -> Result<PathBuf, CliError> {
     Err(CliError::Malformed { path: folder.to_path_buf(), why })
 }
 
-/// Adds the folders that hold a schedule. What is in such a folder belongs to its run.
+/// Adds each directory that contains a schedule to `found`, without descending into it.
 fn find_runs(folder: &Path, depth: usize, found: &mut Vec<PathBuf>) {
     if folder.join(SCHEDULE).is_file() {
         found.push(folder.to_path_buf());
     } else if depth > 0 {
-        // One that cannot be read holds nothing that could be told.
+        // Skip directories that cannot be read.
         let entries = fs::read_dir(folder).into_iter().flatten().flatten();
         let folders = entries.map(|entry| entry.path()).filter(|path| path.is_dir());
         folders.for_each(|path| find_runs(&path, depth - 1, found));
     }
 }
 
-/// A finding's folder, and what its story says was broken.
+/// Formats a list item with a finding's directory and the violation named in its `story.txt`.
 fn describe_finding(run: &Path) -> String {
     let story = fs::read_to_string(run.join("story.txt")).unwrap_or_default();
     let broken = story.lines().find_map(|line| line.strip_prefix("BROKEN: "));

@@ -1,4 +1,4 @@
-//! `view`: a run as a page to step through.
+//! The `view` command, which renders a run as an interactive HTML page.
 
 use std::path::{Path, PathBuf};
 
@@ -10,10 +10,10 @@ use crate::{
     system::System,
 };
 
-/// Runs the command.
+/// Runs the `view` command.
 ///
 /// # Errors
-/// Bad arguments, files that cannot be read, a page that cannot be written.
+/// Fails if an argument is invalid, the input cannot be read, or the page cannot be written.
 pub(super) fn run(systems: &[System], args: &ViewArgs) -> Result<Exit, CliError> {
     let trace = explain::trace_of(systems, &args.subject, &args.plan)?;
     let file = args.subject.file.as_deref();

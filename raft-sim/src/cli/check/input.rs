@@ -1,4 +1,4 @@
-//! Where histories come from: files, folders of them, standard input.
+//! Finds and reads the histories to check: files, directories and standard input.
 
 use std::{
     fs::{self, File},
@@ -8,21 +8,23 @@ use std::{
 
 use crate::{cli::error::CliError, lin::formats::text::read_all};
 
-/// What Jepsen writes of one run, the most telling first. They all say the same.
+/// The files in which Jepsen records the history of one run, in order of preference. They are
+/// redundant, so only one is checked.
 const JEPSEN_FILES: [&str; 5] =
     ["history.edn", "history.jsonl", "history.json", "history.txt", "jepsen.log"];
-/// How histories are named elsewhere.
+/// The file extensions of histories outside a Jepsen run directory.
 const EXTENSIONS: [&str; 6] = ["edn", "json", "jsonl", "ndjson", "log", "txt"];
-/// What lies beside histories under the same endings.
+/// The stems of files that have one of those extensions but are not histories.
 const IGNORED_STEMS: [&str; 7] =
     ["results", "test", "schedule", "plan", "trace", "report", "readme"];
-/// Folders below folders; more is a circle.
+/// The maximum directory depth, as a guard against cycles.
 const DEPTH_MAX: usize = 32;
 
-/// The files that `given` stands for: itself, or the histories in a folder, in order of their names.
+/// Returns `given` if it is a file, or the history files below it, sorted by name, if it is a
+/// directory.
 ///
 /// # Errors
-/// A folder that cannot be read.
+/// Fails if a directory cannot be read.
 pub(super) fn files(given: &Path) -> Result<Vec<PathBuf>, CliError> {
     if !given.is_dir() {
         return Ok(vec![given.to_path_buf()]);
@@ -40,7 +42,8 @@ fn walk(folder: &Path, depth: usize, found: &mut Vec<PathBuf>) -> Result<(), Cli
     let (mut files, mut folders) = (Vec::new(), Vec::new());
     for entry in fs::read_dir(folder).map_err(unreadable)? {
         let entry = entry.map_err(unreadable)?;
-        // Jepsen links the latest run a second time.
+        // Do not follow symlinks to directories, because Jepsen's `latest` link would add that run
+        // twice.
         let kind = entry.file_type().map_err(unreadable)?;
         if kind.is_dir() {
             folders.push(entry.path());
@@ -51,12 +54,12 @@ fn walk(folder: &Path, depth: usize, found: &mut Vec<PathBuf>) -> Result<(), Cli
     files.sort();
     folders.sort();
     let jepsen_history = JEPSEN_FILES.iter().find_map(|name| {
-        // A run that was cut short leaves empty files.
+        // An aborted run leaves empty files, so skip those.
         let full = |path: &&PathBuf| fs::metadata(path).is_ok_and(|file| file.len() > 0);
         files.iter().filter(|path| uncompressed_name(path) == *name).find(full)
     });
     if let Some(history) = jepsen_history {
-        // What lies below tells of parts of the same run, or of its servers.
+        // Skip the subdirectories, which hold parts of the same run and server logs.
         found.push(history.clone());
         return Ok(());
     }
@@ -74,17 +77,17 @@ fn walk(folder: &Path, depth: usize, found: &mut Vec<PathBuf>) -> Result<(), Cli
     Ok(())
 }
 
-/// The name without what packing added.
+/// Returns the file name in lowercase and without a `.gz` suffix.
 fn uncompressed_name(path: &Path) -> String {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let name = name.to_lowercase();
     name.strip_suffix(".gz").unwrap_or(&name).to_owned()
 }
 
-/// The content of a file, or of standard input for `-`.
+/// Reads the file at `path`, or standard input if `path` is `-`.
 ///
 /// # Errors
-/// When it cannot be read, or is too large for a history.
+/// Fails if the input cannot be read or is too large.
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, CliError> {
     let content = if path == Path::new("-") {
         read_all(io::stdin().lock(), 0)

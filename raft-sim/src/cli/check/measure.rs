@@ -1,7 +1,7 @@
-//! `check --measure`: what checks of generated histories cost, as a table.
+//! `check --measure`, which benchmarks the checker on generated histories and prints a table.
 //!
-//! The same shapes at ten times the size should cost ten times as much. Histories
-//! are linearizable by construction, so any other verdict than ok or unknown is our own mistake.
+//! The cost should grow linearly with the number of operations. The histories are linearizable by
+//! construction, so a "not linearizable" verdict is reported as an internal error.
 
 use std::fs;
 
@@ -33,10 +33,11 @@ struct Row {
     counted_mib: u64,
 }
 
-/// Measures every shape up to `most` operations.
+/// Measures every history shape with at most `most` operations.
 ///
 /// # Errors
-/// Output that cannot be written; a document without the markers.
+/// Fails if the output cannot be written, or if the document given with `--write` lacks the table
+/// markers.
 pub(super) fn run(
     args: &CheckArgs,
     most: u64,
@@ -87,7 +88,7 @@ pub(super) fn run(
     Ok(exit)
 }
 
-/// From small to large; at most `most` operations.
+/// Returns the history shapes with at most `most` operations, from smallest to largest.
 fn shapes(most: u64) -> Vec<Shape> {
     let mut shapes = Vec::new();
     for operations in [1_000, 10_000, 100_000, 1_000_000] {
@@ -136,7 +137,7 @@ fn measure(shape: Shape, budget: &Budget, time_ms: u64) -> Result<Row, CliError>
         }
         Verdict::Unknown { exhausted, .. } => format!("**unknown**: {exhausted}"),
     };
-    // A read's list of one value is 8 bytes on the heap.
+    // Add 8 heap bytes per operation for a read's one-element result list.
     let history_mib = ((history.len() * (size_of::<Operation>() + 8)) >> 20) as u64;
     let counted_mib = report.bytes >> 20;
     Ok(Row { shape, history_mib, witness_ms, without_ms, by, counted_mib })

@@ -1,7 +1,8 @@
-//! `check --twin`: the checker against brute force, on as many histories as asked for.
+//! `check --twin`, which compares the checker with a brute-force reference implementation on
+//! generated histories.
 //!
-//! Every kind of history in turn, each batch from a seed of its own, so the result
-//! does not depend on how many threads worked. The tests compare fewer of the same.
+//! Batches rotate through all kinds of history. Each batch has its own seed, so the result does not
+//! depend on the number of threads. The test suite runs the same comparison on fewer histories.
 
 use std::{
     sync::{
@@ -27,23 +28,24 @@ use crate::{
     report::json::decimal,
 };
 
-/// Histories of one seed.
+/// The number of histories generated from one seed.
 const BATCH: u64 = 10_000;
-/// From this many histories on, all those of five operations are compared as well.
+/// The number of requested histories from which the exhaustive comparison covers five operations
+/// instead of four.
 const EXHAUSTIVE_FROM: u64 = 1_000_000;
 
-/// Tallies by subject, and the first difference.
+/// The tally for each kind of history, and the first disagreement found.
 type Results = ([Tally; Subject::ALL.len()], Option<(Subject, Box<Disagreement>)>);
 
-/// Runs the comparison.
+/// Compares the checker with the reference implementation on `runs` histories.
 ///
 /// # Errors
-/// Bad arguments; stdout that cannot be written.
+/// Fails if an argument is invalid or stdout cannot be written.
 pub(super) fn run(args: &CheckArgs, runs: u64) -> Result<Exit, CliError> {
     let jobs = resolve::jobs(args.jobs)?;
     let interrupt = Interrupt::listen();
     let watch = Stopwatch::start();
-    // With a campaign worth the name, all small histories first.
+    // First compare all small register histories exhaustively.
     let ops_max = if runs >= EXHAUSTIVE_FROM { 5 } else { 4 };
     let every = every_register_history(ops_max);
     if !args.output.json
@@ -79,7 +81,7 @@ pub(super) fn run(args: &CheckArgs, runs: u64) -> Result<Exit, CliError> {
         let workers: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
         while workers.iter().any(|worker| !worker.is_finished()) {
             thread::park_timeout(core::time::Duration::from_millis(100));
-            // A batch under way is not compared yet.
+            // Do not count the batches that are still in progress.
             let begun = next.load(Ordering::Relaxed);
             let done = begun.saturating_sub(jobs as u64).min(batches);
             progress.tick(done, |ms| {

@@ -1,4 +1,4 @@
-//! The verdict on one file, for people.
+//! Formats the verdict on one history file for the terminal.
 
 use core::{fmt::Write, time::Duration};
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::{
     story::words,
 };
 
-/// One line, and below it what contradicts what.
+/// Formats the verdict line, followed by the conflicting operations and any hints.
 pub(super) fn describe(
     path: &Path,
     answer: &FileAnswer,
@@ -32,7 +32,7 @@ pub(super) fn describe(
             format!("NOT {}: {why}", level.name().to_uppercase())
         }
         (Verdict::Unknown { key, exhausted }, _) => {
-            // The flags are called after what runs out.
+            // Each budget has a flag of the same name.
             format!(
                 "unknown: the search on key {key} reached the --{exhausted} limit; raise it \
                 to get a verdict"
@@ -98,7 +98,8 @@ fn summary(violation: &Violation) -> String {
     }
 }
 
-/// Of a longer order the end is told: that is where it breaks.
+/// The maximum number of operations shown from a legal order. The last ones are shown, because the
+/// conflict is at the end.
 const ORDER_MAX: usize = 20;
 
 fn write_explanation(text: &mut String, explanation: &Explanation, violation: &Violation) {

@@ -1,7 +1,8 @@
-//! Which file a report goes into, so that none of another campaign is lost.
+//! Chooses the file for a report without overwriting the report of another fuzz campaign.
 //!
-//! `report.json` is the newest. One that another campaign has finished moves aside first; beside one that
-//! is still being written, this one takes another name.
+//! The newest report is `report.json`. If that file belongs to a finished fuzz campaign, it is
+//! first renamed to `report-N.json`. If it belongs to one that is still running, the new report
+//! takes a numbered name instead.
 
 use std::{
     fs::{self, OpenOptions},
@@ -13,13 +14,13 @@ use serde_json::Value;
 
 use crate::{error::CliError, files};
 
-/// Reports of other campaigns in one folder.
+/// The upper bound on report numbers in one directory.
 const OTHERS_MAX: u32 = 10_000;
 
-/// Writes `report` into a file of its own in `folder`, and returns which.
+/// Writes `report` to a file in `folder` that no other fuzz campaign uses, and returns its path.
 ///
 /// # Errors
-/// When the folder takes no file.
+/// Fails if the directory is not writable.
 pub(in crate::cli) fn claim(folder: &Path, report: &Value) -> Result<PathBuf, CliError> {
     let name = |number: u32| folder.join(format!("report-{number}.json"));
     let text = format!("{report:#}");
@@ -48,7 +49,7 @@ pub(in crate::cli) fn claim(folder: &Path, report: &Value) -> Result<PathBuf, Cl
     Ok(place)
 }
 
-/// Makes the file unless it is there; whoever does has it.
+/// Atomically creates an empty file at `path`. Returns `false` if the file already exists.
 fn create_if_absent(path: &Path) -> Result<bool, CliError> {
     if let Some(folder) = path.parent() {
         files::prepare(folder)?;
@@ -62,7 +63,8 @@ fn create_if_absent(path: &Path) -> Result<bool, CliError> {
     }
 }
 
-/// Whether both are of one campaign, which was begun again.
+/// Returns whether two reports have the same versions, plan and requested seeds, which makes one a
+/// rerun of the other.
 fn is_same_campaign(found: &Value, report: &Value) -> bool {
     let parts = ["versions", "plan", "asked"];
     parts.iter().all(|part| found.get(part).is_some_and(|found| Some(found) == report.get(part)))

@@ -1,4 +1,5 @@
-//! Where a campaign is told besides the terminal: a JUnit file, and GitHub Actions if that runs us.
+//! Publishes the result of a fuzz campaign to a JUnit file and, when running there, to GitHub
+//! Actions.
 
 use std::{
     env,
@@ -15,30 +16,34 @@ use crate::{
     report::{account::Account, github, junit},
 };
 
-/// Who is told.
+/// The destinations for a result in addition to the terminal.
 #[derive(Debug)]
 pub(in crate::cli) struct CiReporter<'a> {
     junit: Option<&'a Path>,
-    /// The log is read for commands.
+    /// Whether the process runs in GitHub Actions, which interprets workflow commands in its
+    /// output.
     github: bool,
-    /// The file for the summary of the step.
+    /// The file that receives the GitHub step summary.
     summary: Option<PathBuf>,
 }
 
 impl<'a> CiReporter<'a> {
-    /// `junit` is the file that was asked for; the environment says the rest.
+    /// Creates the destinations from the requested JUnit path and the environment variables of
+    /// GitHub Actions.
     pub(in crate::cli) fn new(junit: Option<&'a Path>) -> Self {
         let github = env::var_os("GITHUB_ACTIONS").is_some_and(|value| value == "true");
         let summary = env::var_os("GITHUB_STEP_SUMMARY").filter(|name| github && !name.is_empty());
         Self { junit, github, summary: summary.map(PathBuf::from) }
     }
 
-    /// `text` as it may be printed here.
+    /// Returns `text`, escaped if necessary so that GitHub Actions does not interpret it as
+    /// workflow commands.
     pub(in crate::cli) fn escape(&self, text: &str) -> String {
         if self.github { github::harmless(text) } else { text.to_owned() }
     }
 
-    /// Tells what `account` says; `text` is the same for people. With `json` stdout is taken.
+    /// Publishes `account` to all destinations. `text` is its human-readable form. If `json` is
+    /// set, annotations go to stderr, because stdout carries the report.
     pub(in crate::cli) fn write_reports(
         &self,
         account: &Account<'_>,
@@ -62,7 +67,7 @@ impl<'a> CiReporter<'a> {
             }
         }
         if let Some(path) = &self.summary {
-            // Other steps and commands write into the same file.
+            // Append, because other steps and commands write to the same file.
             let page = github::summary(account, text);
             let file = OpenOptions::new().create(true).append(true).open(path);
             let written = file.and_then(|mut file| file.write_all(page.as_bytes()));
@@ -74,14 +79,15 @@ impl<'a> CiReporter<'a> {
     }
 }
 
-/// What could not be written or printed. None of it hides a finding.
+/// A record of output errors, which are reported without aborting the command so that they cannot
+/// hide a finding.
 #[derive(Debug, Default)]
 pub(in crate::cli) struct OutputErrors {
     first: Option<Exit>,
 }
 
 impl OutputErrors {
-    /// Tells what went wrong, if anything did.
+    /// Prints the error in `done`, if any, and remembers the exit code of the first error.
     pub(in crate::cli) fn record(&mut self, done: Result<(), CliError>) {
         if let Err(error) = done {
             print::note(&format!("raft-sim: {error}"));
@@ -89,12 +95,13 @@ impl OutputErrors {
         }
     }
 
-    /// Whether anything did.
+    /// Returns whether any output error has occurred.
     pub(in crate::cli) const fn any(&self) -> bool {
         self.first.is_some()
     }
 
-    /// The exit code of a command that came to `exit`: a finding's stays.
+    /// Combines the command's own result `exit` with any output error. A violation keeps its exit
+    /// code.
     pub(in crate::cli) fn exit(&self, exit: Exit) -> Exit {
         match self.first {
             Some(error_exit) if exit != Exit::Violation => exit.worse(error_exit),

@@ -1,15 +1,17 @@
-//! `--shard`: which part of a campaign this process is, as typed or as the engine says that started it.
+//! Resolves `--shard`, either from its text or from the environment variables of a CI service or
+//! batch scheduler.
 
 use crate::{error::CliError, fuzz::shard::Shard};
 
-/// How an engine tells its parallel jobs apart, as its documentation has it.
+/// The documented environment variables by which a CI service or batch scheduler identifies its
+/// parallel jobs.
 struct CiSystem {
     name: &'static str,
-    /// The variable with the number of the job.
+    /// The variable that holds the index of this job.
     number: &'static str,
-    /// The number of the first.
+    /// The index of the first job, which is 0 or 1.
     first: u32,
-    /// The variable with how many there are; some have none.
+    /// The variable that holds the number of jobs, if the service has one.
     total: Option<&'static str>,
 }
 
@@ -22,7 +24,8 @@ const fn ci_system(
     CiSystem { name, number, first, total }
 }
 
-/// Batch systems first: a job of theirs may have been sent off by a job of a CI service.
+/// The supported services. Batch schedulers come first, because a batch job submitted from CI may
+/// inherit the CI variables.
 const CI_SYSTEMS: &[CiSystem] = &[
     ci_system("AWS Batch", "AWS_BATCH_JOB_ARRAY_INDEX", 0, Some("AWS_BATCH_JOB_ARRAY_SIZE")),
     ci_system("Cloud Run", "CLOUD_RUN_TASK_INDEX", 0, Some("CLOUD_RUN_TASK_COUNT")),
@@ -35,13 +38,14 @@ const CI_SYSTEMS: &[CiSystem] = &[
     ci_system("GitLab", "CI_NODE_INDEX", 1, Some("CI_NODE_TOTAL")),
 ];
 
-/// A variable of the environment.
+/// A function that looks up an environment variable.
 type Variable<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Reads `K/N`, `auto` or `auto/N`.
+/// Parses a `--shard` argument: `K/N`, `auto` or `auto/N`. The `auto` forms read the environment
+/// through `variable`.
 ///
 /// # Errors
-/// Says what the flag takes, or what the engine does not tell.
+/// Fails if the text is malformed or the environment does not identify the shard.
 pub fn shard(text: &str, variable: Variable<'_>) -> Result<Shard, CliError> {
     let bad = |expected: String| CliError::BadValue {
         what: "--shard".to_owned(),
@@ -62,7 +66,7 @@ pub fn shard(text: &str, variable: Variable<'_>) -> Result<Shard, CliError> {
     from_environment(of, variable).map_err(bad)
 }
 
-/// What the engine tells; the error is what to give instead.
+/// Detects the shard from the environment. The error describes what the user should pass instead.
 fn from_environment(of: Option<u32>, variable: Variable<'_>) -> Result<Shard, String> {
     if let Some(id) = variable("SLURM_ARRAY_TASK_ID") {
         return slurm(&id, of, variable);
@@ -70,7 +74,7 @@ fn from_environment(of: Option<u32>, variable: Variable<'_>) -> Result<Shard, St
     for CiSystem { name, number, first, total } in CI_SYSTEMS {
         let (index, count) = (variable(number), total.and_then(variable));
         let Some(index) = index else {
-            // A job that is not parallel may still be told that there is one.
+            // A non-parallel job may have a job count of 1 but no index.
             if count.as_deref() == Some("1") && of.is_none_or(|of| of == 1) {
                 return Shard::new(1, 1).ok_or_else(String::new);
             }
@@ -108,7 +112,7 @@ fn from_environment(of: Option<u32>, variable: Variable<'_>) -> Result<Shard, St
     ))
 }
 
-/// An array may begin anywhere and have a step.
+/// Detects the shard of a Slurm array task. The array may have any start index and step.
 fn slurm(id: &str, of: Option<u32>, variable: Variable<'_>) -> Result<Shard, String> {
     let number = |name: &str| variable(name).and_then(|text| text.parse::<u32>().ok());
     let Some(count) = number("SLURM_ARRAY_TASK_COUNT").or(of) else {
@@ -195,7 +199,7 @@ mod tests {
         assert_eq!(array("0", "0", "15", "1", "16").unwrap(), "1/16");
         assert_eq!(array("16", "1", "16", "1", "16").unwrap(), "16/16");
         assert_eq!(array("5", "1", "7", "2", "4").unwrap(), "3/4");
-        // sbatch --array=1,5,7
+        // The array `sbatch --array=1,5,7` has gaps.
         assert!(array("5", "1", "7", "1", "3").unwrap_err().contains("have gaps"));
         assert!(read("auto", &[("SLURM_ARRAY_TASK_ID", "1")]).unwrap_err().contains("auto/N"));
     }

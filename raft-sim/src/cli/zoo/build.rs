@@ -10,7 +10,8 @@ use raft_patch::{Patch, SWITCH_VARIABLE, Workspace, make_switchable};
 use super::patch::PatchFile;
 use crate::cli::error::CliError;
 
-/// Builds programs on demand, in a copy of the workspace.
+/// Builds `raft-sim` executables with deliberate bugs patched in, on demand and in a copy of the
+/// workspace.
 pub(super) struct Builder {
     workspace: Workspace,
     patches: Vec<Patch>,

@@ -22,7 +22,8 @@ pub(super) struct PatchFile {
     pub(super) about: String,
     /// The rule that is expected to report the bug.
     pub(super) oracle: String,
-    /// The system under test that shows the bug. The default is `core`.
+    /// The name of the Raft implementation that shows the bug. The default is `core`, which is
+    /// `raft-core`.
     #[serde(default = "default_system")]
     pub(super) system: String,
     /// The fault profile. The default is the system's default profile.
