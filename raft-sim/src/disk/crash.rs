@@ -1,29 +1,29 @@
-//! What a crash leaves on disk.
+//! The effect of a crash on a simulated disk.
 //!
-//! A killed process leaves the operating system alive: every write it had handed
-//! out completes. Power loss keeps a prefix of the writes that were not durable yet; what comes
-//! after a hole is gone even if it had been acknowledged.
+//! When only the process is killed, the operating system keeps running and every submitted write
+//! completes. A power loss keeps only a prefix of the writes that were not yet durable. Writes
+//! after the first missing one are lost, even if they were acknowledged.
 
 use super::{Disk, Write};
 
-/// What a crash took.
+/// Counts of the writes lost in a crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LostWrites {
-    /// Writes that did not survive.
+    /// The number of writes that were lost.
     pub(crate) writes: u64,
-    /// Those among them that had been acknowledged.
+    /// The number of lost writes that had already been acknowledged.
     pub(crate) acknowledged: u64,
 }
 
 impl<A: Copy> Disk<A> {
-    /// The next write that survives the crash as one of `keep`; counts down. The caller reports
-    /// and publishes it.
+    /// Removes and returns the next write that survives the crash, and decrements `keep`. Returns
+    /// `None` once `keep` is zero. The caller must report the write and publish it.
     pub(crate) fn next_survivor(&mut self, keep: &mut u64) -> Option<Write<A>> {
         *keep = keep.checked_sub(1)?;
         self.open.pop_front()
     }
 
-    /// Drops what did not survive.
+    /// Drops all remaining pending writes and returns their counts.
     pub(crate) fn lose_rest(&mut self) -> LostWrites {
         let writes = self.open.len() as u64;
         let acknowledged = self.open.iter().filter(|write| write.complete).count() as u64;

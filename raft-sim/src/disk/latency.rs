@@ -1,22 +1,22 @@
-//! When a disk operation completes.
+//! Identities and completion times of disk operations.
 //!
-//! Each operation takes as long as its fate says. On a disk that keeps its order a
-//! write completes after the one before it, however quick it is itself.
+//! The latency of each operation is derived from its identity. On a disk that does not reorder, a
+//! write always completes after the previous one, even if its own latency is shorter.
 
 use super::Disk;
 use crate::{schedule::DiskOpId, units::Ns};
 
-/// A write.
+/// The operation kind of a write.
 pub(crate) const WRITE: u8 = 1;
-/// A read.
+/// The operation kind of a log read.
 pub(crate) const READ: u8 = 2;
-/// An apply.
+/// The operation kind of applying entries to the state machine.
 pub(crate) const APPLY: u8 = 3;
-/// A snapshot, written in the background.
+/// The operation kind of writing a snapshot in the background.
 pub(crate) const SNAPSHOT: u8 = 4;
 
 impl<A: Copy> Disk<A> {
-    /// The identity of an operation of `kind` on entries `first` to `last`.
+    /// Returns a unique identity for the next operation of `kind` on entries `first` to `last`.
     pub(crate) fn identify(
         &mut self,
         node: u64,
@@ -29,7 +29,8 @@ impl<A: Copy> Disk<A> {
         DiskOpId { node, boot, kind, first, last, nth }
     }
 
-    /// When a write handed out at `now` that takes `latency` completes.
+    /// Returns the completion time of a write submitted at `now`. Unless `reorder` is set, it is
+    /// later than that of the previous write.
     pub(crate) fn completion(&mut self, now: Ns, latency: Ns, reorder: bool) -> Ns {
         let at = now.saturating_add(latency);
         if reorder {

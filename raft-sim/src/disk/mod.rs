@@ -1,8 +1,8 @@
-//! A node's disk: writes handed out, their completion, and what is durable.
+//! The simulated disk of a node: submitted writes, their completion, and the durable state.
 //!
-//! Writes take effect in the order they were handed out, but may complete in any
-//! order. What survives is the longest prefix of complete writes: an acknowledged write above a
-//! hole is not safe until the hole closes.
+//! Writes take effect in submission order, but may complete in any order. Only the longest prefix
+//! of completed writes is durable. An acknowledged write can therefore still be lost until all
+//! earlier writes have completed.
 
 pub(crate) mod crash;
 pub(crate) mod latency;
@@ -17,65 +17,67 @@ use crate::{
     random::nth::Nth,
 };
 
-/// One write handed out and not yet part of the durable prefix.
+/// A write that has been submitted but is not yet part of the durable prefix.
 #[derive(Debug)]
 pub(crate) struct Write<A> {
-    /// Number within the boot, from 1.
+    /// The sequence number of the write since the node last started, counting from 1.
     pub(crate) sequence: u64,
-    /// What the process calls it.
+    /// The process's own identifier for the write, used to acknowledge it.
     pub(crate) ack: A,
-    /// New hard state.
+    /// The new hard state, if the write changes it.
     pub(crate) hard: Option<HardRecord>,
-    /// What the system keeps beside it.
+    /// Opaque bytes that the system stores with the hard state.
     pub(crate) words: Option<Bytes>,
-    /// First index to remove.
+    /// The first index to remove, if the write truncates the log.
     pub(crate) truncate_from: Option<LogIndex>,
-    /// Entries to append, and their ids.
+    /// The entries to append. Their ids are in the next field.
     pub(crate) entries: Vec<Entry>,
     pub(crate) ids: Vec<EntryId>,
-    /// The snapshot it publishes, and whether the log above it stays.
+    /// The snapshot that the write installs, and whether the log entries after it are kept.
     pub(crate) snapshot: Option<(Snapshot, bool)>,
-    /// Complete, though perhaps above a hole.
+    /// Whether the write has completed. Earlier writes may still be in flight.
     pub(crate) complete: bool,
 }
 
-/// The beginning of a snapshot that comes in chunks.
+/// The prefix received so far of a snapshot that is transferred in chunks.
 #[derive(Debug)]
 pub(crate) struct Part {
-    /// Its stage.
+    /// The id under which the chunks are stored until the snapshot is installed or discarded.
     pub(crate) stage: StageId,
-    /// What it will be.
+    /// The metadata of the complete snapshot.
     pub(crate) meta: SnapshotMeta,
-    /// What is here.
+    /// The bytes received so far.
     pub(crate) bytes: Vec<u8>,
 }
 
-/// The disk of one node.
+/// The simulated disk of one node.
 #[derive(Debug)]
 pub(crate) struct Disk<A> {
-    /// What survives any crash.
+    /// The durable state, which survives any crash.
     pub(crate) image: DiskImage,
-    /// What the system keeps beside its hard state, in its own words.
+    /// Opaque bytes that the system stores with its hard state.
     pub(crate) words: Option<Bytes>,
-    /// Ids of all entries, also of those that a snapshot stands for.
+    /// The ids of all entries, including those compacted into a snapshot.
     pub(crate) ids: Vec<EntryId>,
-    /// Snapshots received and not yet published or thrown away, by place.
+    /// Received snapshots that have been neither installed nor discarded, each with the id under
+    /// which it is stored.
     pub(crate) staged: Vec<(u64, Snapshot)>,
     pub(crate) stages: u64,
-    /// What is here of a snapshot that comes in chunks.
+    /// The partially received snapshot, if a chunked transfer is in progress.
     pub(crate) part: Option<Part>,
-    /// Published in this boot and not the newest any more: the machine may still be on its way to
-    /// one of them.
+    /// Snapshots that were superseded since the node last started. They are kept because the state
+    /// machine may still be about to restore one of them.
     pub(crate) older: Vec<Snapshot>,
-    /// Writes handed out, in order, from the first that is not durable.
+    /// The submitted writes that are not yet durable, in submission order.
     pub(crate) open: VecDeque<Write<A>>,
-    /// Number of the last write handed out in this boot.
+    /// The sequence number of the last write submitted since the node started.
     pub(crate) sequence: u64,
-    /// Last index once everything handed out is durable.
+    /// The last log index once all submitted writes are durable.
     handed_last: LogIndex,
-    /// Completion time of the write handed out last, for disks that keep their order.
+    /// The completion time of the last submitted write. Used only by disks that do not reorder.
     pub(crate) last_completion: u64,
-    /// Operations of this boot by identity.
+    /// Counts operations with the same kind and range since the node started, to give each a unique
+    /// identity.
     pub(crate) nth: Nth,
     spare: Vec<Vec<EntryId>>,
 }
@@ -99,7 +101,8 @@ impl<A: Copy> Disk<A> {
         }
     }
 
-    /// A new boot begins: counts start anew.
+    /// Resets the write counters when the node starts, and drops superseded snapshots and received
+    /// snapshots that were never installed.
     pub(crate) fn begin_boot(&mut self) {
         self.sequence = 0;
         self.last_completion = 0;
@@ -109,24 +112,24 @@ impl<A: Copy> Disk<A> {
         self.older.clear();
     }
 
-    /// Keeps a received snapshot; returns its place.
+    /// Stores a received snapshot until it is installed or discarded, and returns an id for it.
     pub(crate) fn stage(&mut self, snapshot: Snapshot) -> u64 {
         self.stages += 1;
         self.staged.push((self.stages, snapshot));
-        // A process that never says what it wants does not fill the disk.
+        // Bound the staging area in case the process never installs or discards its snapshots.
         if self.staged.len() > 4 {
             self.staged.remove(0);
         }
         self.stages
     }
 
-    /// Takes a staged snapshot out.
+    /// Removes and returns the received, not yet installed snapshot with the id `stage`.
     pub(crate) fn unstage(&mut self, stage: u64) -> Option<Snapshot> {
         let at = self.staged.iter().position(|(place, _)| *place == stage)?;
         Some(self.staged.remove(at).1)
     }
 
-    /// Drops entries up to `index` that the snapshot stands for.
+    /// Compacts the log up to `index`. Fails if the durable snapshot does not cover `index`.
     pub(crate) fn compact_to(&mut self, index: LogIndex) -> Result<(), String> {
         let covered = self.image.snapshot.as_ref().map_or(LogIndex::ZERO, Snapshot::index);
         if index > covered {
@@ -141,7 +144,8 @@ impl<A: Copy> Disk<A> {
         Ok(())
     }
 
-    /// Takes a write. The error says how it breaks the order of the lane.
+    /// Queues a write. Returns an error message if the write does not fit the log that earlier
+    /// writes produce, for example if it leaves a gap.
     pub(crate) fn hand_out(
         &mut self,
         ack: A,
@@ -202,20 +206,20 @@ impl<A: Copy> Disk<A> {
         Ok(())
     }
 
-    /// Whether write `sequence` is handed out and not complete.
+    /// Returns whether write `sequence` has been submitted and has not completed.
     pub(crate) fn is_open(&self, sequence: u64) -> bool {
         let first = self.open.front().map_or(u64::MAX, |write| write.sequence);
         let at = sequence.checked_sub(first).and_then(|at| usize::try_from(at).ok());
         at.and_then(|at| self.open.get(at)).is_some_and(|write| !write.complete)
     }
 
-    /// Writes that are not complete, in order.
+    /// Returns the sequence numbers of the incomplete writes, in order.
     pub(crate) fn incomplete(&self) -> impl Iterator<Item = u64> {
         self.open.iter().filter(|write| !write.complete).map(|write| write.sequence)
     }
 
-    /// Marks write `sequence` complete. Whether it was open and incomplete, and whether an
-    /// earlier one is still incomplete.
+    /// Marks write `sequence` as complete. Returns its acknowledgement id and whether an earlier
+    /// write is still incomplete, or `None` if the write is not queued.
     pub(crate) fn complete(&mut self, sequence: u64) -> Option<(A, bool)> {
         let first = self.open.front()?.sequence;
         let at = usize::try_from(sequence.checked_sub(first)?).ok()?;
@@ -225,13 +229,13 @@ impl<A: Copy> Disk<A> {
         Some((ack, self.open.iter().take(at).any(|earlier| !earlier.complete)))
     }
 
-    /// The write at the head of the lane once it is complete; the caller reports it and gives it
-    /// back with [`Disk::publish`].
+    /// Removes and returns the oldest queued write if it has completed. The caller must report it
+    /// and pass it to [`Disk::publish`].
     pub(crate) fn next_durable(&mut self) -> Option<Write<A>> {
         if self.open.front()?.complete { self.open.pop_front() } else { None }
     }
 
-    /// Makes `write` part of the image.
+    /// Applies `write` to the durable state.
     pub(crate) fn publish(&mut self, mut write: Write<A>) {
         if let Some(hard) = write.hard {
             self.image.hard = hard;
@@ -244,7 +248,8 @@ impl<A: Copy> Disk<A> {
                 self.ids.clear();
                 self.ids.extend_from_slice(&snapshot.ids);
             }
-            // One of index 0 says what the first configuration was, and is the first there can be.
+            // A snapshot at index 0 records the initial configuration, so it counts as newer than
+            // having no snapshot.
             let newest = self.image.snapshot.as_ref().map(Snapshot::index);
             if Some(snapshot.index()) > newest || !keep_log {
                 self.older.extend(self.image.snapshot.replace(snapshot));
@@ -266,8 +271,9 @@ impl<A: Copy> Disk<A> {
         }
     }
 
-    /// A copy of the durable entries from `first` to `last`, at least one if there is one, at most
-    /// `bytes_max` payload bytes otherwise.
+    /// Returns a copy of the durable entries from `first` to `last`, limited to `bytes_max` payload
+    /// bytes. The first entry is returned even if it exceeds the limit. The result is empty if
+    /// `first` has been compacted.
     pub(crate) fn read(&self, first: u64, last: u64, bytes_max: u64) -> Vec<Entry> {
         if first <= self.image.gone {
             return Vec::new();
