@@ -1,8 +1,10 @@
-//! What clients saw, as a Jepsen test of registers writes it: one EDN map an event.
+//! Exports the client history in the EDN format of a Jepsen register test, with one map per
+//! invocation or completion.
 //!
-//! Values are `[key value]`, which `jepsen.independent` takes apart. Registers know reads, writes and
-//! compare-and-sets; a key here holds a list. So of each list its last value is told, and what appends
-//! to it writes. Whatever has an order has one in this form too.
+//! Each value is `[key value]`, as `jepsen.independent` expects. A register supports read, write
+//! and compare-and-set, whereas a key in the simulator holds a list. The export therefore reports
+//! the last element of a list, and treats an append as a write. A linearizable history remains
+//! linearizable in this form.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +17,7 @@ use crate::{
     workload::kv::{Call, Reply},
 };
 
-/// The history of `outcome`.
+/// Returns the history of `outcome` as EDN. Fails if the history is empty.
 pub(super) fn edn(outcome: &RunOutcome) -> Result<String, Refused> {
     let history = &outcome.history;
     if history.is_empty() {
@@ -28,7 +30,7 @@ pub(super) fn edn(outcome: &RunOutcome) -> Result<String, Refused> {
     let mut ends: Vec<(u64, &Operation, &str)> = Vec::with_capacity(history.len() * 2);
     for operation in history {
         ends.push((operation.invoked, operation, "invoke"));
-        // Nobody knows what became of it: so it is open to the end.
+        // The outcome is unknown, so the operation stays pending until the end.
         let (at, kind) = match (operation.returned, &operation.reply) {
             (None, _) => (u64::MAX, "info"),
             (Some(at), Some(Reply::Swapped { ok: false })) => (at, "fail"),
@@ -54,7 +56,8 @@ pub(super) fn edn(outcome: &RunOutcome) -> Result<String, Refused> {
     Ok(text)
 }
 
-/// Name and value of an operation; with what it saw if it was `answered`.
+/// Returns the `:f` name and the value of an operation. A read includes its result only if
+/// `answered` is set.
 fn function_and_value(operation: &Operation, answered: bool) -> (&'static str, String) {
     match (&operation.call, &operation.reply) {
         (Call::Get { .. }, Some(Reply::Value { value: Some(list) })) if answered => {
@@ -71,7 +74,7 @@ fn function_and_value(operation: &Operation, answered: bool) -> (&'static str, S
     }
 }
 
-/// Readers expect 64 bits with a sign, unless they are told.
+/// Formats an optional value. EDN integers beyond the signed 64-bit range need the `N` suffix.
 fn number(value: Option<u64>) -> String {
     match value {
         None => "nil".to_owned(),
@@ -80,7 +83,8 @@ fn number(value: Option<u64>) -> String {
     }
 }
 
-/// When each operation began (`true`) and ended (`false`), and when the run did.
+/// Returns the start (`true`) and end (`false`) time of each operation, and the end time of the
+/// run.
 fn times(lines: &[Line]) -> (BTreeMap<(u64, bool), Ns>, Ns) {
     let mut times = BTreeMap::new();
     for line in lines {
@@ -98,8 +102,8 @@ fn times(lines: &[Line]) -> (BTreeMap<(u64, bool), Ns>, Ns) {
     (times, lines.last().map_or(0, |line| line.t))
 }
 
-/// A process of Jepsen's has one operation at a time, and none after one of unknown outcome: a client
-/// that goes on does so as another process.
+/// The assignment of operations to Jepsen processes. A process has one operation at a time and is
+/// never reused after an unknown outcome, so such a client continues as a new process.
 struct Processes {
     clients: u64,
     busy: BTreeSet<u64>,

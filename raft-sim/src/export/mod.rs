@@ -1,15 +1,15 @@
-//! A run in the formats of tools that people already use.
+//! Exports a run to the formats of other tools.
 //!
-//! | file | for |
+//! | module | target |
 //! | --- | --- |
-//! | `perfetto` | ui.perfetto.dev and others that read trace events |
-//! | `shiviz` | ShiViz, which draws logs with vector clocks |
+//! | `perfetto` | ui.perfetto.dev and other viewers of the Trace Event Format |
+//! | `shiviz` | ShiViz, which visualizes logs with vector clocks |
 //! | `history` | Jepsen's checkers, which read histories as EDN |
 //! | `rust_test` | `cargo test` |
 //! | `script` | the scenario scripts of `raft-proptest` |
 //!
-//! Text of others stays text in each of them. What a format cannot say is refused with the reason, or
-//! told in a comment.
+//! Text from the system under test is escaped in every format. Anything that a format cannot
+//! represent either causes an error or is noted in a comment.
 
 mod history;
 mod perfetto;
@@ -21,28 +21,28 @@ use crate::{
     oracle::OracleId, outcome::RunOutcome, schedule::Schedule, system::System, trace::record::Trace,
 };
 
-/// A format.
+/// An export format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Format {
-    /// Trace events as JSON, with arrows for messages.
+    /// Trace Event Format JSON for Perfetto, with arrows for messages.
     Perfetto,
-    /// A log with vector clocks.
+    /// A log with vector clocks for ShiViz.
     Shiviz,
-    /// What clients saw, as Jepsen writes it.
+    /// The client history in Jepsen's EDN format.
     Edn,
-    /// A test that fails as long as the run breaks a rule.
+    /// A Rust test that fails for as long as the run violates an invariant.
     RustTest,
-    /// A scenario script.
+    /// An editable test script that repeats the run's requests and faults on `raft-core` nodes.
     Script,
 }
 
 impl Format {
-    /// All of them.
+    /// All export formats.
     pub const ALL: &'static [Self] =
         &[Self::Perfetto, Self::Shiviz, Self::Edn, Self::RustTest, Self::Script];
 
-    /// Name for `--to`.
+    /// Returns the name used by `--to`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -54,14 +54,15 @@ impl Format {
         }
     }
 
-    /// Whether a trace alone is enough; other formats need the run itself.
+    /// Returns whether a recorded trace is enough for this format. The other formats need the
+    /// schedule to be run.
     #[must_use]
     pub const fn needs_only_trace(self) -> bool {
         matches!(self, Self::Perfetto | Self::Shiviz)
     }
 }
 
-/// Why a run cannot be said in a format.
+/// The error returned when a run cannot be represented in a format. It contains the reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused(pub String);
 
@@ -73,23 +74,23 @@ impl core::fmt::Display for Refused {
 
 impl core::error::Error for Refused {}
 
-/// A run that was made.
+/// A completed run to export.
 #[derive(Clone, Copy, Debug)]
 pub struct Run<'a> {
-    /// What ran.
+    /// The system that was run.
     pub system: &'a System,
-    /// What made the run.
+    /// The schedule that was run.
     pub schedule: &'a Schedule,
-    /// Oracles that were off.
+    /// The oracles that were disabled.
     pub without: &'a [OracleId],
-    /// What it led to, with a trace.
+    /// The outcome, which must include a trace.
     pub outcome: &'a RunOutcome,
 }
 
-/// Writes `run` in `format`.
+/// Converts `run` to `format`.
 ///
 /// # Errors
-/// When the format cannot say it.
+/// Fails for EDN if the run has no client history, and for a script if the system is not `core`.
 pub fn run(run: &Run<'_>, format: Format) -> Result<String, Refused> {
     match format {
         Format::Edn => history::edn(run.outcome),
@@ -103,10 +104,10 @@ pub fn run(run: &Run<'_>, format: Format) -> Result<String, Refused> {
     }
 }
 
-/// Writes `stored`, a trace, in `format`.
+/// Converts the recorded trace `stored` to `format`.
 ///
 /// # Errors
-/// When the format needs more than a trace, or the trace has no schedule.
+/// Fails if the format needs more than a trace, or if the trace has no schedule.
 pub fn trace(stored: &Trace, format: Format) -> Result<String, Refused> {
     let schedule = stored.header.schedule.as_ref().ok_or_else(|| {
         Refused(

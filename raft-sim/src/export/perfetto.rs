@@ -1,10 +1,9 @@
-//! Trace events as JSON, which ui.perfetto.dev opens.
+//! Exports a run in the Trace Event Format (Google, 2016), which ui.perfetto.dev opens.
 //!
-//! Every node is a process with two tracks: its events, and its role and term. Messages are arrows
-//! between events. Faults may last at the same time, so they are asynchronous events; each client has
-//! a track of its operations. Slices of a track follow each other and never overlap: an event lasts
-//! until the next one of its node, but no longer than is needed to see it. Trace Event Format
-//! (Google, 2016).
+//! Each node is a process with two tracks: one for its events, and one for its role and term.
+//! Messages are arrows between events. Faults are asynchronous events, because they can overlap.
+//! Each client has a track for its operations. Slices on one track must not overlap, so an event is
+//! drawn with a short fixed duration that ends no later than the node's next event.
 
 use std::collections::BTreeMap;
 
@@ -18,18 +17,19 @@ use crate::{
     units::Ns,
 };
 
-/// Processes behind those of nodes, which have their own numbers.
+/// The process id for faults, followed by the one for clients. Nodes use their own ids, which are
+/// lower.
 const FAULTS: u64 = 1_000;
 const CLIENTS: u64 = 1_001;
-/// How long an event is drawn, if there is room.
+/// The displayed duration of an event in nanoseconds, unless the next one starts earlier.
 const SLICE_NS: Ns = 100_000;
 
-/// Track `which` of a process. Tracks are numbered across processes.
+/// Returns the id of track `which` of a process. Track ids are unique across processes.
 const fn track(process: u64, which: u64) -> u64 {
     process * 10_000 + which
 }
 
-/// The whole file.
+/// Returns the JSON document for a run.
 pub(super) fn events(schedule: &Schedule, lines: &[Line]) -> String {
     let begins = begins(lines);
     let mut all = Vec::new();
@@ -97,8 +97,8 @@ pub(super) fn events(schedule: &Schedule, lines: &[Line]) -> String {
     format!("{{\"displayTimeUnit\":\"ms\",\"traceEvents\":[\n{}\n]}}\n", all.join(",\n"))
 }
 
-/// When each event is drawn and for how long. Those of one node at one time follow each other by a
-/// nanosecond.
+/// Returns the displayed start and duration of each event. Simultaneous events of one node are
+/// spaced 1 ns apart.
 fn begins(lines: &[Line]) -> Vec<(Ns, Ns)> {
     let mut begins: Vec<(Ns, Ns)> = lines.iter().map(|line| (line.t, SLICE_NS)).collect();
     let mut last: BTreeMap<u64, usize> = BTreeMap::new();
@@ -111,7 +111,7 @@ fn begins(lines: &[Line]) -> Vec<(Ns, Ns)> {
     begins
 }
 
-/// What an event is, in a few letters.
+/// Returns a short name for an event.
 fn name(line: &Line) -> String {
     let word = |name: &str| line.rest.get(name).and_then(Value::as_u64).unwrap_or(0);
     match line.rest.get("kind").and_then(Value::as_str) {
@@ -122,7 +122,7 @@ fn name(line: &Line) -> String {
     }
 }
 
-/// Operations from call to answer, a track for each client.
+/// Returns a slice for each client operation, from invocation to response, on its client's track.
 fn operations(lines: &[Line], end: Ns) -> Vec<Value> {
     let mut open: BTreeMap<u64, (u64, Ns)> = BTreeMap::new();
     let mut all = Vec::new();
@@ -168,7 +168,7 @@ fn metadata(what: &str, process: u64, track: u64, name: &str) -> Value {
     json!({ "name": what, "ph": "M", "pid": process, "tid": track, "args": { "name": name } })
 }
 
-/// Nanoseconds as the microseconds that the format asks for.
+/// Converts nanoseconds to the fractional microseconds that the format uses.
 fn micros(ns: Ns) -> Value {
     let text = format!("{}.{:03}", ns / 1_000, ns % 1_000);
     text.parse::<f64>().map_or(Value::Null, Value::from)

@@ -1,8 +1,9 @@
-//! A scenario script: the same story for `raft-core`'s nodes, as text to read and to edit.
+//! Exports a run of `raft-core` as an editable scenario script.
 //!
-//! A script has a network and disks of its own, so it keeps what people and faults did, when, and who
-//! came to lead; messages take no time in it and arrive in its own order. `cargo bless` fills in what
-//! the cluster says. What the language has no word for stands in a comment where it happened.
+//! A script has its own network and disks. The export therefore preserves the client requests,
+//! operator requests, faults and elections with their times, but not the delays or order of
+//! messages. `cargo bless` fills in the expected output. Events that the script language cannot
+//! express become comments.
 
 mod syntax;
 
@@ -24,10 +25,10 @@ use crate::{
     workload::kv::Call,
 };
 
-/// Writes the script.
+/// Converts `run` into an editable test script that repeats its requests and faults.
 ///
 /// # Errors
-/// For another system than the core: scripts are about its nodes.
+/// Fails if the run did not use the system `core`, because scripts drive only `raft-core` nodes.
 pub(super) fn script(run: &Run<'_>) -> Result<String, Refused> {
     let (core, other) = (Core::NAME, run.system.name);
     if other != core {
@@ -51,12 +52,12 @@ pub(super) fn script(run: &Run<'_>) -> Result<String, Refused> {
     }
     script.at(lines.last().map_or(0, |line| line.t));
     script.flush();
-    // Comments behind the last command.
+    // Write any comments that follow the last command.
     script.block.iter().for_each(|line| script.text.push_str(&format!("{line}\n")));
     Ok(script.text)
 }
 
-/// The comment that opens a script, and its cluster.
+/// Returns the script's opening comment and its `cluster` command.
 fn head(run: &Run<'_>) -> String {
     let plan = &run.schedule.plan;
     let (summary, id) = match &run.outcome.verdict {
@@ -84,11 +85,12 @@ fn head(run: &Run<'_>) -> String {
 
 struct Script<'a> {
     text: String,
-    /// Comments, then commands.
+    /// The lines of the current block: comments first, then commands.
     block: Vec<String>,
-    /// Time up to which the script has run.
+    /// The simulated time that the script has reached.
     now: Ns,
-    /// Links that are cut, and until when; from itself to itself for all links of a node.
+    /// The links that are cut, with their healing times. A link from a node to itself means that
+    /// the node is isolated.
     cuts: Vec<(u64, u64, Ns)>,
     up: BTreeMap<u64, bool>,
     cluster: Cluster,
@@ -96,13 +98,13 @@ struct Script<'a> {
 }
 
 impl Script<'_> {
-    /// Says `text` in front of what follows.
+    /// Starts a new block with `text` as a comment.
     fn comment(&mut self, text: &str) {
         self.flush();
         self.block.extend(words::printable(text).lines().map(|line| format!("# {line}")));
     }
 
-    /// Ends the block, if it has a command.
+    /// Writes the current block if it contains a command.
     fn flush(&mut self) {
         if self.block.iter().any(|line| !line.starts_with('#')) {
             let _ = write!(self.text, "{}\n----\n\n", self.block.join("\n"));
@@ -110,7 +112,8 @@ impl Script<'_> {
         }
     }
 
-    /// Lets time pass up to `at`, whole milliseconds; links whose time is over carry again.
+    /// Advances the script to time `at`, in whole milliseconds, and heals the links whose
+    /// partitions end by then.
     fn at(&mut self, at: Ns) {
         const MS: Ns = 1_000_000;
         let over = self.cuts.iter().map(|(.., until)| *until).filter(|until| *until <= at).min();
@@ -132,7 +135,7 @@ impl Script<'_> {
         }
     }
 
-    /// Says `command` at its time.
+    /// Advances to the time of `line` and appends `command`.
     fn command(&mut self, line: &Line, command: String) {
         self.at(line.t);
         self.block.push(command);
@@ -154,7 +157,7 @@ impl Script<'_> {
                 }
                 self.command(line, format!("restart n{n}"));
             }
-            // What is refused is asked again.
+            // Export only accepted requests, because a rejected one is retried.
             "request" if accepted => {
                 let op = line.rest.get("op").and_then(Value::as_u64).unwrap_or(0);
                 let command = match self.requests.get(&place) {
@@ -211,7 +214,7 @@ impl Script<'_> {
                     self.cuts.push(link);
                 }
             }
-            // Who goes down is told where it does.
+            // The crash is exported when the trace reports that the node is down.
             Fault::Kill { .. } | Fault::PowerLoss { .. } => {}
             _ => self.comment("omitted because scripts cannot express it"),
         }

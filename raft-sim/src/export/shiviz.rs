@@ -1,9 +1,9 @@
-//! A log with vector clocks for ShiViz.
+//! Exports a run as a log with vector clocks for ShiViz.
 //!
-//! The page reads a file whose first line is the regular expression for its entries, whose second
-//! line separates several runs (there is one), and whose rest is the log. The clock of a host begins
-//! at 1 and rises by 1 with each of its entries; a message makes its receiver know all that its
-//! sender knew. Faults and what clients do have a column of their own.
+//! The first line of the file is the regular expression that parses an entry. The second is the
+//! delimiter between runs, which is empty here, and the rest is the log. Each host's clock starts
+//! at 1 and increases with each of its entries, and a receiver merges the sender's clock. Faults
+//! and client actions appear under a separate host, `world`.
 
 use std::{collections::BTreeMap, fmt::Write};
 
@@ -13,17 +13,18 @@ use crate::{
     story::{self, words},
 };
 
-/// Reads an entry, which is two lines.
+/// The regular expression for one entry, which spans two lines.
 const ENTRY: &str = r"(?<time>\S+) (?<event>.*)\n(?<host>\S+) (?<clock>\{.*\})";
 
-/// By host: how many of its entries are known.
+/// A vector clock: the number of known entries of each host.
 type Clock = BTreeMap<String, u64>;
 
-/// The log of a run.
+/// Returns the ShiViz log of a run.
 pub(super) fn log(schedule: &Schedule, lines: &[Line]) -> String {
     let mut text = format!("{ENTRY}\n\n");
     let mut now: BTreeMap<String, Clock> = BTreeMap::new();
-    // What a sender knew is asked for when its message arrives.
+    // Keep the clock of every event, because a later delivery needs the sender's clock at the time
+    // of sending.
     let mut then: Vec<Clock> = Vec::with_capacity(lines.len());
     story::steps(schedule, lines, &mut |place, step| {
         let line = &lines[place];

@@ -1,4 +1,5 @@
-//! Options, levels and operators' requests in the words of scripts.
+//! Formats node options, read consistency levels and operator requests in the syntax of test
+//! scripts.
 
 use crate::{
     process::options::options as core_options,
@@ -6,7 +7,8 @@ use crate::{
     workload::reads::Level,
 };
 
-/// The options of `plan` that differ from the plain Raft of scripts.
+/// Returns the arguments of the `cluster` command for the options in which `plan` differs from a
+/// script's defaults.
 pub(super) fn options(plan: &Plan) -> String {
     let own = core_options(plan, u64::from(plan.work.padding));
     let none = raft_core::Options::default();
@@ -45,7 +47,8 @@ pub(super) fn options(plan: &Plan) -> String {
     text
 }
 
-/// How fresh a read must be.
+/// Returns the `level=` argument that selects a read's consistency in a test script. It is empty
+/// for linearizable reads, the default.
 pub(super) const fn level(level: Level) -> &'static str {
     match level {
         Level::Linearizable => "",
@@ -55,7 +58,8 @@ pub(super) const fn level(level: Level) -> &'static str {
     }
 }
 
-/// What an operator asks n`node` for, which is in `term`; nothing if there is no word for it.
+/// Returns the script command for an operator request to `node`, whose current term is `term`.
+/// Returns `None` if the language has no such command.
 pub(super) fn operation(node: u64, what: &Operation, term: u64) -> Option<String> {
     let data = |witness: bool| if witness { " witness" } else { "" };
     Some(match what {
