@@ -1,13 +1,18 @@
-//! Fates: what becomes of each message and each disk operation, keyed by its identity.
+//! Decides the injected outcome of each message and disk operation.
 //!
-//! A fate is a pure function of the run key and the thing's identity, never of how many draws came
-//! before nor of the time; deleting one message or fault changes no other fate. The ordinary (a
-//! delay, a latency) is always drawn by key. The exceptional (loss, copies, holds, stalls) is drawn
-//! by the plan's laws in a fresh run and looked up in a materialised one; since equal identities
-//! have equal fates, the list of what was exceptional replays the run exactly. Bursts of loss
-//! follow Gilbert (1960), with the link's own progress as clock: message number `last + nth` of a
-//! term falls into a block of `loss_burst` messages, whole blocks are bad, and a bad block loses
-//! three of four. No state is carried, so the keyed property holds.
+//! An outcome is a pure function of the run key and the identity of the message or operation. It
+//! depends neither on the time nor on how many random values were generated before. Removing one
+//! message or fault therefore changes no other outcome.
+//!
+//! Ordinary delays and latencies are always derived from the key. Exceptional outcomes (loss,
+//! duplication, long holds, disk stalls) are sampled from the plan's distributions in a fresh run.
+//! In a *materialised* schedule they are looked up in an explicit list instead. Equal identities
+//! have equal outcomes, so that list replays the run exactly.
+//!
+//! Burst loss follows Gilbert (1960), with the link's progress as the clock. Message number
+//! `last + nth` of a term belongs to a block of `loss_burst` messages. Each block is either good or
+//! bad, and a bad block loses three out of four messages. This needs no state, so outcomes still
+//! depend only on identity.
 
 use std::collections::BTreeMap;
 
@@ -24,23 +29,25 @@ use crate::{
     units::{Chance, Ns},
 };
 
-/// What becomes of a message.
+/// The injected outcome of one message: whether it is lost, delayed or duplicated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MessageFate {
-    /// Never delivered (its copies are not made either).
+    /// Whether the message is dropped. A dropped message has no duplicates either.
     pub lost: bool,
-    /// Delay of the original.
+    /// The delay of the original message, in nanoseconds.
     pub delay_ns: Ns,
-    /// Extra copies with their delays; only the first `copies` count.
+    /// The delays of the duplicates, in nanoseconds. Only the first `copies` elements are used.
     pub copies_ns: [Ns; 3],
-    /// How many copies.
+    /// The number of duplicates, at most 3.
     pub copies: u8,
-    /// Which axes made it exceptional: counts for reports, bits by `Axis` order. Not part of what
-    /// happened: a listed exception does not know whether its delay was a tail or a hold.
+    /// The fault axes that made this outcome exceptional, as one bit per `Axis` in declaration
+    /// order. This is only for statistics and does not affect the run. A listed exception does not
+    /// record whether its delay came from tail latency or a hold.
     pub axes: u32,
 }
 
-/// Draws of one message, by number. Frozen.
+/// The numbers of the random values used for one message. Changing them would change every seed's
+/// run.
 mod draw {
     pub(super) const DELAY: u64 = 0;
     pub(super) const LOSS_HOLD: u64 = 1;
@@ -48,15 +55,16 @@ mod draw {
     pub(super) const HOLD_LENGTH: u64 = 3;
     pub(super) const TAIL_LENGTH: u64 = 4;
     pub(super) const COPIES: u64 = 5;
-    /// Copy `c` uses this plus `2c` for whether it is late, and the next for its delay.
+    /// Duplicate `c` uses number `COPY + 2c` to decide whether it is late, and the next number for
+    /// its delay.
     pub(super) const COPY: u64 = 6;
-    /// Draws of one disk operation.
+    /// The first of the numbers used for a disk operation.
     pub(super) const LATENCY: u64 = 0;
     pub(super) const STALL: u64 = 1;
     pub(super) const STALL_LENGTH: u64 = 2;
 }
 
-/// A listed exception about a message.
+/// A message outcome that the schedule lists explicitly.
 #[derive(Clone, Debug)]
 struct ListedMessage {
     lost: bool,
@@ -66,21 +74,22 @@ struct ListedMessage {
     met: bool,
 }
 
-/// A listed number, and whether it was applied.
+/// A disk latency or count of surviving writes that the schedule lists explicitly, and whether it
+/// has been used.
 #[derive(Clone, Copy, Debug)]
 struct ListedNumber {
     value: u64,
     met: bool,
 }
 
-/// What healing made of everything.
+/// The fixed link and disk latencies that apply after all faults are healed.
 #[derive(Clone, Copy, Debug)]
 struct HealedNodes {
     link_ns: Ns,
     disk_ns: Ns,
 }
 
-/// A change of all chance.
+/// A switch to a new run key after a given event.
 #[derive(Clone, Copy, Debug)]
 struct Redraw {
     after: u64,
@@ -88,7 +97,7 @@ struct Redraw {
     drawn: bool,
 }
 
-/// Exceptional fates met, by identity.
+/// The exceptional outcomes that have occurred, by identity.
 #[derive(Clone, Debug, Default)]
 struct Record {
     messages: BTreeMap<MessageId, Exception>,
@@ -96,20 +105,21 @@ struct Record {
     power: BTreeMap<(u64, u64), u64>,
 }
 
-/// The source of fates of one run.
+/// The source of injected outcomes for the messages, disk operations and power losses of one run.
 #[derive(Clone, Debug)]
 pub struct Fates {
     prf: Prf,
     drawn: bool,
     net: NetPlan,
     disk: DiskPlan,
-    /// Chance that a block of a link is bad; nothing with independent losses.
+    /// The probability that a block of messages on a link is bad, or `None` if losses are
+    /// independent.
     bad_block: Option<Chance>,
     healed: Option<HealedNodes>,
     listed_messages: FixedMap<MessageId, ListedMessage>,
     listed_disks: FixedMap<DiskOpId, ListedNumber>,
     listed_power: BTreeMap<(u64, u64), ListedNumber>,
-    /// Changes to come, the next one last.
+    /// Pending key changes in reverse order, so that the next one is last.
     redraws: Vec<Redraw>,
     redrawn: Vec<Redraw>,
     listed: u64,
@@ -120,9 +130,11 @@ pub struct Fates {
 const THREE_QUARTERS: Chance = Chance(3 << 30);
 
 impl Fates {
-    /// Fates of `schedule`; with `record` the exceptional ones are kept for materialising.
+    /// Creates the source of outcomes for `schedule`. If `record` is set, exceptional outcomes are
+    /// recorded so that the schedule can be materialised.
     ///
-    /// Exceptions that are listed hold in any schedule; with `drawn` all others are drawn.
+    /// Exceptions listed in the schedule always apply. If the schedule's `drawn` flag is set,
+    /// further exceptions are sampled at random.
     #[must_use]
     pub fn new(schedule: &Schedule, record: bool) -> Self {
         let net = schedule.plan.net.clone();
@@ -179,7 +191,8 @@ impl Fates {
         }
     }
 
-    /// Event number `event` is over: from here on chance may be another.
+    /// Records that event number `event` has finished, and switches to a new run key if the
+    /// schedule requests one at this point.
     #[inline]
     pub fn pass(&mut self, event: u64) {
         while self.redraws.last().is_some_and(|redraw| redraw.after == event) {
@@ -201,15 +214,17 @@ impl Fates {
         }
     }
 
-    /// From here on everything is ordinary and quick (heal): links take `link_ns`, disks
-    /// `disk_ns`, applying takes no longer than `disk_ns` an entry, nothing is lost, power loss
-    /// keeps nothing. The slow node stays slow by its factor.
+    /// Heals the network and the disks for the rest of the run.
+    ///
+    /// Messages then take `link_ns` and are never lost, disk operations take `disk_ns`, and
+    /// applying takes at most `disk_ns` per entry. A power loss keeps no unfinished writes. The
+    /// plan's slow node remains slower by its factor.
     pub fn heal(&mut self, link_ns: Ns, disk_ns: Ns) {
         self.healed = Some(HealedNodes { link_ns, disk_ns });
     }
 
-    /// What becomes of message `id`. Its fate depends on the identity alone; `now`, the world time
-    /// it is sent at, is for laws to come.
+    /// Returns the injected outcome of message `id`, which depends only on that identity. The send
+    /// time is currently ignored.
     #[inline]
     pub fn message(&mut self, id: &MessageId, _now: Ns) -> MessageFate {
         if let Some(healed) = self.healed {
@@ -328,19 +343,21 @@ impl Fates {
         record.messages.entry(*id).or_insert_with(|| Exception::Message {
             id: *id,
             lost: fate.lost,
-            // A listed exception may restate the ordinary; keep it as it was listed.
+            // A listed exception may specify the ordinary delay. Record it as it was listed.
             delay_ns: (moved || listed && !fate.lost && fate.copies == 0).then_some(fate.delay_ns),
             copies_ns: fate.copies_ns[..usize::from(fate.copies)].to_vec(),
         });
     }
 
-    /// How long disk operation `id` takes: a write or read as a whole, or applying its entries.
+    /// Returns the duration of disk operation `id` in nanoseconds. For an apply operation, this
+    /// covers all of its entries.
     #[inline]
     pub fn disk(&mut self, id: &DiskOpId) -> Ns {
         self.disk_with_axes(id).0
     }
 
-    /// As [`Fates::disk`], with the axes that made it exceptional (bits by `Axis` order).
+    /// Returns the duration of disk operation `id` like [`Fates::disk`], and the kinds of fault
+    /// that affected it, as one bit per `Axis`.
     pub fn disk_with_axes(&mut self, id: &DiskOpId) -> (Ns, u32) {
         let apply = id.kind == DiskOpId::APPLY;
         let entries = if apply { id.last.saturating_sub(id.first).saturating_add(1) } else { 1 };
@@ -391,11 +408,16 @@ impl Fates {
         (latency, slow_axis | bit(Axis::DiskLatency))
     }
 
-    /// How many of `unfinished` handed-out, incomplete writes survive power loss, as a prefix.
-    /// Asked at most once for each start of a node. The ordinary answer is none.
+    /// Returns how many of the `unfinished` in-flight writes survive a power loss. The survivors
+    /// are always a prefix. Call this at most once per start of a node. Without an exceptional
+    /// outcome, the result is 0.
     ///
-    /// Drawn: of 100 losses 40 keep a random prefix, 25 a random subset (of which only the prefix
-    /// up to the first gap counts), 20 nothing, 15 all but a torn last one.
+    /// When outcomes are sampled, the distribution is:
+    ///
+    /// - 40%: a random prefix survives.
+    /// - 25%: a random subset survives, of which only the prefix before the first gap counts.
+    /// - 20%: nothing survives.
+    /// - 15%: everything survives except a torn last write.
     pub fn power_loss(&mut self, node: u64, boot: u64, unfinished: u64) -> u64 {
         let keep = match self.listed_power.get_mut(&(node, boot)) {
             Some(listed) => {
@@ -425,26 +447,28 @@ impl Fates {
         keep
     }
 
-    /// Order among simultaneous events of one class.
+    /// Returns a pseudorandom key that orders simultaneous events of the same class.
     #[must_use]
     #[inline]
     pub fn tie(&self, domain: u64, a: u64, b: u64) -> u64 {
         self.prf.hash([packed(Domain::TIE, domain, 0, 0), a, b])
     }
 
-    /// Seed of a process's private randomness.
+    /// Returns the seed for the private randomness of `node` during the given boot.
     #[must_use]
     pub fn boot_seed(&self, node: u64, boot: u64) -> u64 {
         self.prf.hash([packed(Domain::BOOT, 0, node, boot)])
     }
 
-    /// A keyed choice below `n` (> 0), for targets the world must choose.
+    /// Returns a pseudorandom number below `n`, determined by `domain` and `id`. The simulator uses
+    /// it to choose targets. `n` must be positive.
     #[must_use]
     pub fn choose(&self, domain: u64, id: u64, n: u64) -> u64 {
         sample::below(self.prf.hash([packed(Domain::TARGET, domain, 0, 0), id]), n)
     }
 
-    /// The exceptional fates met so far, in order of identity; empty unless recording.
+    /// Returns the exceptional outcomes that have occurred, sorted by identity. The list is empty
+    /// unless recording was enabled.
     #[must_use]
     pub fn exceptions(&self) -> Vec<Exception> {
         let Some(record) = &self.record else { return Vec::new() };
@@ -458,7 +482,8 @@ impl Fates {
             boot: *boot,
             keep: *keep,
         });
-        // What was drawn under them is listed now.
+        // The outcomes sampled under each new key are now listed, so a replay must not sample them
+        // again.
         let redrawn = self.redrawn.iter();
         let redrawn = redrawn.map(|&Redraw { after, key, .. }| Exception::Redraw {
             after,
@@ -468,15 +493,16 @@ impl Fates {
         messages.chain(disks).chain(power).chain(redrawn).collect()
     }
 
-    /// Listed exceptions that were applied, and how many were listed.
+    /// Returns the number of listed exceptions that have been applied, and the total number listed.
     #[must_use]
     pub fn applied(&self) -> (u64, u64) {
         (self.applied, self.listed)
     }
 }
 
-/// The first word of an identity: 8 bits domain, 8 bits kind, 24 and 24 bits of two small numbers.
-/// Numbers that do not fit overlap, which makes fates alike and nothing wrong.
+/// Packs the first word of an identity: 8 bits of domain, 8 bits of kind, and 24 bits each for `a`
+/// and `b`. Larger values overlap, which is harmless because it only gives some identities the same
+/// outcome.
 #[inline]
 const fn packed(domain: Domain, kind: u64, a: u64, b: u64) -> u64 {
     domain.0 ^ kind << 8 ^ a << 16 ^ b << 40

@@ -1,7 +1,8 @@
-//! Faults: what becomes of each message and each write.
+//! Fault injection for individual messages and disk writes.
 //!
-//! A fate is a function of the run's key and of what it is about, so removing one fault leaves all
-//! others as they were. Which faults a run has is drawn in [`crate::schedule`].
+//! The injected outcome of a message or write depends only on the run key and its own identity.
+//! Removing one fault therefore leaves all others unchanged. [`crate::schedule`] generates the
+//! faults that a run contains.
 
 pub mod fates;
 

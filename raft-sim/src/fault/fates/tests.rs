@@ -1,7 +1,8 @@
-//! Fates keep what they promise: keyed, materialisable, at the planned rates.
+//! Tests that outcomes depend only on identity, replay exactly when listed, and occur at the
+//! planned rates.
 //!
-//! A crowd of messages and disk operations meets its fates twice, under two
-//! circumstances that must not matter.
+//! The tests compute the outcomes of many messages and disk operations twice, under conditions that
+//! must not affect the result.
 
 use super::*;
 use crate::schedule::swarm;
@@ -37,7 +38,8 @@ fn disks() -> Vec<DiskOpId> {
         .collect()
 }
 
-/// What happened, without the reasons.
+/// The observable outcomes of messages, disk operations and power losses, without the kinds of
+/// fault that caused them.
 type Happened = (Vec<(bool, Ns, Vec<Ns>)>, Vec<Ns>, Vec<u64>);
 
 fn happen(fates: &mut Fates) -> Happened {
@@ -68,7 +70,7 @@ fn a_materialised_schedule_replays_the_same_fates() {
         assert_eq!(happen(&mut again), first, "seed {seed}");
         let count = listed.exceptions.len() as u64;
         assert_eq!(again.applied(), (count, count));
-        // And materialising that once more changes nothing.
+        // Materialising the replay must give the same list again.
         assert_eq!(again.exceptions(), listed.exceptions);
     }
     for axis in [Axis::Loss, Axis::Duplicate, Axis::Hold, Axis::Delay] {
@@ -178,7 +180,7 @@ fn listed_exceptions_hold_and_unmet_ones_are_counted() {
 
 #[test]
 fn golden_vectors() {
-    // Fixed laws, so that the vectors stay when profiles are tuned.
+    // Use fixed distributions, so that tuning the profiles does not change the vectors.
     let mut schedule = drawn(0);
     schedule.key = "000102030405060708090a0b0c0d0e0f".parse().unwrap();
     schedule.plan.net = NetPlan {
