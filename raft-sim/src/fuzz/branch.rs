@@ -1,8 +1,9 @@
-//! From where on a run was doomed: its begin is kept, and the rest drawn anew.
+//! Finds the event after which a failure was inevitable, by keeping a prefix of the run and
+//! randomizing the rest.
 //!
-//! A rule is seen to be broken long after the step that made it inevitable. If whatever comes after
-//! an event breaks the rule again, the cause lies at that event or before it; if some runs still go
-//! well, it lies behind it. The first event of the former kind is found by bisection.
+//! A violation is often detected long after its cause. If every random continuation after an event
+//! fails in the same way, the cause lies at or before that event. If some continuations pass, it
+//! lies later. The first event of the former kind is found by bisection.
 
 use super::watched;
 use crate::{
@@ -12,28 +13,28 @@ use crate::{
     system::System,
 };
 
-/// Runs drawn after each event that is looked at.
+/// The number of random continuations tried for each candidate event.
 const RUNS: u64 = 40;
 
-/// How runs with one begin ended.
+/// The results of the random continuations of one prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tally {
-    /// Runs that broke the rule again.
+    /// The number of continuations that reproduced the failure.
     pub broken: u64,
-    /// All runs.
+    /// The total number of continuations.
     pub runs: u64,
 }
 
-/// Where a run was lost.
+/// The point in a run after which its failure was inevitable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Doomed {
-    /// Place among the trace's lines of the first event after which every run broke the rule.
+    /// The index in the trace of the first event after which every sampled continuation failed.
     pub place: usize,
-    /// How runs ended that parted one event earlier; nothing if it is the first of all.
+    /// The results of branching one event earlier, or `None` if `place` is the first event.
     pub before: Option<Tally>,
 }
 
-/// A run that broke a rule, to be begun again.
+/// A failed run from which alternative continuations can be generated.
 #[derive(Debug)]
 pub struct Branches<'a> {
     system: &'a System,
@@ -44,7 +45,8 @@ pub struct Branches<'a> {
 }
 
 impl<'a> Branches<'a> {
-    /// Of `outcome`, which `schedule` led to with a trace. Nothing if no rule was broken.
+    /// Prepares to branch from `outcome`, the result of running `schedule` with a trace. Returns
+    /// `None` unless the run violated an invariant or panicked.
     #[must_use]
     pub fn of(
         system: &'a System,
@@ -60,14 +62,18 @@ impl<'a> Branches<'a> {
         let mut options = RunOptions { trace: false, materialise: false, ..options.clone() };
         let of_history = [OracleId::Linearizable, OracleId::NothingLost];
         if !broken.is_some_and(|id| of_history.contains(&id)) {
-            // It is judged when all else has passed, and can take longer than the run.
+            // Skip the linearizability check, which runs only after all others pass and can take
+            // longer than the run.
             options.without.push(OracleId::Linearizable);
         }
         Some(Self { system, schedule, lines: &outcome.trace, options, broken })
     }
 
-    /// The run up to the event at `place`, and another rest for each `number`: faults that had not
-    /// begun and all chance are drawn anew. What clients ask for stays.
+    /// Returns a schedule that matches the run up to trace index `place` and then continues
+    /// differently for each `number`.
+    ///
+    /// Faults that have not started and all later random decisions are generated again. The client
+    /// operations are unchanged.
     #[must_use]
     pub fn schedule(&self, place: usize, number: u64) -> Schedule {
         let Some(line) = self.lines.get(place) else { return self.schedule.clone() };
@@ -94,7 +100,7 @@ impl<'a> Branches<'a> {
         }
     }
 
-    /// How runs end that part after the event at `place`.
+    /// Runs the continuations that branch after trace index `place`, and counts those that fail.
     #[must_use]
     pub fn tally(&self, place: usize) -> Tally {
         let broken = (0..RUNS).filter(|number| self.fails_again(place, *number)).count() as u64;
@@ -105,11 +111,12 @@ impl<'a> Branches<'a> {
         (0..RUNS).all(|number| self.fails_again(place, number))
     }
 
-    /// The first event after which every run breaks the rule. Nothing if there is none, as after a
-    /// failure that needs all of the run as it was.
+    /// Finds the first event after which every sampled continuation reproduces the failure. Returns
+    /// `None` if some continuation passes even after the last event.
     #[must_use]
     pub fn doomed(&self) -> Option<Doomed> {
-        // Some runs that part before `low` go well, none that part after `high`.
+        // Invariant: branching before `low` lets some continuation pass, and branching at `high`
+        // lets none pass.
         let (mut low, mut high) = (0, self.lines.len().checked_sub(1)?);
         if !self.always_fails(high) {
             return None;
@@ -123,7 +130,7 @@ impl<'a> Branches<'a> {
     }
 }
 
-/// Whether a fault strikes at its time, rather than say from the start what the run is like.
+/// Returns whether `fault` occurs at its start time, as opposed to configuring the whole run.
 const fn is_timed(fault: &Fault) -> bool {
     !matches!(
         fault,

@@ -1,8 +1,9 @@
-//! A corpus: schedules of runs in which rare situations met as in no other.
+//! A corpus of schedules, selected for the combinations of coverage points that they reach.
 //!
-//! One situation is soon reached; two of them in one run are what breaks systems. So a schedule is kept
-//! if its run reached a pair that none in the corpus did. It says what it reached, and replaying it on
-//! a later version says what is left of that. Each is an ordinary schedule, for every other command.
+//! Single coverage points are reached quickly, and bugs tend to need two in the same run. A
+//! schedule is therefore kept if its run reaches a pair that no schedule in the corpus does. Each
+//! file lists the points that it reached, so replaying it on a later version shows how much
+//! coverage remains. The files are ordinary schedules that every other command accepts.
 
 use core::ops::ControlFlow;
 use std::{
@@ -27,44 +28,46 @@ use crate::{
     trace::document::{read_schedule, schedule_hash, write_schedule},
 };
 
-/// Schedules that are kept. When there are so many, a new one needs one that has become useless.
+/// The maximum number of schedules in a corpus. At this size, a new schedule is added only by
+/// evicting a redundant one.
 pub const SCHEDULES_MAX: usize = 200;
-/// How names of schedules end, here and wherever a folder of them is replayed.
+/// The file name suffix of a schedule, which `replay` also looks for in a directory.
 const SUFFIX: &str = "schedule.json";
-/// What names its folder.
+/// The flag that specifies the corpus directory, for error messages.
 const FLAG: &str = "--corpus";
-/// The field of a schedule that says what it reached.
+/// The schedule field that lists the coverage points that its run reached.
 const REACHED: &str = "reached";
 
-/// What a corpus came to.
+/// The statistics of a corpus during one fuzz campaign.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Score {
-    /// Schedules replayed.
+    /// The number of schedules replayed.
     pub replayed: u64,
-    /// Situations that they were kept for, one by one.
+    /// The number of coverage points that the replayed schedules originally reached, summed over
+    /// the schedules.
     pub kept_for: u64,
-    /// How many of those they still reach.
+    /// How many of those coverage points the schedules still reach.
     pub reached: u64,
-    /// Schedules that failed.
+    /// The number of schedules whose replay failed.
     pub failed: u64,
-    /// Schedules that this campaign added.
+    /// The number of schedules that this fuzz campaign added.
     pub added: u64,
-    /// Schedules there are now.
+    /// The current number of schedules in the corpus.
     pub schedules: u64,
 }
 
-/// A failure with the file of its schedule; nothing while there is none.
+/// A failure with the path of its schedule, or `None` if there is no failure to report.
 type CorpusFailure<'a> = Option<(&'a Path, &'a Failure)>;
 
-/// A folder of schedules.
+/// A directory of schedules that together cover many pairs of coverage points.
 #[derive(Debug)]
 pub struct Corpus {
     folder: PathBuf,
-    /// Read, and not replayed yet.
+    /// The schedules that have been loaded but not yet replayed.
     stored: Vec<(PathBuf, Schedule)>,
     kept: Vec<CorpusEntry>,
-    /// How many schedules reach each pair of situations.
+    /// For each pair of coverage points, the number of schedules that reach it.
     pairs: Vec<u32>,
     disk: FileWriter,
     score: Score,
@@ -74,15 +77,16 @@ pub struct Corpus {
 struct CorpusEntry {
     file: PathBuf,
     hit: Vec<usize>,
-    /// Written by a campaign, which may take it away again.
+    /// Whether a fuzz campaign wrote the file. Only such files may be evicted.
     generated: bool,
 }
 
 impl Corpus {
-    /// Reads the schedules in `folder`, which is made if needed.
+    /// Loads the schedules in `folder`, creating the directory if necessary.
     ///
     /// # Errors
-    /// When it cannot be used, or one of its schedules cannot be read.
+    /// Fails if the directory is not readable and writable, or if a schedule in it cannot be
+    /// parsed.
     pub fn open(folder: &Path) -> Result<Self, CliError> {
         files::prepare(folder).map_err(|error| error.for_flag(FLAG))?;
         let unreadable = |error: std::io::Error| CliError::Unreadable {
@@ -114,18 +118,19 @@ impl Corpus {
         })
     }
 
-    /// What it came to so far.
+    /// Returns the current statistics.
     #[must_use]
     pub fn score(&self) -> Score {
         Score { schedules: (self.stored.len() + self.kept.len()) as u64, ..self.score }
     }
 
-    /// Why nothing more was kept, if the disk refused a schedule.
+    /// Takes the write error that stopped the corpus from growing, if there was one.
     pub fn take_refusal(&mut self) -> Option<CliError> {
         core::mem::take(&mut self.disk).into_error()
     }
 
-    /// Runs all schedules and gives each failure to `failed`, until that breaks.
+    /// Replays all loaded schedules and passes each failure to `failed`, until that callback
+    /// breaks.
     pub(super) fn replay(
         &mut self,
         campaign: &Campaign,
@@ -162,7 +167,7 @@ impl Corpus {
             }
         };
         pool::in_order_watched(campaign.jobs, Some(stored.len() as u64), Arc::new(work), &mut take);
-        // Those that were not run stay as they are.
+        // Keep the schedules that were not replayed, and never evict them.
         for ((file, _), _) in stored.iter().zip(left).filter(|(_, left)| *left) {
             self.add(file.clone(), Vec::new(), false);
         }
@@ -173,7 +178,7 @@ impl Corpus {
         let once = schedule.unknown.get(REACHED).and_then(Value::as_array);
         let names = once.into_iter().flatten().filter_map(Value::as_str);
         for name in names {
-            // What this version does not know it cannot miss.
+            // Ignore coverage points that this version does not define.
             let Some(mark) = Point::ALL.iter().position(|mark| mark.name() == name) else {
                 continue;
             };
@@ -189,7 +194,8 @@ impl Corpus {
         self.kept.push(CorpusEntry { file, hit, generated });
     }
 
-    /// Keeps the schedule of a run that reached these `marks`, if that is new.
+    /// Saves a run's schedule in the corpus if there is room and the run reached a pair of coverage
+    /// points that no saved run reaches. `marks` holds the run's hit count for each point.
     pub(super) fn offer(&mut self, marks: &[u64], schedule: &dyn Fn() -> Option<Schedule>) {
         let hit = hit(marks);
         if pairs(&hit).all(|pair| self.pairs[pair] > 0)
@@ -211,7 +217,8 @@ impl Corpus {
         }
     }
 
-    /// Whether another schedule may come. If there are too many, one goes that reaches nothing alone.
+    /// Returns whether a schedule can be added. If the corpus is full, evicts one whose pairs are
+    /// all reached by other schedules too.
     fn has_room(&mut self) -> bool {
         if self.kept.len() < SCHEDULES_MAX {
             return true;
@@ -228,12 +235,13 @@ impl Corpus {
     }
 }
 
-/// The situations that were met, by [`Point::ALL`].
+/// Returns the indexes in [`Point::ALL`] of the coverage points that were hit.
 fn hit(marks: &[u64]) -> Vec<usize> {
     marks.iter().take(POINTS).enumerate().filter(|(_, n)| **n > 0).map(|(at, _)| at).collect()
 }
 
-/// The places of all pairs, each situation with itself included.
+/// Returns the table indexes of all pairs of the points in `met`, including each point paired with
+/// itself.
 fn pairs(hit: &[usize]) -> impl Iterator<Item = usize> + '_ {
     hit.iter().enumerate().flat_map(|(at, a)| hit[at..].iter().map(move |b| a * POINTS + b))
 }
@@ -285,7 +293,8 @@ mod tests {
         }
         assert_eq!(corpus.score().schedules, full, "nothing was useless");
         let everything: Vec<usize> = (0..POINTS).collect();
-        // Makes no room for itself, but whatever comes after it could.
+        // A schedule that reaches everything is still rejected, because redundancy is evaluated
+        // before it is added.
         corpus.offer(&marks(&everything), &|| Some(schedule(500)));
         assert_eq!(corpus.score().schedules, full);
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), SCHEDULES_MAX);

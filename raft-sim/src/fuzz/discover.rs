@@ -1,7 +1,9 @@
-//! A failure that was not seen before: confirmed, told, written, and made smaller.
+//! Handles a failure with a new fingerprint: confirms it, reports it, writes its files and shrinks
+//! it.
 //!
-//! It is told before anything is written. A disk that refuses ends neither the campaign nor the story:
-//! what could not be written is said, with the words that show it again.
+//! The failure is reported before anything is written. A write error does not stop the fuzz
+//! campaign or suppress the explanation. It is reported together with a command that reproduces the
+//! failure without files.
 
 use super::{
     Campaign, CampaignResult, Watch, finding, place,
@@ -10,14 +12,14 @@ use super::{
 };
 use crate::{error::CliError, random::token::SeedToken, story};
 
-/// Writes until the first refusal, and keeps that.
+/// A guard that performs writes until one fails, and then keeps that error.
 #[derive(Debug, Default)]
 pub(super) struct FileWriter {
     error: Option<CliError>,
 }
 
 impl FileWriter {
-    /// Does `write` unless one was refused before.
+    /// Calls `write` unless an earlier write has failed.
     pub(super) fn write(&mut self, write: impl FnOnce() -> Result<(), CliError>) {
         if self.error.is_none() {
             self.error = write().err();
@@ -33,17 +35,17 @@ impl FileWriter {
     }
 }
 
-/// Where a failure comes from.
+/// The origin of a failing run.
 pub(super) enum Source<'a> {
     Seed(&'a Trial),
-    /// A schedule of a corpus, by the words that run it again.
+    /// A corpus schedule, with the command-line arguments that replay it.
     Corpus(String),
 }
 
-/// Takes in the first failure of its kind.
+/// Processes the first failure with a given fingerprint and adds it to `result` as a finding.
 ///
 /// # Errors
-/// When the schedule cannot be made smaller; refused writes are told.
+/// Fails if shrinking fails. Write errors are reported to `watch` instead.
 pub(super) fn discover(
     campaign: &Campaign,
     shrink_events: u64,
@@ -74,7 +76,7 @@ pub(super) fn discover(
     });
     let mut story =
         outcome.as_deref().and_then(|outcome| story::of_failure(&saved_schedule, outcome));
-    // Each smaller schedule that hangs as well would cost a thread that cannot be ended.
+    // Do not shrink a hang, because each candidate that also hangs would leak a thread.
     if shrink_events > 0 && finding.confirmed && !failure.cause.hangs() {
         let ShrunkFinding { shrunk, story: small, beside } = smaller::shrink_finding(
             system,
@@ -95,7 +97,7 @@ pub(super) fn discover(
         watch.unwritten(&finding, &why, &again);
         result.findings.add_unwritten(finding.fingerprint, again);
     }
-    // What hangs is not tried again.
+    // A hang is never rerun for confirmation, so it does not count as unconfirmed.
     result.unconfirmed += u64::from(!finding.confirmed && !failure.cause.hangs());
     result.findings.add(finding);
     Ok(())

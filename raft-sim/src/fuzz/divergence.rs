@@ -1,7 +1,7 @@
-//! Where two runs of one schedule parted: event, node and field.
+//! Locates the event, node and field at which two runs of the same schedule diverge.
 //!
-//! Equal schedules must give equal runs. Digests taken every 256 events bound the
-//! place; two traces then show the first line that differs and what in it differs.
+//! Runs of the same schedule must be identical. The digests recorded every 256 events give an
+//! approximate position. Comparing two traces then shows the first differing line and field.
 
 use core::fmt;
 
@@ -13,17 +13,18 @@ use crate::{
     trace::diff,
 };
 
-/// Pairs of traced runs that are tried; a rare source may agree with itself by chance.
+/// The maximum number of traced runs to compare, because with rare nondeterminism two runs may
+/// agree by chance.
 const TRIES: usize = 8;
-/// Events between two checkpoints.
+/// The number of events between two checkpoint digests.
 const STRIDE: u64 = 256;
 
-/// The first difference between two runs.
+/// The first difference between two runs of the same schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Divergence {
-    /// Events up to this one agreed in the first pair.
+    /// The number of events known to agree in the two runs that first revealed the difference.
     pub agreed_until: u64,
-    /// The first event that differed in a traced pair; none if no traced pair differed.
+    /// The first differing event in the traced reruns, or `None` if they all agreed.
     pub at: Option<diff::Divergence>,
 }
 
@@ -41,7 +42,7 @@ impl fmt::Display for Divergence {
     }
 }
 
-/// Finds where runs of `schedule` part, given two that did.
+/// Finds where runs of `schedule` diverge, given two runs `left` and `right` that differed.
 #[must_use]
 pub fn locate(
     system: &System,
@@ -70,7 +71,8 @@ pub fn locate(
     Divergence { agreed_until, at: None }
 }
 
-/// How many leading digests agree. They are rolling, so agreement is monotone and can be bisected.
+/// Returns the length of the common prefix. Rolling digests stay different once they diverge, so
+/// binary search works.
 fn first_difference(left: &[u64], right: &[u64]) -> u64 {
     let both: Vec<_> = left.iter().zip(right).collect();
     both.partition_point(|(l, r)| l == r) as u64

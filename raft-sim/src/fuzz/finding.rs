@@ -1,8 +1,8 @@
-//! A finding: one reason why runs fail, kept once, confirmed, and written so that it comes again.
+//! Findings: the distinct failures of a fuzz campaign, each with the files that reproduce it.
 //!
-//! A person wants the reason in a sentence and one command that shows it. So each
-//! fingerprint is kept once, for its lowest seed, as a schedule that needs no seed; and it is
-//! believed only after that schedule alone, in a run of its own, failed in the same way.
+//! Failures with the same fingerprint form one finding, represented by the lowest failing seed. Its
+//! schedule is saved in a form that replays without the seed. A finding is confirmed only if that
+//! schedule, run on its own, fails in the same way.
 
 use std::{
     path::{Path, PathBuf},
@@ -33,42 +33,46 @@ use crate::{
     units,
 };
 
-/// Seeds listed of one finding.
+/// The maximum number of failing seeds recorded per finding.
 const SEEDS_LISTED: usize = 10;
 
-/// One reason why runs fail.
+/// One distinct failure, which represents all runs that failed with the same fingerprint.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    /// Which failures it stands for.
+    /// The fingerprint that these failures share.
     pub fingerprint: Fingerprint,
-    /// What was broken.
+    /// The violated invariant, or the panic or hang.
     pub cause: Cause,
-    /// One sentence, of the lowest seed.
+    /// A one-sentence description of the failure in the lowest seed.
     pub reason: String,
-    /// Event, world time and node of the lowest seed's failure.
+    /// The number of the event at which the lowest seed failed.
     pub event: u64,
-    /// See `event`.
+    /// The simulated time at which the lowest seed failed, in nanoseconds.
     pub at_ns: u64,
-    /// See `event`.
+    /// The node on which the lowest seed failed, if the failure is specific to one.
     pub node: Option<u64>,
-    /// The lowest seeds that fail so, ascending.
+    /// The lowest failing seeds in ascending order, at most ten. Empty if only a corpus schedule
+    /// failed.
     pub seeds: Vec<u64>,
-    /// How many seeds fail so.
+    /// The number of seeds that failed with this fingerprint.
     pub count: u64,
-    /// Token of the lowest seed, if the plan is exactly as drawn.
+    /// The seed token of the lowest seed, unless flags modified the plan.
     pub token: Option<SeedToken>,
-    /// Its schedule alone failed in the same way in a run of its own.
+    /// Whether the saved schedule failed in the same way when it was run on its own.
     pub confirmed: bool,
-    /// The file that reproduces it.
+    /// The path of the schedule that reproduces the failure.
     pub schedule_file: PathBuf,
-    /// Oracles that were off: they might speak first.
+    /// The oracles that were disabled. A replay must disable them too, because they might report a
+    /// different failure first.
     pub without: Vec<OracleId>,
 }
 
-/// What must be said with every command of this program: the process that it tests.
+/// The `--command` flag to append to suggested commands, if the system under test is a child
+/// process.
 static COMMAND_FLAG: OnceLock<String> = OnceLock::new();
 
-/// From now on commands to paste name `system`, if its name alone does not tell how to run it.
+/// Makes all later suggested commands include the command line of `system`, if it runs as a child
+/// process.
 pub(crate) fn set_command_flag(system: &System) {
     let (flag, value) = system.flag();
     if flag != "--system" {
@@ -98,13 +102,14 @@ impl Finding {
         text
     }
 
-    /// Where its files lie.
+    /// Returns the directory that contains the finding's files.
     #[must_use]
     pub fn folder(&self) -> PathBuf {
         self.schedule_file.parent().unwrap_or(Path::new("")).to_path_buf()
     }
 
-    /// What a person is told at once.
+    /// Returns the message that announces this finding, with its location, its reason and the
+    /// command that reproduces it.
     #[must_use]
     pub fn told(&self, program: &str) -> String {
         self.announcement(program, RuleSet::default())
@@ -139,7 +144,7 @@ impl Finding {
     }
 }
 
-/// The findings of a campaign, in the order in which their lowest seeds come.
+/// The findings of a fuzz campaign, ordered by their lowest seeds.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
     list: Vec<Finding>,
@@ -156,7 +161,8 @@ pub struct Findings {
 }
 
 impl Findings {
-    /// None yet; those that are `known` will not be among them.
+    /// Creates an empty collection. Failures listed in `known` will be counted as muted instead of
+    /// becoming findings.
     #[must_use]
     pub fn besides(known: Known) -> Self {
         Self { known_counts: KnownCounts::new(known), ..Self::default() }
@@ -175,21 +181,21 @@ impl Findings {
         &self.gaps
     }
 
-    /// What is known, and how often it was met.
+    /// Returns the entries of the known-findings file, each with the number of runs that it muted.
     #[must_use]
     pub fn muted(&self) -> &[Muted] {
         self.known_counts.list()
     }
 
-    /// Runs that failed for a reason that is known.
+    /// Returns the number of runs whose failure was muted as known.
     #[must_use]
     pub fn muted_runs(&self) -> u64 {
         self.muted().iter().map(|muted| muted.count).sum()
     }
 
-    /// Counts a failure of a known reason.
+    /// Counts a failure of `seed` if its fingerprint is muted or already has a finding.
     ///
-    /// Returns whether it was known.
+    /// Returns `false`, without counting it, if the fingerprint is new.
     pub fn count(&mut self, fingerprint: Fingerprint, seed: u64) -> bool {
         if self.known_counts.count(fingerprint, seed) {
             return true;
@@ -204,24 +210,24 @@ impl Findings {
         true
     }
 
-    /// Whether failures of this kind were found, or are known, already.
+    /// Returns whether `fingerprint` is muted or already has a finding.
     #[must_use]
     pub fn knows(&self, fingerprint: Fingerprint) -> bool {
         self.known_counts.knows(fingerprint)
             || self.list.iter().any(|f| f.fingerprint == fingerprint)
     }
 
-    /// Adds a new one.
+    /// Adds a finding with a new fingerprint.
     pub fn add(&mut self, finding: Finding) {
         self.list.push(finding);
     }
 
-    /// Adds how far the schedule of one was shrunk.
+    /// Records the result of shrinking the finding with this fingerprint.
     pub fn add_shrunk(&mut self, fingerprint: Fingerprint, shrunk: Shrunk) {
         self.shrunk.push((fingerprint, shrunk));
     }
 
-    /// How far the schedule of `finding` was shrunk, if that was wanted.
+    /// Returns the result of shrinking `finding`, or `None` if it was not shrunk.
     #[must_use]
     pub fn shrunk(&self, finding: &Finding) -> Option<&Shrunk> {
         self.shrunk
@@ -230,43 +236,48 @@ impl Findings {
             .map(|(_, shrunk)| shrunk)
     }
 
-    /// All of them, also where several have one cause.
+    /// Returns all findings, without grouping those that share a cause.
     #[must_use]
     pub fn list(&self) -> &[Finding] {
         &self.list
     }
 
-    /// One for each cause.
+    /// Returns the findings grouped by their probable cause.
     #[must_use]
     pub fn groups(&self) -> Vec<Group<'_>> {
         kin::groups(&self.list, &self.beside)
     }
 
-    /// Adds what the smallest schedule of one comes to where one thing in it is changed.
+    /// Records the fingerprints that small variations of a finding's shrunk schedule produce.
+    /// [`Findings::groups`] uses them to detect a shared cause.
     pub fn add_beside(&mut self, fingerprint: Fingerprint, others: Vec<Fingerprint>) {
         self.beside.push((fingerprint, others));
     }
 
-    /// See [`Findings::add_beside`].
+    /// Returns the related fingerprints that were recorded for `finding` with
+    /// [`Findings::add_beside`].
     #[must_use]
     pub fn beside(&self, finding: &Finding) -> &[Fingerprint] {
         let found = self.beside.iter().find(|(print, _)| *print == finding.fingerprint);
         found.map_or(&[], |(_, others)| others)
     }
 
-    /// The files of one could not be written; `again` are the words that show it without them.
+    /// Records that a finding's files could not be written. `again` holds the command-line
+    /// arguments that reproduce it without them.
     pub fn add_unwritten(&mut self, fingerprint: Fingerprint, again: String) {
         self.unwritten.push((fingerprint, again));
     }
 
-    /// The words that show `finding` again, if its files could not be written.
+    /// Returns the arguments that reproduce `finding` if its files could not be written, and
+    /// otherwise `None`.
     #[must_use]
     pub fn unwritten(&self, finding: &Finding) -> Option<&str> {
         let found = self.unwritten.iter().find(|(print, _)| *print == finding.fingerprint);
         found.map(|(_, again)| again.as_str())
     }
 
-    /// The one command that shows `finding` again, with or without its files.
+    /// Returns the shell command that reproduces `finding`, from its files if they exist and
+    /// otherwise from its seed.
     #[must_use]
     pub fn command(&self, finding: &Finding, program: &str) -> String {
         match self.unwritten(finding) {
@@ -275,24 +286,28 @@ impl Findings {
         }
     }
 
-    /// What each of them goes with.
+    /// Returns the statistics that show which kinds of fault and which settings correlate with each
+    /// group of similar failures.
     #[must_use]
     pub const fn rates(&self) -> &Rates {
         &self.rates
     }
 
-    /// See [`Findings::rates`].
+    /// Returns the statistics of [`Findings::rates`] for updating.
     pub const fn rates_mut(&mut self) -> &mut Rates {
         &mut self.rates
     }
 
-    /// Adds what was `muted` in another part of the campaign.
+    /// Adds the counts of muted failures from another shard.
     pub fn add_muted(&mut self, muted: &[Muted]) {
         self.known_counts.join(muted);
     }
 
-    /// Adds the findings of another part of the campaign. Of two that are the same, the one of the
-    /// lower seed is kept. Those that are not `counted` were found in runs that count already.
+    /// Merges the findings of another shard. For a fingerprint that both have, the finding with the
+    /// lower seed is kept.
+    ///
+    /// Pass `false` for `counted` if the runs of `other` are already included. Only findings with
+    /// new fingerprints are then added.
     pub fn join(&mut self, other: &Self, counted: bool) {
         self.disabled = self.disabled.union(other.disabled);
         for theirs in &other.list {
@@ -310,7 +325,7 @@ impl Findings {
             seeds.sort();
             seeds.truncate(SEEDS_LISTED);
             let count = own.count + theirs.count;
-            // Without a seed it comes from a corpus.
+            // A finding without a seed comes from a corpus, so it ranks after all others.
             let first = |finding: &Finding| finding.seeds.first().copied().unwrap_or(u64::MAX);
             if first(theirs) < first(own) {
                 self.take_details(other, theirs.fingerprint);
@@ -325,7 +340,7 @@ impl Findings {
         }
     }
 
-    /// Puts them in the order of their lowest seeds.
+    /// Sorts the findings by their lowest seeds.
     pub fn sort(&mut self) {
         self.list.sort_by_key(|finding| finding.seeds.first().copied());
     }
@@ -339,11 +354,11 @@ impl Findings {
         self.unwritten.extend(other.unwritten.iter().filter(|(own, _)| *own == print).cloned());
     }
 
-    /// Copies the files of all findings into folders of their own in `folder`. Those whose files are
-    /// not there stay as they are.
+    /// Copies the files of each finding to its own subdirectory of `folder` and updates its path.
+    /// Findings whose files are missing are left unchanged.
     ///
     /// # Errors
-    /// When a file cannot be written.
+    /// Fails if a file cannot be read or written.
     pub fn copy_files(&mut self, folder: &Path) -> Result<(), CliError> {
         for finding in &mut self.list {
             if let Some(place) = place::copy(&finding.folder(), folder, finding.fingerprint)? {
@@ -353,7 +368,8 @@ impl Findings {
         Ok(())
     }
 
-    /// Names another file for each finding, if there is one.
+    /// Replaces each finding's schedule path with the one that `place` returns, if any. No files
+    /// are moved.
     pub fn move_files(&mut self, place: &mut dyn FnMut(&Finding) -> Option<PathBuf>) {
         for finding in &mut self.list {
             if let Some(file) = place(finding) {
@@ -363,11 +379,13 @@ impl Findings {
     }
 }
 
-/// Confirms `failure` of `seed` and writes `schedule.json`, `trace.jsonl`, `history.jsonl` and
-/// `story.txt` into the folder of its fingerprint in `folder`.
+/// Confirms `failure`, saves it, and returns the finding.
+///
+/// The files `schedule.json`, `trace.jsonl`, `history.jsonl` and `story.txt` are written to a
+/// subdirectory of `folder` that is named after the fingerprint.
 ///
 /// # Errors
-/// When a file cannot be written.
+/// Fails if a file cannot be written.
 pub fn keep(
     system: &System,
     options: &RunOptions,
@@ -381,13 +399,14 @@ pub fn keep(
     Ok(finding)
 }
 
-/// The schedule of `failure` as it is kept: all that was exceptional is listed, and what comes after
-/// the failure is drawn. Once the bug is mended, its run is as hard as that of the seed.
+/// Returns the schedule to save for `failure`. It lists all injected outcomes up to the failure and
+/// samples later ones, so after a fix it tests as much as the original seed.
 pub(super) fn saved_schedule(failure: &Failure) -> Schedule {
     Schedule { drawn: true, ..failure.schedule.clone() }
 }
 
-/// Runs the schedule of `failure` alone, and says what was found. Nothing is written yet.
+/// Reruns the schedule of `failure` to confirm it, and returns the finding with the traced outcome.
+/// Creates the finding's directory but writes no files.
 pub(super) fn confirm(
     system: &System,
     options: &RunOptions,
@@ -430,10 +449,11 @@ pub(super) fn confirm(
     (finding, outcome)
 }
 
-/// Writes the files of one run; without an outcome (it hangs) only the schedule.
+/// Writes the schedule, trace, history and explanation of one run to `folder`. Without an
+/// `outcome`, as after a hang, writes only the schedule.
 ///
 /// # Errors
-/// When a file cannot be written.
+/// Fails if a file cannot be written.
 pub fn write_run(
     folder: &Path,
     system: &System,
@@ -445,7 +465,7 @@ pub fn write_run(
     let Some(outcome) = outcome else { return Ok(()) };
     let trace = write::write_trace(&Trace::of_run(system, schedule, options, outcome));
     files::write(&folder.join("trace.jsonl"), trace.as_bytes())?;
-    // A history that is none would have been the simulator's failure already.
+    // A malformed history has already been reported as an internal error.
     if let Ok(history) = jsonl::write(&outcome.history) {
         files::write(&folder.join("history.jsonl"), history.as_bytes())?;
     }
@@ -453,7 +473,7 @@ pub fn write_run(
     files::write(&folder.join("story.txt"), told.as_bytes())
 }
 
-/// `text` as one word of a shell command.
+/// Quotes `text` as a single shell word, if necessary.
 pub(super) fn quoted(text: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+:=@%".contains(c);
     if !text.is_empty() && text.chars().all(plain) {

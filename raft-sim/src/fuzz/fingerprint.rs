@@ -1,11 +1,12 @@
-//! Fingerprints: which failures count as the same.
+//! Fingerprints, which decide whether two failures count as the same finding.
 //!
-//! A thousand seeds may fail for one reason. What names the reason is the broken
-//! property and the situation it broke in (what was being handled, by a node in which role), never
-//! ids, terms, times or line numbers, which differ from seed to seed.
+//! Many seeds can fail for one reason. A fingerprint hashes the violated invariant and its context:
+//! the kind of event and the role of the node. It excludes ids, terms, times and line numbers,
+//! because those vary between seeds.
 //!
-//! Where the event says nothing of the cause, as when a group does not recover or a queue outgrows its
-//! limit, the reason begins with what happened in words without numbers, and these name it.
+//! For some invariants the current event is unrelated to the cause, for example when a group fails
+//! to recover or a queue exceeds its limit. The fingerprint then hashes the start of the failure
+//! message, without its numbers, instead of the context.
 
 mod frozen;
 
@@ -24,26 +25,27 @@ use crate::{
     outcome::Line,
 };
 
-/// Fields of a trace line that tell the situation, if they hold words. Numbers never count.
+/// The trace fields that describe the context of a failure. Only string values are used.
 const SITUATION: &[&str] = &["kind", "role", "entry", "phase", "shape"];
 
-/// Eight hex digits.
+/// The identity of a kind of failure, displayed as eight hex digits.
 #[derive(Clone, Copy, Debug)]
 pub struct Fingerprint {
     print: u32,
-    /// The situation alone, which unrelated failures may share; no part of the identity.
+    /// The legacy fingerprint, computed from the context alone. Unrelated failures may share it,
+    /// and comparisons ignore it.
     former: u32,
 }
 
 impl Fingerprint {
-    /// What the same failure was called before its reason counted. Files that have this name go on
-    /// meaning all that it stood for.
+    /// Returns the legacy fingerprint of the same failure, which ignores the failure message. A
+    /// `known.toml` that lists a legacy fingerprint mutes every failure that has it.
     #[must_use]
     pub const fn former(self) -> Self {
         Self { print: self.former, former: self.former }
     }
 
-    /// The fingerprint of this name: eight hex digits.
+    /// Parses a fingerprint. Returns `None` unless `name` is eight hex digits.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let print = u32::from_str_radix(name, 16).ok().filter(|_| name.len() == 8)?;
@@ -83,7 +85,8 @@ impl fmt::Display for Fingerprint {
     }
 }
 
-/// The fingerprint of a broken property; `trace` may be empty or end early.
+/// Computes the fingerprint of an invariant violation. `trace` may be empty or incomplete, in which
+/// case the context is omitted.
 #[must_use]
 pub fn of_violation(violation: &Violation, trace: &[Line]) -> Fingerprint {
     let reason = crate::pipe::frozen_wording(&violation.reason);
@@ -95,7 +98,7 @@ pub fn of_violation(violation: &Violation, trace: &[Line]) -> Fingerprint {
         for &field in SITUATION {
             words.push(word(line, field));
         }
-        // The node's role is told when it changes: the last time is the one that holds.
+        // A trace records the role only when it changes, so use the node's most recent one.
         if word(line, "role").is_empty() {
             let told = trace[..at].iter().rev().filter(|earlier| earlier.n == line.n);
             words.push(told.map(|l| word(l, "role")).find(|role| !role.is_empty()).unwrap_or(""));
@@ -111,13 +114,14 @@ pub fn of_violation(violation: &Violation, trace: &[Line]) -> Fingerprint {
     Fingerprint { print: of_words(&words), former }
 }
 
-/// Whether the trace of its run takes part in the fingerprint of `violation`.
+/// Returns whether the fingerprint of `violation` depends on the trace of its run.
 #[must_use]
 pub fn needs_trace(violation: &Violation) -> bool {
     kind_of(violation).is_empty()
 }
 
-/// Whether what was being handled tells the causes of such failures apart.
+/// Returns whether failures of `oracle` are distinguished by the current event rather than by their
+/// message.
 pub(super) const fn is_named_by_event(oracle: OracleId) -> bool {
     matches!(
         oracle,
@@ -143,8 +147,8 @@ pub(super) const fn is_named_by_event(oracle: OracleId) -> bool {
     )
 }
 
-/// The words a reason begins with, up to the first part that is about a node or a number; none
-/// where the event tells more.
+/// Returns the leading words of the failure message, without numbers, up to the first later clause
+/// that contains a digit. Returns none for oracles that are distinguished by event.
 fn kind_of(violation: &Violation) -> Vec<String> {
     if is_named_by_event(violation.oracle) {
         return Vec::new();
@@ -160,7 +164,7 @@ fn kind_of(violation: &Violation) -> Vec<String> {
     words
 }
 
-/// The fingerprint of a panic: where, and in which words, digits aside.
+/// Computes the fingerprint of a panic from its source file and its message, ignoring digits.
 #[must_use]
 pub fn of_panic(crash: &Crash) -> Fingerprint {
     let message: String = crash.message.chars().filter(|c| !c.is_ascii_digit()).collect();
@@ -250,7 +254,7 @@ mod tests {
         ];
         for (at, other) in others.iter().enumerate() {
             assert!(*other != one && !others[..at].contains(other), "{at}");
-            // As all of them were called once.
+            // All of these failures share one legacy fingerprint.
             assert_eq!(other.former().to_string(), "83d4cde7");
         }
     }

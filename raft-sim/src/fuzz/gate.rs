@@ -1,8 +1,8 @@
-//! The vacuity gate: a campaign that reached too little has not passed.
+//! The coverage check that keeps a fuzz campaign from passing when it tested too little.
 //!
-//! Nothing is easier than a simulator that finds nothing because nothing happens in
-//! it. A campaign must commit, must not excuse itself often, and must have met every mark that its
-//! faults brought within reach.
+//! A simulation in which nothing happens finds no bugs. To pass, a fuzz campaign must commit
+//! commands, have few excused runs, and hit every coverage point that its faults make reachable.
+//! Otherwise it is called *vacuous*.
 
 use core::fmt;
 
@@ -11,28 +11,29 @@ use crate::{
     oracle::coverage::{GATE_RUNS, Gap, Missing},
 };
 
-/// Campaigns smaller than this are never called vacuous, unless nothing ran at all.
+/// The number of runs below which coverage is not checked. A fuzz campaign with no runs at all is
+/// still vacuous.
 pub const RUNS_MIN: u64 = 200;
-/// A mark is demanded once this many runs could have met it.
+/// A coverage point is required once it was reachable in this many runs.
 const ARMED_MIN: u64 = 200;
-/// Runs of a hundred that may be excused.
+/// The maximum percentage of runs that may be excused.
 const EXCUSED_PERCENT_MAX: u64 = 2;
 
-/// Why a campaign shows too little.
+/// A reason why a fuzz campaign tested too little to pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Vacuous {
-    /// Not a single run.
+    /// There were no runs.
     NothingRan,
-    /// No run committed anything.
+    /// No run committed a command.
     NothingCommitted,
-    /// Too many runs were excused.
+    /// Too many runs were excused from their liveness checks.
     Excused {
-        /// How many.
+        /// The number of excused runs.
         excused: u64,
-        /// Of how many.
+        /// The total number of runs.
         runs: u64,
     },
-    /// A mark was within reach and met too rarely.
+    /// A coverage point was reachable but hit in too few runs.
     Missed(Missing),
 }
 
@@ -51,7 +52,8 @@ impl fmt::Display for Vacuous {
     }
 }
 
-/// What makes the campaign vacuous; empty if it is not.
+/// Returns the reasons why the fuzz campaign tested too little, or an empty list if its coverage is
+/// sufficient.
 #[must_use]
 pub fn judge(summary: &Summary) -> Vec<Vacuous> {
     if summary.runs == 0 {

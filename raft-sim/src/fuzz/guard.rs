@@ -1,8 +1,8 @@
-//! A run behind a guard: a panic is silent, and known with its place in the source.
+//! Runs a system with its panics silenced and their source locations captured.
 //!
-//! A system that panics on an input has failed like one that breaks an invariant,
-//! and is found, told and deduplicated the same way. A panic of the simulator's own code is a
-//! broken harness and must never look like a bug of the system.
+//! A panic in the system is a failure like an invariant violation, and is reported and deduplicated
+//! in the same way. A panic in the simulator's own code is an internal error and must never be
+//! attributed to the system.
 
 use std::{
     cell::{Cell, RefCell},
@@ -17,36 +17,37 @@ use crate::{
     system::System,
 };
 
-/// A panic during a run.
+/// A panic or hang that ended a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Crash {
-    /// Source file, as the compiler named it.
+    /// The source file of the panic, as the compiler recorded it.
     pub file: PathBuf,
-    /// Line in it.
+    /// The line of the panic, or 0 for a hang.
     pub line: u32,
-    /// What was said.
+    /// The panic message, or a description of the hang.
     pub message: String,
-    /// Node whose turn it was; 0 for none.
+    /// The node that was executing, or 0 for none.
     pub node: u64,
-    /// Number of the event.
+    /// The number of the event that was being processed.
     pub event: u64,
-    /// World time.
+    /// The simulated time, in nanoseconds.
     pub at_ns: u64,
 }
 
 impl Crash {
-    /// Whether it is no panic, but a step that does not end.
+    /// Returns whether this is a step that never returned, rather than a panic.
     #[must_use]
     pub const fn hangs(&self) -> bool {
         self.line == 0 && !self.message.is_empty()
     }
 
-    /// Whether it came from the simulator rather than from a process it ran.
+    /// Returns whether the panic occurred in the simulator itself, rather than in the system under
+    /// test.
     #[must_use]
     pub fn is_ours(&self) -> bool {
         let ours = Path::new("raft-sim/src");
         let systems = [ours.join("process"), ours.join("naive")];
-        // The compiler's path is relative to the workspace or absolute: look for the part.
+        // The path may be absolute or relative to the workspace, so search for a substring.
         let within = |part: &Path| self.file.to_string_lossy().contains(&*part.to_string_lossy());
         within(ours) && !systems.iter().any(|system| within(system))
     }
@@ -59,10 +60,10 @@ thread_local! {
 
 static HOOK: Once = Once::new();
 
-/// Runs `schedule` on `system`.
+/// Runs `schedule` on `system` without printing panic messages.
 ///
 /// # Errors
-/// The panic, if there was one.
+/// Returns the panic and its location if the run panicked.
 pub fn run(
     system: &System,
     schedule: &Schedule,
@@ -71,7 +72,8 @@ pub fn run(
     judge(Box::new(guarded(|| system.run(schedule, options))))
 }
 
-/// Does `work`, which runs systems, without a word of their panics.
+/// Calls `work` with panic messages suppressed on this thread, and records the location of any
+/// panic for [`judge`]. It does not catch panics.
 pub fn guarded<T>(work: impl FnOnce() -> T) -> T {
     HOOK.call_once(|| {
         let before = panic::take_hook();
@@ -89,15 +91,17 @@ pub fn guarded<T>(work: impl FnOnce() -> T) -> T {
     done
 }
 
-/// Tells a panic from other outcomes, right after it was [`guarded`] on this thread.
+/// Converts an outcome that ended in a panic into an error. Call this on the same thread,
+/// immediately after [`guarded`].
 ///
 /// # Errors
-/// The panic, if there was one.
+/// Returns the panic and its location if the run panicked.
 pub fn judge(outcome: Box<RunOutcome>) -> Result<Box<RunOutcome>, Crash> {
     crash_of(&outcome).map_or(Ok(outcome), Err)
 }
 
-/// The panic that ended a run, right after it was [`guarded`] on this thread.
+/// Returns the panic that ended a run, if any. Must be called on the same thread, immediately after
+/// [`guarded`].
 pub(super) fn crash_of(outcome: &RunOutcome) -> Option<Crash> {
     let Verdict::Panic { message, node, event, at } = &outcome.verdict else { return None };
     let (file, line) = PLACE.take();

@@ -1,9 +1,9 @@
-//! Kin: failures that look different and have one cause.
+//! Groups findings that have different fingerprints but the same cause.
 //!
-//! A bug that counts a vote too early may be seen in an election, in a commit, or when a read is
-//! stale. The smallest schedule of a failure tells: where one thing less happens in it, or the broken
-//! rule is not watched, the same bug shows its other faces. Another bug hardly finds what it needs in
-//! a handful of faults and operations that were kept because this one needs them.
+//! One bug can violate several invariants. For example, counting a vote too early may surface in an
+//! election, in a commit or as a stale read. To find such related failures, this module reruns the
+//! shrunk schedule with one item removed or with the violated oracle disabled. An unrelated bug is
+//! unlikely to appear, because the few remaining faults and operations were kept only for this one.
 
 use std::collections::BTreeSet;
 
@@ -21,15 +21,16 @@ use crate::{
     system::System,
 };
 
-/// Runs made for it, at most; what is larger than this was not shrunk to its end.
+/// The maximum number of reduced variations to run. A schedule that has more was not fully shrunk.
 const RUNS_MAX: usize = 96;
-/// Events run for it, at most.
+/// The total event budget for all variations.
 const EVENTS_MAX: u64 = 300_000;
-/// Events of one run in which all is drawn anew, at most: a group that finds no end says nothing.
+/// The event limit of one run with a different random key. A run that does not finish is
+/// uninformative.
 const EVENTS_REDRAWN: u64 = 10_000;
-/// How often all that chance decides is drawn anew, under each of the settings.
+/// The number of different random keys tried for each variation of the settings.
 const REDRAWS: u64 = 12;
-/// Settings that decide in which situation a bug is seen.
+/// Variations of the settings that affect how a bug surfaces.
 const SETTINGS: &[fn(&mut Plan)] = &[
     |_| {},
     |plan| plan.knobs.pre_vote = !plan.knobs.pre_vote,
@@ -39,11 +40,11 @@ const SETTINGS: &[fn(&mut Plan)] = &[
     |plan| plan.voters = 5,
 ];
 
-/// Rules about one thing: a mistake in it breaks now one of them and now the other.
+/// Sets of related invariants, any of which the same bug may violate.
 const RELATED_RULES: &[&[Rule]] = &[
-    // Votes, and whether they are on disk.
+    // Votes and their durability.
     &[Rule::OneVotePerTerm, Rule::LeaderHoldsDurableQuorum, Rule::PersistBeforeSend],
-    // What was committed stays.
+    // The permanence of committed entries.
     &[Rule::LeaderCompleteness, Rule::CommittedImmutable, Rule::CommittedDurable],
 ];
 
@@ -51,8 +52,8 @@ fn are_related(a: Rule, b: Rule) -> bool {
     a == b || RELATED_RULES.iter().any(|rules| rules.contains(&a) && rules.contains(&b))
 }
 
-/// The fingerprints of what `schedule`, in which `failure` was seen, comes to with one thing changed; as
-/// many as were found until `stop` says yes.
+/// Returns the fingerprints produced by small variations of `schedule`, which failed with
+/// `failure`. Ends early when `stop` returns `true`.
 pub(super) fn related_fingerprints(
     system: &System,
     options: &RunOptions,
@@ -76,8 +77,8 @@ pub(super) fn related_fingerprints(
         let options = if watched { options } else { &without_rule };
         prints.extend(failure_of(system, options, &one, &mut events).map(|(_, print)| print));
     }
-    // Another timing and other settings show a bug in other situations. They also show any other bug
-    // that needs next to nothing, so a failure of a rule about something else says nothing here.
+    // Different timing and settings expose the bug in other contexts. They can also expose any
+    // unrelated bug that is easy to trigger, so only failures of related invariants count.
     for number in 1..=REDRAWS {
         for set in SETTINGS {
             let key = RunKey { k0: schedule.key.k0 ^ number, ..schedule.key };
@@ -112,7 +113,8 @@ fn with_one_item_removed(schedule: &Schedule) -> impl Iterator<Item = Schedule> 
     faults.chain(operations).chain(fates).filter(|less| less.check().is_ok())
 }
 
-/// How `schedule` fails, if it does and not too much was run before.
+/// Runs `schedule` and returns its violation, if any. Adds to the count in `events`, and runs
+/// nothing once the budget is exhausted.
 fn failure_of(
     system: &System,
     options: &RunOptions,
@@ -132,23 +134,24 @@ fn failure_of(
     Some((violation.rule(), fingerprint::of_violation(violation, &again.trace)))
 }
 
-/// One cause: the finding of the lowest seed, and the others that it shows as.
+/// A set of findings that appear to have the same cause.
 #[derive(Clone, Debug)]
 pub struct Group<'a> {
-    /// What is told.
+    /// The finding with the lowest seed, which represents the group in reports.
     pub first: &'a Finding,
-    /// Its other faces.
+    /// The other findings in the group.
     pub also: Vec<&'a Finding>,
 }
 
 impl Group<'_> {
-    /// Runs that failed by it.
+    /// Returns the total number of failed runs in the group.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.first.count + self.also.iter().map(|finding| finding.count).sum::<u64>()
     }
 
-    /// Those of them that broke the rule which it is told by. The others broke other rules.
+    /// Returns the number of failed runs in the group that violated the same invariant as the first
+    /// finding.
     #[must_use]
     pub fn count_of_rule(&self) -> u64 {
         let rule = self.first.rule_id();
@@ -156,8 +159,8 @@ impl Group<'_> {
         self.first.count + also.map(|finding| finding.count).sum::<u64>()
     }
 
-    /// In a few words, what else it shows as; nothing if it has one face. Each has its fingerprint, as a
-    /// file of what is known needs it.
+    /// Returns a summary of the group's other findings, or `None` if there are none. It includes
+    /// their fingerprints, which `known.toml` needs.
     #[must_use]
     pub fn told(&self) -> Option<String> {
         let mut also = self.also.clone();
@@ -174,11 +177,11 @@ impl Group<'_> {
     }
 }
 
-/// Other faces of a cause that are told; the report has all.
+/// The maximum number of other findings listed in a summary. The JSON report has all of them.
 const RELATED_SHOWN: usize = 5;
-/// Words of a reason, numbers aside, that say what is wrong before they say where.
+/// The number of leading words, ignoring numbers, by which failure messages are compared.
 const PREFIX_WORDS: usize = 5;
-/// What stands behind a time.
+/// Time units, which are ignored when failure messages are compared.
 const UNITS: [&str; 6] = ["ns", "µs", "ms", "s", "min", "h"];
 
 fn reason_prefix(finding: &Finding) -> (&'static str, Vec<&str>) {
@@ -188,8 +191,11 @@ fn reason_prefix(finding: &Finding) -> (&'static str, Vec<&str>) {
     (finding.rule_id(), words.take(PREFIX_WORDS).collect())
 }
 
-/// Groups `findings`, which come by their lowest seed, by what each was found `beside`, and where the
-/// event names a failure also by the words of the broken rule.
+/// Groups `findings`, which must be sorted by lowest seed.
+///
+/// Two findings are grouped if a variation of one produced the other, as recorded in `beside`.
+/// Shrunk findings that are fingerprinted by event are also grouped if their invariant and the
+/// start of their message match.
 pub(super) fn groups<'a>(
     findings: &'a [Finding],
     beside: &[(Fingerprint, Vec<Fingerprint>)],
@@ -201,13 +207,13 @@ pub(super) fn groups<'a>(
             beside.iter().any(|(print, others)| *print == a && others.contains(&b))
         };
         let linked = by(a.fingerprint, b.fingerprint) || by(b.fingerprint, a.fingerprint);
-        // Where the situation names a failure, one rule broken in the same words is one cause. Where
-        // the words do, they tell causes apart.
+        // If the fingerprint comes from the event, matching messages indicate one cause. If it
+        // comes from the message, different fingerprints already mean different causes.
         let by_event = matches!(a.cause, Cause::Oracle(id) if fingerprint::is_named_by_event(id));
         let same_words = by_event && reason_prefix(a) == reason_prefix(b);
         linked || same_words && was_probed(a) && was_probed(b)
     };
-    // Each begins as a group of its own, which is named by its lowest seed.
+    // Each finding starts in its own group. A merged group takes the index of its earliest finding.
     let mut group_of: Vec<usize> = (0..findings.len()).collect();
     for (at, one) in findings.iter().enumerate() {
         for (before, other) in findings[..at].iter().enumerate() {

@@ -1,31 +1,32 @@
-//! Findings that wait for their mending: `known.toml`.
+//! The `known.toml` file, which lists findings that are known but not yet fixed.
 //!
-//! Each line names a fingerprint and says what it waits for. Runs that fail so are counted and
-//! named, and nothing else is muted: another finding of the same oracle is told as ever.
+//! Each line has a fingerprint and a reason. Runs that fail with such a fingerprint are counted and
+//! listed, but do not fail the fuzz campaign. Other findings of the same oracle are still reported.
 
 use serde::Serialize;
 
 use super::fingerprint::Fingerprint;
 
-/// The file that is read where none is named.
+/// The file that is read when `--known` is not given.
 pub const FILE: &str = "known.toml";
 
-/// One line of the file.
+/// One entry of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct KnownEntry {
     fingerprint: String,
     why: String,
 }
 
-/// What is known.
+/// A list of known findings to mute.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Known(Vec<KnownEntry>);
 
 impl Known {
-    /// Reads the text of such a file.
+    /// Parses the contents of a `known.toml` file.
     ///
     /// # Errors
-    /// Says what a line must be.
+    /// Fails if the text is not valid TOML, a key is not eight lowercase hex digits, or a value is
+    /// not a non-empty string.
     pub fn parse(text: &str) -> Result<Self, String> {
         let table: toml::Table = text.parse().map_err(|error| format!("{error}"))?;
         let mut known = Vec::new();
@@ -47,32 +48,32 @@ impl Known {
         Ok(Self(known))
     }
 
-    /// The place of the line that mutes `fingerprint`: by itself, or by what it was called before
-    /// fingerprints told causes apart.
+    /// Returns the index of the entry that mutes `fingerprint`, matching either its current or its
+    /// legacy form.
     fn position(&self, fingerprint: Fingerprint) -> Option<usize> {
         let names = [fingerprint.to_string(), fingerprint.former().to_string()];
         names.iter().find_map(|name| self.0.iter().position(|line| line.fingerprint == *name))
     }
 }
 
-/// How often one line of the file muted something.
+/// An entry of `known.toml` with the number of failures that it muted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Muted {
-    /// The fingerprint as the file has it.
+    /// The fingerprint as written in the file.
     pub fingerprint: String,
-    /// What it waits for.
+    /// The reason given in the file.
     pub why: String,
-    /// Runs that failed so.
+    /// The number of runs that failed with this fingerprint.
     pub count: u64,
-    /// The lowest seed of them.
+    /// The lowest seed that failed with this fingerprint.
     pub first_seed: Option<u64>,
 }
 
-/// What was muted so far.
+/// The known findings and their counts in the current fuzz campaign.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KnownCounts {
     known: Known,
-    /// By line of the file.
+    /// The counts, in the same order as the known findings.
     muted: Vec<Muted>,
 }
 
@@ -87,7 +88,7 @@ impl KnownCounts {
         Self { muted: muted.collect(), known }
     }
 
-    /// Counts a failure if it is known. Whether it is.
+    /// Counts the failure if its fingerprint is known. Returns whether it is.
     pub(super) fn count(&mut self, fingerprint: Fingerprint, seed: u64) -> bool {
         let position = self.known.position(fingerprint);
         let Some(muted) = position.and_then(|position| self.muted.get_mut(position)) else {
@@ -106,7 +107,7 @@ impl KnownCounts {
         &self.muted
     }
 
-    /// Adds what another part of the campaign muted.
+    /// Adds the counts from another shard.
     pub(super) fn join(&mut self, other: &[Muted]) {
         for theirs in other {
             match self.muted.iter_mut().find(|own| own.fingerprint == theirs.fingerprint) {

@@ -1,28 +1,25 @@
-//! Campaigns: many seeds, one answer.
+//! Fuzz campaigns, which run many seeds and group their failures into findings.
 //!
-//! A campaign is a function of its seed range: threads, order and machine change
-//! how long it takes and nothing else. It stops early only when told to, and what it then says is
-//! true of the seeds it names.
+//! The result of a campaign depends only on its seed range, not on the number of threads or on the
+//! host. If a campaign is stopped early, its report covers exactly the seeds that it lists.
 //!
-//! | file | job |
+//! | module | purpose |
 //! | --- | --- |
-//! | `recipe`, `setting` | seed to schedule, with the caller's wishes; single fields set by hand |
-//! | `trial` | one seed, run and compared |
-//! | `guard` | a panic ends a run, not the campaign |
-//! | `pool` | threads over numbered work, results in order; over runs, which may never end |
-//! | `pool/watched` | one run that may never end |
-//! | `fingerprint`, `finding` | which failures are the same; what is kept of them |
-//! | `discover`, `place` | what happens with a new one; a folder of its own |
-//! | `known` | findings that wait for their mending |
-//! | `rates` | with which axes and knobs a finding comes |
-//! | `shrink`, `smaller` | the smallest schedule that fails for the same reason; that of a finding |
-//! | `branch` | from where on a run was doomed |
-//! | `divergence` | where two runs of one schedule parted |
-//! | `gate` | campaigns that showed too little |
-//! | `summary` | sums over runs |
-//! | `percentile`, `seeds` | exact distributions; sets of seeds |
-//! | `shard` | one part of a campaign of several |
-//! | `corpus` | schedules that reached something new |
+//! | `recipe`, `setting` | Turn a seed and the user's options into a schedule. |
+//! | `trial` | Runs one seed, and repeats it to check determinism. |
+//! | `guard` | Catches a panic, so that it ends only one run. |
+//! | `pool` | Runs seeds on worker threads, and detects runs that hang. |
+//! | `fingerprint`, `finding` | Group failures that appear to have the same cause. |
+//! | `discover`, `place` | Confirm a new finding and write its directory. |
+//! | `known` | Mutes the findings listed in `known.toml`. |
+//! | `rates` | Correlates a finding with kinds of fault and parameters. |
+//! | `shrink`, `smaller` | Reduce a schedule while it still fails for the same reason. |
+//! | `branch` | Finds the event after which a failure was unavoidable. |
+//! | `divergence` | Finds the first difference between two runs of one schedule. |
+//! | `gate` | Rejects a campaign with insufficient coverage. |
+//! | `summary`, `percentile`, `seeds` | Accumulate statistics and sets of seeds. |
+//! | `shard` | Splits a campaign into parts. |
+//! | `corpus` | Keeps the schedules that reached new coverage. |
 
 #[doc(hidden)]
 pub mod branch;
@@ -70,94 +67,99 @@ use trial::{Ended, Failure, Trial};
 
 use crate::{error::CliError, exit::Exit, fuzz::summary::Summary, outcome::RunOptions};
 
-/// Divergences that are kept with their place; the rest is counted.
+/// The maximum number of nondeterministic seeds recorded in detail. Further ones are only counted.
 pub(crate) const DIVERGENCES_MAX: usize = 10;
 
-/// What a campaign is asked to do.
+/// The configuration of a fuzz campaign.
 #[derive(Clone, Debug)]
 pub struct Campaign {
-    /// Seeds to schedules.
+    /// The system under test and the rules for generating schedules from seeds.
     pub recipe: Recipe,
-    /// First seed.
+    /// The first seed.
     pub first: u64,
-    /// How many; `None`: until told to stop.
+    /// The number of consecutive seeds to run, or `None` to run until [`Watch::stop`] ends the fuzz
+    /// campaign.
     pub count: Option<u64>,
-    /// Threads.
+    /// The number of worker threads.
     pub jobs: usize,
-    /// Oracles and the like.
+    /// The options for each run, such as the disabled oracles.
     pub options: RunOptions,
-    /// Stop after this many findings.
+    /// The number of findings with distinct causes after which the fuzz campaign stops.
     pub max_findings: u64,
-    /// Run some seeds and all failures twice.
+    /// Whether to check determinism by comparing two runs of every failing seed and of a sample of
+    /// the others.
     pub check_determinism: bool,
-    /// Judge vacuity.
+    /// Whether to check at the end that the runs had sufficient coverage.
     pub gate: bool,
-    /// Folder of `findings/`.
+    /// The directory in which each finding gets a subdirectory.
     pub findings_folder: PathBuf,
 }
 
-/// Who watches a campaign: told everything on one thread, in seed order.
+/// An observer of a fuzz campaign. All methods are called on one thread, in seed order.
 pub trait Watch {
-    /// Whether to stop before the next seed is counted. Asked after each.
+    /// Returns a reason to stop the fuzz campaign, or `None` to continue. Called after each run and
+    /// periodically while waiting.
     fn stop(&mut self) -> Option<Stop>;
-    /// A new finding. It is told before it is written, since that may fail.
+    /// Reports a new finding. Called before its files are written, because writing may fail.
     fn found(&mut self, finding: &Finding);
-    /// A new finding is on disk; `story` says how it came about, and how far it was shrunk.
+    /// Reports that a new finding has been shrunk and its files have been written, if possible.
+    /// `story` explains the failure and the result of shrinking.
     fn written(&mut self, _finding: &Finding, _story: &str) {}
-    /// Files of the finding just told could not be written. The campaign goes on, and `again` are the
-    /// arguments that show it without them.
+    /// Reports that the files of the latest finding could not be written. `again` holds the
+    /// arguments that reproduce it without them. The fuzz campaign continues.
     fn unwritten(&mut self, _finding: &Finding, _why: &CliError, _again: &str) {}
-    /// Two runs of one seed differed.
+    /// Reports that two runs of `seed` differed.
     fn diverged(&mut self, seed: u64, divergence: &Divergence);
-    /// Another run was counted.
+    /// Reports that another run has been added to `result`.
     ///
     /// # Errors
-    /// When a partial report cannot be written; the campaign ends with it.
+    /// An error, such as a failure to write a partial report, aborts the fuzz campaign.
     fn counted(&mut self, result: &CampaignResult) -> Result<(), CliError>;
 }
 
-/// Why a campaign stopped before its last seed.
+/// The reason why a fuzz campaign stopped before its last seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// The time asked for is over.
+    /// The time limit expired.
     Time,
-    /// As many findings as wanted.
+    /// The maximum number of findings was reached, or a run hung.
     Findings,
-    /// A signal; the exit code it asks for.
+    /// A signal arrived. The value is the corresponding exit code.
     Signal(Exit),
 }
 
-/// What a campaign did so far, or in the end.
+/// The partial or final result of a fuzz campaign.
 #[derive(Clone, Debug)]
 pub struct CampaignResult {
-    /// Sums.
+    /// The statistics of all runs.
     pub summary: Summary,
-    /// Different failures.
+    /// The distinct failures.
     pub findings: Findings,
-    /// Seeds whose two runs differed, with the place, the first few.
+    /// The first few seeds whose two runs differed, each with the location of the difference.
     pub divergences: Vec<(u64, Divergence)>,
-    /// Findings whose schedule alone did not fail in the same way.
+    /// The number of findings whose saved schedule did not reproduce the failure.
     pub unconfirmed: u64,
-    /// What it lacks; judged at the end.
+    /// The reasons why coverage was insufficient. This is filled in at the end.
     pub vacuous: Vec<Vacuous>,
-    /// Why it stopped early.
+    /// The reason why the fuzz campaign stopped early, if it did.
     pub stopped: Option<Stop>,
-    /// All runs that were asked for were made; with a time and no number, until that was over.
+    /// Whether all requested runs finished. Without a run count, this means that the time limit was
+    /// reached.
     pub complete: bool,
 }
 
-/// What a campaign may be asked besides.
+/// The optional settings of a fuzz campaign, for [`run_with`].
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Besides<'a> {
-    /// What is counted and is no finding.
+    /// The known findings, which are counted but not reported as new.
     pub known: Known,
-    /// Events that may be run to make the schedule of a finding smaller. The one as drawn stays beside
-    /// it as `drawn.json`.
+    /// The event budget for shrinking each finding, or 0 to disable shrinking. The original
+    /// schedule is kept as `drawn.json`.
     pub shrink_events: u64,
-    /// Seeds of the whole campaign before the first of this part.
+    /// For a shard, the number of seeds of the whole fuzz campaign that precede its first seed.
     pub skipped: u64,
-    /// Replayed first, and then given what reaches something new.
+    /// A corpus to replay first and then to extend with runs that reach new coverage.
     pub corpus: Option<&'a mut Corpus>,
 }
 
@@ -188,7 +190,7 @@ impl CampaignResult {
         }
     }
 
-    /// The exit code.
+    /// Returns the exit code for this result.
     #[must_use]
     pub fn exit(&self) -> Exit {
         let sums = &self.summary;
@@ -199,11 +201,12 @@ impl CampaignResult {
             }
         };
         also(sums.failed > self.findings.muted_runs(), Exit::Violation);
-        // One that only a corpus showed failed no seed.
+        // A finding from the corpus is not counted as a failed seed.
         also(!self.findings.list().is_empty(), Exit::Violation);
         also(sums.inconclusive > 0, Exit::Inconclusive);
         also(sums.internal > 0, Exit::Internal);
-        // A schedule that does not reproduce its run, though two runs of it agree, is our fault.
+        // If the system is deterministic but a saved schedule does not reproduce its failure, the
+        // simulator is at fault.
         also(self.unconfirmed > 0 && sums.diverged == 0, Exit::Internal);
         also(sums.diverged > 0, Exit::Nondeterminism);
         also(self.shortfalls().next().is_some(), Exit::Vacuous);
@@ -214,18 +217,20 @@ impl CampaignResult {
     }
 }
 
-/// Runs a campaign.
+/// Runs a fuzz campaign without shrinking, known findings or a corpus.
 ///
 /// # Errors
-/// When a finding or a partial report cannot be written.
+/// Returns any error from [`Watch::counted`]. A failure to write a finding is passed to
+/// [`Watch::unwritten`] instead.
 pub fn run(campaign: &Campaign, watch: &mut dyn Watch) -> Result<CampaignResult, CliError> {
     run_besides(Known::default(), campaign, watch)
 }
 
-/// As [`run`]; what is `known` is counted and is no finding.
+/// Runs a fuzz campaign like [`run`], but only counts the failures listed in `known` instead of
+/// reporting them as findings.
 ///
 /// # Errors
-/// As [`run`].
+/// Fails in the same cases as [`run`].
 pub fn run_besides(
     known: Known,
     campaign: &Campaign,
@@ -234,11 +239,11 @@ pub fn run_besides(
     run_and_shrink(0, known, campaign, watch)
 }
 
-/// As [`run_besides`]; the schedule of each finding is made smaller, for which `shrink_events` events
-/// may be run. The one as drawn stays beside it as `drawn.json`.
+/// Runs a fuzz campaign like [`run_besides`], and shrinks each finding with a budget of
+/// `shrink_events` events. The original schedule is kept as `drawn.json`.
 ///
 /// # Errors
-/// As [`run`].
+/// Fails in the same cases as [`run`].
 pub fn run_and_shrink(
     shrink_events: u64,
     known: Known,
@@ -248,10 +253,10 @@ pub fn run_and_shrink(
     run_with(Besides { known, shrink_events, ..Besides::default() }, campaign, watch)
 }
 
-/// As [`run`], with all that may be asked besides.
+/// Runs a fuzz campaign like [`run`], with the optional settings in `besides`.
 ///
 /// # Errors
-/// As [`run`].
+/// Fails in the same cases as [`run`].
 pub fn run_with(
     besides: Besides<'_>,
     campaign: &Campaign,
@@ -261,7 +266,7 @@ pub fn run_with(
     let findings = Findings::besides(known).without_rules(campaign.recipe.system.disabled_rules());
     let mut runner =
         Runner { campaign, shrink_events, corpus, result: CampaignResult::new(findings), watch };
-    // Nothing runs if the signal came first or the range is empty.
+    // Run nothing if a signal has already arrived.
     runner.result.stopped = runner.watch.stop();
     runner.replay()?;
     if runner.result.stopped.is_none() {
@@ -271,7 +276,7 @@ pub fn run_with(
     let done = campaign.count.map(|count| result.summary.runs >= count);
     result.complete = done.unwrap_or(result.stopped == Some(Stop::Time));
     if done == Some(true) && matches!(result.stopped, Some(Stop::Time | Stop::Findings)) {
-        // The last run came first.
+        // All runs finished, so the fuzz campaign did not stop early.
         result.stopped = None;
     }
     if campaign.gate && !matches!(result.stopped, Some(Stop::Signal(_))) {
@@ -280,7 +285,7 @@ pub fn run_with(
     Ok(result)
 }
 
-/// A campaign under way.
+/// The state of a running fuzz campaign.
 struct Runner<'a> {
     campaign: &'a Campaign,
     shrink_events: u64,
@@ -289,11 +294,12 @@ struct Runner<'a> {
     watch: &'a mut dyn Watch,
 }
 
-/// A seed's run, and what its plan had.
+/// The result of one seed, and the names of the kinds of fault and notable settings that its run
+/// enabled.
 type Run = (Trial, Vec<String>);
 
 impl Runner<'_> {
-    /// Runs the schedules of the corpus.
+    /// Replays the corpus, if there is one.
     fn replay(&mut self) -> Result<(), CliError> {
         let Some(corpus) = self.corpus.take() else { return Ok(()) };
         let (mut error, mut hung) = (None, false);
@@ -313,7 +319,7 @@ impl Runner<'_> {
         error.map_or(Ok(()), Err)
     }
 
-    /// Runs the seeds.
+    /// Runs the range of seeds.
     fn run(&mut self, skipped: u64) -> Result<(), CliError> {
         let campaign = self.campaign;
         let (recipe, options) = (campaign.recipe.clone(), campaign.options.clone());
@@ -342,14 +348,15 @@ impl Runner<'_> {
         error.map_or(Ok(()), Err)
     }
 
-    /// A campaign ends where a run hangs: see [`pool::in_order_watched`].
+    /// Marks the fuzz campaign as stopped if a run hung. [`pool::in_order_watched`] explains why it
+    /// cannot continue.
     fn stop_if_hung(&mut self, hung: bool) {
         if hung {
             self.result.stopped.get_or_insert(Stop::Findings);
         }
     }
 
-    /// Whether to go on.
+    /// Decides whether to continue. `over` forces a stop after an error.
     fn next_step(&mut self, over: bool) -> ControlFlow<StopReason> {
         let enough = self.result.findings.groups().len() as u64 >= self.campaign.max_findings;
         let stopped = if enough { Some(Stop::Findings) } else { self.watch.stop() };
@@ -362,7 +369,7 @@ impl Runner<'_> {
         }
     }
 
-    /// Counts a run.
+    /// Adds one run to the result, and handles its failure or offers it to the corpus.
     fn record_trial(&mut self, trial: &Trial, traits: &[String]) -> Result<(), CliError> {
         let recipe = &self.campaign.recipe;
         let result = &mut self.result;
@@ -386,7 +393,7 @@ impl Runner<'_> {
         self.watch.counted(&self.result)
     }
 
-    /// Counts a failure, and takes it in if it is the first of its kind.
+    /// Counts a failure, and creates a finding if its fingerprint is new.
     fn record_failure(&mut self, failure: &Failure, source: &Source<'_>) -> Result<(), CliError> {
         let print = failure.fingerprint;
         let known = match source {
@@ -400,7 +407,7 @@ impl Runner<'_> {
     }
 }
 
-/// What the plan of `seed` has.
+/// Returns the names of the kinds of fault and notable settings that the run of `seed` enables.
 fn traits(recipe: &Recipe, seed: u64) -> Vec<String> {
     recipe.plan(seed).map(|plan| rates::traits(&plan)).unwrap_or_default()
 }

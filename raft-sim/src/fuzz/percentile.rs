@@ -1,11 +1,23 @@
-//! Exact percentiles of whole numbers, in space that does not grow with the number of runs.
+//! Exact percentiles of integers.
 //!
-//! Counting how often each value occurred keeps everything a percentile needs, and
-//! two counts add up to the count of both, so shards merge exactly.
+//! A histogram stores a count per distinct value, so its size depends on the range of values rather
+//! than on the number of runs. Counts can be added, so the histograms of shards merge exactly.
 
 use std::collections::BTreeMap;
 
-/// How often each value occurred.
+/// An exact histogram that counts the occurrences of each value.
+///
+/// # Examples
+///
+/// ```
+/// use raft_sim::fuzz::percentile::Histogram;
+///
+/// let mut histogram = Histogram::default();
+/// for value in [15, 20, 35, 40, 50] {
+///     histogram.add(value);
+/// }
+/// assert_eq!(histogram.percentile(50), 35);
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Histogram {
     counts: BTreeMap<u64, u64>,
@@ -13,13 +25,13 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// Counts `value` once.
+    /// Records one occurrence of `value`.
     pub fn add(&mut self, value: u64) {
         *self.counts.entry(value).or_default() += 1;
         self.total += 1;
     }
 
-    /// Counts `value` so many `times`.
+    /// Records `times` occurrences of `value`.
     pub fn add_times(&mut self, value: u64, times: u64) {
         if times > 0 {
             *self.counts.entry(value).or_default() += times;
@@ -27,25 +39,26 @@ impl Histogram {
         }
     }
 
-    /// Adds all that `other` counted.
+    /// Adds all counts of `other`.
     pub fn join(&mut self, other: &Self) {
         for (value, times) in other.counts() {
             self.add_times(value, times);
         }
     }
 
-    /// Each value with the number of times it occurred, ascending.
+    /// Iterates over the `(value, count)` pairs in ascending order of value.
     pub fn counts(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         self.counts.iter().map(|(&value, &times)| (value, times))
     }
 
-    /// The sum of all values.
+    /// Returns the sum of all recorded values, saturating at `u64::MAX`.
     #[must_use]
     pub fn sum(&self) -> u64 {
         self.counts().fold(0, |sum, (value, times)| sum.saturating_add(value.saturating_mul(times)))
     }
 
-    /// The smallest value such that at least `percent` of 100 values are no larger; 0 if empty.
+    /// Returns the nearest-rank percentile: the smallest value that is at least as large as
+    /// `percent`% of the values. Returns 0 if the histogram is empty.
     #[must_use]
     pub fn percentile(&self, percent: u64) -> u64 {
         let rank = self.total.saturating_mul(percent).div_ceil(100).max(1);
@@ -59,13 +72,13 @@ impl Histogram {
         self.max()
     }
 
-    /// The largest value; 0 if empty.
+    /// Returns the largest value, or 0 if the histogram is empty.
     #[must_use]
     pub fn max(&self) -> u64 {
         self.counts.keys().last().copied().unwrap_or(0)
     }
 
-    /// How many values were counted.
+    /// Returns the number of recorded values.
     #[must_use]
     pub const fn total(&self) -> u64 {
         self.total

@@ -1,8 +1,8 @@
-//! Where the files of a finding go, when others have written into the same folder.
+//! Chooses the directory of a finding when several fuzz campaigns share an output directory.
 //!
-//! A finding is named by what it has in common with others, so two campaigns may find the same one
-//! with different seeds, plans or systems. Each keeps its files: the second takes `ID-2`. A campaign
-//! that is repeated finds its own again.
+//! Directories are named by fingerprint, and two fuzz campaigns can find the same fingerprint with
+//! different seeds, plans or systems. The second then uses `ID-2`, so that neither loses its files.
+//! A repeated fuzz campaign reuses its own directory.
 
 use std::{
     fs,
@@ -12,11 +12,11 @@ use std::{
 use super::fingerprint::Fingerprint;
 use crate::{error::CliError, files, schedule::Schedule, trace::document::read_schedule};
 
-/// Folders that are looked at; from then on the last is used again.
+/// The maximum number of directories per fingerprint. Beyond that, the last one is reused.
 const FOLDERS_MAX: u32 = 1_000;
 
-/// The folder in `findings` for the run of `schedule`, which failed with `print`. It is there when this
-/// returns, if it can be made at all.
+/// Returns the subdirectory of `findings` in which to save a failed run of `schedule`, creating it
+/// if possible. It is named after `print`, the fingerprint that groups similar failures.
 pub(super) fn claim(findings: &Path, print: Fingerprint, schedule: &Schedule) -> PathBuf {
     let plain = findings.join(print.to_string());
     if fs::create_dir_all(findings).is_err() {
@@ -24,7 +24,7 @@ pub(super) fn claim(findings: &Path, print: Fingerprint, schedule: &Schedule) ->
     }
     let mut folder = plain.clone();
     for number in 2..=FOLDERS_MAX {
-        // Whoever makes the folder has it, whatever other processes do meanwhile.
+        // Creating a directory is atomic, so concurrent processes cannot both claim it.
         match fs::create_dir(&folder) {
             Ok(()) => return folder,
             Err(_) if !folder.is_dir() => return plain,
@@ -35,11 +35,11 @@ pub(super) fn claim(findings: &Path, print: Fingerprint, schedule: &Schedule) ->
     folder
 }
 
-/// Copies the files of a finding from its folder to one in `findings`, and returns which. Nothing if it
-/// has no files.
+/// Copies a finding's files from `from` to a subdirectory of `findings`, and returns that
+/// directory. Returns `None` if `from` has no schedule.
 ///
 /// # Errors
-/// When one cannot be read or written.
+/// Fails if a file cannot be read or written.
 pub(super) fn copy(
     from: &Path,
     findings: &Path,
@@ -61,14 +61,14 @@ pub(super) fn copy(
     Ok(Some(to))
 }
 
-/// Gives a folder back into which nothing could be written.
+/// Removes a claimed directory into which nothing could be written.
 pub(super) fn release(folder: &Path) {
-    // One that holds something stays.
+    // This fails harmlessly if the directory is not empty.
     drop(fs::remove_dir(folder));
 }
 
-/// Whether the files in `folder` are about the run that `schedule` describes. What the fates were says
-/// nothing: they follow from the rest, and from the system's version.
+/// Returns whether `folder` holds a run with the same system, key and plan as `schedule`. The
+/// listed outcomes are not compared, because they follow from those and from the system's version.
 fn contains_run(folder: &Path, schedule: &Schedule) -> bool {
     saved_schedule(folder).is_some_and(|saved_schedule| {
         (&saved_schedule.system, &saved_schedule.key, &saved_schedule.plan)
@@ -76,7 +76,7 @@ fn contains_run(folder: &Path, schedule: &Schedule) -> bool {
     })
 }
 
-/// The schedule in `folder` as it was drawn.
+/// Reads the original, unshrunk schedule in `folder`.
 fn saved_schedule(folder: &Path) -> Option<Schedule> {
     let read = |name| fs::read(folder.join(name)).ok().and_then(|text| read_schedule(&text).ok());
     read("drawn.json").or_else(|| read("schedule.json"))
@@ -104,7 +104,7 @@ mod tests {
                 fs::write(place.join("schedule.json"), write_schedule(run)).unwrap();
             }
         }
-        // Where nothing can be made, the name is still told.
+        // The path is returned even if the directory cannot be created.
         fs::write(folder.path().join("file"), "").unwrap();
         let below = folder.path().join("file");
         assert_eq!(claim(&below, print, &runs[0]), below.join("83d4cde7"));

@@ -1,23 +1,25 @@
-//! What a finding goes with: how often it came with each axis and knob, and how often without.
+//! Correlates findings with the fault axes and settings of the runs in which they occur.
 //!
-//! All is counted run by run, so that parts of a campaign add up. What chance alone would bring about
-//! is not told.
+//! An axis or setting of a run is called a *trait*. Only counts are stored, so the statistics of
+//! shards can be added. A correlation is reported only if it is statistically significant.
 
 use std::collections::BTreeMap;
 
 use super::fingerprint::Fingerprint;
 use crate::schedule::plan::{Axis, AxisId, Plan};
 
-/// Sentences told of one finding.
+/// The maximum number of correlations reported per finding.
 const SHOWN_MAX: usize = 3;
-/// "Only with" is told if so many runs would all have had it by chance once in more than this.
+/// "Only with" is reported if the probability that all failures have the trait by chance is below
+/// one in this many.
 const CHANCE_ONE_IN: u128 = 100_000;
-/// "So many times as often" is told from this chi-square on, and from so many runs on.
+/// The minimum chi-square statistic for reporting "N times as often". The next constant is the
+/// minimum number of failures.
 const CHI_SQUARE_MIN: u128 = 30;
 const RUNS_MIN: u64 = 8;
 
-/// What `plan` has, by names that reports use: axes that are on, its voters, and knobs at the end of
-/// their range.
+/// Returns the traits of `plan` under the names used in reports: its enabled axes, its number of
+/// voters, and its settings that have an extreme value.
 #[must_use]
 pub fn traits(plan: &Plan) -> Vec<String> {
     let mut found: Vec<String> = AxisId::ALL
@@ -43,7 +45,8 @@ pub fn traits(plan: &Plan) -> Vec<String> {
 
 const VOTERS: &str = "voters=";
 
-/// Knobs at the end of their range, in the order of [`traits`]; in words, and what the others have.
+/// The extreme settings, in the order in which [`traits`] tests them. Each has its name, its
+/// description and the description of its opposite.
 const KNOBS: [(&str, &str, &str); 7] = [
     ("knobs.pre_vote=false", "Pre-Vote off", "Pre-Vote on"),
     ("knobs.check_quorum=false", "check-quorum off", "check-quorum on"),
@@ -54,7 +57,7 @@ const KNOBS: [(&str, &str, &str); 7] = [
     ("knobs.apply_inflight=1", "one entry applied at a time", "several entries applied at a time"),
 ];
 
-/// A trait in words, or its absence.
+/// Describes the presence or absence of a trait, for example `with duplicates`.
 fn trait_phrase(name: &str, is_there: bool) -> String {
     if let Some((_, there, absent)) = KNOBS.iter().find(|(knob, ..)| *knob == name) {
         return format!("with {}", if is_there { there } else { absent });
@@ -100,7 +103,8 @@ const fn axis_name(axis: Axis) -> &'static str {
     }
 }
 
-/// Runs by trait, all of them and those of each finding.
+/// Counts how many runs enabled each kind of fault or notable setting, both overall and within each
+/// group of similar failures.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rates {
     runs: u64,
@@ -108,7 +112,7 @@ pub struct Rates {
     found: BTreeMap<Fingerprint, FindingCounts>,
 }
 
-/// The runs of one finding.
+/// The number of runs that failed with one finding, in total and per trait.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct FindingCounts {
     runs: u64,
@@ -116,7 +120,8 @@ struct FindingCounts {
 }
 
 impl Rates {
-    /// Counts a run that had these `traits`, and failed with `found` if it did.
+    /// Counts one run. `traits` names the kinds of fault and notable settings that it enabled. If
+    /// the run failed, `found` identifies its group of similar failures.
     pub(super) fn add(&mut self, traits: &[String], found: Option<Fingerprint>) {
         self.runs += 1;
         let mut found = found.map(|print| self.found.entry(print).or_default());
@@ -124,7 +129,7 @@ impl Rates {
             found.runs += 1;
         }
         for name in traits {
-            // Names are few: after the first runs nothing is allocated any more.
+            // There are few distinct names, so this stops allocating after the first runs.
             count(&mut self.with, name, 1);
             if let Some(found) = &mut found {
                 count(&mut found.with, name, 1);
@@ -132,7 +137,7 @@ impl Rates {
         }
     }
 
-    /// Adds what another part of the campaign counted.
+    /// Adds the counts from another shard.
     pub fn join(&mut self, other: &Self) {
         self.add_runs(other.runs, &other.with);
         for (print, found) in other.found.iter() {
@@ -140,33 +145,34 @@ impl Rates {
         }
     }
 
-    /// Adds so many `runs`, of which so many had each trait.
+    /// Adds `runs` runs to the totals. `with` gives the number of them that had each trait.
     pub fn add_runs(&mut self, runs: u64, with: &BTreeMap<String, u64>) {
         self.runs += runs;
         with.iter().for_each(|(name, times)| count(&mut self.with, name, *times));
     }
 
-    /// Adds so many runs of a finding, of which so many had each trait.
+    /// Adds `runs` failures with fingerprint `print`. `with` gives the number of them that had each
+    /// trait.
     pub fn add_found(&mut self, print: Fingerprint, runs: u64, with: &BTreeMap<String, u64>) {
         let found = self.found.entry(print).or_default();
         found.runs += runs;
         with.iter().for_each(|(name, times)| count(&mut found.with, name, *times));
     }
 
-    /// Runs with each trait.
+    /// Returns the total number of runs with each trait.
     #[must_use]
     pub const fn with(&self) -> &BTreeMap<String, u64> {
         &self.with
     }
 
-    /// Runs of one finding with each trait.
+    /// Returns the number of failures with fingerprint `print` that had each trait.
     #[must_use]
     pub fn found_with(&self, print: Fingerprint) -> Option<&BTreeMap<String, u64>> {
         self.found.get(&print).map(|found| &found.with)
     }
 
-    /// What a finding goes with, as "only with duplicates" or "4 times as often with 2 voters"; the
-    /// clearest first, and nothing that may be chance.
+    /// Describes up to three significant correlations of a finding, strongest first. Examples are
+    /// "only with duplicates" and "4 times as often with 2 voters".
     #[must_use]
     pub fn told(&self, print: Fingerprint) -> Vec<String> {
         let Some(found) = self.found.get(&print) else { return Vec::new() };
@@ -182,7 +188,7 @@ impl Rates {
                         runs: self.runs.saturating_sub(with),
                     },
                 )?;
-                // "Not with 3 voters" says only that it is another number.
+                // Omit "without 3 voters", because it does not indicate which cluster size matters.
                 let is_informative = !name.starts_with(VOTERS) || correlation.is_with();
                 is_informative.then_some((correlation, name))
             })
@@ -203,14 +209,14 @@ fn count(counts: &mut BTreeMap<String, u64>, name: &str, times: u64) {
     }
 }
 
-/// Some of the runs.
+/// The failure count and size of a subset of the runs.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     failed: u64,
     runs: u64,
 }
 
-/// What a trait has to do with a finding. The weight says how clearly.
+/// A correlation between a trait and a finding. The last field is its chi-square statistic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Correlation {
     OnlyWith(u128),
@@ -229,7 +235,7 @@ impl Correlation {
             return Some(Self::OnlyWithout(weight));
         }
         let often = |more: Sample, less: Sample| {
-            // Rates as fractions: more.failed / more.runs to less.failed / less.runs.
+            // Compute `(more.failed / more.runs) / (less.failed / less.runs)` by cross-multiplying.
             let over = u128::from(more.failed) * u128::from(less.runs);
             let under = u128::from(less.failed) * u128::from(more.runs);
             let times = u64::try_from(over.checked_div(under)?).ok()?;
@@ -244,7 +250,8 @@ impl Correlation {
         matches!(self, Self::OnlyWith(_) | Self::OftenWith(..))
     }
 
-    /// What excludes something says most.
+    /// Returns a sort key that puts "only" correlations first, and stronger ones before weaker
+    /// ones.
     const fn rank(self) -> (u8, u128) {
         match self {
             Self::OnlyWith(weight) => (0, u128::MAX - weight),
@@ -264,8 +271,8 @@ impl Correlation {
     }
 }
 
-/// Whether so many failures would hardly all fall into `all` by chance, were they as likely in `none`:
-/// the share of runs, to the power of the failures.
+/// Returns whether it is unlikely that every failure falls in the subset `all` by chance. That
+/// probability is the subset's share of the runs raised to the number of failures.
 fn is_significant(all: Sample, none: Sample) -> bool {
     let runs = u128::from(all.runs) + u128::from(none.runs);
     if runs == 0 {
@@ -286,9 +293,9 @@ fn is_significant(all: Sample, none: Sample) -> bool {
     chance < (1 << 32) / CHANCE_ONE_IN
 }
 
-/// Pearson's chi-square of the two by two table, rounded down.
+/// Returns Pearson's chi-square statistic of the 2×2 table, rounded down.
 fn chi_square(with: Sample, without: Sample) -> u128 {
-    // Above 2^24 runs the counts are scaled down, so that nothing overflows.
+    // Scale the counts down above 2^24 runs to avoid overflow.
     let bits = u64::BITS - (with.runs.saturating_add(without.runs)).leading_zeros();
     let scaled = |n: u64| u128::from(n >> bits.saturating_sub(24));
     let (a, c) = (scaled(with.failed), scaled(without.failed));
@@ -309,13 +316,14 @@ mod tests {
 
     #[test]
     fn only_what_the_numbers_carry_is_told() {
-        // All 17 failures in one half of the runs: by chance once in 131,072.
+        // The chance that all 17 failures fall in one half of the runs is 1 in 131,072.
         assert!(matches!(
             Correlation::between(part(17, 500), part(0, 500)),
             Some(Correlation::OnlyWith(_))
         ));
         assert_eq!(Correlation::between(part(16, 500), part(0, 500)), None);
-        // In a tenth of them a few are enough; in nearly all of them a hundred are not.
+        // A few failures are significant for a trait in a tenth of the runs, but a hundred are not
+        // for a trait in nearly all runs.
         assert!(matches!(
             Correlation::between(part(6, 100), part(0, 900)),
             Some(Correlation::OnlyWith(_))
@@ -340,7 +348,7 @@ mod tests {
         assert_eq!(times(part(40, 100), part(190, 900)), None, "less than twice");
         assert_eq!(times(part(4, 10), part(9, 90)), None, "too few");
         assert_eq!(times(part(7, 100), part(9, 900)), None, "too few");
-        // The largest campaigns do not overflow.
+        // Very large counts must not overflow.
         assert_eq!(times(part(1 << 50, 1 << 52), part(1 << 50, 1 << 56)), Some(16));
         assert_eq!(times(part(0, 0), part(5, 10)), None);
     }

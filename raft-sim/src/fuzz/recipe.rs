@@ -1,8 +1,9 @@
-//! From seed to schedule with the caller's wishes: axes on or off, single fields of the plan.
+//! Generates schedules from seeds with the user's overrides: axes forced on or off, and individual
+//! plan fields.
 //!
-//! A wish is applied to the plan, between the two draws, so everything else about
-//! the seed stays as it was. An axis that is wished for has the intensities the seed drew for it,
-//! whether or not it would have been on.
+//! Overrides are applied after the plan is generated and before the schedule is, so the rest of the
+//! plan is as the seed chose it. An axis that is forced on has the intensity that the seed sampled
+//! for it.
 
 use core::fmt;
 
@@ -17,61 +18,81 @@ use crate::{
     system::System,
 };
 
-/// A wish for one field of the plan.
+/// An override of one plan field, as given with `--set`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
-    /// Path from the plan's root, such as `knobs.pre_vote`.
+    /// The dotted path of the field, such as `knobs.pre_vote`.
     pub path: String,
-    /// The value as typed.
+    /// The value as the user typed it.
     pub value: String,
 }
 
-/// What turns seeds into schedules.
+/// The system, profile and overrides that turn a seed into a schedule.
+///
+/// # Examples
+///
+/// ```
+/// use raft_sim::{
+///     fuzz::recipe::{Recipe, Setting},
+///     process::core::Core,
+///     schedule::axes::AxisChoice,
+///     system::System,
+/// };
+///
+/// let recipe = Recipe {
+///     system: System::of::<Core>(),
+///     profile: "smoke".to_owned(),
+///     axes: AxisChoice::default(),
+///     settings: vec![Setting { path: "voters".to_owned(), value: "5".to_owned() }],
+/// };
+/// assert_eq!(recipe.plan(7)?.voters, 5);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug)]
 pub struct Recipe {
     /// The system under test.
     pub system: System,
-    /// Profile of the plans.
+    /// The name of the profile from which plans are generated.
     pub profile: String,
-    /// Axes forced on or off.
+    /// The kinds of fault that are forced on or off, regardless of the seed.
     pub axes: AxisChoice,
-    /// Fields set by hand, last.
+    /// The overrides of individual plan fields, which are applied last.
     pub settings: Vec<Setting>,
 }
 
-/// A wish that cannot be granted.
+/// The error returned when a recipe's profile or overrides are invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RecipeError {
-    /// The generator refused, in its words.
+    /// The profile is unknown. The string is the generator's error message.
     Profile(String),
-    /// No such field.
+    /// The plan has no field with the given path.
     Field {
-        /// The path as typed.
+        /// The path as the user typed it.
         path: String,
-        /// What exists at the last place that was found.
+        /// The valid fields under the longest prefix of the path that exists.
         known: Vec<String>,
     },
-    /// The value does not fit the field.
+    /// The value cannot be parsed as the field's type.
     Value {
-        /// The path as typed.
+        /// The path as the user typed it.
         path: String,
-        /// The value as typed.
+        /// The value as the user typed it.
         value: String,
-        /// What would fit.
+        /// A description of the valid values.
         expected: String,
     },
-    /// The number is too small or too large for the field.
+    /// The number is outside the field's permitted range.
     Range {
-        /// The path as typed.
+        /// The path as the user typed it.
         path: String,
-        /// The value as typed.
+        /// The value as the user typed it.
         value: String,
-        /// The least it can be.
+        /// The minimum permitted value.
         low: u64,
-        /// The most it can be.
+        /// The maximum permitted value.
         high: u64,
-        /// One that fits.
+        /// An example of a permitted value.
         example: u64,
     },
 }
@@ -110,13 +131,13 @@ impl fmt::Display for RecipeError {
 impl core::error::Error for RecipeError {}
 
 impl Recipe {
-    /// Whether plans are taken as drawn, so that a seed token alone names a run.
+    /// Returns whether the recipe has no overrides, so that a seed token alone identifies a run.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.axes == AxisChoice::default() && self.settings.is_empty()
     }
 
-    /// The flags that ask for it.
+    /// Returns the command-line flags that select this recipe.
     #[must_use]
     pub fn flags(&self) -> String {
         let axes = |list: &[Axis]| list.iter().map(|a| a.name()).collect::<Vec<_>>().join(",");
@@ -132,10 +153,11 @@ impl Recipe {
         flags(&given)
     }
 
-    /// The plan of `seed`.
+    /// Generates the plan for `seed` and applies the overrides.
     ///
     /// # Errors
-    /// When a wish cannot be granted; the same for every seed of the profile.
+    /// Fails if the profile is unknown or an override is invalid. The error does not depend on the
+    /// seed.
     pub fn plan(&self, seed: u64) -> Result<Plan, RecipeError> {
         self.extended_plan(seed).map(|plan| plan.base)
     }
@@ -158,15 +180,15 @@ impl Recipe {
         setting::set_all(&plan, &settings)
     }
 
-    /// The schedule of `seed`.
+    /// Generates the schedule for `seed`.
     ///
     /// # Errors
-    /// As [`Recipe::plan`].
+    /// Fails in the same cases as [`Recipe::plan`].
     pub fn schedule(&self, seed: u64) -> Result<Schedule, RecipeError> {
         let plan = self.extended_plan(seed)?;
         let mut schedule = swarm::extended_schedule(plan, seed, self.system.name);
         if !self.is_plain() {
-            // The token would name the run without the wishes.
+            // Drop the token, because it would identify the run without the overrides.
             schedule.token = None;
         }
         Ok(schedule)
@@ -187,7 +209,8 @@ impl Recipe {
         });
     }
 
-    /// Returns the axes that are forced on or off, and the settings of plan fields.
+    /// Splits the user's choices into the kinds of fault that are forced on or off, and the
+    /// overrides of individual run parameters.
     fn filter_and_settings(&self) -> Result<(AxisFilter, Vec<Setting>), RecipeError> {
         let (mut filter, mut fields) = (AxisFilter::from(&self.axes), Vec::new());
         for setting in &self.settings {
@@ -205,8 +228,8 @@ impl Recipe {
 const ONLY: &str = "only";
 const WITHOUT: &str = "without";
 
-/// Returns a filter that also switches on the axes of settings such as `axis.loss=5%`, or `None` if
-/// `plan` already has those axes.
+/// Returns `filter` extended to enable the kinds of fault that `settings` refer to, such as message
+/// loss for `axis.loss=5%`. Returns `None` if `plan` already enables them all.
 fn filter_for_settings(
     plan: &Plan,
     filter: &AxisFilter,
@@ -229,14 +252,14 @@ fn filter_for_settings(
     Ok(Some(AxisFilter { only: only.collect(), without: Vec::new() }))
 }
 
-/// Flags as they are typed; those without a value are left out.
+/// Formats flags and their values for a shell, omitting flags with an empty value.
 pub(crate) fn flags(given: &[(&str, String)]) -> String {
     let given = given.iter().filter(|(_, value)| !value.is_empty());
     given.map(|(flag, value)| format!("{flag} {}", quoted(value))).collect::<Vec<_>>().join(" ")
 }
 
-/// Reads a time as it is typed or as stories tell it: `10ms`, `7us`, `1.5h`, `13.3 s`, `2 min 5 s`, or
-/// plain nanoseconds.
+/// Parses a duration into nanoseconds. Accepts forms such as `10ms`, `7us`, `1.5h`, `13.3 s` and
+/// `2 min 5 s`, or a plain number of nanoseconds. Returns `None` if the text is invalid.
 #[must_use]
 pub fn nanoseconds(text: &str) -> Option<u64> {
     if text.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -255,7 +278,8 @@ pub fn nanoseconds(text: &str) -> Option<u64> {
     Some(sum)
 }
 
-/// `number` of a unit in nanoseconds, if that is a whole number of them.
+/// Converts the decimal `number` in `unit` to nanoseconds. Returns `None` unless the result is a
+/// whole number.
 fn in_units(number: &str, unit: &str) -> Option<u64> {
     let unit: u64 = match unit {
         "ns" => 1,

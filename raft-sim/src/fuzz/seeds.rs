@@ -1,20 +1,20 @@
-//! Sets of seeds as intervals: what a campaign was asked for and what it has done.
+//! Sets of seeds, stored as intervals.
 //!
-//! A campaign is a range of seeds; reports say which ranges are done, so that
-//! nights never repeat and shards can be united.
+//! A report lists the ranges of seeds that were requested and completed. This lets shards be
+//! merged, and lets nightly runs avoid repeating seeds.
 
 use core::{fmt, ops::Range};
 
-/// Ascending, disjoint, non-adjacent half-open intervals.
+/// A set of seeds, stored as sorted half-open intervals that neither overlap nor touch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SeedSet {
     intervals: Vec<Range<u64>>,
 }
 
 impl SeedSet {
-    /// Adds one seed. Ascending order is the quick case.
+    /// Adds one seed. Adding seeds in ascending order is fastest.
     pub fn add(&mut self, seed: u64) {
-        // The largest seed has no half-open interval; saturating leaves it out of the set's end.
+        // A half-open interval cannot contain `u64::MAX`, so saturate and leave that seed out.
         let after = seed.saturating_add(1);
         let at = self.intervals.partition_point(|interval| interval.end < seed);
         match self.intervals.get_mut(at) {
@@ -32,12 +32,12 @@ impl SeedSet {
         }
     }
 
-    /// Adds all seeds of `range`.
+    /// Adds all seeds in `range`.
     pub fn add_range(&mut self, range: Range<u64>) {
         if range.is_empty() {
             return;
         }
-        // All that touch it become one.
+        // Merge all intervals that overlap or touch the range.
         let from = self.intervals.partition_point(|interval| interval.end < range.start);
         let to = self.intervals.partition_point(|interval| interval.start <= range.end);
         let touched = self.intervals.get(from..to).unwrap_or_default();
@@ -46,20 +46,20 @@ impl SeedSet {
         self.intervals.splice(from..to, core::iter::once(start..end));
     }
 
-    /// Adds all seeds of `other`.
+    /// Adds all seeds in `other`.
     pub fn join(&mut self, other: &Self) {
         for interval in &other.intervals {
             self.add_range(interval.clone());
         }
     }
 
-    /// How many seeds there are.
+    /// Returns the number of seeds in the set.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.intervals.iter().map(|interval| interval.end - interval.start).sum()
     }
 
-    /// The first seed that is in both.
+    /// Returns the lowest seed that is in both sets, if any.
     #[must_use]
     pub fn first_common(&self, other: &Self) -> Option<u64> {
         self.intervals.iter().find_map(|own| {
@@ -69,7 +69,7 @@ impl SeedSet {
         })
     }
 
-    /// Whether all seeds of `other` are here.
+    /// Returns whether this set contains every seed in `other`.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         other.intervals.iter().all(|theirs| {
@@ -78,7 +78,7 @@ impl SeedSet {
         })
     }
 
-    /// The intervals, ascending.
+    /// Returns the intervals in ascending order.
     #[must_use]
     pub fn intervals(&self) -> &[Range<u64>] {
         &self.intervals
@@ -114,7 +114,7 @@ mod tests {
         assert_eq!(set.to_string(), "0..6, 7..11, 20..21");
     }
 
-    /// Every subset of eight seeds against every other.
+    /// Compares every pair of subsets of eight seeds with the equivalent bit operations.
     #[test]
     fn sets_are_joined_and_compared_like_lists() {
         let set = |bits: u16| {

@@ -1,8 +1,8 @@
-//! One field of a plan set by hand, whatever the seed drew for it.
+//! Applies `--set` overrides to a generated plan.
 //!
-//! A plan leaves out what is at its default; here it has every field. What was drawn to suit the
-//! old value follows the new one, unless it was set as well: nobody is blamed for a plan that
-//! contradicts itself.
+//! Every field can be set, including those that a serialized plan omits because they are at their
+//! default. Generated values that depend on an overridden field are adjusted to match, unless they
+//! are overridden too. This avoids false failures from an inconsistent plan.
 
 use serde_json::{Map, Value, json};
 
@@ -15,7 +15,8 @@ use crate::{
     trace::document::typed,
 };
 
-/// Paths of the fields that hold a chance in 2^-32.
+/// The paths of the fields that hold a probability in units of 2^-32, each with the kind of fault
+/// that it controls.
 const CHANCES: &[(&str, AxisId)] = &[
     ("net.loss", AxisId::Loss),
     ("net.duplicate", AxisId::Duplicate),
@@ -24,7 +25,7 @@ const CHANCES: &[(&str, AxisId)] = &[
     ("disk.stall", AxisId::DiskLatency),
 ];
 
-/// Fields that mean nothing alone: the axis that draws what goes with them.
+/// The path prefixes of fields that have an effect only if the given kind of fault is enabled.
 const SECTIONS: &[(&str, AxisId)] = &[
     ("snapshots.", AxisId::Snapshots),
     ("operate.lead_gap_ns", AxisId::Leadership),
@@ -44,7 +45,8 @@ const SECTIONS: &[(&str, AxisId)] = &[
     ("example", AxisId::Example),
 ];
 
-/// The axis that `setting` switches on, if any: nothing is switched on by a 0.
+/// Returns the kind of fault that `setting` enables, if any. Setting a field to 0 or `false`
+/// enables none.
 pub(super) fn axis_of(setting: &Setting) -> Result<Option<AxisId>, RecipeError> {
     if let Some(name) = setting.path.strip_prefix("axis.") {
         return chance_of_axis(name).map(|(axis, _)| Some(axis));
@@ -63,7 +65,7 @@ fn chance_of_axis(name: &str) -> Result<(AxisId, &'static str), RecipeError> {
     })
 }
 
-/// `plan` with all `settings`, in their order.
+/// Returns `plan` with all `settings` applied in order and dependent fields adjusted.
 pub(super) fn set_all(
     plan: &ExtendedPlan,
     settings: &[Setting],
@@ -77,7 +79,7 @@ pub(super) fn set_all(
             None => &setting.path,
         };
         set(&mut tree, setting, field)?;
-        // Numbers that do not fit their type are the only ones that are refused here.
+        // This can fail only if a number does not fit the field's type.
         new = typed(&tree).map_err(|_| {
             let low = new.limits().iter().find(|l| l.field == field).map_or(0, |l| l.low);
             out_of_range(setting, low, u64::from(u32::MAX), &drawn)
@@ -95,7 +97,7 @@ pub(super) fn set_all(
     Err(out_of_range(&blamed, low, high, &drawn))
 }
 
-/// Every field of the plan, also those that files leave out.
+/// Serializes `plan` with every field, including those that files omit.
 fn with_all_fields(ExtendedPlan { base: plan, extension }: &ExtendedPlan) -> Value {
     let mut tree = json!(plan);
     for (name, value) in extension.fields() {
@@ -127,7 +129,7 @@ fn with_all_fields(ExtendedPlan { base: plan, extension }: &ExtendedPlan) -> Val
     tree
 }
 
-/// Puts the value of `setting` into `field` of `tree`.
+/// Parses the value of `setting` and stores it at `field` in `tree`.
 fn set(tree: &mut Value, setting: &Setting, field: &str) -> Result<(), RecipeError> {
     let Setting { path, value } = setting;
     let bad = |expected: &str| RecipeError::Value {
@@ -174,7 +176,7 @@ fn set(tree: &mut Value, setting: &Setting, field: &str) -> Result<(), RecipeErr
     Ok(())
 }
 
-/// Reads the value of `setting` as a list of axes.
+/// Parses the value of `setting` as a list of names of fault kinds.
 pub(super) fn axes_in(setting: &Setting) -> Result<Vec<AxisId>, RecipeError> {
     let axes: Result<Vec<AxisId>, _> = items(&setting.value).map(str::parse).collect();
     axes.map_err(|error| RecipeError::Value {
@@ -184,7 +186,7 @@ pub(super) fn axes_in(setting: &Setting) -> Result<Vec<AxisId>, RecipeError> {
     })
 }
 
-/// The items of a list as it is typed: a comma separates settings.
+/// Splits a list value at `+`. A comma cannot be used, because it separates settings.
 fn items(value: &str) -> impl Iterator<Item = &str> {
     value.split('+').filter(|item| !item.is_empty())
 }
@@ -197,7 +199,7 @@ fn out_of_range(setting: &Setting, low: u64, high: u64, drawn: &Value) -> Recipe
     RecipeError::Range { path: path.clone(), value: value.clone(), low, high, example }
 }
 
-/// Brings what was drawn, and not set, in line with what was set.
+/// Adjusts the fields that were not overridden so that they are consistent with those that were.
 fn adjust_dependent_fields(plan: &mut Plan, is_set: &dyn Fn(&str) -> bool) {
     if is_set("timed.drift_ppb") && !is_set("knobs.clock_error_ppm") {
         plan.bound_clocks();
@@ -205,7 +207,8 @@ fn adjust_dependent_fields(plan: &mut Plan, is_set: &dyn Fn(&str) -> bool) {
         let most = plan.knobs.clock_error().saturating_mul(1_000);
         plan.timed.drift_ppb = plan.timed.drift_ppb.min(most);
     }
-    // Whatever clocks do, a leader is heard before the fastest follower loses patience.
+    // Even with the worst clock drift, a heartbeat must arrive before the fastest follower's
+    // election timeout.
     let drift_ppm = u64::from(plan.timed.drift_ppb / 1_000).min(999_999);
     let heartbeat_max =
         plan.knobs.election_ns / 5 * 3 / (1_000_000 + drift_ppm) * (1_000_000 - drift_ppm);
@@ -221,7 +224,7 @@ fn adjust_dependent_fields(plan: &mut Plan, is_set: &dyn Fn(&str) -> bool) {
         plan.bound_slow_node();
     }
     if plan.disk.slow_node > u64::from(plan.voters) {
-        // A node that this plan does not have.
+        // The slow node is not one of this plan's voters.
         match (is_set("disk.slow_node"), is_set("voters")) {
             (true, true) => {}
             (true, false) => plan.disk.slow_node = 0,
@@ -236,7 +239,8 @@ fn adjust_dependent_fields(plan: &mut Plan, is_set: &dyn Fn(&str) -> bool) {
     }
 }
 
-/// Reads `0.05`, `5%` or `1` as parts of 2^32, without floats.
+/// Parses a probability such as `0.05`, `5%` or `1` into units of 2^-32, using only integer
+/// arithmetic.
 fn chance(text: &str) -> Option<u32> {
     let (digits, shift) = match text.strip_suffix('%') {
         Some(digits) => (digits, 2),

@@ -1,14 +1,14 @@
-//! A campaign in parts, each on a machine of its own.
+//! Splits a fuzz campaign into shards that can run on separate hosts.
 //!
-//! A part takes a range of seeds rather than every n-th one: a report names it in one interval, and a
-//! part that was interrupted is the beginning of its own repetition.
+//! Each shard takes a contiguous range of seeds rather than every n-th seed. Its report then lists
+//! a single interval, and an interrupted shard's seeds are a prefix of its rerun's.
 
 use core::fmt;
 
-/// Seeds that each part may take of a campaign that ends by time.
+/// The number of seeds reserved for each shard of a fuzz campaign that is limited only by time.
 const STRIDE: u64 = 1 << 32;
 
-/// One part of several, counted from 1.
+/// One shard of a fuzz campaign, numbered from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shard {
     number: u32,
@@ -16,10 +16,11 @@ pub struct Shard {
 }
 
 impl Shard {
-    /// Most parts of a campaign.
+    /// The maximum number of shards.
     pub const MAX: u32 = 100_000;
 
-    /// Part `number` of `of`; nothing unless 1 ≤ `number` ≤ `of` ≤ [`Shard::MAX`].
+    /// Creates shard `number` out of `of`. Returns `None` unless 1 ≤ `number` ≤ `of` ≤
+    /// [`Shard::MAX`].
     #[must_use]
     pub const fn new(number: u32, of: u32) -> Option<Self> {
         if number >= 1 && number <= of && of <= Self::MAX {
@@ -29,20 +30,20 @@ impl Shard {
         }
     }
 
-    /// Which part.
+    /// Returns the number of this shard, counting from 1.
     #[must_use]
     pub const fn number(self) -> u32 {
         self.number
     }
 
-    /// Of how many.
+    /// Returns the total number of shards.
     #[must_use]
     pub const fn of(self) -> u32 {
         self.of
     }
 
-    /// First seed and number of seeds of this part, of a campaign of `count` seeds from `first` on.
-    /// Nothing if there are no such seeds.
+    /// Returns this shard's first seed and number of seeds, given those of the whole fuzz campaign.
+    /// Returns `None` if the seeds would not fit in 64 bits.
     #[must_use]
     pub fn seeds(self, first: u64, count: Option<u64>) -> Option<(u64, Option<u64>)> {
         let before = u64::from(self.number - 1);

@@ -1,4 +1,4 @@
-//! A finding arrives small: its schedule is shrunk before anybody reads it.
+//! Shrinks the schedule of a new finding during a fuzz campaign.
 
 use std::path::PathBuf;
 
@@ -17,21 +17,21 @@ use crate::{
     trace::document::write_schedule,
 };
 
-/// A schedule made smaller.
+/// The result of shrinking a finding.
 pub(super) struct ShrunkFinding {
-    /// How far it came.
+    /// The shrinking statistics.
     pub(super) shrunk: Shrunk,
-    /// What is left, as a story.
+    /// The explanation of the shrunk run.
     pub(super) story: Option<String>,
-    /// What it comes to with one thing changed.
+    /// The fingerprints that small variations of the shrunk schedule produce.
     pub(super) beside: Vec<Fingerprint>,
 }
 
-/// Shrinks the schedule of `finding`, which is on disk, and writes all its files anew. What came of
-/// it is told also where nothing can be written.
+/// Shrinks the schedule of `finding` and rewrites its files. The result is returned even if nothing
+/// can be written.
 ///
 /// # Errors
-/// None of the disk's: it keeps them.
+/// Write errors are recorded in `disk` rather than returned.
 pub(super) fn shrink_finding(
     system: &System,
     options: &RunOptions,
@@ -52,7 +52,7 @@ pub(super) fn shrink_finding(
         failure.event,
     );
     let mut keeper = ScheduleWriter { file: finding.schedule_file.clone(), disk, watch };
-    // The other threads are busy with the next seeds.
+    // Use one thread, because the others are running the next seeds.
     let limits = Limits { jobs: 1, events };
     let fails = |one: &Schedule| same.tried(one);
     let (schedule, shrunk) = shrink::shrink(failure.schedule.clone(), &fails, limits, &mut keeper)?;

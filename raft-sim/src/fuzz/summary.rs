@@ -1,7 +1,7 @@
-//! What many runs come to: sums and distributions, the same in whatever order they are added.
+//! The aggregate statistics of a fuzz campaign, which do not depend on the order of the runs.
 //!
-//! A campaign is believed for what it did, not for being quiet: what was injected,
-//! committed, reached and checked is counted run by run and shown with the verdict.
+//! A pass means little unless the runs did something. The summary therefore counts the injected
+//! faults, commits, coverage points and checks, and reports show them with the verdict.
 
 use std::collections::BTreeMap;
 
@@ -22,58 +22,59 @@ use crate::{
     system::System,
 };
 
-/// Different excuses that are listed, the first by name; the rest is only counted.
+/// The maximum number of distinct excuses listed. The alphabetically first are kept, and the rest
+/// are only counted.
 const EXCUSES_MAX: usize = 20;
 
-/// Sums of one axis over runs.
+/// The totals for one kind of fault, such as message loss, over all runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct AxisSum {
-    /// Runs that had it on.
+    /// The number of runs in which this kind of fault was enabled.
     pub on: u64,
-    /// Faults made.
+    /// The number of faults injected.
     pub injected: u64,
-    /// Faults that could not be applied.
+    /// The number of scheduled faults that could not be applied.
     pub refused: u64,
 }
 
-/// How linearizability was decided, in runs.
+/// The number of runs by the way in which their linearizability check ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct LinSum {
-    /// By the verified log order.
+    /// The runs in which the log order was verified as a linearization.
     pub witness: u64,
-    /// By search.
+    /// The runs that were decided by a search.
     pub search: u64,
-    /// Not, for want of budget.
+    /// The runs in which the search exhausted its budget.
     pub unknown: u64,
-    /// Not reached.
+    /// The runs in which the check was not performed.
     pub skipped: u64,
 }
 
-/// Distributions over runs.
+/// Histograms of per-run statistics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PerRun {
-    /// Committed client commands.
+    /// The number of committed client commands per run.
     pub commits: Histogram,
-    /// Terms that had an elected leader.
+    /// The number of terms with an elected leader per run.
     pub terms: Histogram,
-    /// Committed membership changes.
+    /// The number of committed membership changes per run.
     pub config_changes: Histogram,
-    /// Installed snapshots.
+    /// The number of installed snapshots per run.
     pub snapshots: Histogram,
-    /// Events.
+    /// The number of events per run.
     pub events: Histogram,
-    /// Operations invoked.
+    /// The number of client operations invoked per run.
     pub ops: Histogram,
-    /// Operations of unknown outcome.
+    /// The number of client operations with an unknown outcome per run.
     pub unknown_ops: Histogram,
-    /// The same, of 100 invoked, rounded up.
+    /// The percentage of each run's operations that had an unknown outcome, rounded up.
     pub unknown_percent: Histogram,
-    /// World time in milliseconds.
+    /// The simulated duration of each run, in milliseconds.
     pub virtual_ms: Histogram,
 }
 
 impl PerRun {
-    /// Each distribution under its name in reports.
+    /// Returns each histogram with the name used in reports.
     #[must_use]
     pub const fn named(&self) -> [(&'static str, &Histogram); 9] {
         [
@@ -89,7 +90,7 @@ impl PerRun {
         ]
     }
 
-    /// As [`PerRun::named`], to be filled.
+    /// Returns mutable references to the histograms, with the same names as [`PerRun::named`].
     pub const fn named_mut(&mut self) -> [(&'static str, &mut Histogram); 9] {
         [
             ("commits", &mut self.commits),
@@ -105,59 +106,60 @@ impl PerRun {
     }
 }
 
-/// The sums of a campaign.
+/// The aggregate statistics of a fuzz campaign.
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
-    /// Runs, whatever their end.
+    /// The total number of runs.
     pub runs: u64,
-    /// Runs that failed.
+    /// The number of runs that violated an invariant, panicked or hung.
     pub failed: u64,
-    /// Runs that were excused.
+    /// The number of runs whose plan made a liveness goal unreachable.
     pub excused: u64,
-    /// Why, with counts.
+    /// The reasons why runs were excused, with their counts.
     pub excuses: BTreeMap<String, u64>,
-    /// Runs whose check ran out of budget.
+    /// The number of runs that exhausted a budget before reaching a verdict.
     pub inconclusive: u64,
-    /// Failures of the simulator.
+    /// The number of runs in which the simulator itself failed.
     pub internal: u64,
-    /// The first of them, in seed order.
+    /// The message of the first simulator failure, in seed order.
     pub first_internal: Option<String>,
-    /// Seeds done.
+    /// The seeds that have been run.
     pub seeds: SeedSet,
-    /// Runs by stratum.
+    /// The number of runs for each strategy of choosing faults, such as `calm` (none) or `swarm` (a
+    /// random subset).
     pub strata: BTreeMap<String, u64>,
-    /// Distributions.
+    /// The histograms of per-run statistics.
     pub per_run: PerRun,
-    /// Events in all runs.
+    /// The total number of events.
     pub events: u64,
-    /// Commits in all runs.
+    /// The total number of committed client commands.
     pub commits: u64,
-    /// World time of all runs in nanoseconds.
+    /// The total simulated time, in nanoseconds.
     pub virtual_ns: u128,
-    /// By [`AxisId::ALL`].
+    /// The totals for each kind of fault, in the order of [`AxisId::ALL`].
     pub axes: Vec<AxisSum>,
-    /// Checks by [`OracleId::ALL`].
+    /// The number of checks per oracle, in the order of [`OracleId::ALL`].
     pub checks: Vec<u64>,
-    /// Marks by run.
+    /// For each coverage point, the number of runs that could reach it and that did.
     pub marks: Tally,
-    /// Times each mark was met, by [`Point::ALL`].
+    /// The total number of hits of each coverage point, in the order of [`Point::ALL`].
     pub mark_hits: Vec<u64>,
-    /// Linearizability.
+    /// The results of the linearizability checks.
     pub lin: LinSum,
-    /// Runs that were run twice.
+    /// The number of seeds that were run twice to check determinism.
     pub rechecked: u64,
-    /// Of those, the ones whose two runs differed.
+    /// The number of seeds whose two runs differed.
     pub diverged: u64,
 }
 
 impl Summary {
-    /// Returns the axes that a report lists, with their counts.
+    /// Returns the kinds of fault that a report lists, with their counts.
     pub(crate) fn listed_axes(&self) -> impl Iterator<Item = (AxisId, &AxisSum)> {
         let all = AxisId::ALL.iter().copied().zip(&self.axes);
         all.filter(|(axis, sum)| axis.is_listed(**sum != AxisSum::default()))
     }
 
-    /// No runs yet.
+    /// Creates an empty summary.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -168,7 +170,7 @@ impl Summary {
         }
     }
 
-    /// Adds one run of `system`.
+    /// Adds the result of one run of `system`.
     pub fn add(&mut self, trial: &Trial, system: &System) {
         self.runs += 1;
         self.seeds.add(trial.seed);
@@ -193,7 +195,8 @@ impl Summary {
         }
     }
 
-    /// Which excuses are listed does not depend on the order in which they come.
+    /// Counts an excuse. If there are too many, drops the alphabetically last, so that the list
+    /// does not depend on the order of the runs.
     fn excuse(&mut self, why: &str, times: u64) {
         *self.excuses.entry(why.to_owned()).or_default() += times;
         if self.excuses.len() > EXCUSES_MAX {
@@ -201,7 +204,7 @@ impl Summary {
         }
     }
 
-    /// Adds another part of the same campaign, with later seeds.
+    /// Adds the summary of another shard of the same fuzz campaign. `other` must cover later seeds.
     pub fn join(&mut self, other: &Self) {
         self.runs += other.runs;
         self.failed += other.failed;

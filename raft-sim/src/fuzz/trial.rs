@@ -1,7 +1,7 @@
-//! One seed: run, run again where it matters, compare, describe what went wrong.
+//! Runs one seed, checks its determinism, and describes any failure.
 //!
-//! A failure is worth nothing if it does not come again, so every failure is run
-//! twice, and so is every fiftieth seed to notice a hidden clock before it hides a bug.
+//! A failure is only useful if it can be reproduced, so every failing seed is run twice. About one
+//! in fifty other seeds is also run twice, to detect nondeterminism such as a hidden clock.
 
 use crate::{
     fuzz::{
@@ -16,20 +16,20 @@ use crate::{
     system::System,
 };
 
-/// One seed in this many is run twice.
+/// One seed in this many is run twice to check determinism.
 const RECHECK_ONE_IN: u64 = 50;
 
-/// What was broken.
+/// The kind of failure in a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// A property.
+    /// This oracle reported an invariant violation.
     Oracle(OracleId),
-    /// The system panicked here.
+    /// The system panicked or hung.
     Panic(Crash),
 }
 
 impl Cause {
-    /// Name in reports.
+    /// Returns the name used in reports: the oracle's name, `panic` or `hang`.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {
@@ -49,74 +49,78 @@ impl Cause {
 }
 
 impl Cause {
-    /// Whether the run did not end.
+    /// Returns whether the failure is a hang.
     #[must_use]
     pub const fn hangs(&self) -> bool {
         matches!(self, Self::Panic(crash) if crash.hangs())
     }
 }
 
-/// A failed run.
+/// The description of a failed run.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// What was broken.
+    /// The violated invariant, or the panic or hang.
     pub cause: Cause,
-    /// One sentence.
+    /// A one-sentence description of the failure.
     pub reason: String,
-    /// Event after which it was seen.
+    /// The number of the event after which the failure was detected.
     pub event: u64,
-    /// World time of that event.
+    /// The simulated time of that event, in nanoseconds.
     pub at_ns: u64,
-    /// Node it was seen at.
+    /// The node on which the failure was detected, if it is specific to one.
     pub node: Option<u64>,
-    /// Which failures count as the same.
+    /// The fingerprint by which equivalent failures are recognized.
     pub fingerprint: Fingerprint,
-    /// What reproduces it: materialised, or as drawn where that is impossible.
+    /// The schedule that reproduces the failure. It lists all injected outcomes, unless a panic or
+    /// hang prevented recording them.
     pub schedule: Schedule,
 }
 
-/// How a trial ended.
+/// The result of running one seed or schedule.
 #[derive(Clone, Debug)]
 pub enum Ended {
-    /// Every check passed.
+    /// All checks passed.
     Clean,
-    /// The plan had put a late goal out of reach.
+    /// All safety checks passed, but the plan made a liveness goal unreachable.
     Excused(String),
-    /// A checker ran out of budget.
+    /// A checker exhausted its budget.
     Inconclusive(String),
-    /// A property was broken, or the system panicked.
+    /// An invariant was violated, or the system panicked or hung.
     Failed(Box<Failure>),
-    /// The simulator failed.
+    /// The simulator itself failed, for the given reason.
     Internal(String),
 }
 
-/// One seed's result.
+/// The result and statistics of one seed.
 #[derive(Clone, Debug)]
 pub struct Trial {
-    /// The seed.
+    /// The seed that was run.
     pub seed: u64,
-    /// How it ended.
+    /// The result of the run.
     pub ended: Ended,
-    /// Counts; none if the run ended in a panic.
+    /// The statistics of the run, or `None` if it panicked or hung.
     pub stats: Option<RunStats>,
-    /// Stratum of its plan.
+    /// The strategy by which the run's faults were chosen, such as `calm` (none) or `swarm` (a
+    /// random subset).
     pub stratum: String,
-    /// Voters of its plan.
+    /// The number of initial voters in the run's plan.
     pub voters: u32,
-    /// Run twice.
+    /// Whether the seed was run twice to check determinism.
     pub rechecked: bool,
-    /// The two runs differed.
+    /// The location of the first difference, if the two runs differed.
     pub divergence: Option<Box<Divergence>>,
 }
 
-/// Whether `seed`, the `number`-th of its campaign, is run twice in any case. The choice depends
-/// on the seed and not on the campaign, except that the first always is.
+/// Returns whether `seed` is run twice even if it passes. `number` is its zero-based position in
+/// the fuzz campaign. The first seed always is, and for the others the choice depends only on the
+/// seed.
 #[must_use]
 pub const fn is_rechecked(number: u64, seed: u64) -> bool {
     number == 0 || (seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32).is_multiple_of(RECHECK_ONE_IN)
 }
 
-/// Runs `seed`; twice if `recheck` or if it fails and `recheck_failures`.
+/// Runs `seed`. A second run is compared with the first if `recheck` is set, or if the run fails
+/// and `recheck_failures` is set.
 #[must_use]
 pub fn run(
     recipe: &Recipe,
@@ -149,7 +153,8 @@ pub fn run(
         Ok(outcome) => matches!(outcome.verdict, Verdict::Violation(_)),
         Err(crash) => !crash.is_ours(),
     };
-    // A failure's second run also records what its fingerprint and files are made of.
+    // The second run of a failing seed also records the trace and the outcome of each random fault,
+    // which are needed to classify the failure and to save it.
     let second = (failed || recheck).then(|| {
         let options = RunOptions {
             trace: failed || options.trace,
@@ -178,7 +183,8 @@ pub fn run(
     trial
 }
 
-/// Runs `schedule` once, and says how that ended with all that a failure is known by.
+/// Runs `schedule` once and returns the result, including the fingerprint and schedule of any
+/// failure.
 #[must_use]
 pub fn ended(system: &System, schedule: &Schedule, options: &RunOptions) -> Ended {
     let options = RunOptions { trace: true, materialise: true, ..options.clone() };
@@ -188,7 +194,7 @@ pub fn ended(system: &System, schedule: &Schedule, options: &RunOptions) -> Ende
     }
 }
 
-/// Runs a stored schedule: how that ended, and how often each mark was met.
+/// Runs a stored schedule. Returns its result and the hit count of each coverage point.
 pub(super) fn replayed(
     system: &System,
     schedule: &Schedule,
@@ -197,11 +203,11 @@ pub(super) fn replayed(
     let ran = guard::run(system, schedule, options);
     let marks = ran.as_ref().map(|outcome| outcome.stats.marks.clone()).unwrap_or_default();
     let fine = ran.is_ok_and(|outcome| !matches!(outcome.verdict, Verdict::Violation(_)));
-    // Only a failure needs more than that it was none.
+    // Only a failure needs the slower, traced run.
     (if fine { Ended::Clean } else { ended(system, schedule, options) }, marks)
 }
 
-/// The trial of a seed whose run does not end.
+/// Builds the result for a seed whose run hangs.
 pub(super) fn hung(recipe: &Recipe, seed: u64, crash: Crash) -> Trial {
     let mut trial = internal_error(seed, String::new());
     match recipe.schedule(seed) {
@@ -214,7 +220,8 @@ pub(super) fn hung(recipe: &Recipe, seed: u64, crash: Crash) -> Trial {
     trial
 }
 
-/// How a run ended that did not come to its end.
+/// Converts a panic or hang into a result. A panic in the simulator itself becomes an internal
+/// error.
 pub(crate) fn crashed(crash: &Crash, schedule: Schedule) -> Ended {
     if crash.is_ours() {
         let (message, file) = (&crash.message, crash.file.display());
@@ -243,7 +250,8 @@ fn internal_error(seed: u64, why: String) -> Trial {
     }
 }
 
-/// Whether two runs of one schedule were the same run.
+/// Returns whether two runs of one schedule had the same digest, event count and verdict, or the
+/// same panic.
 #[must_use]
 pub fn same(left: &Result<Box<RunOutcome>, Crash>, right: &Result<Box<RunOutcome>, Crash>) -> bool {
     match (left, right) {
@@ -257,14 +265,15 @@ pub fn same(left: &Result<Box<RunOutcome>, Crash>, right: &Result<Box<RunOutcome
     }
 }
 
-/// `traced` is the same run with its trace and all fates listed.
+/// Converts a verdict into a result. `traced` is a repetition of the run with its trace and listed
+/// outcomes.
 fn end(verdict: &Verdict, traced: Option<Box<RunOutcome>>, drawn: Schedule) -> Ended {
     match verdict {
         Verdict::Clean => Ended::Clean,
         Verdict::Excused(why) => Ended::Excused(why.clone()),
         Verdict::Inconclusive(why) => Ended::Inconclusive(why.clone()),
         Verdict::Internal(why) => Ended::Internal(why.clone()),
-        // The guard has turned it into an error.
+        // This should not occur, because the guard converts panics into errors.
         Verdict::Panic { message, .. } => Ended::Internal(message.clone()),
         Verdict::Violation(violation) => {
             let mut schedule = drawn;

@@ -1,8 +1,8 @@
-//! Worker threads over numbered pieces of work, with results handed back in order.
+//! A thread pool for numbered jobs that delivers results in order.
 //!
-//! Each run is a function of its seed, so threads may do them in any order; whoever
-//! adds the results up sees them as if one thread had done all. A worker may be at most a window
-//! ahead of the oldest unfinished piece, so nothing piles up behind a slow run.
+//! Each run depends only on its seed, so threads can execute runs in any order while the consumer
+//! sees them as if they were sequential. Workers stay within a window of the oldest unfinished job,
+//! so results do not pile up after a slow run.
 
 mod queue;
 pub(crate) mod watched;
@@ -15,16 +15,18 @@ use watched::{POLL_INTERVAL, StallTimer, TIMEOUT_POLLS, spawn};
 
 use super::guard::Crash;
 
-/// Runs that are still made after one that hangs, unless another does.
+/// The number of runs that still execute after a hang, unless one of them hangs too.
 const RUNS_AFTER_HANG: u64 = queue::WINDOW_PER_JOB;
-/// How often whoever stops a campaign looks up: runs that do not hang are seen to move at once.
+/// The polling interval for detecting hangs while stopping. It is short, because healthy runs show
+/// progress immediately.
 const FINAL_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Such looks without any progress after which a run hangs.
+/// The number of polls without progress after which a run counts as hung while stopping.
 const FINAL_TIMEOUT_POLLS: u32 = 200;
 
-/// Does `work(0)`, `work(1)`, … below `count` on `jobs` threads and gives each result to `take` in
-/// that order on the calling thread, until it breaks or the numbers end. Results beyond a break
-/// are thrown away. `count` is `None` for "until `take` breaks".
+/// Runs `work(0)`, `work(1)` and so on, below `count`, on `jobs` threads. Passes each result to
+/// `take` in order, on the calling thread.
+///
+/// Stops when `take` breaks, and discards later results. If `count` is `None`, it runs until then.
 pub fn in_order<T: Send>(
     jobs: usize,
     count: Option<u64>,
@@ -124,7 +126,8 @@ pub(super) fn in_order_watched<T: Send + 'static>(
     }
 }
 
-/// Gives what hangs at the end to `take`, and if anything does also the finished results, in order.
+/// Passes the runs that are hanging at the end of the campaign to `take`. If there are any, it also
+/// passes the finished results, in order.
 fn report_hangs<T>(
     mut results: OrderedResults<T>,
     take: &mut dyn FnMut(RunStatus<T>) -> ControlFlow<StopReason>,
@@ -148,7 +151,7 @@ fn report_hangs<T>(
     let hung =
         stalled.into_iter().map(|(n, _, timer)| (n, RunStatus::Hung(n, timer.crash(waited))));
     for status in done.chain(hung).collect::<BTreeMap<_, _>>().into_values() {
-        // It has said already that this is the end.
+        // Ignore the return value, because the consumer has already asked to stop.
         let _: ControlFlow<StopReason> = take(status);
     }
 }

@@ -11,7 +11,7 @@ use std::{
 
 use crate::world::observe::{self, Place};
 
-/// Pieces a worker may be ahead of the oldest unfinished one, per job.
+/// The number of jobs, per thread, that may start ahead of the oldest unfinished one.
 pub(super) const WINDOW_PER_JOB: u64 = 64;
 
 /// The numbers that the workers share.
@@ -28,7 +28,7 @@ struct State {
     next: u64,
     /// The number whose result the consumer needs next.
     due: u64,
-    /// The number after the last.
+    /// The exclusive upper bound on run numbers, if any.
     end: Option<u64>,
     /// The pieces in progress, each with the position that its simulated run has reached.
     running: BTreeMap<u64, Arc<Place>>,
@@ -145,7 +145,7 @@ impl<T> OrderedResults<T> {
         self.queue.changed.notify_all();
     }
 
-    /// No piece of work from `number` on is begun any more.
+    /// Prevents runs with this or a higher number from starting.
     pub(super) fn end_at(&self, number: u64) {
         self.queue.end_at(number);
     }

@@ -1,8 +1,8 @@
-//! Runs that may never end: each on a thread that nobody has to wait for.
+//! Executes runs on detached threads, so that a hang can be detected.
 //!
-//! A system under test may not return from a step. Its thread cannot be ended from outside, but what
-//! it has come to can be seen: if no event ends for ten seconds, the run is given up and told. Who
-//! waits goes on to look at signals and at the clock meanwhile.
+//! A system under test may never return from a step. Its thread cannot be killed, but its progress
+//! can be observed. If no event finishes for ten seconds, the run is abandoned and reported as a
+//! hang.
 
 use core::time::Duration;
 use std::{
@@ -21,14 +21,15 @@ use crate::{
     world::observe::{self, Place},
 };
 
-/// How often whoever waits looks up.
+/// The interval at which the waiting thread polls for progress.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Looks without any progress after which a run is given up.
+/// The number of polls without progress after which a run counts as hung.
 pub(super) const TIMEOUT_POLLS: u32 = 100;
-/// The same where the run is known to hang.
+/// The number of polls without progress that suffices at an event where the run is already known to
+/// hang.
 const KNOWN_HANG_POLLS: u32 = 10;
 
-/// Counts how long a run stands still.
+/// A counter of consecutive polls in which a run made no progress.
 #[derive(Debug, Default)]
 pub(super) struct StallTimer {
     seen: Option<(u64, u64, u64)>,
@@ -36,7 +37,8 @@ pub(super) struct StallTimer {
 }
 
 impl StallTimer {
-    /// Looks at `place`; for how many looks nothing has moved there.
+    /// Reads a run's current position from `place`, and returns the number of consecutive polls in
+    /// which the run has not advanced.
     pub(super) fn poll(&mut self, place: &Place) -> u32 {
         let now = place.busy();
         let still = now.is_some() && now == self.seen;
@@ -45,7 +47,7 @@ impl StallTimer {
         stalled_polls
     }
 
-    /// What the run hangs in, which stood still for so long.
+    /// Describes the hang of a run that has made no progress for `waited`.
     pub(super) fn crash(&self, waited: Duration) -> Crash {
         let (event, at_ns, node) = self.seen.unwrap_or_default();
         let message = format!("{HANGS}: no event ended for {} s", waited.as_secs());
@@ -53,25 +55,25 @@ impl StallTimer {
     }
 }
 
-/// A run that was made as far as it goes.
+/// A run that finished, panicked or hung.
 pub(crate) struct WatchedRun {
-    /// With its trace, if one was wanted, also after a panic and in a step that does not end.
+    /// The outcome. If a trace was requested, it is present up to any panic or hang.
     pub(crate) outcome: Box<RunOutcome>,
-    /// Why it did not come to its end.
+    /// The panic or hang that ended the run, if any.
     pub(crate) crash: Option<Crash>,
 }
 
 impl WatchedRun {
-    /// The outcome of a whole run.
+    /// Returns the outcome if the run finished.
     ///
     /// # Errors
-    /// The panic, if there was one, or what the run hangs in.
+    /// Returns the panic or hang that ended the run.
     pub(crate) fn into_result(self) -> Result<Box<RunOutcome>, Crash> {
         self.crash.map_or(Ok(self.outcome), Err)
     }
 }
 
-/// Runs `schedule` as far as it goes.
+/// Runs `schedule` until it finishes, panics or hangs.
 pub(crate) fn ran(system: &System, schedule: &Schedule, options: &RunOptions) -> WatchedRun {
     let (system, schedule, options) = (*system, schedule.clone(), options.clone());
     let ran = wait(move || {
@@ -85,16 +87,16 @@ pub(crate) fn ran(system: &System, schedule: &Schedule, options: &RunOptions) ->
     })
 }
 
-/// What work hangs in.
+/// A hung run: its description, and the shared record of the event that it has reached.
 pub(crate) struct Hang {
     pub(crate) crash: Crash,
     place: Arc<Place>,
 }
 
-/// As [`guard::run`], and does not wait for ever.
+/// Runs `schedule` like [`guard::run`], but gives up if it hangs.
 ///
 /// # Errors
-/// The panic, if there was one, or what the run hangs in.
+/// Returns the panic or hang that ended the run.
 pub(crate) fn run(
     system: &System,
     schedule: &Schedule,
@@ -104,7 +106,7 @@ pub(crate) fn run(
     wait(move || guard::run(&system, &schedule, &options)).map_err(|hangs| hangs.crash)?
 }
 
-/// The same run with its trace, up to a panic if there is one; nothing if it hangs.
+/// Runs `schedule` with a trace, which ends early on a panic. Returns `None` if the run hangs.
 pub(crate) fn traced(
     system: &System,
     schedule: &Schedule,
@@ -115,7 +117,7 @@ pub(crate) fn traced(
     wait(move || guard::guarded(|| Box::new(system.run(&schedule, &options)))).ok()
 }
 
-/// The run that hung in `crash`, once more with its trace up to there.
+/// Repeats a run that hung as described by `crash`, to record its trace up to the hang.
 pub(crate) fn traced_again(
     system: &System,
     schedule: &Schedule,
@@ -130,17 +132,18 @@ pub(crate) fn traced_again(
         .unwrap_or_else(|hangs| Box::new(cut_short(&hangs.place, crash.message.clone())))
 }
 
-/// Does `work`, which runs a system, and gives up if that hangs.
+/// Calls `work`, which runs a system, on a new thread and waits for its result.
 ///
 /// # Errors
-/// What it hangs in.
+/// Returns the details of the hang if the run stops making progress.
 pub(crate) fn wait<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Box<Hang>> {
     wait_for(None, work)
 }
 
-/// The same; at the place where it is `known` to hang it is given up sooner.
+/// Calls `work` on a new thread and waits for its result. Gives up sooner if the run stalls at the
+/// `known` event, time and node.
 fn wait_for<T: Send + 'static>(
     known: Option<(u64, u64, u64)>,
     work: impl FnOnce() -> T + Send + 'static,
@@ -174,15 +177,15 @@ fn wait_for<T: Send + 'static>(
     }
 }
 
-/// What a thread says of its work.
+/// A message from the worker thread.
 enum WorkerEvent<T> {
-    /// Where it will stand.
+    /// The worker has started. The value is a shared record of the event that its run has reached.
     Started(Arc<Place>),
     Done(T),
 }
 
 #[expect(clippy::disallowed_methods, reason = "the run itself is on one thread")]
 pub(super) fn spawn(work: impl FnOnce() + Send + 'static) {
-    // A thread that hangs cannot be waited for, so none is.
+    // Detach the thread, because joining it would block forever if it hangs.
     drop(thread::spawn(work));
 }

@@ -1,4 +1,4 @@
-//! What single settings make of a plan.
+//! Tests of how `--set` overrides change a plan.
 
 use super::*;
 use crate::{
@@ -48,7 +48,7 @@ fn leases_count_with_the_clocks_that_were_set() {
         assert_eq!(bound(&[("timed.drift_ppb", "500000000")]), 499_999);
         let exact = plan(seed, &[("knobs.clock_error_ppm", "7")]).unwrap();
         assert!(exact.timed.drift_ppb <= 7_000);
-        // Whoever sets both may want them to contradict each other.
+        // If the user sets both fields, the contradiction may be intentional, so keep it.
         let both = [("knobs.clock_error_ppm", "7"), ("timed.drift_ppb", "1000000")];
         assert_eq!(bound(&both), 7);
     }
@@ -81,7 +81,7 @@ fn a_field_brings_along_the_axis_that_gives_it_a_meaning() {
     }
 }
 
-/// `AxisId::Example` stands for an axis of a later release.
+/// `AxisId::Example` is a placeholder for a kind of fault that a later release adds.
 #[test]
 fn a_new_axis_and_its_setting_reach_the_schedule_and_the_trace() {
     let system = Bug::None.as_system();

@@ -1,4 +1,4 @@
-//! Taking away what a schedule lists: faults, operations, fates.
+//! Shrinking passes that remove faults, client operations and listed message or disk outcomes.
 
 use core::ops::Range;
 
@@ -22,7 +22,8 @@ pub(super) fn operations(search: &mut Search<'_>) -> Result<(), CliError> {
     search.remove_chunks(|schedule| schedule.ops.len(), &without_operations)
 }
 
-/// A client that has less to do waits as long before the rest, which so keeps its time.
+/// Removes the operations in `part`. Their think time is added to the client's next operation, so
+/// that it starts at about the same time.
 fn without_operations(best: &Schedule, part: Range<usize>) -> Schedule {
     let mut smaller = best.clone();
     let gone: Vec<_> = smaller.ops.drain(part).collect();
@@ -39,7 +40,7 @@ fn without_operations(best: &Schedule, part: Range<usize>) -> Schedule {
     smaller
 }
 
-/// First all of one kind, then parts of the list.
+/// Removes listed outcomes, first all of one kind at a time and then in ranges.
 pub(super) fn exceptions(search: &mut Search<'_>) -> Result<(), CliError> {
     const KINDS: [fn(&Exception) -> bool; 5] = [
         |exception| matches!(exception, Exception::Disk { .. }),
@@ -48,7 +49,8 @@ pub(super) fn exceptions(search: &mut Search<'_>) -> Result<(), CliError> {
         |exception| matches!(exception, Exception::Message { delay_ns: Some(_), .. }),
         |exception| matches!(exception, Exception::Message { lost: true, .. }),
     ];
-    // A run that ended in a panic could not list its fates.
+    // A run that panicked could not list its outcomes and still samples them, so try without
+    // sampling.
     search.try_candidates(1, &|best, _| Some(Schedule { drawn: false, ..best.clone() }))?;
     let mut next = 0;
     while let Some(at) = search.try_candidates(KINDS.len() - next, &|best, at| {

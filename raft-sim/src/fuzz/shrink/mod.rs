@@ -1,12 +1,13 @@
-//! Shrinking: the smallest schedule that still fails for the same reason.
+//! Shrinking, which reduces a failing schedule to a minimal one that fails for the same reason.
 //!
-//! A schedule as drawn has a hundred faults, of which three matter. Parts are taken away, large ones
-//! first, and a part stays away if what is left has the same fingerprint. Fates are keyed by what
-//! they are about, so taking one thing away leaves the others as they were. Delta debugging after
-//! Zeller and Hildebrandt (2002).
+//! A generated schedule may have a hundred faults, of which three matter. The shrinker removes
+//! parts, large ones first, and keeps each removal if the run still fails with the same
+//! fingerprint. This is delta debugging (Zeller and Hildebrandt, 2002). It works because the
+//! outcome of each message depends only on its identity, so removing one item leaves the others
+//! unchanged.
 //!
-//! Replays may run on several threads, yet the first success in order counts and nothing behind it,
-//! so the result and the events counted do not depend on their number.
+//! Candidates may run on several threads, but only the first success in order counts. The result
+//! and the event count therefore do not depend on the number of threads.
 
 mod lists;
 mod nodes;
@@ -22,30 +23,30 @@ use serde_json::{Value, json};
 
 use crate::{error::CliError, fuzz::pool, schedule::Schedule, units::Ns};
 
-/// What a schedule came to when it was tried.
+/// The result of running one candidate schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tried {
-    /// It fails for the reason that is looked for.
+    /// Whether the candidate reproduces the target failure.
     pub fails: bool,
-    /// Events that were run to know it.
+    /// The number of events that were simulated to find out.
     pub events: u64,
 }
 
-/// How much a schedule asks for.
+/// The size of a schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Size {
-    /// Nodes, those that may join later included.
+    /// The number of nodes, including spares.
     pub nodes: usize,
-    /// Timed faults.
+    /// The number of timed faults.
     pub faults: usize,
-    /// Operations of clients.
+    /// The number of client operations.
     pub operations: usize,
-    /// Exceptional fates.
+    /// The number of explicitly listed outcomes, such as dropped messages and disk stalls.
     pub fates: usize,
 }
 
 impl Size {
-    /// Counts what `schedule` lists.
+    /// Measures `schedule`.
     #[must_use]
     pub const fn of(schedule: &Schedule) -> Self {
         Self {
@@ -90,19 +91,19 @@ impl core::fmt::Display for Size {
     }
 }
 
-/// Why shrinking ended.
+/// The reason why shrinking ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// No single thing can be taken away any more.
+    /// No single item can be removed without losing the failure.
     Minimal,
-    /// All events that it was given are used up.
+    /// The event budget is exhausted.
     Budget,
-    /// It was told to stop.
+    /// The [`Keeper`] requested a stop.
     Stopped,
 }
 
 impl Ended {
-    /// Name in reports.
+    /// Returns the name used in reports.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -113,23 +114,23 @@ impl Ended {
     }
 }
 
-/// How far a schedule was shrunk, and what that took.
+/// The result and the cost of shrinking a schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shrunk {
-    /// The size that it began with.
+    /// The size of the original schedule.
     pub before: Size,
-    /// The size that it has now.
+    /// The size of the shrunk schedule.
     pub after: Size,
-    /// Schedules tried.
+    /// The number of candidate schedules that were run.
     pub replays: u64,
-    /// Events run for them.
+    /// The total number of events simulated.
     pub events: u64,
-    /// Whether more could go.
+    /// The reason why shrinking ended, which indicates whether the result is minimal.
     pub ended: Ended,
 }
 
 impl Shrunk {
-    /// In a sentence, with what it took.
+    /// Returns a one-sentence summary.
     #[must_use]
     pub fn told(&self) -> String {
         let end = match self.ended {
@@ -143,7 +144,7 @@ impl Shrunk {
         format!("shrunk in {replays} replays; {end}\n  before: {before}\n  after:  {after}")
     }
 
-    /// For tools.
+    /// Returns the JSON form used in reports.
     #[must_use]
     pub fn to_json(&self) -> Value {
         json!({
@@ -155,7 +156,7 @@ impl Shrunk {
         })
     }
 
-    /// What [`Shrunk::to_json`] wrote.
+    /// Parses the output of [`Shrunk::to_json`]. Returns `None` if it is malformed.
     #[must_use]
     pub fn of_json(value: &Value) -> Option<Self> {
         let ended = value.get("ended")?.as_str()?;
@@ -171,31 +172,32 @@ impl Shrunk {
     }
 }
 
-/// Who is told of progress, and may end it.
+/// An observer that saves the progress of shrinking and can stop it.
 pub trait Keeper {
-    /// A smaller schedule fails in the same way.
+    /// Receives each new smallest schedule that reproduces the failure.
     ///
     /// # Errors
-    /// When it cannot be written; shrinking ends with it.
+    /// An error, such as a failure to write the schedule, aborts shrinking.
     fn keep(&mut self, best: &Schedule) -> Result<(), CliError>;
 
-    /// Whether to stop. Asked after each replay.
+    /// Returns whether to stop shrinking. Called after each candidate.
     fn stop(&mut self) -> bool;
 }
 
-/// How to shrink.
+/// The resource limits for shrinking.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Threads.
+    /// The number of worker threads.
     pub jobs: usize,
-    /// Events that may be run.
+    /// The total number of events that may be simulated.
     pub events: u64,
 }
 
-/// Makes `schedule` smaller as long as it `fails`.
+/// Shrinks `schedule` for as long as `fails` reports that the failure is reproduced. Returns the
+/// smallest schedule found and the statistics.
 ///
 /// # Errors
-/// When a smaller one cannot be kept.
+/// Returns any error from [`Keeper::keep`].
 pub fn shrink(
     schedule: Schedule,
     fails: &(dyn Fn(&Schedule) -> Tried + Sync),
@@ -224,10 +226,11 @@ pub fn shrink(
     Ok((search.best, shrunk))
 }
 
-/// One kind of thing that is made smaller.
+/// A shrinking pass, which reduces one aspect of the schedule.
 type Pass = fn(&mut Search<'_>) -> Result<(), CliError>;
 
-/// What costs most and explains least goes first; times and nodes are easy once little is left.
+/// The passes in order. Those that save the most simulation time come first, and times and nodes
+/// are easier to reduce once little else is left.
 const PASSES: &[Pass] = &[
     lists::faults,
     lists::operations,
@@ -245,12 +248,12 @@ struct Search<'a> {
     replays: u64,
     events: u64,
     ended: Option<Ended>,
-    /// How often something smaller was found.
+    /// The number of successful reductions so far.
     found: u64,
 }
 
 impl Search<'_> {
-    /// Repeats all passes until each has seen the best schedule and found nothing to take away.
+    /// Repeats all passes until none of them can reduce the current schedule.
     fn rounds(&mut self) -> Result<(), CliError> {
         let mut seen = vec![None; PASSES.len()];
         while self.ended.is_none() {
@@ -262,7 +265,8 @@ impl Search<'_> {
                 idle = false;
                 let before = self.found;
                 pass(self)?;
-                // What a pass changed it looks at once more.
+                // Record the count from before the pass, so that a pass that changed something runs
+                // again.
                 *seen = Some(before);
             }
             if idle {
@@ -272,8 +276,9 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Tries the schedules `make(0)`, `make(1)`, … below `count`, and takes the first that fails.
-    /// Returns which it was. Where `make` has nothing to offer, nothing is run.
+    /// Tries the candidates that `make` builds for indexes `0..count`, and adopts the first that
+    /// reproduces the failure. Returns its index. Candidates that are `None`, unchanged or invalid
+    /// are skipped.
     fn try_candidates(
         &mut self,
         count: usize,
@@ -325,8 +330,8 @@ impl Search<'_> {
         Ok(Some(at))
     }
 
-    /// Takes parts out of a list of `len` things, from the end, since what came later had less to
-    /// do with the failure: all of them, halves, quarters, and at last one by one.
+    /// Tries to remove ranges from a list: everything, then halves, quarters and so on down to
+    /// single items. It works from the end, because later items are less likely to matter.
     fn remove_chunks(
         &mut self,
         len: fn(&Schedule) -> usize,
@@ -352,7 +357,7 @@ impl Search<'_> {
     }
 }
 
-/// Half of a time, short enough to be read; what is below a millisecond becomes nothing.
+/// Halves a duration and rounds it down to two significant digits. A result below 1 ms becomes 0.
 const fn shorter(time: Ns) -> Ns {
     let half = time / 2;
     if half < 1_000_000 {

@@ -1,4 +1,4 @@
-//! A smaller group: one node less, and those above it move down by one.
+//! The shrinking pass that removes a node and renumbers the nodes with higher ids.
 
 use super::Search;
 use crate::{
@@ -7,8 +7,8 @@ use crate::{
 };
 
 pub(super) fn remove(search: &mut Search<'_>) -> Result<(), CliError> {
-    /// What chance decides depends on the names of nodes and falls otherwise for a smaller group. So
-    /// each is tried with several keys: the leader must be the node that the faults are about.
+    /// The number of run keys tried per removal. Renumbering changes the random decisions, so
+    /// several tries may be needed before the node that the faults target becomes leader again.
     const KEYS: usize = 10;
     while let nodes @ 2.. = search.best.plan.nodes() as usize {
         let fewer = |best: &Schedule, at: usize| {
@@ -23,7 +23,8 @@ pub(super) fn remove(search: &mut Search<'_>) -> Result<(), CliError> {
     Ok(())
 }
 
-/// `best` without node `gone` and all that is about it alone.
+/// Returns `best` without node `gone` and without the faults and outcomes that concern only that
+/// node.
 fn without(best: &Schedule, gone: u64) -> Option<Schedule> {
     let mut smaller = best.clone();
     let plan = &mut smaller.plan;
@@ -45,14 +46,16 @@ fn without(best: &Schedule, gone: u64) -> Option<Schedule> {
     Some(smaller)
 }
 
-/// Gives nodes their new names. Each answers whether what it was given still means something.
+/// A renumbering of nodes after a removal. Each method updates an item and returns whether to keep
+/// it.
 #[derive(Clone, Copy)]
 struct Renumbering {
     gone: u64,
 }
 
 impl Renumbering {
-    /// Clients have names far above those of nodes, and keep them.
+    /// Renumbers one id, and returns `false` for the removed node. Client ids, from 2^32 upwards,
+    /// are unchanged.
     fn one(self, node: &mut u64) -> bool {
         let stays = *node != self.gone;
         if *node > self.gone && *node < 1 << 32 {
@@ -71,7 +74,7 @@ impl Renumbering {
             Fault::Cut { links, .. } => {
                 let before = links.len();
                 links.retain_mut(|(from, to)| self.one(from) & self.one(to));
-                // Without links from the start it is about whoever leads.
+                // A partition that never had explicit links targets the current leader, so keep it.
                 before == 0 || !links.is_empty()
             }
             Fault::Clog { from, to, .. } => self.one(from) & self.one(to),

@@ -1,4 +1,4 @@
-//! Whether a schedule fails for the reason that is looked for.
+//! The test of whether a candidate schedule reproduces a given failure.
 
 use super::Tried;
 use crate::{
@@ -13,19 +13,20 @@ use crate::{
     system::System,
 };
 
-/// A failure by its cause and fingerprint.
+/// A predicate that accepts schedules that fail with a given cause and fingerprint.
 #[derive(Clone, Debug)]
 pub struct SameFailure {
     system: System,
     options: RunOptions,
     cause: Cause,
     fingerprint: Fingerprint,
-    /// Runs are given up after so many events. A smaller schedule that fails later is not smaller.
+    /// The event limit for a candidate. One that fails much later than the original is not
+    /// considered smaller.
     events_max: u64,
 }
 
 impl SameFailure {
-    /// Failures of `system` by `cause` with this fingerprint, of which one was seen after `event`.
+    /// Creates the predicate for a failure of `system` that was first seen at event number `event`.
     #[must_use]
     pub fn new(
         system: &System,
@@ -37,14 +38,15 @@ impl SameFailure {
         let mut options = RunOptions { trace: false, materialise: false, ..options.clone() };
         let of_history = [OracleId::Linearizable, OracleId::NothingLost];
         if !matches!(&cause, Cause::Oracle(id) if of_history.contains(id)) {
-            // It is judged when all else has passed, and can take longer than the run.
+            // Skip the linearizability check, which runs only after all others pass and can take
+            // longer than the run.
             options.without.push(OracleId::Linearizable);
         }
         let events_max = event.saturating_mul(2).saturating_add(2_000);
         Self { system: *system, options, cause, fingerprint, events_max }
     }
 
-    /// Runs `schedule`.
+    /// Runs `schedule` and reports whether it reproduces the failure.
     #[must_use]
     pub fn tried(&self, schedule: &Schedule) -> Tried {
         let mut schedule = schedule.clone();
@@ -67,7 +69,8 @@ impl SameFailure {
             }
             _ => return Tried { fails: false, events },
         };
-        // Near its limit a run ends its faults early, which the whole one does not.
+        // A run that nears its event limit heals its faults early, so this failure might not occur
+        // under the original limit.
         if schedule.plan.events_max < whole && events >= schedule.plan.events_max / 4 * 3 {
             return Tried { fails: false, events };
         }

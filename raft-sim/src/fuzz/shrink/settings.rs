@@ -1,4 +1,4 @@
-//! Simpler settings: whatever a plan has beyond a plain group of voters.
+//! The shrinking pass that resets optional features of the plan to their defaults.
 
 use super::Search;
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     schedule::plan::{Plan, PlanExtension},
 };
 
-/// Each makes one thing ordinary.
+/// The simplifications to try, each of which disables one feature.
 const SIMPLIFICATIONS: &[fn(&mut Plan)] = &[
     |plan| plan.axes.clear(),
     |plan| plan.snapshots = Default::default(),
@@ -37,7 +37,8 @@ pub(super) fn simplify(search: &mut Search<'_>) -> Result<(), CliError> {
             Some(smaller)
         })?;
     }
-    // Every key is read once all is mended, and a client that does nothing is not missed.
+    // Drop unused clients and keys. Every key is read after healing, so unused keys lengthen the
+    // run.
     search.try_candidates(1, &|best, _| {
         let mut smaller = best.clone();
         let (clients, keys) =

@@ -1,4 +1,4 @@
-//! Shrinking against made-up failures, where the smallest schedule is known.
+//! Tests of shrinking with artificial failures whose minimal schedule is known.
 
 use super::{Ended, Keeper, Limits, Shrunk, Tried, shorter, shrink};
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     schedule::{Fault, Schedule, swarm},
 };
 
-/// Keeps nothing, and stops after so many questions.
+/// A keeper that only counts schedules, and requests a stop after a given number of calls.
 struct CountingKeeper {
     kept: usize,
     polls_left: u64,
@@ -72,7 +72,7 @@ fn a_node_goes_with_all_that_is_about_it() {
         };
         one.faults.iter().find_map(|timed| killed(&timed.fault))
     };
-    // It was the third and is whichever is left.
+    // The killed node was n3, and is renumbered to n1 as the only node left.
     let (small, _) = run(&schedule, PLENTY, &|one| kills(one).is_some());
     assert_eq!((small.plan.nodes(), kills(&small)), (1, Some(1)));
 }

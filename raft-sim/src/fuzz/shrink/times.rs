@@ -1,4 +1,5 @@
-//! Shorter times: how long faults last, how long before the next, how long clients wait.
+//! The shrinking pass that shortens fault durations, intervals between faults, delays and think
+//! times.
 
 use super::{Search, shorter};
 use crate::{
@@ -7,7 +8,7 @@ use crate::{
     units::Ns,
 };
 
-/// Halves parts of all times as long as that works, and at last single ones.
+/// Halves ranges of durations for as long as the failure persists, down to single durations.
 pub(super) fn shorten(search: &mut Search<'_>) -> Result<(), CliError> {
     let mut size = count(&search.best);
     while size > 0 && search.ended.is_none() {
@@ -26,7 +27,7 @@ pub(super) fn shorten(search: &mut Search<'_>) -> Result<(), CliError> {
                 });
                 Some(smaller)
             })?;
-            // The same part again: it may be halved once more.
+            // Retry the same range, because it may be possible to halve it again.
             match halved {
                 Some(at) => from += at * size,
                 None => break,
@@ -43,8 +44,8 @@ fn count(schedule: &Schedule) -> usize {
     count
 }
 
-/// Visits every time. Faults are held by the gap before each, so that a shorter one brings all
-/// later ones nearer and keeps their order.
+/// Visits every duration in the schedule. A fault's start is visited as the interval since the
+/// previous fault, so shortening it moves all later faults and preserves their order.
 fn each(schedule: &mut Schedule, visit: &mut dyn FnMut(&mut Ns)) {
     visit(&mut schedule.heal_at_ns);
     schedule.faults.sort_by_key(|timed| timed.at_ns);
