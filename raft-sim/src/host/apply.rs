@@ -1,4 +1,5 @@
-//! What a hosted core has committed, on its way to the machine and back to clients.
+//! Passes the committed entries of the Raft library under test to the state machine, and resolves
+//! the proposals that wait for them.
 
 use raft_core::{LogIndex, LogPosition};
 
@@ -21,7 +22,8 @@ impl Host {
                     self.out.push_back(ended(open, Ending::Superseded));
                 }
             }
-            // Tickets of one batch count up from the first.
+            // The request ids (tickets) in a batch must be consecutive, so start a new batch at any
+            // gap.
             let next = first.map(|first: u64| first + batch.len() as u64);
             if !batch.is_empty() && ticket != next {
                 self.hand_out(core::mem::take(&mut batch), first);
@@ -45,7 +47,7 @@ impl Host {
     }
 }
 
-/// The proposal of one ticket ends without being applied here.
+/// Returns the effect that ends one proposal without applying it on this node.
 pub(super) const fn ended(first_ticket: u64, how: Ending) -> Effect<Hosted> {
     Effect::Ended { first_ticket, count: 1, how }
 }

@@ -1,8 +1,9 @@
-//! The host of a core that waits for its disk, as a process of the simulator.
+//! The host that drives a [`Raft`] core as a simulator process.
 //!
-//! One input, then all that follows from it, then the next: what the documentation of
-//! most libraries asks of their users. It is compiled once, whatever stands behind it. Only what a
-//! core decides at rest is shown, since before that nobody can act on it.
+//! The host passes one input to the core and completes all resulting work before it passes the
+//! next, as most Raft libraries require. It uses dynamic dispatch, so it is compiled only once. The
+//! core's decisions become visible to the oracles only when that work is done, because nothing can
+//! act on them earlier.
 
 use std::{collections::VecDeque, rc::Rc};
 
@@ -25,11 +26,12 @@ use crate::{
     units::Ns,
 };
 
-/// Any core behind [`Raft`]. Clones can be looked at and do nothing more.
+/// A simulated node that runs any Raft library through the [`Raft`] trait and performs its IO.
+/// Clones share the same node, and are only for inspection.
 #[derive(Clone)]
 pub struct Hosted(pub(super) Rc<Host>);
 
-/// What waits to be taken in.
+/// An input that is queued for the Raft library under test.
 pub(super) enum Arrival {
     Message(NodeId, Message),
     Timeout,
@@ -39,52 +41,54 @@ pub(super) enum Arrival {
     Reconfigure(Vec<NodeId>),
 }
 
-/// More work than can follow from one input.
+/// The iteration limit for the work that one input causes. A Raft library that exceeds it is
+/// assumed to loop forever.
 const WORK_MAX: usize = 10_000;
 
 pub(super) struct Host {
     pub(super) core: Box<dyn Raft>,
-    /// Inputs taken in at once.
+    /// The maximum number of inputs passed to the Raft library before its outputs are collected.
     pub(super) batch: usize,
     pub(super) shown: Tracker,
     pub(super) log: Log,
     pub(super) members: Members,
     pub(super) own: NodeId,
-    /// The first voters.
+    /// The initial voters of the cluster.
     pub(super) voters: Vec<NodeId>,
     pub(super) plan: Plan,
     pub(super) seed: u64,
     pub(super) draws: u64,
     pub(super) now: Ns,
     pub(super) due: Option<Ns>,
-    /// The core was asked for work.
+    /// Whether the Raft library's outputs have been collected at least once since it started.
     pub(super) started: bool,
     pub(super) inbox: VecDeque<Arrival>,
-    /// Messages taken in and not yet told.
+    /// Messages that were passed to the Raft library but not yet reported to the simulator as
+    /// received.
     pub(super) heard: VecDeque<(NodeId, MessageLabel)>,
     pub(super) todo: VecDeque<Work>,
     pub(super) out: VecDeque<Effect<Hosted>>,
-    /// The log is on disk up to here.
+    /// The index up to which the log is durable.
     pub(super) durable: LogIndex,
-    /// Writes handed out; the last one is open if `writing`.
+    /// The number of writes submitted. The last one is in flight if `writing` is set.
     pub(super) writes: u64,
     pub(super) writing: bool,
-    /// What the machine is to become once the open write is durable.
+    /// The snapshot to install in the state machine once the in-flight write is durable.
     pub(super) installing: Option<Box<SnapshotMeta>>,
     pub(super) hard: HardRecord,
     pub(super) words: Bytes,
-    /// Proposals appended and not yet decided.
+    /// The log position and request id of each proposal that was appended and has no outcome yet.
     pub(super) tickets: Vec<(LogPosition, u64)>,
     pub(super) reads: Vec<u64>,
     pub(super) rounds: ReadRounds,
     pub(super) issued: u64,
-    /// Last index handed out for apply.
+    /// The last index that was passed to the state machine.
     pub(super) handed: LogIndex,
     pub(super) applied: LogIndex,
-    /// Where the newest snapshot stands, or the one that is being taken.
+    /// The index of the newest snapshot that was taken or installed.
     pub(super) saved: LogIndex,
     pub(super) taking: Option<SnapshotMeta>,
-    /// What stands for the forgotten beginning of the log.
+    /// The snapshot that replaces the compacted prefix of the log.
     pub(super) newest: Option<Snapshot>,
     pub(super) log_from: Option<LogIndex>,
     pub(super) halted: bool,
@@ -126,7 +130,7 @@ impl Host {
         let at = newest.filter(|_| snapshot.is_some()).map(|it| it.meta.configuration_index);
         let mut members = Members::new(at.unwrap_or_default(), first);
         members.append(log.base.index, &log.entries).map_err(BootRefused)?;
-        // The machine begins there.
+        // The state machine starts from the newest snapshot.
         let saved = newest.map_or(LogIndex::ZERO, |it| it.meta.index());
         let mut host = Self {
             core,
@@ -169,8 +173,8 @@ impl Host {
         Ok(host)
     }
 
-    /// Works until the disk is waited for or there is nothing to do, and takes in one input at most:
-    /// each is seen by itself.
+    /// Executes work until a write is in flight or the core is idle. Passes at most one batch of
+    /// inputs to the core, so that the oracles observe each batch separately.
     pub(super) fn pump(&mut self) {
         self.started = true;
         let mut fresh = true;
@@ -265,7 +269,8 @@ impl Host {
                 };
                 self.due = Some(self.now.saturating_add(wait));
             }
-            // One that was given up when the lead was lost may still be answered.
+            // The Raft library may still answer a read that was already failed when this node lost
+            // leadership.
             Work::ReadReady { ticket, index } => {
                 if self.end_read(ticket) {
                     self.out.push_back(Effect::ReadReady { ticket, index, staleness: None });
@@ -332,7 +337,7 @@ impl Host {
         self.durable.min(self.log.last().index)
     }
 
-    /// Up to where no write, open or waiting, changes the log.
+    /// Returns the last index that no in-flight or queued write will change.
     fn settled(&self) -> LogIndex {
         let waiting = self.todo.iter().filter_map(|work| match work {
             Work::Save(Save { log: Some((after, _)), .. }) => Some(*after),
@@ -359,7 +364,8 @@ impl Host {
         }
     }
 
-    /// All work is done: what the core decided holds.
+    /// Publishes the Raft library's status, applies committed entries and resolves reads. Called
+    /// when the library has no work left.
     fn rest(&mut self) {
         let status = self.core.status();
         self.shown.rest(&status, self.hard, self.saved);

@@ -1,4 +1,5 @@
-//! The host as a process of the simulator: what comes in, and what can be seen.
+//! The `Process` implementation of the host: the inputs that it accepts and the state that it
+//! exposes.
 
 use core::fmt;
 use std::rc::Rc;
@@ -22,7 +23,8 @@ use crate::{
 };
 
 impl Host {
-    /// A client's request: a ticket, if this node may lead.
+    /// Queues a client request and returns the id assigned to it, or rejects the request if this
+    /// node is not the leader.
     fn admit(&mut self, arrival: impl FnOnce(u64) -> Arrival) -> Answer {
         if !self.shown.leads() {
             return Answer::Refused { why: "not-leader", hint: self.shown.view.leader };
@@ -65,7 +67,7 @@ impl Host {
                     answer = Some(Answer::Accepted(0));
                 }
             }
-            // Nothing that such a core offers.
+            // Hosted cores do not support these inputs.
             Input::ApplyFailed(_)
             | Input::EntriesRead { .. }
             | Input::EntriesReadBusy { .. }
@@ -147,7 +149,8 @@ impl Process for Hosted {
         if host.halted {
             return None;
         }
-        // What waits in the queue is taken in one by one, without delay.
+        // Request an immediate tick while inputs are queued, so that they are processed one by one
+        // without delay.
         let waits = !host.started || (!host.writing && !host.inbox.is_empty());
         let now = waits.then_some(host.now);
         now.or(host.due)

@@ -1,20 +1,21 @@
-//! The log as a hosted core has handed it out.
+//! The simulator's copy of a node's log, built from the writes that the Raft library under test has
+//! requested.
 
 use raft_core::{LogIndex, LogPosition};
 
 use crate::process::{DiskImage, Entry, EntryId};
 
-/// Entries above a base, written or being written.
+/// The entries after a base position, both durable and in flight.
 #[derive(Debug, Default)]
 pub(super) struct Log {
-    /// The position before the first entry: 0/0, or that of a snapshot.
+    /// The position before the first entry: term 0 and index 0, or the position of a snapshot.
     pub(super) base: LogPosition,
     pub(super) entries: Vec<Entry>,
 }
 
 impl Log {
     pub(super) fn from_disk(image: &DiskImage) -> Self {
-        // Whoever never forgot an entry has all of them, whatever snapshots were taken.
+        // If the log was never compacted, it starts at index 1 even if a snapshot exists.
         let snapshot = image.snapshot.as_ref().filter(|_| image.gone > 0);
         let base = snapshot.map_or(LogPosition::ZERO, |it| it.meta.position);
         let above = image.entries.iter().filter(|entry| entry.position.index > base.index);
@@ -33,7 +34,7 @@ impl Log {
         usize::try_from(index.0.checked_sub(self.base.index.0 + 1)?).ok()
     }
 
-    /// Whether the log can go on with `entries` after `index`.
+    /// Checks that `index` is within the log and that `entries` follow it consecutively.
     pub(super) fn check(&self, index: LogIndex, entries: &[Entry]) -> Result<(), String> {
         let last = self.last().index;
         if index > last || index < self.base.index {
@@ -57,7 +58,8 @@ impl Log {
         Ok(())
     }
 
-    /// Goes on with `entries` after `index`. Returns where it was cut, if it was.
+    /// Replaces everything after `index` with `entries`. Returns the first removed index if the log
+    /// was truncated.
     pub(super) fn append(&mut self, index: LogIndex, entries: &[Entry]) -> Option<LogIndex> {
         let cut = (index < self.last().index).then(|| index.next());
         self.entries.truncate(self.place(index.next()).unwrap_or(0));
@@ -65,7 +67,8 @@ impl Log {
         cut
     }
 
-    /// Begins after `last` from now on. Whether what stood above it stays.
+    /// Makes `last` the base of the log. Later entries are kept only if the log contains `last`.
+    /// Returns whether it did.
     pub(super) fn begin_after(&mut self, last: LogPosition) -> bool {
         let keep = self.get(last.index).is_some_and(|entry| entry.position == last);
         self.entries.retain(|entry| keep && entry.position.index > last.index);

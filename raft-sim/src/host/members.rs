@@ -1,20 +1,23 @@
-//! Who votes by a hosted core's own log.
+//! Tracks the voter configurations in the log of the Raft library under test.
 
 use raft_core::{Configuration, ConfigurationParts, EntryKind, LogIndex, LogPosition, NodeId};
 
 use crate::{process::Entry, schedule::Operation};
 
 impl Entry {
-    /// An entry from which on these voters decide; while joint, together with those `outgoing`.
+    /// Creates a configuration entry with the given `voters`. For a joint configuration, `outgoing`
+    /// holds the old voters; otherwise it is empty.
     #[must_use]
     pub fn configuration(position: LogPosition, voters: &[NodeId], outgoing: &[NodeId]) -> Self {
-        // One that cannot be is written as nothing, and told when it is to be saved.
+        // An invalid configuration gets an empty payload, and the host reports it when the entry is
+        // saved.
         let payload = configuration(voters, outgoing).map(|it| it.encode()).unwrap_or_default();
         Self { kind: EntryKind::CONFIGURATION.0, ..Self::command(position, payload) }
     }
 
-    /// The voters that decide from here on, and while joint those of the old half; `None` in an entry
-    /// that changes none.
+    /// Returns the voters and the outgoing voters of a configuration entry. The second list is
+    /// empty unless the configuration is joint. Returns `None` if the entry is not a valid
+    /// configuration entry.
     #[must_use]
     pub fn members(&self) -> Option<(Vec<NodeId>, Vec<NodeId>)> {
         let is_one = EntryKind(self.kind) == EntryKind::CONFIGURATION;
@@ -23,7 +26,7 @@ impl Entry {
     }
 }
 
-/// These voters in the world's words, if they can be any.
+/// Builds a `Configuration` from the voter lists, or returns `None` if they are invalid.
 pub(super) fn configuration(voters: &[NodeId], outgoing: &[NodeId]) -> Option<Configuration> {
     let ascending = |nodes: &[NodeId]| {
         let mut nodes = nodes.to_vec();
@@ -35,7 +38,8 @@ pub(super) fn configuration(voters: &[NodeId], outgoing: &[NodeId]) -> Option<Co
     Configuration::from_parts(parts).ok()
 }
 
-/// The configurations in a log, ascending by index; the first is older than the log.
+/// The configurations in a log, sorted by index. The first is the one that was active before the
+/// log's first entry.
 #[derive(Debug)]
 pub(super) struct Members(Vec<(LogIndex, Configuration)>);
 
@@ -44,7 +48,8 @@ impl Members {
         Self(vec![(index, first)])
     }
 
-    /// The log goes on with `entries` after `index`.
+    /// Drops the configurations after `index` and adds those in `entries`. Fails if one cannot be
+    /// decoded.
     pub(super) fn append(&mut self, index: LogIndex, entries: &[Entry]) -> Result<(), String> {
         let keep = self.0.partition_point(|(at, _)| *at <= index).max(1);
         self.0.truncate(keep);
@@ -61,14 +66,15 @@ impl Members {
         Ok(())
     }
 
-    /// The newest up to `index`, and where it stands.
+    /// Returns the newest configuration at or before `index`, with its log index.
     pub(super) fn at(&self, index: LogIndex) -> &(LogIndex, Configuration) {
         let after = self.0.partition_point(|(at, _)| *at <= index);
         &self.0[after.saturating_sub(1)]
     }
 }
 
-/// The voters that an operator wants in the place of `now`, if that is what it asks for.
+/// Returns the voters that result from applying the operation to the current voters `now`. Returns
+/// `None` if the operation changes no voters or would leave none.
 pub(super) fn wanted(what: &Operation, now: &[NodeId]) -> Option<Vec<NodeId>> {
     let mut voters = now.to_vec();
     match what {

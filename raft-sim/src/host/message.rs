@@ -1,4 +1,5 @@
-//! What hosted cores say to each other: a body that only they understand, and a label for oracles.
+//! Messages between nodes of the Raft library under test. Each has a body that is opaque to the
+//! simulator, and a label: a summary (kind, term, indexes) that the invariant checks read.
 
 use core::{any::Any, fmt};
 use std::rc::Rc;
@@ -11,35 +12,38 @@ use crate::{
     process::{MessageKind, MessageLabel},
 };
 
-/// What a message may consist of: any type that can be printed. Its text goes into the digest of the
-/// run, so it must say everything, and the same in every run.
+/// The body of a [`Message`], implemented for every `'static` type that implements `Debug`.
+///
+/// The `Debug` output is hashed into the digest of the run, so it must be deterministic and show
+/// the whole message.
 pub trait Body: Any + fmt::Debug {}
 
 impl<T: Any + fmt::Debug> Body for T {}
 
-/// One message. Clones share the body.
+/// A message between hosted cores. Clones share the body.
 #[derive(Clone, Debug)]
 pub struct Message {
-    /// What it promises.
+    /// A description of the message in Raft terms, which the oracles check.
     pub label: MessageLabel,
     body: Rc<dyn Body>,
-    /// The round of reads that the host sends along.
+    /// The read confirmation round that the host attaches to the message.
     pub(super) round: u64,
 }
 
 impl Message {
-    /// A message with this body.
+    /// Creates a message from the library's own `body` and a `label`, which summarises the body for
+    /// the simulator's invariant checks.
     #[must_use]
     pub fn new(label: MessageLabel, body: impl Body) -> Self {
         Self { label, body: Rc::new(body), round: 0 }
     }
 
-    /// A snapshot that one host sends to another.
+    /// Creates the message that carries a snapshot from one host to another.
     pub(super) fn snapshot(term: Term, snapshot: Snapshot) -> Self {
         Self::new(MessageLabel::plain(MessageKind::SNAPSHOT, term), snapshot)
     }
 
-    /// The body, if it is a `T`.
+    /// Returns the body, or `None` if it is not of type `T`.
     #[must_use]
     pub fn body<T: 'static>(&self) -> Option<&T> {
         let body: &dyn Any = &*self.body;
@@ -55,7 +59,8 @@ impl Message {
             }
         }
         digest.word(self.round);
-        // Folding in cannot fail; a body that refuses to be printed says no more.
+        // Hashing cannot fail. If the body's `Debug` implementation fails, its partial output is
+        // used.
         let _ = fmt::write(&mut Text(digest), format_args!("{:?}", self.body));
     }
 }

@@ -1,27 +1,29 @@
-//! Anybody's Raft under the simulator: the trait for a core as most libraries are written.
+//! Runs any Raft library in the simulator through the [`Raft`] trait.
 //!
-//! Such a core is driven by a host that does one thing at a time: it takes one input, carries out what
-//! follows from it in order, and waits for its disk before it goes on. That host is [`Hosted`],
-//! written once; what is left to an adapter is to pass inputs on and to name what comes out. Cores
-//! that keep several writes under way implement [`Process`](crate::process::Process) instead.
+//! Most Raft libraries expect a sequential driver. It passes one input to the core, executes the
+//! resulting work in order, and waits for each disk write. [`Hosted`] is such a driver, so an
+//! adapter only has to forward inputs and translate outputs. A core that keeps several writes in
+//! flight implements [`Process`](crate::process::Process) instead. See `docs/YOUR-OWN-RAFT.md` for
+//! a tutorial.
 //!
 //! # How a core is driven
 //!
-//! 1. The host takes the oldest input out of its queue and calls the method for it
-//!    ([`receive`](Raft::receive), [`propose`](Raft::propose), …).
-//! 2. It asks for [`work`](Raft::work) and does it in the order given. A [`Work::Save`] is waited
-//!    for, so what stands before it may leave early and what stands behind it relies on the disk.
-//! 3. It asks again until there is no more. The core is *at rest* then: the host reads its
-//!    [`status`](Raft::status), applies what is committed, and goes on with the next input.
+//! 1. The host takes the oldest input from its queue and calls the matching method, such as
+//!    [`receive`](Raft::receive) or [`propose`](Raft::propose).
+//! 2. The host calls [`work`](Raft::work) and executes the items in order. It waits for each
+//!    [`Work::Save`] to become durable. Messages before a save may therefore be sent early, and
+//!    messages after it can rely on the saved state.
+//! 3. The host repeats step 2 until no work is left. It then reads the core's
+//!    [`status`](Raft::status), applies the committed entries, and continues with the next input.
 //!
-//! A crash may come at any moment. The core starts anew from what was saved, and nothing else.
+//! A crash can occur at any point. The core then restarts from the saved state alone.
 //!
 //! # What an adapter must get right
 //!
-//! Messages are labelled, since oracles judge what nodes promise each other: see
-//! [`MessageLabel`]. All chance comes from [`Restart::seed`], all time
-//! from [`Work::Wait`]: a core that reads a clock, draws on the thread's generator or walks over a
-//! hash map is found by the oracle `pure`.
+//! Every message needs a correct [`MessageLabel`], because the oracles use labels to check votes
+//! and acknowledgements. All randomness must come from [`Restart::seed`], and all timing from
+//! [`Work::Wait`]. The `pure` oracle detects a core that reads a clock, uses a thread-local RNG or
+//! depends on hash map order.
 //!
 //! ```no_run
 //! use raft_sim::host::*;
@@ -51,7 +53,7 @@ mod show;
 mod snapshots;
 mod work;
 
-/// All that an adapter needs of other crates and modules.
+/// Re-exports of the types that an adapter needs from other modules and crates.
 pub use crate::process::{Claim, Entry, Liberties, MessageKind, MessageLabel, PeerView, Promises};
 use crate::{process::Kind, schedule::plan::Plan};
 pub use bytes::Bytes;
@@ -60,18 +62,23 @@ pub use message::{Body, Message};
 pub use raft_core::{LogIndex, LogPosition, NodeId, Role, Term};
 pub use work::{Save, Snapshot, Wait, Work};
 
-/// A Raft core that hands out work and waits for it.
+/// A Raft core that is driven one input at a time and waits for each of its disk writes.
+///
+/// Implement this trait to test a Raft library in the simulator. The [module
+/// documentation](crate::host) describes the order of calls and has an example.
 pub trait Raft: 'static {
-    /// Starts from what the disk holds; at the first start that is nothing. If the library brings several
-    /// storages, behave like the one that is meant for production.
+    /// Creates the core from its persisted state, which is empty on the first start. If the library
+    /// has several storage implementations, mimic the one intended for production.
     ///
     /// # Errors
-    /// Why it cannot start. From a disk that lost nothing this is a finding.
+    /// Returns the reason why the core cannot start. The simulator reports this as a failure unless
+    /// the disk has lost data.
     fn start(from: &Restart<'_>) -> Result<Self, String>
     where
         Self: Sized;
 
-    /// What the system promises, as `variant`.
+    /// Returns the guarantees that the simulator should check for this `variant` of the Raft
+    /// library. The default is [`PROMISES`].
     fn promises(variant: u8) -> Promises
     where
         Self: Sized,
@@ -80,7 +87,9 @@ pub trait Raft: 'static {
         PROMISES
     }
 
-    /// Which liberties it takes, as `variant`. [`liberties`] is what every hosted core has.
+    /// Returns the legal but unusual behaviours of this `variant` of the Raft library, which the
+    /// simulator would otherwise report as violations. Start from [`liberties`], which returns
+    /// those that every implementation of this trait needs.
     fn liberties(variant: u8) -> Liberties
     where
         Self: Sized,
@@ -89,9 +98,11 @@ pub trait Raft: 'static {
         liberties()
     }
 
-    /// How many inputs it takes in, as `variant`, before it is asked for work. More than one suits a
-    /// library that merges what follows from them, and gives it the liberty
-    /// [`late_votes`](Liberties::late_votes).
+    /// Returns how many queued inputs the host may pass to `variant` before it asks for work. The
+    /// default is 1.
+    ///
+    /// Use a larger value for a library that merges the outputs of several inputs. Doing so also
+    /// enables [`late_votes`](Liberties::late_votes).
     fn batch(variant: u8) -> usize
     where
         Self: Sized,
@@ -100,7 +111,7 @@ pub trait Raft: 'static {
         1
     }
 
-    /// Version for traces.
+    /// Returns the version string that is recorded in traces.
     fn version() -> &'static str
     where
         Self: Sized,
@@ -108,114 +119,136 @@ pub trait Raft: 'static {
         ""
     }
 
-    /// A message arrived. Others may have come before it, late, twice, or never.
+    /// Handles a message from node `from`. Messages can be delayed, reordered, duplicated or lost.
     ///
-    /// Ignore an error that a merely late message causes; one that ends a server is [`Work::Halt`]. A
-    /// panic is a finding.
+    /// Ignore library errors that a merely late message can cause. Report an error that would stop
+    /// a real server as [`Work::Halt`]. The simulator reports a panic as a failure.
     fn receive(&mut self, from: NodeId, message: &Message);
 
-    /// The time asked for with the last [`Work::Wait`] is over. A leader whose library has a timer for
-    /// each peer asks for one [`Wait::Heartbeat`], and fires them all here.
+    /// Handles the expiry of the timer set by the last [`Work::Wait`].
+    ///
+    /// If the library has one heartbeat timer per peer, request a single [`Wait::Heartbeat`] and
+    /// fire all of those timers here.
     fn timeout(&mut self);
 
-    /// A client's command: where in the log it stands now, or `None` if this node does not lead.
+    /// Proposes a client command. Returns the position at which it was appended, or `None` if this
+    /// node is not the leader.
     fn propose(&mut self, command: Bytes) -> Option<LogPosition>;
 
-    /// A client's linearizable read.
+    /// Starts a linearizable read, identified by `ticket`. The default implementation rejects every
+    /// read.
     ///
-    /// Implement it: after the faults a read must be answered, whatever is promised. Heartbeats and
-    /// [`Read::Confirm`] with the commit index are enough, once that entry is of the leader's own term. A
-    /// core that does not open its term with an entry of its own can leave reads refused for ever.
+    /// Implement this method, because the liveness check requires a successful read after the
+    /// faults are healed, whatever guarantees the system declares. It is enough to send heartbeats
+    /// and return [`Read::Confirm`] with the commit index, provided that the entry at that index is
+    /// from the leader's current term. A core that does not append an entry at the start of its
+    /// term may reject reads forever.
     fn read(&mut self, ticket: u64) -> Read {
         let _ = ticket;
         Read::Refused
     }
 
-    /// The machine is saved as of `snapshot.last`. Whether the core forgets its entries up to there.
+    /// Reports that the state machine has been snapshotted up to `snapshot.last`. Returns whether
+    /// the core has compacted its log up to that position.
     ///
-    /// To a peer that needs them it sends `snapshot` in a message of its own, which comes out there as
-    /// [`Work::Install`]; or it leaves that to its host with [`Work::SendSnapshot`], and is asked this
-    /// there too.
+    /// A leader has two ways to catch up a peer that needs compacted entries:
+    ///
+    /// - It sends `snapshot` in a message of its own, and the peer emits [`Work::Install`].
+    /// - It emits [`Work::SendSnapshot`]. The host then transfers the snapshot and calls this
+    ///   method on the peer.
     fn compact(&mut self, snapshot: &Snapshot) -> bool {
         let _ = snapshot;
         false
     }
 
-    /// An operator wants `voters` to decide, and nobody else. A core that can do so appends an
-    /// [`Entry::configuration`], now or later, and takes the liberty [`Liberties::members_only`].
+    /// Requests a membership change to exactly `voters`. The default implementation ignores the
+    /// request.
+    ///
+    /// A core that supports membership changes appends an [`Entry::configuration`], now or later,
+    /// and sets [`Liberties::members_only`].
     fn reconfigure(&mut self, voters: &[NodeId]) {
         let _ = voters;
     }
 
-    /// Appends what is to be done next, in order; nothing if the core is at rest. Called again when
-    /// all of it is done.
+    /// Appends the core's pending work to `work` in execution order, or nothing if the core is
+    /// idle. The host calls this again after it has completed all of that work.
     fn work(&mut self, work: &mut Vec<Work>);
 
-    /// What it shows of itself.
+    /// Returns the node's current role, term, commit index and other observable state.
     fn status(&self) -> Status;
 }
 
-/// What becomes of a read.
+/// The Raft library's immediate response to a read request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Read {
-    /// Nothing: this node does not lead, or does not know yet what is committed.
+    /// The read is rejected, because this node is not the leader or does not yet know the latest
+    /// commit index.
     Refused,
-    /// The core answers it with [`Work::ReadReady`] or [`Work::ReadFailed`].
+    /// The Raft library accepted the read and will resolve it with [`Work::ReadReady`] or
+    /// [`Work::ReadFailed`].
     Taken,
-    /// The core sends heartbeats and leaves the rest to its host: once a majority has answered them,
-    /// any state at or above this index may answer the read.
+    /// The core sends heartbeats, and the host counts the responses. Once a majority has responded,
+    /// the read can be served from any state at or after this index.
     Confirm(LogIndex),
 }
 
-/// What a core is started from.
+/// The persisted state and the configuration from which a node of the Raft library under test
+/// starts.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Restart<'a> {
-    /// Its own id, from 1.
+    /// The id of this node. Ids start at 1.
     pub node: NodeId,
-    /// The first voters, ascending.
+    /// The initial voters of the cluster, in ascending order.
     pub voters: &'a [NodeId],
-    /// Which of the systems that the adapter stands for.
+    /// The variant to run, for an adapter that provides several systems.
     pub variant: u8,
-    /// Seed of its private randomness, another one at each start.
+    /// The seed from which the Raft library must derive all of its randomness. It differs at each
+    /// start of the node.
     pub seed: u64,
-    /// The run's tunables: timeouts, Pre-Vote, sizes of messages.
+    /// The plan of the run, with settings such as timeouts, Pre-Vote and message size limits.
     pub plan: &'a Plan,
-    /// The term saved last.
+    /// The last persisted term.
     pub term: Term,
-    /// The vote saved last.
+    /// The last persisted vote.
     pub vote: Option<NodeId>,
-    /// The words saved last ([`Save::words`]); empty before.
+    /// The opaque bytes last persisted through [`Save::words`], or empty if there are none.
     pub words: Bytes,
-    /// The position before the log's first entry: 0/0, or that of `snapshot`.
+    /// The position before the first entry of `log`: the position of `snapshot`, or term 0 and
+    /// index 0.
     pub base: LogPosition,
-    /// What stands for the beginning of the log, if that was forgotten.
+    /// The snapshot that replaces the start of the log, if the log was compacted.
     pub snapshot: Option<Snapshot>,
-    /// The log, or what is left of it.
+    /// The persisted log entries after `base`.
     pub log: &'a [Entry],
 }
 
-/// What a core shows of itself. What it does not have stays at its default.
+/// The state that a node of the Raft library under test reports to the simulator. Leave fields that
+/// do not apply at their defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
-    /// Role.
+    /// The node's current role.
     pub role: Role,
-    /// Current term.
+    /// The node's current term.
     pub term: Term,
-    /// Who leads, as far as it knows.
+    /// The current leader, if the node knows it.
     pub leader: Option<NodeId>,
-    /// Commit index. The host applies the log up to here.
+    /// The commit index. The host applies entries up to this index.
     pub commit: LogIndex,
-    /// Who votes, by the newest configuration of its log; none where the first voters never change.
+    /// The voters of the newest configuration in the log. Leave this empty if the Raft library does
+    /// not support membership changes.
     pub voters: Vec<NodeId>,
-    /// While joint, the voters of the old half.
+    /// The old voters while the configuration is joint, and otherwise empty.
     pub outgoing: Vec<NodeId>,
-    /// A leader's view of its peers; without it set [`Liberties::hides_progress`].
+    /// The leader's replication progress for each peer. If the library does not expose it, set
+    /// [`Liberties::hides_progress`].
     pub peers: Vec<PeerView>,
 }
 
-/// What every core behind the host can promise: safety, and linearizable reads where it takes them.
-/// With Pre-Vote and check-quorum add [`Promises::partial_partition_progress`].
+/// The default guarantees of a hosted core: Raft's safety properties, and linearizability of the
+/// reads that it accepts.
+///
+/// A core with Pre-Vote and check-quorum should also set [`Promises::partial_partition_progress`].
 pub const PROMISES: Promises = Promises {
     partial_partition_progress: false,
     bounded: false,
@@ -225,7 +258,8 @@ pub const PROMISES: Promises = Promises {
     ..Promises::ALL
 };
 
-/// The liberties that come with the host: it waits for its disk, and has no leases.
+/// Returns the behaviours that the simulator must tolerate in every implementation of [`Raft`]: it
+/// waits for each disk write, has no leases, and transfers snapshots inside messages.
 #[must_use]
 pub fn liberties() -> Liberties {
     Liberties {
@@ -238,15 +272,17 @@ pub fn liberties() -> Liberties {
 
 type Start = dyn Fn(&Restart<'_>) -> Result<Box<dyn Raft>, String> + Send + Sync;
 
-/// Starts the cores of one system: what [`Kind::maker`] holds for [`Hosted`].
+/// A factory for the cores of one system. For [`Hosted`] processes, [`Kind::maker`] holds a value
+/// of this type.
 pub struct Maker {
     start: &'static Start,
     batch: fn(u8) -> usize,
 }
 
 impl Maker {
-    /// A maker that lasts as long as the program, for cores that are more than a type: a command to
-    /// run, say. Make one for each system, not for each run.
+    /// Creates a factory from a closure, for cores that need runtime data such as a command line.
+    ///
+    /// The factory is leaked, so create one per system rather than one per run.
     #[must_use]
     pub fn leak(
         start: impl Fn(&Restart<'_>) -> Result<Box<dyn Raft>, String> + Send + Sync + 'static,
@@ -259,7 +295,7 @@ fn start<R: Raft>(from: &Restart<'_>) -> Result<Box<dyn Raft>, String> {
     Ok(Box::new(R::start(from)?))
 }
 
-/// What the host must know of `R` as `variant`.
+/// Returns the guarantees, deviations and factory of `R` for `variant`.
 pub(crate) fn kind<R: Raft>(variant: u8) -> Kind {
     let maker: &'static Maker = const { &Maker { start: &start::<R>, batch: R::batch } };
     let (promises, mut liberties) = (R::promises(variant), R::liberties(variant));

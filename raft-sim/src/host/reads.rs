@@ -1,8 +1,10 @@
-//! Reads whose core leaves it to its user to find out whether a leader still leads.
+//! Confirms leadership for reads on behalf of cores that leave this step to their driver (thesis
+//! §6.4).
 //!
-//! Each read begins a round. Appends carry the newest round of their leader, answers
-//! carry it back, and a majority that has answered in the leader's own term had elected nobody else
-//! when the read began. Rounds of another term say nothing: they may be of an earlier life. Thesis §6.4.
+//! Each read starts a new round. The host attaches the leader's newest round to every append and
+//! heartbeat, and followers echo it in their replies. If a majority echoes the round in the
+//! leader's term, no other leader had been elected when the read started. Rounds from other terms
+//! are ignored, because they may date from before a restart.
 
 use raft_core::{LogIndex, NodeId, Term};
 
@@ -21,7 +23,7 @@ struct PendingRead {
 pub(super) struct ReadRounds {
     round: u64,
     open: Vec<PendingRead>,
-    /// The term and round of each leader's last append.
+    /// The term and round of the last append or heartbeat received from each leader.
     asked: Vec<(NodeId, Term, u64)>,
 }
 
@@ -31,7 +33,7 @@ impl ReadRounds {
         self.open.push(PendingRead { ticket, index, term, round: self.round, heard: Vec::new() });
     }
 
-    /// The round that goes with a message to `to`.
+    /// Returns the round to attach to an outgoing message for `to`.
     pub(super) fn stamp(&self, to: NodeId, label: &MessageLabel) -> u64 {
         match label.kind {
             MessageKind::APPEND | MessageKind::HEARTBEAT => self.round,
@@ -44,7 +46,7 @@ impl ReadRounds {
         }
     }
 
-    /// A message of `from` was taken in.
+    /// Records the round of a message received from `from`.
     pub(super) fn hear(&mut self, from: NodeId, label: &MessageLabel, round: u64) {
         match label.kind {
             MessageKind::APPEND | MessageKind::HEARTBEAT => {
@@ -64,7 +66,8 @@ impl ReadRounds {
         }
     }
 
-    /// Takes out the reads of leader `own` that a majority of each half of the voters has confirmed.
+    /// Removes and returns the reads of leader `own` that a majority of each non-empty voter set in
+    /// `halves` has confirmed.
     pub(super) fn confirmed(
         &mut self,
         own: NodeId,
@@ -79,7 +82,7 @@ impl ReadRounds {
         self.open.extract_if(.., enough).map(|read| (read.ticket, read.index)).collect()
     }
 
-    /// This node leads no more.
+    /// Drops all pending reads. Called when this node is no longer the leader.
     pub(super) fn abort(&mut self) {
         self.open.clear();
     }

@@ -1,8 +1,8 @@
-//! What a host lets others see of its core.
+//! The state of a hosted core as the oracles see it.
 //!
-//! A core is ahead of its host: it leads, or has committed, before the write is done that
-//! makes it true. So leading and committing are shown at rest; that a core no longer leads is shown at
-//! once.
+//! A core can consider itself leader, or an entry committed, before the write that justifies this
+//! is durable. The host therefore exposes new leadership and commits only after the necessary
+//! writes have completed. It exposes a loss of leadership immediately.
 
 use raft_core::{LogIndex, NodeId, Role, Term};
 
@@ -11,9 +11,9 @@ use crate::process::{HardRecord, NodeView};
 
 #[derive(Debug, Default)]
 pub(super) struct Tracker {
-    /// The view, without what the host knows better.
+    /// The exposed view, except for the fields that the host fills in from its own state.
     pub(super) view: NodeView,
-    /// The newest vote written, and in which term.
+    /// The term and candidate of the last vote that was written.
     voted: (Term, Option<NodeId>),
 }
 
@@ -22,23 +22,24 @@ impl Tracker {
         self.view.role == Role::Leader
     }
 
-    /// The node starts from this disk.
+    /// Initializes the view from the state with which the node starts.
     pub(super) fn boot(&mut self, status: &Status, hard: HardRecord, saved: LogIndex) {
         self.voted(hard);
         self.rest(status, hard, saved);
     }
 
-    /// `hard` is written with a vote of its term.
+    /// Records that `hard` is being written and that its vote belongs to its term.
     pub(super) fn voted(&mut self, hard: HardRecord) {
         self.voted = (hard.term, hard.vote);
     }
 
-    /// A snapshot says that everything up to `index` is committed.
+    /// Raises the exposed commit index to `index`, the index of an installed snapshot.
     pub(super) fn committed(&mut self, index: LogIndex) {
         self.view.commit = self.view.commit.max(index);
     }
 
-    /// The core is at rest. Whatever a snapshot of `saved` stands for is committed.
+    /// Shows the simulator the full status of a node that has no work left. The commit index shown
+    /// is at least `saved`, the index of the newest snapshot.
     pub(super) fn rest(&mut self, status: &Status, hard: HardRecord, saved: LogIndex) {
         self.take(status, hard);
         self.view.role = status.role;
@@ -54,9 +55,10 @@ impl Tracker {
         self.view.members.dedup();
     }
 
-    /// The core waits for its disk, on which the log is settled up to `settled`.
+    /// Shows the simulator the status of a node that is waiting for a disk write. `settled` is the
+    /// last log index that no pending write changes.
     pub(super) fn busy(&mut self, status: &Status, hard: HardRecord, settled: LogIndex) {
-        // What a leader has committed may already be on its way to others.
+        // A leader may already have sent its new commit index to followers.
         if self.leads() {
             self.view.commit = self.view.commit.max(status.commit.min(settled));
         }

@@ -1,4 +1,5 @@
-//! Snapshots of a hosted core: taken from the machine, and come from a leader.
+//! Takes snapshots on behalf of the Raft library under test, and installs snapshots received from a
+//! leader.
 
 use raft_core::{LogIndex, SnapshotMeta};
 
@@ -10,7 +11,8 @@ use super::{
 use crate::process::{Effect, Publish};
 
 impl Host {
-    /// The host of a leader sent it. What is committed here already is worth more.
+    /// Handles a snapshot sent by the leader's host. The snapshot is ignored unless it is beyond
+    /// the local commit index.
     pub(super) fn receive_snapshot(&mut self, snapshot: &Snapshot) {
         if snapshot.last.index > self.core.status().commit && self.core.compact(snapshot) {
             self.todo.push_back(Work::Install(snapshot.clone()));
@@ -52,7 +54,7 @@ impl Host {
     pub(super) fn on_taken(&mut self, digest: u64, size_bytes: u64) {
         if let Some(mut meta) = self.taking.take() {
             (meta.digest, meta.size_bytes) = (digest, size_bytes);
-            // One that came from the leader meanwhile is newer.
+            // Ignore this snapshot if a newer one arrived from the leader in the meantime.
             if meta.index() > self.saved {
                 self.saved = meta.index();
                 self.inbox.push_back(Arrival::Taken(snapshot_of(&meta)));
@@ -61,8 +63,9 @@ impl Host {
     }
 }
 
-/// A snapshot as a core is given it. Its data names the machine's state by digest and size, and says
-/// where the configuration stands: the world keeps the state itself.
+/// Converts snapshot metadata into the form that a core receives. The data holds only the state
+/// machine's digest and size and the configuration index, because the simulator keeps the state
+/// itself.
 pub(super) fn snapshot_of(meta: &SnapshotMeta) -> Snapshot {
     let words = [meta.digest, meta.size_bytes, meta.configuration_index.0];
     let data = words.map(u64::to_le_bytes).concat();
@@ -71,7 +74,8 @@ pub(super) fn snapshot_of(meta: &SnapshotMeta) -> Snapshot {
     Snapshot { last: meta.position, voters, outgoing, data: data.into() }
 }
 
-/// The same in the world's words; `None` for voters or data that nobody gave.
+/// Converts a snapshot from the Raft library under test back into the simulator's snapshot
+/// metadata. Returns `None` if its voters or its data are invalid.
 fn meta_of(snapshot: &Snapshot) -> Option<SnapshotMeta> {
     let voters = configuration(&snapshot.voters, &snapshot.outgoing)?;
     let settings = raft_core::Options::default().settings();

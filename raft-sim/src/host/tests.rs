@@ -1,4 +1,5 @@
-//! The host by itself: what it shows, and what it makes of a core's mistakes.
+//! Unit tests of the driver that runs other Raft libraries in the simulator: the state that it
+//! exposes, and how it handles a misbehaving library.
 
 use super::*;
 use crate::{
@@ -6,11 +7,12 @@ use crate::{
     schedule::swarm,
 };
 
-/// The only voter: it leads and has committed before anything is written.
+/// A fake Raft library with a single voter, which becomes leader and commits before anything is
+/// persisted.
 struct Alone {
     work: Vec<Work>,
     status: Status,
-    /// Where the first write goes on.
+    /// The index after which the first write appends.
     after: LogIndex,
 }
 
@@ -43,7 +45,7 @@ impl Raft for Alone {
     }
 }
 
-/// Starts it and lets its first timeout pass.
+/// Starts a fake single-voter node and fires its first election timeout.
 fn campaigning(variant: u8) -> Hosted {
     let (plan, image) = (swarm::plan("default", 0).unwrap(), DiskImage::default());
     let start = Start {

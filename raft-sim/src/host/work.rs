@@ -1,4 +1,5 @@
-//! What a core asks its host to do.
+//! The actions that the Raft library under test can request from the simulator, such as disk
+//! writes, messages and timers.
 
 use bytes::Bytes;
 use raft_core::{LogIndex, LogPosition, NodeId, Term};
@@ -6,111 +7,117 @@ use raft_core::{LogIndex, LogPosition, NodeId, Term};
 use super::Message;
 use crate::{process::Entry, units::Ns};
 
-/// One piece of work.
+/// One action that the Raft library under test asks the simulator to perform.
 #[derive(Clone, Debug)]
 pub enum Work {
-    /// Make durable, all or nothing. The work behind it waits until that is done.
+    /// Persist the given state atomically. Later work waits until the write is durable.
     Save(Save),
-    /// Send to a peer; may be lost.
+    /// Send a message to a peer. Delivery is not guaranteed.
     Send {
-        /// Destination.
+        /// The destination node.
         to: NodeId,
-        /// What to say.
+        /// The message to send.
         message: Message,
     },
-    /// Call [`timeout`](super::Raft::timeout) later. Each takes the place of the one before.
+    /// Set the timer that calls [`timeout`](super::Raft::timeout), replacing any earlier timer.
     Wait(Wait),
-    /// A read may be answered from any state at or above `index`.
+    /// Serve a pending read from any state at or after `index`.
     ReadReady {
-        /// Which read.
+        /// The id of the read, as passed to `Raft::read`.
         ticket: u64,
-        /// Lowest state that may answer it.
+        /// The minimum applied index at which the read may be served.
         index: LogIndex,
     },
-    /// A read is given up.
+    /// Fail a pending read.
     ReadFailed {
-        /// Which read.
+        /// The id of the read, as passed to `Raft::read`.
         ticket: u64,
     },
-    /// A snapshot came from the leader: the machine becomes it, and it takes the place of the log up to
-    /// there; what stands above stays if the log holds the snapshot's last entry. Waited for like a
-    /// save.
+    /// Install a snapshot received from the leader.
+    ///
+    /// The snapshot replaces the state machine and the log up to its last entry. Later entries are
+    /// kept only if the log contains that entry. As with a save, later work waits until the
+    /// snapshot is durable.
     Install(Snapshot),
-    /// Send the newest snapshot, for a core that leaves this to its user. There it is offered to
-    /// [`compact`](super::Raft::compact).
+    /// Send the newest snapshot to a peer, for a Raft library that does not transfer snapshots
+    /// itself. On the peer, the simulator offers the snapshot to [`compact`](super::Raft::compact).
     SendSnapshot(NodeId),
-    /// The core cannot go on: a finding, with this reason.
+    /// Stop the node because of a fatal error. The simulator reports a failure with this reason.
     Halt(String),
 }
 
-/// How long to wait, by the node's own clock.
+/// The duration of a timer, measured on the node's local clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// An election timeout, drawn anew by the host as the plan of the run says.
+    /// A random election timeout, which the host samples from the range in the run's plan.
     Election,
-    /// A heartbeat's time.
+    /// One heartbeat interval.
     Heartbeat,
-    /// For a leader a heartbeat's time, for everybody else an election timeout.
+    /// One heartbeat interval on a leader, and a random election timeout on any other node.
     ByRole,
-    /// So long: for a core that counts ticks or draws its own timeouts.
+    /// A fixed number of nanoseconds, for a Raft library that counts ticks or randomizes its own
+    /// timeouts.
     For(Ns),
 }
 
-/// One write. What it does not name stays on disk as it is.
+/// One atomic write to the disk. Fields that are `None` leave the stored value unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Save {
-    /// The current term.
+    /// The new current term.
     pub term: Option<Term>,
-    /// The vote; the inner `None` says that there is none in this term. A core that writes it after
-    /// its term takes the liberty [`two_hard_writes`](crate::process::Liberties::two_hard_writes).
+    /// The new vote. `Some(None)` records that the node has not voted in this term.
+    ///
+    /// A core that persists the term and the vote in separate writes must set
+    /// [`two_hard_writes`](crate::process::Liberties::two_hard_writes).
     pub vote: Option<Option<NodeId>>,
-    /// Whatever else the system wants back at its next start, in its own words.
+    /// Opaque bytes to persist, which the Raft library receives back when the node restarts.
     pub words: Option<Bytes>,
-    /// The log: it goes on with these entries after this index, and whatever stood there is gone.
+    /// A change to the log: remove everything after the index, then append the entries.
     pub log: Option<(LogIndex, Vec<Entry>)>,
 }
 
 impl Save {
-    /// Term and vote together.
+    /// Creates a write of the term and the vote together.
     #[must_use]
     pub fn hard(term: Term, vote: Option<NodeId>) -> Self {
         Self { term: Some(term), vote: Some(vote), ..Self::default() }
     }
 
-    /// The term alone; its vote follows in a write of its own.
+    /// Creates a write of the term alone, for a Raft library that persists the vote separately.
     #[must_use]
     pub fn term(term: Term) -> Self {
         Self { term: Some(term), ..Self::default() }
     }
 
-    /// The log goes on with `entries` after `index`.
+    /// Creates a write that truncates the log after `index` and appends `entries`.
     #[must_use]
     pub fn log(index: LogIndex, entries: Vec<Entry>) -> Self {
         Self { log: Some((index, entries)), ..Self::default() }
     }
 }
 
-/// A machine's state in the place of the entries that led there.
+/// A snapshot of the state machine, which replaces a prefix of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The last entry it stands for.
+    /// The position of the last entry that the snapshot covers.
     pub last: LogPosition,
-    /// The voters in force there.
+    /// The voters as of that entry.
     pub voters: Vec<NodeId>,
-    /// While joint, the voters of the old half.
+    /// The old voters if the configuration is joint, and otherwise empty.
     pub outgoing: Vec<NodeId>,
-    /// The state, opaque. It must arrive as it was given.
+    /// The opaque snapshot data. The Raft library must store and transfer it unchanged.
     pub data: Bytes,
 }
 
 impl Entry {
-    /// An entry that carries a client's command.
+    /// Creates an entry that carries a client command.
     #[must_use]
     pub const fn command(position: LogPosition, payload: Bytes) -> Self {
         Self { position, kind: Self::COMMAND, stamp: 0, label: 0, payload }
     }
 
-    /// An entry that only opens a term, or is the system's own affair.
+    /// Creates a no-op entry. Use it for a leader's first entry in a term and for library-internal
+    /// entries.
     #[must_use]
     pub const fn noop(position: LogPosition) -> Self {
         Self { position, kind: Self::NOOP, stamp: 0, label: 0, payload: Bytes::new() }
