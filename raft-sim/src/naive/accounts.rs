@@ -1,35 +1,37 @@
-//! Accounts that go wrong: what a node lets pile up, each only with the planted bug that does it.
+//! The planted bugs that make a queue exceed its limit.
 //!
-//! The plain system refuses what it cannot take at once, so it has nothing to pile up. Each of
-//! these bugs adds one queue with a stated limit and forgets one half of its upkeep: to look at the
-//! limit, or to give room back. The view shows the queue as any system would. Mistakes seen
-//! elsewhere: counters that go up and not down; proposals kept during an election.
+//! The correct naive Raft rejects whatever it cannot handle immediately, so it has no such queues.
+//! Each of these bugs adds a queue with a declared limit, and then fails either to enforce the
+//! limit or to release capacity. The queue appears in the node's view as it would for any system.
+//! The bugs imitate mistakes in real implementations: counters that are never decremented, and
+//! proposals buffered during an election.
 
 use super::{Bug, Naive};
 use crate::process::{Answer, Effect, Ending, view::Loads};
 
-/// Open proposals.
+/// The declared limit on pending proposals.
 const PENDING_MAX: u64 = 64;
-/// Proposals kept for the next leader, and their bytes.
+/// The declared limit on proposals buffered for the next leader. The next constant limits their
+/// bytes.
 const BUFFERED_MAX: u64 = 1;
 const BUFFERED_BYTES_MAX: u64 = 40;
-/// Open requests of operators.
+/// The declared limit on pending operator requests.
 const REQUESTS_MAX: u64 = 2;
 
-/// What piles up.
+/// The counters and queues that the planted bugs let grow.
 #[derive(Clone, Debug, Default)]
 pub(super) struct QueueCounters {
-    /// Proposals accepted in this boot.
+    /// The number of proposals accepted since the node started.
     accepted: u64,
-    /// Tickets of proposals kept for the next leader.
+    /// The request ids of the proposals buffered for the next leader.
     kept: Vec<u64>,
     kept_bytes: u64,
-    /// Operators' requests in this boot.
+    /// The number of operator requests since the node started.
     asked: u64,
 }
 
 impl Naive {
-    /// An operator asked for something.
+    /// Counts an operator request, if the corresponding bug is enabled.
     pub(super) fn count_request(&mut self) {
         if self.has(Bug::RequestsStayOpen) {
             self.accounts.asked += 1;
@@ -37,12 +39,13 @@ impl Naive {
         }
     }
 
-    /// A proposal of `bytes` was appended.
+    /// Counts a proposal that was appended.
     pub(super) const fn count_proposal(&mut self) {
         self.accounts.accepted += 1;
     }
 
-    /// Between two leaders: a proposal of `bytes` is kept for the next one, if a bug wants it so.
+    /// Buffers a proposal of `bytes` bytes if no leader is known and a planted bug does so. Returns
+    /// `None` otherwise.
     pub(super) fn buffer_proposal(&mut self, bytes: u64) -> Option<Answer> {
         let kept = self.accounts.kept.len() as u64;
         let keeps = self.has(Bug::KeptWithoutLimit)
@@ -56,7 +59,7 @@ impl Naive {
         Some(Answer::Accepted(self.next_ticket))
     }
 
-    /// Somebody leads: what was kept is given back.
+    /// Rejects the buffered proposals once a leader is known.
     pub(super) fn release_buffered(&mut self) {
         if self.leader.is_none() {
             return;
@@ -68,7 +71,7 @@ impl Naive {
         }
     }
 
-    /// Shows the queue that the planted bug is about.
+    /// Reports the size and limit of the queue that the planted bug affects.
     pub(super) fn report_loads(&self, loads: &mut Loads) {
         let QueueCounters { accepted, kept, kept_bytes, asked } = &self.accounts;
         match self.bug {

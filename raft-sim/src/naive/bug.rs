@@ -1,36 +1,47 @@
-//! Planted bugs of the naive system, as data.
+//! The bugs that can be planted in the naive Raft.
 //!
-//! A checker that never fired has shown nothing. Each variant breaks exactly one
-//! rule of the protocol or of the contract with the host; the test of each oracle runs the system
-//! with its bug and must see that oracle speak, and runs it without and must see silence.
+//! An oracle that has never fired may not work. Each bug violates one rule of the protocol or of
+//! the driver contract. The self-test requires the intended oracle to fire with the bug, and no
+//! oracle to fire without it.
 
 use crate::oracle::OracleId;
 
 macro_rules! bugs {
     ($($(#[$doc:meta])* $variant:ident => $name:literal, $breaks:expr;)+) => {
-        /// One planted bug.
+        /// A bug that can be planted in the naive Raft to test an oracle.
+        ///
+        /// # Examples
+        ///
+        /// ```
+        /// use raft_sim::{naive::Bug, oracle::OracleId};
+        ///
+        /// let system = Bug::VoteCleared.as_system();
+        /// assert_eq!(system.name, "naive+vote-cleared");
+        /// assert_eq!(Bug::VoteCleared.breaks(), Some(OracleId::OneVotePerTerm));
+        /// ```
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u8)]
         pub enum Bug { $($(#[$doc])* $variant),+ }
 
         impl Bug {
-            /// Every bug, `None` first.
+            /// All variants, starting with `None`.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
-            /// Name of the system that has this bug.
+            /// Returns the name of the system that has this bug.
             #[must_use]
             pub const fn system(self) -> &'static str {
                 match self { $(Self::$variant => $name),+ }
             }
 
-            /// The naive system with this bug.
+            /// Returns the naive Raft with this bug as a runnable system.
             #[must_use]
             pub fn as_system(self) -> crate::system::System {
                 let kind = crate::process::Kind::of::<super::Naive>(self as u8);
                 crate::system::System::of_kind::<super::Naive>(self.system(), kind)
             }
 
-            /// The invariant that this bug breaks first; `None` for the bug-free system.
+            /// Returns the oracle that should catch this bug, or `None` for the bug-free system and
+            /// for the planted panic.
             #[must_use]
             pub const fn breaks(self) -> Option<OracleId> {
                 match self { $(Self::$variant => $breaks),+ }
@@ -38,7 +49,7 @@ macro_rules! bugs {
 
         }
 
-        /// Every naive system: the bug-free one first, then one for each bug.
+        /// Returns all naive systems: the bug-free one, followed by one for each bug.
         #[must_use]
         pub fn systems() -> Vec<crate::system::System> {
             Bug::ALL.iter().map(|bug| bug.as_system()).collect()
@@ -47,89 +58,95 @@ macro_rules! bugs {
 }
 
 bugs! {
-    /// No bug.
+    /// No bug: the correct naive Raft.
     None => "naive", None;
-    /// After a restart a node that had led its term leads on without asking anyone.
+    /// A leader that restarts resumes leadership of its term without an election.
     ReignResumed => "naive+reign-resumed", Some(OracleId::ElectionSafety);
-    /// A candidate that hears of the winner forgets whom it voted for.
+    /// A candidate clears its vote when it learns of the leader of its term.
     VoteCleared => "naive+vote-cleared", Some(OracleId::OneVotePerTerm);
-    /// Half of the voters count as a majority.
+    /// A candidate treats half of the voters as a majority.
     HalfIsMajority => "naive+half-is-majority", Some(OracleId::LeaderHoldsDurableQuorum);
     /// A candidate counts its own vote before it is durable.
     SelfVoteEarly => "naive+self-vote-early", Some(OracleId::LeaderHoldsDurableQuorum);
-    /// A follower takes over the leader's commit index even when it is lower than its own.
+    /// A follower adopts the leader's commit index even if it is lower than its own.
     CommitRegress => "naive+commit-regress", Some(OracleId::Monotone);
-    /// A leader takes over a follower's match even when it is older.
+    /// A leader overwrites a follower's match index with the lower value from a stale response.
     MatchAssigned => "naive+match-assigned", Some(OracleId::Monotone);
-    /// A leader cuts its own log back to a follower that refused an append.
+    /// A leader truncates its own log to match a follower that rejected an append.
     LeaderTruncates => "naive+leader-truncates", Some(OracleId::LeaderAppendOnly);
-    /// A follower does not compare the term of the entry before the new ones.
+    /// A follower does not check the term of the entry that precedes the appended ones.
     PrevCheckSkipped => "naive+prev-check-skipped", Some(OracleId::LogMatching);
-    /// A voter does not compare logs.
+    /// A voter grants its vote without checking that the candidate's log is up to date.
     VoteWithoutLog => "naive+vote-without-log", Some(OracleId::LeaderCompleteness);
-    /// A leader first finishes what it took over, and commits it by counting copies; its own
-    /// entries are sent only after some election timeouts.
+    /// A leader commits entries of earlier terms by counting replicas. To expose this, it delays
+    /// sending its own entries for a few election timeouts.
     OldTermCommit => "naive+old-term-commit", Some(OracleId::LeaderCompleteness);
-    /// A follower's commit is bounded by its last entry, verified or not.
+    /// A follower bounds its commit index by its last entry, rather than by the last entry known to
+    /// match the leader's.
     CommitByLast => "naive+commit-by-last", Some(OracleId::CommittedImmutable);
-    /// A stale append cuts off what came after it.
+    /// A follower truncates its log after the entries of a stale append.
     TruncateOnStale => "naive+truncate-on-stale", Some(OracleId::CommittedImmutable);
-    /// A leader counts its own entries before they are durable.
+    /// A leader counts its own entries towards a commit before they are durable.
     OwnMatchEarly => "naive+own-match-early", Some(OracleId::CommittedDurable);
-    /// A granted vote leaves before it is durable.
+    /// A voter sends its vote before the vote is durable.
     VoteBeforeFsync => "naive+vote-before-fsync", Some(OracleId::PersistBeforeSend);
-    /// RequestVote leaves before the candidate's own vote is durable.
+    /// A candidate sends vote requests before its own vote is durable.
     RequestBeforeFsync => "naive+request-before-fsync", Some(OracleId::PersistBeforeSend);
-    /// An append is acknowledged before it is durable.
+    /// A follower acknowledges an append before the entries are durable.
     AckBeforeFsync => "naive+ack-before-fsync", Some(OracleId::PersistBeforeSend);
-    /// The vote is not written to disk at all.
+    /// The vote is never persisted.
     VoteNotWritten => "naive+vote-not-written", Some(OracleId::PersistBeforeSend);
-    /// A leader hands out what is durable at home, committed or not.
+    /// A leader applies entries that are durable locally but not committed.
     ApplyEarly => "naive+apply-early", Some(OracleId::ApplyOnceInOrder);
-    /// A deposed leader hands out its last applied entry once more.
+    /// A leader that steps down applies its last applied entry again.
     ApplyAgain => "naive+apply-again", Some(OracleId::ApplyOnceInOrder);
-    /// A follower skips an entry when it has many to apply.
+    /// A node skips an entry when it has several to apply.
     ApplySkips => "naive+apply-skips", Some(OracleId::ApplyOnceInOrder);
-    /// Reads are served by whoever believes to lead, without asking.
+    /// A leader serves reads without confirming its leadership with a quorum.
     ReadWithoutRound => "naive+read-without-round", Some(OracleId::ReadFreshness);
-    /// Reads are served before the leader committed anything in its own term.
+    /// A leader serves reads before it has committed an entry of its own term.
     ReadBeforeOwnTerm => "naive+read-before-own-term", Some(OracleId::ReadFreshness);
-    /// The window of appends in flight is not looked at.
+    /// A leader ignores the limit on appends in flight.
     WindowIgnored => "naive+window-ignored", Some(OracleId::Bounded);
-    /// A proposal that ended is counted as open for ever.
+    /// The count of pending proposals is never decremented.
     ProposalsStayOpen => "naive+proposals-stay-open", Some(OracleId::Bounded);
-    /// Between two leaders proposals are kept for the next one, however many there are.
+    /// While no leader is known, proposals are buffered without a limit on their number.
     KeptWithoutLimit => "naive+kept-without-limit", Some(OracleId::Bounded);
-    /// Few enough are kept, however large they are.
+    /// While no leader is known, proposals are buffered without a limit on their size.
     KeptBytesIgnored => "naive+kept-bytes-ignored", Some(OracleId::Bounded);
-    /// What operators ask for never ends.
+    /// Operator requests stay pending forever.
     RequestsStayOpen => "naive+requests-stay-open", Some(OracleId::Bounded);
-    /// A proposal that was cut off and applied later is ended twice.
+    /// A proposal that is applied after its node lost leadership is reported as ended twice.
     TicketTwice => "naive+ticket-twice", Some(OracleId::LaneOrder);
-    /// The entry at the end of a large write is handed out in a write of its own, before the rest.
+    /// The last entry of a batch is emitted in a separate write, before the entries that precede
+    /// it.
     WritesSwapped => "naive+writes-swapped", Some(OracleId::LaneOrder);
-    /// Election timeouts depend on a counter shared by the whole process.
+    /// Election timeouts depend on a global counter, which makes runs nondeterministic.
     HiddenCounter => "naive+hidden-counter", Some(OracleId::Pure);
-    /// The last follower, once it has refused an append, is never sent another.
+    /// The leader never sends entries to its last follower again once that follower has rejected an
+    /// append.
     ProbeStuck => "naive+probe-stuck", Some(OracleId::Converges);
-    /// A follower that has ever heard a leader refuses all candidates for ever.
+    /// A follower that has ever received a message from a leader rejects all candidates forever.
     StickyForEver => "naive+sticky-for-ever", Some(OracleId::Live);
-    /// A candidate that lost keeps waiting and never tries again.
+    /// A candidate that loses an election never starts another.
     CandidateGivesUp => "naive+candidate-gives-up", Some(OracleId::Live);
-    /// A leader that steps down tells clients their open proposals had no effect.
+    /// A leader that steps down reports its pending proposals as rejected, although they may still
+    /// commit.
     RefusedThoughOpen => "naive+refused-though-open", Some(OracleId::NothingLost);
-    /// The node panics when it takes its twentieth entry of its own.
+    /// A leader panics when it appends an entry at index 20 or higher.
     Panics => "naive+panics", None;
-    /// One command in sixteen is garbled by the leader before it is replicated.
+    /// The leader corrupts one command in sixteen before replicating it.
     CommandGarbled => "naive+command-garbled", Some(OracleId::Linearizable);
-    /// A leader that is asked for any change goes on with itself as the only voter.
+    /// On any operator request, the leader makes itself the only voter.
     VotersDropped => "naive+voters-dropped", Some(OracleId::ConfigurationSafety);
-    /// A leader that is asked for any change removes another voter and counts it all the same.
+    /// On any operator request, the leader removes another voter but still counts it towards
+    /// quorums.
     RemovedVoterCounts => "naive+removed-voter-counts", Some(OracleId::OnlyVotersCount);
-    /// A lease is counted from the arrival of the answers instead of from what they answer.
+    /// A leader starts its lease when a response arrives, instead of when the request was sent.
     LeaseFromArrival => "naive+lease-from-arrival", Some(OracleId::LeaseBound);
-    /// A voter listens to candidates whatever it promised to a leader.
+    /// A voter grants a vote during the time in which it has promised its leader not to, which
+    /// undermines the leader's lease.
     PromiseBroken => "naive+promise-broken", Some(OracleId::LeaseBound);
-    /// A snapshot states a later term than that of the entry it ends with.
+    /// A snapshot's metadata has a later term than its last entry.
     SnapshotMisdated => "naive+snapshot-misdated", Some(OracleId::SnapshotAgrees);
 }

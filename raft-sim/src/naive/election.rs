@@ -1,8 +1,8 @@
-//! Elections: ask, vote, count, step down.
+//! Leader election in the naive Raft.
 //!
-//! A vote is a promise kept on disk; two majorities share a node, and that node promises once per
-//! term. Pre-Vote asks first, so a node that cannot win disturbs nobody. Thesis §3.4, §3.6.1, §6.2
-//! (check-quorum), §9.6 (Pre-Vote), §4.2.3 (stickiness).
+//! A node persists its vote and votes at most once per term. Any two majorities share a node, so a
+//! term has at most one leader. With Pre-Vote, a node that cannot win does not disrupt the others.
+//! See thesis §3.4, §3.6.1, §6.2 (check-quorum), §9.6 (Pre-Vote) and §4.2.3 (leader stickiness).
 
 use core::sync::atomic::{AtomicU64, Ordering};
 
@@ -15,7 +15,7 @@ use crate::{
     units::Ns,
 };
 
-/// The hidden counter of [`Bug::HiddenCounter`].
+/// The global counter that makes [`Bug::HiddenCounter`] nondeterministic.
 static HIDDEN: AtomicU64 = AtomicU64::new(0);
 
 impl Naive {
@@ -37,7 +37,7 @@ impl Naive {
         self.election_at = self.now.saturating_add(timeout);
     }
 
-    /// Whether this node still has reason to believe in a living leader.
+    /// Returns whether this node assumes that a leader is alive, and therefore rejects candidates.
     fn sticky(&self) -> bool {
         if self.now < self.bound_until {
             return true;
@@ -134,7 +134,8 @@ impl Naive {
         }
     }
 
-    /// Becomes leader once a majority of votes, the own durable one among them, is there.
+    /// Advances a pre-candidate or candidate that has a majority. A candidate counts its own vote
+    /// only once it is durable.
     pub(super) fn count_votes(&mut self) {
         match self.role {
             Role::PreCandidate if self.granted.count_ones() as usize >= self.votes_needed() => {
@@ -181,7 +182,7 @@ impl Naive {
         }
     }
 
-    /// Whether a request of a higher term is not even looked at.
+    /// Returns whether the node ignores vote requests with a higher term.
     pub(super) fn ignores_candidates(&self) -> bool {
         self.knobs.check_quorum && self.sticky() && !self.has(Bug::PromiseBroken)
     }
@@ -189,7 +190,8 @@ impl Naive {
     pub(super) fn on_request_vote(&mut self, from: NodeId, last: LogPosition) {
         let free = self.vote.is_none_or(|holder| holder == from);
         let log_ok = last >= self.last() || self.has(Bug::VoteWithoutLog);
-        // With leases a promise binds within the term as well: others may have moved it.
+        // With leases, the promise not to elect another leader also applies within the current
+        // term, because another message may already have raised the term.
         let bound = self.promise() > 0 && self.vote.is_none() && self.sticky();
         let bound = bound && !self.has(Bug::PromiseBroken);
         let granted = free && log_ok && !bound && self.role != Role::Leader;
@@ -213,7 +215,8 @@ impl Naive {
         }
     }
 
-    /// A leader that no majority has answered for one election timeout steps down.
+    /// Steps down if check-quorum is enabled and no majority has responded within an election
+    /// timeout.
     pub(super) fn check_quorum(&mut self) {
         let alive = self
             .peers

@@ -1,8 +1,9 @@
-//! Leases: reading without asking, for as long as a majority surely elects nobody else.
+//! Leader leases in the naive Raft (thesis §6.4.1).
 //!
-//! Whoever answers a leader promises to wait; the answer repeats the leader's own clock of when it
-//! spoke, which is before anybody heard. From there the promise is counted, made shorter by what
-//! two clocks may differ. Thesis §6.4.1.
+//! A follower that responds to the leader promises not to vote for another candidate for a fixed
+//! time. The response echoes the leader's send time, which precedes the start of the promise. The
+//! leader counts its lease from that time and shortens it by the maximum clock drift. While a
+//! majority of promises is valid, it serves reads without a round of heartbeats.
 
 use raft_core::{NodeId, Role};
 
@@ -10,12 +11,14 @@ use super::{Bug, Naive};
 use crate::units::Ns;
 
 impl Naive {
-    /// For how long from hearing a leader this node elects nobody else; 0 without leases.
+    /// Returns how long this node promises not to elect another leader after a message from the
+    /// current one, or 0 if leases are disabled.
     pub(super) fn promise(&self) -> Ns {
         if self.knobs.lease && self.knobs.check_quorum { self.knobs.election_ns } else { 0 }
     }
 
-    /// `from` answered what was sent when our clock said `heard`.
+    /// Records that `from` will not elect another leader for `promise` nanoseconds. It promised
+    /// this in response to a message that was sent at local time `heard`.
     pub(super) fn on_promise(&mut self, from: NodeId, heard: Ns, promise: Ns) {
         if self.role != Role::Leader {
             return;
@@ -31,14 +34,15 @@ impl Naive {
         }
     }
 
-    /// Whether reads may be served without asking anybody.
+    /// Returns whether this node is the leader and holds a valid lease.
     pub(super) fn has_lease(&self) -> bool {
         let bound = self.peers.iter().filter(|peer| peer.promised_until > self.now).count();
         let opened = self.commit >= self.term_start;
         self.role == Role::Leader && opened && self.promise() > 0 && bound + 1 >= self.quorum()
     }
 
-    /// How long ago this node surely was in touch with a working leader.
+    /// Returns the time since this node was last known to be in contact with a working leader, or
+    /// with a quorum if it is the leader.
     pub(super) fn staleness(&self) -> Option<Ns> {
         if self.role != Role::Leader {
             return self.leader_contact_at.map(|at| self.now.saturating_sub(at));

@@ -1,8 +1,8 @@
-//! What naive nodes say to each other.
+//! The messages of the naive Raft.
 //!
-//! Three questions (would you vote for me, vote for me, take these entries) and their answers. A
-//! heartbeat is an append without entries. Thesis Fig. 3.1 (RequestVote, AppendEntries), §9.6
-//! (Pre-Vote), §6.4 (rounds).
+//! There are three requests (Pre-Vote, RequestVote and AppendEntries) and their responses. A
+//! heartbeat is an append without entries. See thesis Figure 3.1, §9.6 (Pre-Vote) and §6.4
+//! (heartbeat rounds for reads).
 
 use raft_core::{LogIndex, LogPosition, NodeId, Term};
 
@@ -12,67 +12,68 @@ use crate::{
     units::Ns,
 };
 
-/// One message. `term` is always the sender's.
+/// A message between naive Raft nodes.
 #[derive(Clone, Debug)]
 pub struct Message {
-    /// Sender's term.
+    /// The sender's current term, also in a Pre-Vote request.
     pub term: Term,
-    /// What it says.
+    /// The request or response.
     pub body: Body,
 }
 
-/// What a message says.
+/// The contents of a naive Raft message.
 #[derive(Clone, Debug)]
 pub enum Body {
-    /// Would you vote for me in the next term?
+    /// Asks whether the receiver would vote for the sender in the next term.
     PreVote {
-        /// Which attempt, so that a late answer is not counted for another.
+        /// The number of this attempt, so that a late response is not counted for a later one.
         round: u64,
-        /// The asker's last entry.
+        /// The position of the sender's last log entry.
         last: LogPosition,
     },
-    /// Answer to [`Body::PreVote`].
+    /// The response to [`Body::PreVote`].
     PreVoteReply {
-        /// Which attempt.
+        /// The attempt number from the request.
         round: u64,
-        /// Yes or no.
+        /// Whether the sender would grant its vote.
         granted: bool,
     },
-    /// Vote for me in this term.
+    /// Requests the receiver's vote in the sender's term.
     RequestVote {
-        /// The candidate's last entry.
+        /// The position of the candidate's last log entry.
         last: LogPosition,
     },
-    /// Answer to [`Body::RequestVote`].
+    /// The response to [`Body::RequestVote`].
     VoteReply {
-        /// The vote's owner if granted.
+        /// The candidate that receives the vote, or `None` for a rejection.
         granted: Option<NodeId>,
     },
-    /// Entries after `prev`.
+    /// Replicates the entries that follow `prev`.
     Append {
-        /// The entry before them.
+        /// The position of the entry before the first of `entries`.
         prev: LogPosition,
-        /// The entries; none in a heartbeat.
+        /// The entries to append. This is empty in a heartbeat.
         entries: Vec<Entry>,
         /// The leader's commit index.
         commit: LogIndex,
-        /// The latest round of heartbeats begun for reads.
+        /// The number of the latest heartbeat round started for reads.
         round: u64,
-        /// The leader's clock when it made this.
+        /// The leader's local time when it created the message.
         sent_at: Ns,
     },
-    /// Answer to [`Body::Append`].
+    /// The response to [`Body::Append`].
     AppendReply {
-        /// Whether `prev` matched.
+        /// Whether the follower's log contained `prev`.
         accepted: bool,
-        /// Accepted: everything up to here equals the leader's log and is durable. Refused: the
-        /// leader may try from here.
+        /// If accepted, the index up to which the follower's log is durable and matches the
+        /// leader's. If rejected, a hint for the `prev` index of the leader's next attempt.
         upto: LogIndex,
-        /// The round of the append answered.
+        /// The `round` of the append.
         round: u64,
-        /// The leader's clock as the append answered said.
+        /// The `sent_at` time of the append.
         heard: Ns,
-        /// For how long from hearing it the sender elects nobody else; 0 for no promise.
+        /// The time after receiving the append for which the sender votes for no other candidate,
+        /// in nanoseconds, or 0 for no promise.
         promise: Ns,
     },
 }
@@ -91,7 +92,7 @@ impl Body {
     }
 }
 
-/// What the simulator may know about `message`.
+/// Returns a summary of `message` (kind, term, indexes) for the simulator's invariant checks.
 pub(super) fn label(message: &Message) -> MessageLabel {
     let zero = LogIndex::ZERO;
     let (first, last, claim) = match &message.body {
@@ -116,7 +117,7 @@ pub(super) fn label(message: &Message) -> MessageLabel {
     label
 }
 
-/// Folds everything `message` says into `digest`.
+/// Adds the entire contents of `message` to `digest`.
 pub(super) fn digest(message: &Message, digest: &mut Digest) {
     digest.word(message.term.0);
     digest.word(u64::from(message.body.kind().0));

@@ -1,9 +1,10 @@
-//! A small, deliberately plain Raft with its bugs as data.
+//! A deliberately simple Raft implementation with optional planted bugs.
 //!
-//! The shortest Raft that keeps every promise: one gate for all messages, the whole log in memory,
-//! no cleverness in replication. It is the second system behind [`Process`], so nothing in the
-//! simulator can quietly depend on our own core; and with a [`Bug`] it is what shows that each
-//! oracle can speak. Thesis chapter 3, §6.2, §6.4, §9.6.
+//! The naive Raft holds every message until all earlier state changes are durable, keeps its whole
+//! log in memory, and does not optimize replication. It has two purposes. As a second
+//! implementation of [`Process`], it keeps the simulator from depending on details of `raft-core`.
+//! With a [`Bug`] enabled, it shows that each oracle can detect a violation. It follows thesis
+//! chapter 3, §6.2, §6.4 and §9.6.
 
 mod accounts;
 mod bug;
@@ -33,23 +34,24 @@ use crate::{
     units::Ns,
 };
 
-/// What a leader knows of one follower.
+/// A leader's replication state for one follower.
 #[derive(Clone, Debug)]
 struct Peer {
     peer: NodeId,
     matched: LogIndex,
     next: LogIndex,
-    /// Last index of each append on its way.
+    /// The last index of each append in flight.
     inflight: VecDeque<LogIndex>,
-    /// Where the logs agree is not known yet: one append at a time.
+    /// Whether the leader is still searching for the match point, with one append in flight at a
+    /// time.
     probing: bool,
     probe_sent: bool,
     refused: bool,
     last_reply_at: Ns,
-    /// Latest round it has acknowledged.
+    /// The latest heartbeat round that the follower has acknowledged.
     round: u64,
-    /// The newest of our sendings it has answered, by our clock, and until when it surely elects
-    /// nobody else.
+    /// The send time, on the leader's clock, of the newest append that the follower has answered.
+    /// The next field is the end of its vote promise.
     answered: Ns,
     promised_until: Ns,
 }
@@ -72,7 +74,7 @@ impl Peer {
     }
 }
 
-/// A proposal whose end is not known yet.
+/// A proposal whose outcome is not yet known.
 #[derive(Clone, Copy, Debug)]
 struct PendingProposal {
     ticket: u64,
@@ -80,15 +82,15 @@ struct PendingProposal {
     term: Term,
 }
 
-/// One naive node; the system's variant is the number of its [`Bug`].
+/// One node of the naive Raft. The system's variant number selects its [`Bug`].
 #[derive(Clone, Debug)]
 pub struct Naive {
     bug: Bug,
     id: NodeId,
     voters: Vec<NodeId>,
-    /// [`Bug::VotersDropped`] has struck.
+    /// Whether [`Bug::VotersDropped`] has been triggered.
     alone: bool,
-    /// Whom [`Bug::RemovedVoterCounts`] removed.
+    /// The voter that [`Bug::RemovedVoterCounts`] removed.
     removed: Option<NodeId>,
     knobs: Knobs,
     random: u64,
@@ -97,26 +99,27 @@ pub struct Naive {
     term: Term,
     vote: Option<NodeId>,
     leader: Option<NodeId>,
-    /// Entry `i` has index `i + 1`.
+    /// The whole log. Element `i` has log index `i + 1`.
     log: Vec<Entry>,
     commit: LogIndex,
-    /// Last index handed out for apply.
+    /// The last index passed to the state machine.
     emitted: LogIndex,
     applied: LogIndex,
     store: Store,
     election_at: Ns,
     heartbeat_at: Ns,
-    /// When it last began to lead.
+    /// The local time at which the node last became leader.
     leader_since: Ns,
     leader_contact_at: Option<Ns>,
-    /// What was promised before the restart may bind until then.
+    /// The local time until which this node may still be bound by a promise, made before its
+    /// restart, not to elect another leader.
     bound_until: Ns,
-    /// Votes or pre-votes, one bit a voter.
+    /// The votes or pre-votes received, with one bit per voter.
     granted: u32,
-    /// Pre-vote attempts so far.
+    /// The number of Pre-Vote attempts so far.
     round: u64,
     own_vote_gate: u64,
-    /// First index of this leader's term.
+    /// The index of this leader's first entry in its term.
     term_start: LogIndex,
     peers: Vec<Peer>,
     tickets: Vec<PendingProposal>,
@@ -133,7 +136,7 @@ pub struct Naive {
 }
 
 impl Naive {
-    /// Whether this node has `bug`.
+    /// Returns whether `bug` is planted in this node.
     fn has(&self, bug: Bug) -> bool {
         self.bug == bug
     }
@@ -153,7 +156,7 @@ impl Naive {
         self.voters.iter().position(|voter| *voter == node).map_or(0, |at| 1 << at)
     }
 
-    /// The next draw of this node's own generator (a Weyl sequence, mixed).
+    /// Returns the next value of the node's random generator, which is a hashed Weyl sequence.
     fn next_random(&mut self) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut d = Digest::new();
@@ -225,7 +228,7 @@ impl Naive {
         }
         let Message { term, body } = message;
         if let Body::PreVote { round, last } = body {
-            // Asking commits nobody to anything: terms stay as they are.
+            // A Pre-Vote request never changes the receiver's term.
             self.on_pre_vote(from, term, round, last);
             return;
         }
@@ -282,15 +285,15 @@ impl Naive {
         }
     }
 
-    /// What [`Bug::VotersDropped`] and [`Bug::RemovedVoterCounts`] do with an operator's request;
-    /// nothing without them.
+    /// Handles an operator request, which has no effect unless it triggers a planted bug such as
+    /// [`Bug::VotersDropped`] or [`Bug::RemovedVoterCounts`].
     fn on_operate(&mut self) {
         self.count_request();
         if self.has(Bug::VotersDropped) && self.role == Role::Leader {
             self.alone = true;
             self.mark(Changed::CONFIGURATION);
         }
-        // Of three or five voters one goes, so a majority is as large as before.
+        // Remove a voter only from an odd number, so that the quorum size stays the same.
         let odd = self.voters.len() >= 3 && self.voters.len() % 2 == 1;
         if self.has(Bug::RemovedVoterCounts) && self.role == Role::Leader && odd {
             self.removed = self.voters.iter().copied().rfind(|voter| *voter != self.id);
@@ -307,10 +310,11 @@ impl Naive {
         self.outbox.push_back(Effect::TakeSnapshot { id: upto.0, meta });
     }
 
-    /// Builds all work that is due.
+    /// Advances the protocol and queues all effects that are due.
     fn settle(&mut self) {
         self.count_votes();
-        // A lone pre-candidate that just became a candidate may already have its majority.
+        // Count again, because a pre-candidate that has just become a candidate may already have a
+        // majority.
         self.count_votes();
         self.advance_commit();
         if self.role == Role::Leader {
@@ -332,7 +336,7 @@ impl Process for Naive {
     const VERSION: &'static str = env!("CARGO_PKG_VERSION");
 
     fn promises() -> Promises {
-        // The whole log stays in memory, and commit waits for the leader's own disk.
+        // The whole log stays in memory, and a commit waits for the leader's own disk.
         Promises {
             reads_log_back: false,
             commits_ahead_of_disk: false,
@@ -493,7 +497,7 @@ impl Process for Naive {
         loads.applying =
             (self.emitted.since(self.applied), u64::from(self.knobs.apply_inflight.max(1)));
         loads.inflight = (inflight, u64::from(self.knobs.inflight_messages.max(1)));
-        // The whole log stays in memory and is not counted as a tail; both are without limit.
+        // The whole log stays in memory, so report no limit on cached entries or bytes.
         loads.tail_entries = (0, u64::MAX);
         loads.tail_bytes = (0, u64::MAX);
         loads.outbox = (self.outbox.len() as u64 + self.store.held(), 4096);

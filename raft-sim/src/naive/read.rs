@@ -1,7 +1,7 @@
-//! Linearizable reads by a round of heartbeats.
+//! Linearizable reads in the naive Raft, confirmed by a round of heartbeats (thesis §6.4).
 //!
-//! A leader that hears from a majority *after* the read arrived was still the leader when it
-//! arrived, so its commit index of that moment covers every acknowledged write. Thesis §6.4.
+//! If a majority responds to a heartbeat sent *after* a read arrived, the node was still the leader
+//! on arrival. Its commit index at that time therefore covers every acknowledged write.
 
 use raft_core::{LogIndex, Role};
 
@@ -11,7 +11,7 @@ use crate::{
     workload::reads::{Level, Wanted},
 };
 
-/// One read waiting for its round.
+/// A read that waits for its heartbeat round to be confirmed and its index to be applied.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingRead {
     pub(super) ticket: u64,
@@ -19,7 +19,7 @@ pub(super) struct PendingRead {
     round: u64,
 }
 
-/// Reads open at once.
+/// The maximum number of pending reads.
 pub(super) const READS_MAX: usize = 256;
 
 impl Naive {
@@ -27,7 +27,8 @@ impl Naive {
         self.on_leader_read(LogIndex::ZERO, false)
     }
 
-    /// A read at a chosen level; one through the log is confirmed by a round like any other.
+    /// Starts a read at the requested level. A read through the log is served like an ordinary
+    /// linearizable read.
     pub(super) fn on_read_with(&mut self, wanted: Wanted) -> Answer {
         match wanted.level {
             Level::Linearizable | Level::ThroughLog => self.on_leader_read(wanted.least, false),
@@ -52,8 +53,8 @@ impl Naive {
         if self.reads.len() >= READS_MAX {
             return Answer::Refused { why: "queue-full", hint: Some(self.id) };
         }
-        // Before anything of its own term is committed a leader does not know how far the
-        // commit index really is; the start of its term is not below it.
+        // A new leader does not know the true commit index until it commits an entry of its own
+        // term. The index of that entry is a safe upper bound.
         let floor = if self.has(Bug::ReadBeforeOwnTerm) { LogIndex::ZERO } else { self.term_start };
         if lease && !self.has_lease() {
             return Answer::Refused { why: "no-lease", hint: Some(self.id) };
@@ -64,13 +65,13 @@ impl Naive {
         }
         self.next_read += 1;
         let index = self.commit.max(floor).max(least);
-        // Round 0 was answered by everybody.
+        // Round 0 always counts as confirmed, so a lease read needs no heartbeats.
         let round = if lease { 0 } else { self.read_round };
         self.reads.push(PendingRead { ticket: self.next_read, index, round });
         Answer::Accepted(self.next_read)
     }
 
-    /// Answers the reads whose round a majority has acknowledged.
+    /// Serves the reads whose round a majority has acknowledged and whose index has been applied.
     pub(super) fn serve_reads(&mut self) {
         if self.reads.is_empty() {
             return;

@@ -1,9 +1,9 @@
-//! Replication: what a leader sends, what a follower takes, what is committed.
+//! Log replication and commitment in the naive Raft (thesis §3.5 and §3.6.2).
 //!
-//! An append names the entry before its first one; a follower that holds that very entry holds
-//! everything before it too. A leader probes with one message at a time until it knows where the
-//! logs agree, then keeps a window of appends in flight. Thesis §3.5, §3.6.2 (only entries of the
-//! own term are committed by counting).
+//! An append names the entry that precedes its first one. A follower that has that entry also has
+//! all earlier ones. The leader probes with one append at a time until it finds the match point,
+//! and then keeps a window of appends in flight. It commits by counting replicas only for entries
+//! of its own term.
 
 use bytes::Bytes;
 use raft_core::{LogIndex, LogPosition, NodeId, Role};
@@ -14,7 +14,7 @@ use crate::{
     units::Ns,
 };
 
-/// Uncommitted entries a leader keeps before it refuses proposals.
+/// The number of uncommitted entries at which a leader rejects proposals.
 pub(super) const UNCOMMITTED_MAX: u64 = 1024;
 
 impl Naive {
@@ -49,7 +49,8 @@ impl Naive {
         Answer::Accepted(self.next_ticket)
     }
 
-    /// The last entry that is sent. [`Bug::OldTermCommit`] sends nothing of its own at first.
+    /// Returns the last index that the leader may send. With [`Bug::OldTermCommit`], this initially
+    /// excludes the leader's own entries.
     fn sent_upto(&self) -> LogIndex {
         let finishes = self.now < self.leader_since.saturating_add(4 * self.knobs.election_ns);
         if self.has(Bug::OldTermCommit) && finishes {
@@ -71,7 +72,7 @@ impl Naive {
         self.heartbeat_at = self.now.saturating_add(self.knobs.heartbeat_ns.max(1));
     }
 
-    /// Sends what each peer lacks, as far as its window goes.
+    /// Sends each follower the entries that it lacks, within its in-flight window.
     pub(super) fn replicate(&mut self) {
         let last = self.sent_upto();
         for at in 0..self.peers.len() {
@@ -178,7 +179,8 @@ impl Naive {
         }
     }
 
-    /// `None` if `prev` matches our log; else where the leader may try next.
+    /// Returns `None` if the log contains `prev`, and otherwise the index from which the leader
+    /// should retry.
     fn rejection_hint(&self, prev: LogPosition) -> Option<LogIndex> {
         let last = self.last().index;
         if prev.index > last {
@@ -188,7 +190,7 @@ impl Naive {
         if ours.term == prev.term || self.has(Bug::PrevCheckSkipped) {
             return None;
         }
-        // Skip the whole conflicting term at once, but never below what is committed.
+        // Skip the whole conflicting term, but never go below the commit index.
         let mut hint = prev.index.prev();
         while hint > self.commit && self.position(hint).term == ours.term {
             hint = hint.prev();
@@ -281,7 +283,8 @@ impl Naive {
         self.mark(Changed::PEERS);
     }
 
-    /// Raises the commit index to what a majority holds durably.
+    /// Raises the commit index to the highest entry of the current term that is durable on a
+    /// majority.
     pub(super) fn advance_commit(&mut self) {
         if self.role != Role::Leader {
             return;
@@ -304,7 +307,7 @@ impl Naive {
         }
     }
 
-    /// Hands committed and durable entries to the machine, as far as the window goes.
+    /// Passes committed, locally durable entries to the state machine, within the apply window.
     pub(super) fn apply(&mut self) {
         let mut ready = self.commit.min(self.store.durable);
         if self.has(Bug::ApplyEarly) && self.role == Role::Leader {
@@ -340,7 +343,8 @@ impl Naive {
         }
     }
 
-    /// The open ticket of the entry at `index`; ends those that lost this place to another entry.
+    /// Returns the request id of the pending proposal at `index`, if any. Proposals at that index
+    /// from another term are ended as superseded.
     fn ticket_of(&mut self, index: LogIndex) -> Option<u64> {
         if self.tickets.is_empty() {
             return None;
@@ -363,7 +367,8 @@ impl Naive {
         found
     }
 
-    /// Closes the tickets of the entries just handed out.
+    /// Removes the pending proposals whose entries were just passed to the state machine: `count`
+    /// consecutive request ids from `first_ticket`.
     fn close_tickets(&mut self, first_ticket: u64, count: u64) {
         self.tickets.retain(|open| open.ticket.wrapping_sub(first_ticket) >= count);
         if self.has(Bug::TicketTwice) && self.role != Role::Leader {

@@ -1,8 +1,7 @@
-//! What a naive node has asked its disk to keep, and what waits for it.
+//! Persistence in the naive Raft: pending writes, and the messages that wait for them.
 //!
-//! One plain rule instead of a gate per message kind: whatever a step wants to say waits until
-//! everything that was dirty at that moment is durable. Slow and safe. Thesis §3.8 (persisted state
-//! before answering), Fig. 3.1.
+//! One rule covers all kinds of message: a message is held until all state that was dirty when it
+//! was created is durable. This is slow but safe. See thesis §3.8 and Figure 3.1.
 
 use std::collections::VecDeque;
 
@@ -11,29 +10,31 @@ use raft_core::{LogIndex, NodeId};
 use super::{Body, Bug, Message, Naive};
 use crate::process::{Effect, HardRecord, view::Changed};
 
-/// One write handed out.
+/// A write in flight.
 #[derive(Clone, Debug)]
 struct PendingWrite {
     sequence: u64,
-    /// Last index on disk once this write and all before it are durable, unless cut since.
+    /// The durable index once this write and all earlier ones are complete. A later truncation
+    /// lowers it.
     mark: LogIndex,
     done: bool,
 }
 
-/// Messages held at most; beyond that the oldest is lost, as the network may lose it.
+/// The maximum number of held messages. Beyond that the oldest is dropped, which is equivalent to
+/// network loss.
 const HELD_MAX: usize = 1024;
 
-/// The disk as the node knows it.
+/// The node's record of its durable state and pending writes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Store {
-    /// Highest index durable here.
+    /// The highest durable log index.
     pub(super) durable: LogIndex,
     open: VecDeque<PendingWrite>,
-    /// Writes handed out so far.
+    /// The number of writes emitted so far.
     emitted: u64,
-    /// Longest complete prefix of them.
+    /// The length of the prefix of writes that are all complete.
     complete: u64,
-    /// Last index in any write handed out.
+    /// The last log index covered by an emitted write.
     emitted_last: LogIndex,
     truncate_from: Option<LogIndex>,
     hard_dirty: bool,
@@ -45,7 +46,7 @@ impl Store {
         Self { durable: last, emitted_last: last, ..Self::default() }
     }
 
-    /// Writes handed out and not yet known to be complete.
+    /// Returns the number of writes that are not yet part of the durable prefix.
     pub(super) fn pending_writes(&self) -> u64 {
         self.open.len() as u64
     }
@@ -58,7 +59,7 @@ impl Store {
         self.hard_dirty = true;
     }
 
-    /// The log was cut so that `from` is the first index gone.
+    /// Records that the log was truncated, with `from` as the first removed index.
     pub(super) fn log_truncated(&mut self, from: LogIndex) {
         let keep = from.prev();
         self.durable = self.durable.min(keep);
@@ -75,22 +76,24 @@ impl Store {
         self.hard_dirty || self.truncate_from.is_some() || last > self.emitted_last
     }
 
-    /// The write after which everything dirty now is durable.
+    /// Returns the number of the write that must complete before all currently dirty state is
+    /// durable.
     pub(super) fn gate(&self, last: LogIndex) -> u64 {
         self.emitted + u64::from(self.dirty(last))
     }
 
-    /// Whether write number `gate` and all before it are durable.
+    /// Returns whether write number `gate` and all earlier writes are durable.
     pub(super) fn passed(&self, gate: u64) -> bool {
         self.complete >= gate
     }
 
-    /// What was held speaks of an earlier term: forget it.
+    /// Drops all held messages, which belong to an earlier term.
     pub(super) fn forget_held(&mut self) {
         self.held.clear();
     }
 
-    /// The candidacy is over: what was held of it speaks of a log that may change now.
+    /// Drops held vote requests when a candidacy ends, because the log that they describe may now
+    /// change.
     pub(super) fn forget_requests(&mut self) {
         self.held.retain(|(_, _, message)| {
             !matches!(message.body, Body::RequestVote { .. } | Body::PreVote { .. })
@@ -126,13 +129,13 @@ impl Naive {
         }
     }
 
-    /// Says `message` to `to` once everything dirty now is durable.
+    /// Queues `message` to be sent once all currently dirty state is durable.
     pub(super) fn send_when_durable(&mut self, to: NodeId, message: Message) {
         let gate = self.store.gate(self.last().index);
         self.hold(gate, to, message);
     }
 
-    /// Says `message` to `to` without waiting for the disk: only the planted bugs do.
+    /// Queues `message` without waiting for the disk. Only planted bugs use this.
     pub(super) fn send_immediately(&mut self, to: NodeId, message: Message) {
         self.hold(0, to, message);
     }
@@ -144,7 +147,7 @@ impl Naive {
         self.store.held.push_back((gate, to, message));
     }
 
-    /// Hands out everything dirty as one write, if the window has room.
+    /// Emits all dirty state as one write, unless the limit on writes in flight has been reached.
     pub(super) fn persist(&mut self) {
         let last = self.last().index;
         let window = self.knobs.persist_inflight.max(1) as usize;
@@ -190,7 +193,7 @@ impl Naive {
         });
     }
 
-    /// Lets go every held message whose gate has passed, in order.
+    /// Sends, in order, every held message whose required write is durable.
     pub(super) fn release(&mut self) {
         let mut held = core::mem::take(&mut self.store.held);
         held.retain(|(gate, to, message)| {

@@ -1,4 +1,5 @@
-//! Each planted bug is found by the default generator, and by the oracle made for it.
+//! Tests that the `default` profile exposes each planted bug and that the intended oracle catches
+//! it.
 
 use super::{Bug, systems};
 use crate::{
@@ -8,9 +9,9 @@ use crate::{
     system::System,
 };
 
-/// Seeds tried at most for one bug.
+/// The maximum number of seeds tried per bug.
 const SEEDS: u64 = 250;
-/// With its oracle off, a bug is looked for in this many seeds.
+/// The number of seeds searched for a bug when its intended oracle is disabled.
 const OTHER_SEEDS: u64 = 40;
 
 fn drawn(system: &System, seed: u64) -> Schedule {
@@ -28,7 +29,7 @@ fn system_of(bug: Bug) -> System {
     systems()[bug as usize]
 }
 
-/// The first seed in which `bug` is seen by its own oracle.
+/// Returns the first seed in which the intended oracle catches `bug`.
 fn found(bug: Bug) -> u64 {
     let (system, oracle) = (system_of(bug), bug.breaks().unwrap());
     (0..SEEDS)
@@ -39,7 +40,8 @@ fn found(bug: Bug) -> u64 {
         .unwrap_or_else(|| panic!("{} is not found by {oracle} in {SEEDS} seeds", system.name))
 }
 
-/// After al8n/sailing tests, cockroach #23105; seen in WARaft.
+/// Modelled on the tests of al8n/sailing and on CockroachDB issue 23105. A similar bug was seen in
+/// WARaft.
 #[test]
 fn every_bug_is_found_by_its_oracle_and_its_absence_is_clean() {
     let naive = system_of(Bug::None);
@@ -77,8 +79,8 @@ fn every_oracle_has_a_bug() {
     }
 }
 
-/// Whether a patch of the zoo breaks `oracle`, by itself or where the first to object is off: some
-/// ask for more than the naive Raft promises.
+/// Returns whether a patch in the bug zoo triggers `oracle`, either directly or once the first
+/// oracle is disabled. The zoo covers oracles that check more than the naive Raft guarantees.
 fn in_the_zoo(oracle: OracleId) -> bool {
     let zoo = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/zoo")).unwrap();
     let lines = [format!("oracle = \"{oracle}\""), format!("# without it: {oracle}")];
