@@ -1,32 +1,33 @@
-//! Directed links: cut, clogged, or open.
+//! The state of each directed network link: open, cut by a partition, or clogged (holding messages
+//! back).
 //!
-//! A dense table of one small record for each ordered pair of nodes.
+//! The links are stored in a dense table with one record per ordered pair of nodes.
 
 use crate::units::Ns;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Link {
-    /// Cuts in force; they may overlap.
+    /// The number of active partitions that cut this link. Partitions can overlap.
     cut: u16,
-    /// Messages numbered below this were dropped under way.
+    /// In-flight messages with a sequence number below this are dropped on arrival.
     drop_below: u64,
     clogged_until: Ns,
     capacity: u32,
     kept: u32,
 }
 
-/// What a link does with a message that arrives.
+/// The result of a message reaching the end of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Passage {
-    /// Goes through.
+    /// The message is delivered.
     Open,
-    /// Is kept until then.
+    /// The link is clogged and holds the message until the given time.
     Kept(Ns),
-    /// Is gone.
+    /// The message is dropped.
     Dropped,
 }
 
-/// All links.
+/// The state of all directed links between the nodes.
 #[derive(Debug)]
 pub(crate) struct Links {
     nodes: usize,
@@ -42,38 +43,39 @@ impl Links {
         &mut self.table[from * self.nodes + to]
     }
 
-    /// Whether a message may leave from `from` to `to`.
+    /// Returns whether a partition prevents `from` from sending to `to`.
     pub(crate) fn is_cut(&self, from: usize, to: usize) -> bool {
         self.table[from * self.nodes + to].cut > 0
     }
 
-    /// Whether messages pass from `from` to `to`.
+    /// Returns whether the link from `from` to `to` is neither cut nor clogged at `now`.
     pub(crate) fn carries(&self, from: usize, to: usize, now: Ns) -> bool {
         let link = &self.table[from * self.nodes + to];
         link.cut == 0 && link.clogged_until <= now
     }
 
-    /// Cuts the link; messages numbered below `drop_below` do not arrive any more.
+    /// Cuts the link. In-flight messages with a sequence number below `drop_below` are dropped too.
     pub(crate) fn cut(&mut self, from: usize, to: usize, drop_below: u64) {
         let link = self.link(from, to);
         link.cut = link.cut.saturating_add(1);
         link.drop_below = link.drop_below.max(drop_below);
     }
 
-    /// Ends one cut of the link.
+    /// Removes one of the cuts on the link.
     pub(crate) fn join(&mut self, from: usize, to: usize) {
         let link = self.link(from, to);
         link.cut = link.cut.saturating_sub(1);
     }
 
-    /// Clogs the link.
+    /// Clogs the link until time `until`. It holds up to `capacity` messages and drops the rest.
     pub(crate) fn clog(&mut self, from: usize, to: usize, until: Ns, capacity: u32) {
         let link = self.link(from, to);
         link.clogged_until = link.clogged_until.max(until);
         link.capacity = capacity;
     }
 
-    /// What becomes of message `number` arriving at `now`; `kept` if the link kept it before.
+    /// Decides what happens to message `number`, which arrives at `now`. `kept` is set if a clog
+    /// has already held this message.
     pub(crate) fn pass(
         &mut self,
         from: usize,
@@ -103,7 +105,7 @@ impl Links {
         }
     }
 
-    /// Cuts `node` off for good, messages under way included.
+    /// Permanently cuts all links of `node`, and drops the messages in flight on them.
     pub(crate) fn isolate(&mut self, node: usize) {
         for other in 0..self.nodes {
             self.cut(node, other, u64::MAX);

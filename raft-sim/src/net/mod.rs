@@ -1,8 +1,8 @@
-//! The network: which messages are under way, and what the links do to them.
+//! The simulated network: link states and message counters.
 //!
-//! A message is sent once, gets its fate from its identity, and is one or more
-//! entries of the event queue until it arrives. Cuts and clogs are states of directed links that
-//! are looked at when it leaves and when it arrives.
+//! When a message is sent, its identity determines whether it is dropped, delayed or duplicated.
+//! Each copy then waits in the event queue until it arrives. Partitions and clogs are states of
+//! directed links, which are consulted when a message is sent and when it arrives.
 
 pub(crate) mod link;
 pub(crate) mod partition;
@@ -12,16 +12,17 @@ use partition::Cuts;
 
 use crate::random::nth::Nth;
 
-/// The network between `n` nodes.
+/// The simulated network between the nodes of a run.
 #[derive(Debug)]
 pub(crate) struct Net {
-    /// States of links.
+    /// The state of each directed link.
     pub(crate) links: Links,
-    /// Cuts in force.
+    /// The active partitions.
     pub(crate) cuts: Cuts,
-    /// Counts of each sender's messages since it changed role or booted.
+    /// Per sender, counts of similar messages since its last role change or restart. They give each
+    /// message a unique identity.
     pub(crate) nth: Vec<Nth>,
-    /// Messages sent so far.
+    /// The number of messages sent so far.
     pub(crate) sent: u64,
 }
 
@@ -35,7 +36,7 @@ impl Net {
         }
     }
 
-    /// Puts every link in order, except that `cut_off` nodes reach nobody.
+    /// Heals every link, and then permanently isolates the nodes in `cut_off`.
     pub(crate) fn heal(&mut self, cut_off: &[usize]) {
         self.cuts = Cuts::default();
         self.links.clear();

@@ -1,18 +1,18 @@
-//! Partitions: sets of directed links that are cut together and joined together.
+//! Partitions: sets of directed links that are cut together and healed together.
 //!
-//! A shape is resolved to pairs when it begins and the pairs are remembered, so
-//! that its end undoes exactly what it did, whoever leads by then.
+//! A partition's shape is resolved to concrete links when it starts. Healing it therefore restores
+//! exactly those links, even if the leader has changed in the meantime.
 
 use super::link::Links;
 
-/// Cuts in force, by number.
+/// The links cut by each partition, indexed by partition number.
 #[derive(Debug, Default)]
 pub(crate) struct Cuts {
     begun: Vec<Vec<(u8, u8)>>,
 }
 
 impl Cuts {
-    /// Cuts `pairs` and returns the number by which [`Cuts::end`] joins them again.
+    /// Cuts the links in `pairs`. Returns the partition number to pass to [`Cuts::end`].
     pub(crate) fn begin(
         &mut self,
         links: &mut Links,
@@ -26,7 +26,7 @@ impl Cuts {
         (self.begun.len() - 1) as u32
     }
 
-    /// Joins what the cut `number` separated; nothing if it is over already.
+    /// Heals partition `number`. Does nothing if it has already been healed.
     pub(crate) fn end(&mut self, links: &mut Links, number: u32) {
         if let Some(pairs) = self.begun.get_mut(number as usize) {
             for (from, to) in core::mem::take(pairs) {
@@ -36,7 +36,7 @@ impl Cuts {
     }
 }
 
-/// All links of `node` in both directions, among `nodes`.
+/// Returns all links to and from `node` in a network of `nodes` nodes.
 pub(crate) fn all_links_of(node: usize, nodes: usize) -> Vec<(u8, u8)> {
     (0..nodes)
         .filter(|other| *other != node)
