@@ -1,13 +1,13 @@
-//! Which node an observation is about.
+//! Maps an observation to the node that it concerns.
 //!
-//! A violation names a node where one can be named, whichever oracle found it.
+//! This lets a violation name its node, whichever oracle found it.
 
 use raft_core::NodeId;
 
 use super::Observation;
 
 impl Observation<'_> {
-    /// The node it is about, if it names one.
+    /// Returns the node that this observation concerns, if any.
     pub(crate) const fn node(&self) -> Option<NodeId> {
         match self {
             Self::Booted { node, .. }

@@ -1,30 +1,30 @@
-//! A log reduced to hashes: for each index its term, its entry's hash, and the hash of the whole
-//! prefix up to it.
+//! A log reduced to hashes. For each index it stores the term, the entry's hash, and the hash of
+//! the entire prefix up to that index.
 //!
-//! If two logs have the same prefix hash at an index they are equal up to it, so
-//! "holds everything up to `i`" and "the same as the leader's up to `i`" are one comparison.
+//! Two logs with the same prefix hash at an index are equal up to that index, so comparing two log
+//! prefixes takes one comparison.
 
 use raft_core::{LogIndex, LogPosition, Term};
 
 use crate::process::EntryId;
 
-/// The chain hash of the empty log.
+/// The prefix hash of the empty log.
 const START: u64 = 0x1319_8a2e_0370_7344;
 const K1: u64 = 0xa076_1d64_78bd_642f;
 const K2: u64 = 0xe703_7ed1_a0b4_28db;
 
-/// One entry of a mirrored log.
+/// One entry of a hashed log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Link {
-    /// Term of the entry.
+    /// The term of the entry.
     pub(super) term: Term,
-    /// Hash of the entry.
+    /// The hash of the entry.
     pub(super) hash: u64,
-    /// Hash of the log up to and including the entry.
+    /// The hash of the log up to and including this entry.
     pub(super) chain: u64,
 }
 
-/// A mirrored log from index 1 on.
+/// The oracles' hashed copy of a log, starting at index 1.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Chain {
     links: Vec<Link>,
@@ -36,34 +36,35 @@ fn fold(chain: u64, hash: u64) -> u64 {
 }
 
 impl Chain {
-    /// An empty log with room for `capacity` entries.
+    /// Creates an empty log with space for `capacity` entries.
     pub(super) fn with_capacity(capacity: usize) -> Self {
         Self { links: Vec::with_capacity(capacity) }
     }
 
-    /// Last index, 0 when empty.
+    /// Returns the last index, or 0 if the log is empty.
     pub(super) fn last(&self) -> LogIndex {
         LogIndex(self.links.len() as u64)
     }
 
-    /// The entry at `index`.
+    /// Returns the entry at `index`, if there is one.
     pub(super) fn link(&self, index: LogIndex) -> Option<Link> {
         let at = index.0.checked_sub(1)?;
         self.links.get(usize::try_from(at).ok()?).copied()
     }
 
-    /// The prefix hash at `index`; index 0 always has one, indexes beyond the end have none.
+    /// Returns the prefix hash at `index`, or `None` if the index is beyond the end. Index 0 has
+    /// the hash of the empty log.
     pub(super) fn at(&self, index: LogIndex) -> Option<u64> {
         if index == LogIndex::ZERO { Some(START) } else { self.link(index).map(|l| l.chain) }
     }
 
-    /// Whether the log has an entry at `position`, or `position` is before the first.
+    /// Returns whether the log has an entry at `position`. The zero position is in every log.
     pub(super) fn has(&self, position: LogPosition) -> bool {
         position == LogPosition::ZERO
             || self.link(position.index).is_some_and(|l| l.term == position.term)
     }
 
-    /// The highest index up to which both logs are equal.
+    /// Returns the highest index up to which this log and `other` are equal.
     pub(super) fn shares_with(&self, other: &Self) -> LogIndex {
         let (mut equal, mut above) = (0, self.last().min(other.last()).0 + 1);
         while above - equal > 1 {
@@ -77,13 +78,13 @@ impl Chain {
         LogIndex(equal)
     }
 
-    /// Removes `from` and everything after it.
+    /// Removes the entry at `from` and all later entries.
     pub(super) fn truncate_from(&mut self, from: LogIndex) {
         self.links.truncate(usize::try_from(from.prev().0).unwrap_or(usize::MAX));
     }
 
-    /// Appends an entry after the last one and returns its link. The entry's own index is not
-    /// looked at: callers have judged it.
+    /// Appends `entry` and returns its hashed form. The entry's index is not checked, because
+    /// callers do that.
     pub(super) fn push(&mut self, entry: EntryId) -> Link {
         let before = self.links.last().map_or(START, |l| l.chain);
         let link =
@@ -92,7 +93,8 @@ impl Chain {
         link
     }
 
-    /// Copies the entry at the next index from `other`, if it has one.
+    /// Copies the entry at this log's next index from `other`. Returns whether `other` has such an
+    /// entry.
     pub(super) fn push_from(&mut self, other: &Self) -> bool {
         match other.links.get(self.links.len()) {
             Some(link) => {
@@ -103,14 +105,15 @@ impl Chain {
         }
     }
 
-    /// Whether replacing `from` and everything after it by `entries` changes or removes an entry.
+    /// Returns whether replacing the entries from index `from` on with `entries` would change or
+    /// remove an existing entry.
     pub(super) fn differs(&self, from: LogIndex, entries: &[EntryId]) -> bool {
         let old = self.links.get(from.prev().0 as usize..).unwrap_or_default();
         old.len() > entries.len()
             || old.iter().zip(entries).any(|(l, e)| l.hash != e.hash || l.term != e.position.term)
     }
 
-    /// Makes the log equal to `log` and returns the first index that changed, if one did.
+    /// Makes this log equal to `log`, and returns the first index that changed, if any.
     pub(super) fn become_log(&mut self, log: &[EntryId]) -> Option<LogIndex> {
         let same = self
             .links

@@ -95,7 +95,8 @@ pub(crate) struct NodeFaults {
     pub(crate) unrepaired: bool,
 }
 
-/// The kinds of request for which a node issues tickets.
+/// The kinds of request to which a node assigns an id (a ticket) in order to report the result
+/// later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequestKind {
     Proposal,
@@ -162,7 +163,7 @@ pub(crate) trait Cluster {
     fn command_bytes_max(&self) -> u64;
     /// Whether the nodes run the state machine layer, which queues and retries requests itself.
     fn has_layer(&self) -> bool;
-    /// Whether all nodes that can still take part run the newest protocol level.
+    /// Whether all nodes that can still take part run the newest protocol version.
     fn all_upgraded(&self) -> bool;
     /// Whether a majority has been lost in this run.
     fn majority_lost(&self) -> bool;

@@ -1,10 +1,10 @@
-//! Who was in touch with whom, and when, by true time.
+//! Tracks, in simulated time, when leaders and followers were last in contact.
 //!
-//! A promise to a leader and the age of a local answer both begin with a message that was heard,
-//! and nobody in the cluster knows when it was sent but its sender, by a clock that may be wrong.
-//! The simulator knows both ends: for each round of a leader the moment its first message to a peer
-//! left, and for each node the moment a leader last reached it. Thesis §6.4.1: promises are counted
-//! from when the leader spoke.
+//! Vote promises and the staleness of local reads are both measured from a message. Only the sender
+//! knows when that message was sent, and only by its own drifting clock. The simulator knows the
+//! true times: it records when each round of a leader was first sent to each peer, and when each
+//! node last received a message from a leader. Thesis §6.4.1 measures promises from the time of
+//! sending.
 
 use std::collections::VecDeque;
 
@@ -17,15 +17,17 @@ use crate::{
     units::Ns,
 };
 
-/// Arithmetic of clocks is in whole nanoseconds: comparisons give way by so many.
+/// The tolerance of time comparisons, in nanoseconds, which absorbs rounding in clock arithmetic.
 pub(super) const ROUNDING_NS: Ns = 8;
-/// A promise cannot matter this many times its length after it was given.
+/// How long the send time of a heartbeat round is remembered, as a multiple of the time for which
+/// followers promise not to elect another leader.
 const MEMORY: u64 = 16;
-/// Rounds remembered of a leader that nobody promises anything.
+/// The number of recent heartbeat rounds per peer whose send times are always remembered, even if
+/// leases are not in use.
 const ROUNDS_MAX: usize = 256;
 const MILLION: u128 = 1_000_000;
 
-/// When the messages of one round to one peer began to leave.
+/// The time at which a leader sent the first message of one round to one peer.
 #[derive(Clone, Copy, Debug)]
 struct RoundSent {
     term: Term,
@@ -34,35 +36,38 @@ struct RoundSent {
 }
 
 impl RoundSent {
-    /// Rounds of a leader count upwards, and its terms as well.
+    /// Returns the sort key of the round, which is its term and its number.
     const fn when(&self) -> (Term, u64) {
         (self.term, self.round)
     }
 }
 
-/// The newest thing a peer has answered of what this leader said.
+/// The term and send time of the latest round to which a peer has replied.
 #[derive(Clone, Copy, Debug)]
 struct RoundReplied {
     term: Term,
     at: Ns,
 }
 
-/// What is remembered.
+/// The contact times between all nodes.
 #[derive(Clone, Debug)]
 pub(super) struct Contacts {
-    /// How far each clock may be off, in millionths.
+    /// The maximum drift of any clock, in parts per million.
     error_ppm: u32,
-    /// By slots of leader and peer, in the order of their rounds.
+    /// The heartbeat rounds that were sent, in order, keyed by the node indexes of the leader and
+    /// the peer.
     spoken: FixedMap<(usize, usize), VecDeque<RoundSent>>,
     answered: FixedMap<(usize, usize), RoundReplied>,
-    /// By slot: when a leader last reached it in this boot.
+    /// For each node, the last time since its latest start at which it received a message from a
+    /// leader.
     reached: Vec<Option<Ns>>,
-    /// By slot: when it last began to lead, or since then was in touch with a quorum of the
-    /// configuration that counted for it at that moment.
+    /// For each node, the time at which it became leader or, if later, its last quorum contact
+    /// under an earlier configuration.
     touched: Vec<Ns>,
-    /// The longest promise stated so far.
+    /// The longest time for which any node has so far promised not to elect another leader.
     longest: Ns,
-    /// Somebody numbers its rounds: without that no answer can be traced back.
+    /// Whether the implementation numbers its rounds. Without round numbers, replies cannot be
+    /// matched to requests.
     rounds: bool,
 }
 
@@ -79,31 +84,33 @@ impl Contacts {
         }
     }
 
-    /// Whether this system says which message an answer answers.
+    /// Returns whether the implementation numbers its rounds, so that replies can be matched to
+    /// requests.
     pub(super) const fn counts_rounds(&self) -> bool {
         self.rounds
     }
 
-    /// A new epoch begins: what was said and heard before is nothing to it.
+    /// Forgets all contacts between nodes when the cluster is forcibly recovered after losing its
+    /// majority.
     pub(super) fn begin_epoch(&mut self) {
         self.spoken.clear();
         self.answered.clear();
         self.reached.fill(None);
     }
 
-    /// The shortest true time in which a clock may show `local`.
+    /// Returns the shortest true duration that a drifting clock can measure as `local`.
     pub(super) fn at_least(&self, local: Ns) -> Ns {
         let true_ns = u128::from(local) * MILLION / (MILLION + u128::from(self.error_ppm));
         Ns::try_from(true_ns).unwrap_or(Ns::MAX)
     }
 
-    /// The longest true time in which a clock may show `local`.
+    /// Returns the longest true duration that a drifting clock can measure as `local`.
     pub(super) fn at_most(&self, local: Ns) -> Ns {
         let slow = MILLION.saturating_sub(u128::from(self.error_ppm)).max(1);
         Ns::try_from(u128::from(local) * MILLION / slow).unwrap_or(Ns::MAX)
     }
 
-    /// A message left the node at `slot`.
+    /// Records that the node with index `slot` sent a message to the node with index `to`.
     pub(super) fn on_sent(&mut self, slot: usize, to: usize, label: &MessageLabel, at: Ns) {
         self.longest = self.longest.max(label.promise);
         if !begins_round(label) || label.round == 0 {
@@ -130,10 +137,11 @@ impl Contacts {
         }
     }
 
-    /// When the messages of `round` began to leave for `peer`.
+    /// Returns the time at which `leader` first sent a message of `round` to `peer`, if that is
+    /// still known.
     pub(super) fn spoken(&self, leader: usize, peer: usize, term: Term, round: u64) -> Option<Ns> {
         let spoken = self.spoken.get(&(leader, peer))?;
-        // Nearly all answers are to the newest round.
+        // Check the latest round first, because nearly all replies belong to it.
         if let Some(newest) = spoken.back().filter(|newest| newest.when() == (term, round)) {
             return Some(newest.at);
         }
@@ -141,7 +149,7 @@ impl Contacts {
         Some(spoken[place].at)
     }
 
-    /// A message reached the node at `slot`.
+    /// Records that the node with index `slot` received a message from the node with index `from`.
     pub(super) fn on_delivered(
         &mut self,
         mirrors: &Mirrors,
@@ -166,18 +174,18 @@ impl Contacts {
         }
     }
 
-    /// A process started: what the one before heard is forgotten.
+    /// Forgets the last leader contact of the node at `slot`, which has restarted.
     pub(super) fn on_boot(&mut self, slot: usize) {
         self.reached[slot] = None;
     }
 
-    /// The node at `slot` leads from now on.
+    /// Records that the node at `slot` became leader at time `at`.
     pub(super) fn on_elected(&mut self, slot: usize, at: Ns) {
         self.touched[slot] = at;
     }
 
-    /// Another configuration is about to count for the node at `slot`. What a quorum of the one
-    /// before had answered stays answered: above all, who decided alone was in touch until now.
+    /// Saves a leader's last quorum contact before its configuration changes. Contact under the old
+    /// configuration stays valid: for example, a sole voter was in contact with a quorum until now.
     pub(super) fn on_configuration(&mut self, mirrors: &Mirrors, slot: usize, at: Ns) {
         let touch = RoleInTerm::of(mirrors, slot);
         if touch.role == Role::Leader {
@@ -185,8 +193,8 @@ impl Contacts {
         }
     }
 
-    /// For how long at most the node at `slot` was out of touch, if it never understates that: a
-    /// follower with a leader, a leader with a quorum; `None` if it never was in touch.
+    /// Returns the time since the node at `slot` was last in contact with a leader or, if it is
+    /// leader, with a quorum. Returns `None` if it never was.
     pub(super) fn age(
         &self,
         mirrors: &Mirrors,
@@ -201,7 +209,8 @@ impl Contacts {
         Some(at.saturating_sub(newest))
     }
 
-    /// The newest moment of which a quorum of the leader at `slot` has answered what it said then.
+    /// Returns the latest time such that a quorum has replied to messages that the leader at `slot`
+    /// sent at or after that time.
     fn quorum_at(&self, mirrors: &Mirrors, slot: usize, view: RoleInTerm, at: Ns) -> Ns {
         let quorum = mirrors.nodes[slot].quorum;
         let mut moments: Vec<(Ns, u64)> = (0..mirrors.nodes.len())
@@ -223,7 +232,7 @@ impl Contacts {
     }
 }
 
-/// As what a node speaks.
+/// A node's role together with its term.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RoleInTerm {
     pub(super) role: Role,

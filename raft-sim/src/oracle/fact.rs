@@ -52,9 +52,9 @@ pub(crate) enum Fact<'a> {
     WriteAccepted,
     /// The node rejected a write for this reason.
     WriteRejected(&'static str),
-    /// The node issued a ticket that is still pending.
+    /// The node gave a new request this id, which a pending request already has.
     TicketReissued(u64),
-    /// The node completed a ticket that is not pending.
+    /// The node reported a result for this request id, but no such request is pending.
     UnknownTicketCompleted(RequestKind, u64),
     /// The node released a read; `staleness` is what it reported for a local read.
     ReadReleased { index: LogIndex, staleness: Option<Ns>, too_stale: bool },
@@ -85,7 +85,8 @@ pub(crate) enum Fact<'a> {
     CompactionImpossible(LogIndex),
     /// The node emitted entries to apply while the snapshot at `install` waits to be installed.
     ApplyDuringInstall { first: LogIndex, install: LogIndex },
-    /// The state machine is about to apply `entry`; `level` is known if levels are mixed.
+    /// The state machine is about to apply `entry`. `level` is the node's protocol version if the
+    /// run mixes versions.
     Applying { entry: &'a Entry, level: Option<u8> },
 
     /// The node asked for a snapshot of its state machine.
@@ -96,7 +97,8 @@ pub(crate) enum Fact<'a> {
     SnapshotStored,
     /// The node emitted a write that publishes a snapshot, which it `received` or made itself.
     SnapshotPublished { meta: &'a SnapshotMeta, received: bool },
-    /// The node published a staged snapshot that is not on its disk.
+    /// The node tried to make the received snapshot with this storage id its current one, but that
+    /// snapshot is not on its disk.
     StageMissing(u64),
     /// The node asked to install a snapshot at this index that is not on its disk.
     SnapshotMissing(LogIndex),
@@ -115,7 +117,8 @@ pub(crate) enum Fact<'a> {
     TransferEnded { id: u64, delivered: bool },
     /// The node started to receive a snapshot from its first byte.
     ReceiveStarted(&'a SnapshotMeta),
-    /// The node discarded a staged snapshot, with these bytes of it if it was incomplete.
+    /// The node discarded a received snapshot without installing it. If the transfer was
+    /// incomplete, this holds the metadata and the number of bytes received.
     ReceiveDiscarded(Option<(&'a SnapshotMeta, usize)>),
     /// The node declared a transfer complete, and the bytes match no snapshot that was sent.
     ReceiveMismatched { meta: &'a SnapshotMeta, from: NodeId },

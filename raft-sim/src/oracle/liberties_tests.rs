@@ -1,4 +1,5 @@
-//! Each liberty ends one false alarm, and nothing beside it: what would be unsafe is still seen.
+//! Tests that each legal but unusual behaviour that an implementation can declare (`Liberties`)
+//! suppresses exactly one false alarm, and that unsafe behaviour is still detected.
 
 use raft_core::{LogIndex, LogPosition, NodeId, Role, Term};
 
@@ -8,13 +9,15 @@ use super::{
 };
 use crate::process::{Claim, Liberties, MessageLabel};
 
-/// Whether `story` ends well for a system that takes `liberties`.
+/// Runs the test scenario `story` with the checks set to tolerate the behaviours in `liberties`,
+/// and returns their verdict.
 fn free(mut kit: Kit, liberties: Liberties, story: impl Fn(&mut Kit) -> Seen) -> Seen {
     kit.oracles = kit.oracles.with_liberties(liberties);
     story(&mut kit)
 }
 
-/// `story` is an alarm of `oracle` for everybody but those who take the liberty.
+/// Asserts that the scenario `story` violates `oracle` by default, and passes once `take` has
+/// declared a deviation.
 #[track_caller]
 fn ends_alarm(
     kit: fn() -> Kit,
@@ -33,7 +36,7 @@ fn three() -> Kit {
     Kit::new(3)
 }
 
-/// n3 has voted for n2 in term 4, which n1 wins.
+/// Makes n3 vote for n2 in term 4, and n1 win that term.
 fn decided(kit: &mut Kit) -> Seen {
     kit.vote(3, 4, 2)?;
     kit.elect(1, 4, &[2])

@@ -1,8 +1,8 @@
-//! Mirrors: what every oracle may know about each node, kept once for all of them.
+//! The oracles' shared copy of the cluster's state.
 //!
-//! Each node has three faces: the log in its memory, what its disk would give back
-//! after any crash from now on, and what its last view said. Beside them stands one ghost that no
-//! node has: everything ever committed. Oracles compare faces; the ghost never forgets.
+//! For each node, the copy holds the in-memory log, the state that would survive a crash, and the
+//! latest reported view. It also holds ghost state that no node has: the log of all entries that
+//! were ever committed. The oracles compare the nodes with each other and with that committed log.
 
 use raft_core::{Incarnation, LogIndex, NodeId, Role, Term};
 
@@ -12,51 +12,53 @@ use crate::{
     process::{EntryId, HardRecord, NodeView},
 };
 
-/// Most nodes a cluster may have: node sets are bits of one word.
+/// The maximum number of nodes, which lets a set of nodes fit into the bits of a `u64`.
 pub(super) const NODES_MAX: usize = 64;
 
-/// What is known about one node.
+/// The oracles' copy of the state of one node.
 #[derive(Clone, Debug)]
 pub(super) struct NodeMirror {
-    /// Whose.
+    /// The id of the node.
     pub(super) id: NodeId,
-    /// Its disk is lost: it is dead for ever, and its id may be another node's by now. What its
-    /// disk held still counts as held, as for any node that is down: who decided relied on it.
+    /// Whether the node's disk is lost, so that this incarnation is permanently down and a new one
+    /// may use its id. The disk's last contents still count, as for any node that is down, because
+    /// earlier commits relied on them.
     pub(super) retired: bool,
-    /// And another one goes on in the same life.
+    /// Whether the disk was wiped and its successor uses the same incarnation number.
     pub(super) replaced: bool,
-    /// Running.
+    /// Whether the node is running.
     pub(super) up: bool,
-    /// Which start.
+    /// The number of the node's current boot.
     pub(super) boot: u64,
-    /// Role in the last view; `Follower` while down.
+    /// The role in the latest view, or `Follower` while the node is down.
     pub(super) role: Role,
-    /// Term in the last view.
+    /// The term in the latest view.
     pub(super) term: Term,
-    /// Commit index in the last view.
+    /// The commit index in the latest view.
     pub(super) commit: LogIndex,
-    /// Applied index in the last view.
+    /// The applied index in the latest view.
     pub(super) applied: LogIndex,
-    /// Index of the entry whose configuration its last view has in force.
+    /// The index of the effective configuration in the latest view.
     pub(super) configuration: LogIndex,
-    /// Reigns begun in this boot.
+    /// The number of times that the node has become leader in this boot.
     pub(super) reigns: u64,
-    /// The log in memory.
+    /// The node's in-memory log.
     pub(super) memory: Chain,
-    /// The log that survives any crash from now on.
+    /// The node's durable log, which survives any crash.
     pub(super) disk: Chain,
-    /// The hard state that survives any crash from now on.
+    /// The node's durable hard state, which survives any crash.
     pub(super) hard: HardRecord,
-    /// Term of the last hard state handed out in this boot.
+    /// The term of the last hard state that the node emitted for writing in this boot.
     pub(super) handed_term: Term,
-    /// Who decides, by the configuration in force there.
+    /// The quorum of the node's effective configuration.
     pub(super) quorum: Quorum,
-    /// The same before the step that is judged; another one only if that step changed it.
+    /// The quorum before the step that is being checked. It differs only if that step changed the
+    /// configuration.
     pub(super) quorum_before: Quorum,
 }
 
-/// Whose agreement decides: a majority of `incoming` and, while joint, of `outgoing` too. Bits by
-/// slot.
+/// The voters of a configuration, as bit sets of node indexes. A quorum is a majority of `incoming`
+/// and, in a joint configuration, also of `outgoing`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Quorum {
     pub(super) incoming: u64,
@@ -64,81 +66,86 @@ pub(super) struct Quorum {
 }
 
 impl Quorum {
-    /// Whether `holders` contains a quorum. The only place that knows what one is.
+    /// Returns whether the bit set `holders` contains a quorum.
     pub(super) fn is_in(self, holders: u64) -> bool {
         let majority = |half: u64| (holders & half).count_ones() * 2 > half.count_ones();
         majority(self.incoming) && (self.outgoing == 0 || majority(self.outgoing))
     }
 
-    /// Everybody who counts.
+    /// Returns the bit set of all voters.
     pub(super) const fn all(self) -> u64 {
         self.incoming | self.outgoing
     }
 }
 
-/// One node's time as the leader of one term.
+/// One continuous period in which a node is the leader of a term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Reign {
-    /// Who.
+    /// The id of the leader.
     pub(super) node: NodeId,
-    /// Slot of `node`.
+    /// The leader's index in the checker's list of nodes.
     pub(super) slot: usize,
-    /// In which start.
+    /// The leader's boot number.
     pub(super) boot: u64,
-    /// Which of its reigns in that start, from 1.
+    /// The number of this period among the node's periods as leader in that boot, starting at 1.
     pub(super) number: u64,
 }
 
-/// What a rise of a node's commit index meant for the ghost.
+/// The result of comparing a node's new commit index with the global committed log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CommitStep {
-    /// The node holds what was committed before, up to its commit index.
+    /// The node's log matches the committed log up to its commit index, and nothing new was
+    /// committed.
     Agrees,
-    /// The ghost grew; it ended at `before`.
+    /// The node committed new entries, which were added to the committed log.
     Advanced {
-        /// Committed length until now.
+        /// The last index of the committed log before this commit.
         before: LogIndex,
     },
-    /// The node's log differs from the ghost at or below `index`.
+    /// The node's log differs from the committed log at or before `index`.
     Conflict {
-        /// Where it was seen.
+        /// The index at which the prefix hashes differ.
         index: LogIndex,
     },
-    /// The commit index lies beyond the node's log.
+    /// The commit index is beyond the end of the node's log.
     BeyondLog,
 }
 
-/// Everything oracles share.
+/// The state that all oracles share: a copy of each node's state, the committed log, and the
+/// history of votes and leaders.
 #[derive(Clone, Debug)]
 pub(super) struct Mirrors {
-    /// By slot; voters first, in ascending order.
+    /// The state of each node. A node's index in this list is called its slot. The initial voters
+    /// come first, in ascending order of id.
     pub(super) nodes: Vec<NodeMirror>,
-    /// The first voters.
+    /// The initial voters.
     first: Quorum,
-    /// Who decided the newest commit.
+    /// The quorum that made the latest commit.
     pub(super) decided: Quorum,
-    /// Everything ever committed.
+    /// The log of all entries that were ever committed.
     pub(super) committed: Chain,
-    /// Its part that needed nobody: what the group was founded with.
+    /// The last index of the bootstrap prefix, which is committed without any quorum.
     pub(super) founded: LogIndex,
-    /// In which terms the ghost grew, and up to where: ascending index.
+    /// Each term in which the committed log grew, with the last index committed in it, in ascending
+    /// order of index.
     commit_terms: Vec<(Term, LogIndex)>,
-    /// (term, candidate) → nodes that ever held that vote durably.
+    /// For each term and candidate, the bit set of nodes that ever persisted that vote.
     votes: FixedMap<(Term, NodeId), u64>,
     reigns: FixedMap<Term, Reign>,
-    /// Terms that had a leader.
+    /// The number of terms that had a leader.
     pub(super) terms: u64,
-    /// Highest term that had a leader.
+    /// The highest term that had a leader.
     pub(super) newest_reign: Term,
-    /// What the epoch began with, if it is not the first.
+    /// The log from which the cluster continued after it was forcibly recovered from the loss of a
+    /// majority, if it was.
     pub(super) kept: Option<KeptLog>,
 }
 
 impl Mirrors {
-    /// Mirrors of `voters`, all down with empty disks.
+    /// Creates the state for `voters`, all of which are down and have empty disks.
     ///
     /// # Panics
-    /// With more than [`NODES_MAX`] voters.
+    /// Panics if there are more than [`NODES_MAX`] voters.
     pub(super) fn new(voters: &[NodeId]) -> Self {
         assert!(voters.len() <= NODES_MAX, "at most {NODES_MAX} voters");
         let mut ids = voters.to_vec();
@@ -162,13 +169,14 @@ impl Mirrors {
         }
     }
 
-    /// The slot of `node`. A node that is not a voter gets one at its first fact.
+    /// Returns the index of `node` in the list of tracked nodes, and adds the node if it is new.
     ///
     /// # Panics
-    /// With more than [`NODES_MAX`] nodes.
+    /// Panics if there are more than [`NODES_MAX`] nodes.
     #[inline]
     pub(super) fn slot(&mut self, node: NodeId) -> usize {
-        // Voters of a plan are numbered from 1: the first guess is nearly always right.
+        // Voters are numbered from 1, so a node's index in the list is nearly always its id minus
+        // 1.
         let guess = node.0.wrapping_sub(1) as usize;
         if self.nodes.get(guess).is_some_and(|n| n.id == node && !n.retired) {
             return guess;
@@ -186,8 +194,8 @@ impl Mirrors {
         self.nodes.len() - 1
     }
 
-    /// The slot of `node` in this life of its disk, the first if none is named: one that was lost
-    /// stays the member that it was, however many others came after it.
+    /// Returns the slot of incarnation `life` of `node`, or of its first incarnation if `life`
+    /// is 0. A lost incarnation keeps its slot, however many successors it has.
     pub(super) fn slot_in_life(&mut self, node: NodeId, life: u64) -> usize {
         let before = life.saturating_sub(1) as usize;
         let mut slots = self
@@ -201,20 +209,22 @@ impl Mirrors {
         }
     }
 
-    /// The disk of `node`, which is down, is gone for good.
+    /// Records that the disk of `node`, which must be down, is permanently lost.
     pub(super) fn retire(&mut self, node: NodeId) {
         let slot = self.slot(node);
         self.nodes[slot].retired = true;
     }
 
-    /// The same, and who comes after it takes its life.
+    /// Records that the disk of `node` was wiped and that its successor keeps the same incarnation
+    /// number.
     pub(super) fn replace(&mut self, node: NodeId) {
         let slot = self.slot(node);
         self.nodes[slot].retired = true;
         self.nodes[slot].replaced = true;
     }
 
-    /// Who decides in a configuration of these voters, which states these lives of their disks.
+    /// Returns the quorum of a configuration with the given voters. `lives` are the incarnations
+    /// that the configuration lists.
     pub(super) fn quorum_of(
         &mut self,
         voters: &[NodeId],
@@ -230,7 +240,8 @@ impl Mirrors {
         Quorum { incoming: bits(voters), outgoing: bits(outgoing) }
     }
 
-    /// Takes over who decides at `slot`, if its view names voters.
+    /// Updates the voter sets recorded for the node with index `slot` from the state that it
+    /// reports, unless it reports no voters.
     pub(super) fn take_quorum(&mut self, slot: usize, view: &NodeView) {
         if view.voters.is_empty() {
             return;
@@ -240,12 +251,12 @@ impl Mirrors {
         self.nodes[slot].quorum = quorum;
     }
 
-    /// A step begins that leaves the configuration at `slot` as it is.
+    /// Records that the current step does not change the configuration of the node at `slot`.
     pub(super) fn keep_quorum(&mut self, slot: usize) {
         self.nodes[slot].quorum_before = self.nodes[slot].quorum;
     }
 
-    /// The id of every committed entry up to `index`.
+    /// Returns the ids of the committed entries up to `index`.
     pub(super) fn committed_ids(&self, index: LogIndex) -> Vec<EntryId> {
         (1..=index.0)
             .map_while(|at| {
@@ -256,17 +267,17 @@ impl Mirrors {
             .collect()
     }
 
-    /// The nodes for which `test` holds, as bits by slot.
+    /// Returns the nodes for which `test` is true, as a bit set of node indexes.
     pub(super) fn which(&self, test: impl Fn(&NodeMirror) -> bool) -> u64 {
         self.nodes.iter().enumerate().fold(0, |set, (slot, n)| set | u64::from(test(n)) << slot)
     }
 
-    /// All of the first voters, as bits by slot.
+    /// Returns the bit set of the initial voters.
     pub(super) fn voters(&self) -> u64 {
         self.first.incoming
     }
 
-    /// Those of `quorum` that are in `set`, for reasons.
+    /// Formats the ids of the voters of `quorum` that are in `set`, for violation messages.
     pub(super) fn names(&self, quorum: Quorum, set: u64) -> String {
         let names: Vec<String> = self
             .nodes
@@ -278,7 +289,8 @@ impl Mirrors {
         if names.is_empty() { "none".to_owned() } else { names.join(", ") }
     }
 
-    /// `of 3 voters only n1, n2`, for reasons.
+    /// Formats the voters of `quorum` that are in `set` as a phrase for violation messages, such as
+    /// `of 3 voters only n1, n2`.
     pub(super) fn of_voters(&self, quorum: Quorum, set: u64) -> String {
         let all = quorum.all().count_ones();
         let voters = if all == 1 { "voter" } else { "voters" };
@@ -286,7 +298,8 @@ impl Mirrors {
         format!("of {all} {voters} {only}{}", self.names(quorum, set))
     }
 
-    /// A process started from this disk. Returns the first disk index that was not as mirrored.
+    /// Records that the node at `slot` booted from the given disk contents. Returns the first index
+    /// at which the log differs from the recorded durable log, if any.
     pub(super) fn boot(
         &mut self,
         slot: usize,
@@ -307,7 +320,8 @@ impl Mirrors {
         changed
     }
 
-    /// A process is gone. Returns the first disk index that was not as mirrored.
+    /// Records that the node at `slot` crashed with the given disk contents. Returns the first
+    /// index at which the log differs from the recorded durable log, if any.
     pub(super) fn crash(
         &mut self,
         slot: usize,
@@ -321,7 +335,7 @@ impl Mirrors {
         node.disk.become_log(log)
     }
 
-    /// This hard state is durable at `slot` now.
+    /// Records that `hard` is now the durable hard state of the node at `slot`.
     pub(super) fn note_hard(&mut self, slot: usize, hard: HardRecord) {
         self.nodes[slot].hard = hard;
         if let Some(vote) = hard.vote {
@@ -329,13 +343,14 @@ impl Mirrors {
         }
     }
 
-    /// The nodes that ever held a vote for `candidate` in `term` durably, as bits by slot. A voter
-    /// may have moved on to a later term since: its vote still counted.
+    /// Returns the bit set of the nodes that ever persisted a vote for `candidate` in `term`. A
+    /// vote still counts after its voter has moved to a later term.
     pub(super) fn durable_votes(&self, term: Term, candidate: NodeId) -> u64 {
         self.votes.get(&(term, candidate)).copied().unwrap_or(0)
     }
 
-    /// The node leads from now on; returns the reign that held the term before, if one did.
+    /// Records that the node at `slot` became leader of `term`. Returns the new leadership period,
+    /// and the earlier one if the term already had a leader.
     pub(super) fn begin_reign(&mut self, slot: usize, term: Term) -> (Reign, Option<Reign>) {
         let node = &mut self.nodes[slot];
         node.reigns += 1;
@@ -349,18 +364,18 @@ impl Mirrors {
         (reign, held)
     }
 
-    /// Whether `term` ever had a leader.
+    /// Returns whether `term` ever had a leader.
     pub(super) fn had_leader(&self, term: Term) -> bool {
         self.reigns.contains_key(&term)
     }
 
-    /// The node that leads `term` right now.
+    /// Returns the node that is currently the leader of `term`, if any.
     pub(super) fn leading(&self, term: Term) -> Option<&NodeMirror> {
         let node = &self.nodes[self.reigns.get(&term)?.slot];
         (node.up && node.role == Role::Leader && node.term == term).then_some(node)
     }
 
-    /// The leader of the highest term that has one right now.
+    /// Returns the running leader with the highest term, if any.
     pub(super) fn leader_now(&self) -> Option<NodeId> {
         self.nodes
             .iter()
@@ -369,7 +384,8 @@ impl Mirrors {
             .map(|n| n.id)
     }
 
-    /// Compares the node's log in memory with the ghost up to `commit` and lets the ghost grow.
+    /// Compares the node's in-memory log with the committed log up to `commit`, and extends the
+    /// committed log if the node has committed more.
     pub(super) fn raise_commit(&mut self, slot: usize, term: Term, commit: LogIndex) -> CommitStep {
         let memory = &self.nodes[slot].memory;
         let before = self.committed.last();
@@ -388,8 +404,8 @@ impl Mirrors {
             return CommitStep::BeyondLog;
         }
         while self.committed.last() < commit && self.committed.push_from(memory) {}
-        // A leader that commits and appends the next configuration in one step decided by the one
-        // before: the change had to wait for this commit.
+        // A leader that commits and appends the next configuration in one step used the previous
+        // quorum, because the change had to wait for this commit.
         let (before_change, now) = (self.nodes[slot].quorum_before, self.nodes[slot].quorum);
         self.decided = now;
         if before_change != now {
@@ -406,13 +422,13 @@ impl Mirrors {
         CommitStep::Advanced { before }
     }
 
-    /// The term in which `index` was committed.
+    /// Returns the term in which `index` was committed.
     pub(super) fn committed_in(&self, index: LogIndex) -> Option<Term> {
         let at = self.commit_terms.partition_point(|(_, upto)| *upto < index);
         self.commit_terms.get(at).map(|(term, _)| *term)
     }
 
-    /// The group begins behind `ids`, which were committed before all terms.
+    /// Records the bootstrap prefix `ids` as committed before any term.
     pub(super) fn found(&mut self, ids: &[EntryId]) {
         for id in ids {
             self.committed.push(*id);
@@ -421,7 +437,8 @@ impl Mirrors {
         self.commit_terms.push((Term::ZERO, self.founded));
     }
 
-    /// Terms begin anew, and what is committed up to `kept` was so before all of them.
+    /// Forgets all terms, votes and leaders after an unsafe recovery from the loss of a majority.
+    /// Entries up to `kept` count as committed before any term, and later ones are dropped.
     pub(super) fn forget_terms(&mut self, kept: LogIndex) {
         self.committed.truncate_from(kept.next());
         self.commit_terms.clear();
@@ -431,7 +448,7 @@ impl Mirrors {
         self.newest_reign = Term::ZERO;
     }
 
-    /// The highest index that was committed by a leader of a term before `term`.
+    /// Returns the highest index that was committed in a term before `term`.
     pub(super) fn committed_before(&self, term: Term) -> LogIndex {
         self.commit_terms
             .iter()
@@ -464,7 +481,7 @@ impl NodeMirror {
         }
     }
 
-    /// Takes over the scalars of a view.
+    /// Copies the role, term and indexes from `view`.
     pub(super) fn take(&mut self, view: &NodeView) {
         self.role = view.role;
         self.term = view.term;
@@ -545,7 +562,7 @@ mod tests {
         assert_eq!(conflict, CommitStep::Conflict { index: LogIndex(1) });
     }
 
-    /// Chains against plain vectors compared entry by entry.
+    /// Compares prefix hashes with an entry-by-entry comparison of plain vectors.
     #[test]
     fn holders_are_those_whose_whole_prefix_is_equal() {
         let mut rng = ChaCha8Rng::seed_from_u64(11);

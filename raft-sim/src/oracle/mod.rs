@@ -1,8 +1,9 @@
-//! Oracles: what must always be true, judged after every event from what anyone can see.
+//! Oracles, which check the invariants of a simulated cluster from its observable behaviour.
 //!
-//! The world tells each fact once, as an [`Observation`]. Oracles keep their own mirrors (logs in
-//! memory, logs on disk, everything ever committed) and compare only what the fact touched, so a
-//! check costs what changed, not what exists. Thesis Fig. 3.2 for the safety properties.
+//! The simulator reports each event once, as an [`Observation`]. The oracles keep their own copies
+//! of the in-memory logs, the durable logs and the committed log, and compare only what an
+//! observation touched. The cost of a check therefore depends on the size of the change, not on the
+//! size of the cluster's state. The safety properties are those of thesis Fig. 3.2.
 
 mod about;
 mod chain;
@@ -69,7 +70,7 @@ macro_rules! oracle_ids {
             /// Every oracle, in the order in which reports list them.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
-            /// The id as written in docs, traces and reports.
+            /// Returns the id of this oracle as it appears in the manual, in traces and in reports.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name),+ }
@@ -79,62 +80,71 @@ macro_rules! oracle_ids {
 }
 
 oracle_ids! {
-    /// At most one reign per term.
+    /// Each term has at most one leader, and that node leads the term only once.
     ElectionSafety => "election-safety",
-    /// At most one vote per node and term, across restarts.
+    /// A node votes for at most one candidate in each term, even across restarts.
     OneVotePerTerm => "one-vote-per-term",
-    /// At election a quorum holds (term, vote = leader) durably.
+    /// When a node becomes leader, a quorum has persisted its vote for that node in that term.
     LeaderHoldsDurableQuorum => "leader-holds-durable-quorum",
-    /// Term always, commit and applied within a boot, match within a reign only rise.
+    /// A node's term never decreases. Its commit and applied indexes do not decrease within a boot,
+    /// and a leader's match indexes do not decrease within its term.
     Monotone => "monotone",
-    /// A leader never removes or rewrites its own entries.
+    /// A leader never removes or overwrites entries in its own log.
     LeaderAppendOnly => "leader-append-only",
-    /// Same index and term, same entry and same prefix.
+    /// If two logs have an entry with the same index and term, they are identical up to that entry.
     LogMatching => "log-matching",
-    /// A leader holds everything committed in earlier terms.
+    /// A leader has all entries that were committed in earlier terms.
     LeaderCompleteness => "leader-completeness",
-    /// What is committed at an index never changes.
+    /// The entry that is committed at an index never changes.
     CommittedImmutable => "committed-immutable",
-    /// What is committed is on the disks of a quorum.
+    /// Every committed entry is durable on the disks of a quorum.
     CommittedDurable => "committed-durable",
-    /// A message leaves only when what it promises is durable.
+    /// A message is sent only after the term, vote or entries that it relies on are durable.
     PersistBeforeSend => "persist-before-send",
-    /// Apply is contiguous, once, and equal everywhere.
+    /// Entries are applied in order, without gaps, once per boot, and with the same result on every
+    /// node.
     ApplyOnceInOrder => "apply-once-in-order",
-    /// A snapshot holds what the log up to it decided: position, machine, configuration.
+    /// A snapshot's position, state and configuration match the committed log up to its index.
     SnapshotAgrees => "snapshot-agrees",
-    /// Neighbouring configurations share a quorum, and one is committed before the next begins.
+    /// The quorums of consecutive configurations overlap, and each configuration is committed
+    /// before the next one is appended.
     ConfigurationSafety => "configuration-safety",
-    /// Elections and commits are backed by what the right voters told the leader.
+    /// Every election and commit is backed by replies that the leader received from a quorum of its
+    /// voters.
     OnlyVotersCount => "only-voters-count",
-    /// No lease outlives the promises it stands on, and no promise is broken or shortened.
+    /// A leader's lease does not outlast the voters' promises not to elect another leader, and no
+    /// node breaks or shortens such a promise.
     LeaseBound => "lease-bound",
-    /// A read sees everything acknowledged before it began.
+    /// A read sees every operation that was acknowledged before the read began.
     ReadFreshness => "read-freshness",
-    /// Queues and windows stay within their limits.
+    /// Queues and windows stay within their declared limits.
     Bounded => "bounded",
     /// Writes and applies are emitted in order. This id also covers the other rules of the driver
     /// contract; [`Violation::rule`] tells them apart.
     LaneOrder => "lane-order",
-    /// Same inputs, same outputs.
+    /// A node is deterministic: equal inputs produce equal outputs.
     Pure => "pure",
-    /// After healing all members of the core agree.
+    /// After healing, all members of the healed cluster reach the same state.
     Converges => "converges",
-    /// After healing the cluster makes progress in bounded time.
+    /// After healing, the cluster elects a leader and completes requests in bounded time.
     Live => "live",
-    /// No acknowledged write is lost, none half applied, none applied after a definite refusal.
+    /// No acknowledged write is lost, no write is applied twice or on only some nodes, and no
+    /// definitely rejected write is applied.
     NothingLost => "nothing-lost",
-    /// What clients saw is linearizable.
+    /// The history of client operations is linearizable.
     Linearizable => "linearizable",
-    /// Once all is mended, every member is as it should be, and stays so while operators work.
+    /// After healing, every member becomes healthy, and the group stays healthy while an operator
+    /// performs maintenance.
     Healthy => "healthy",
-    /// A restart changes nothing that a member at rest knows.
+    /// An idle member recovers the same state from its disk after a restart.
     SameAfterRestart => "same-after-restart",
-    /// Sessions end everywhere at the same entry, and none outlives its client for long.
+    /// A session ends at the same entry on every replica, and expires soon after its client
+    /// disappears.
     Sessions => "sessions",
-    /// A key that goes with a session is there as long as that, and no longer.
+    /// An ephemeral key exists exactly as long as the session that owns it.
     EphemeralKeys => "ephemeral-keys",
-    /// A watch fires once: for a change that came after its answer, or because it is over.
+    /// A watch fires exactly once, either for a change after its query was answered or because the
+    /// watch has ended.
     Watches => "watches",
 }
 
@@ -144,29 +154,30 @@ impl fmt::Display for OracleId {
     }
 }
 
-/// How much is checked; `bench` compares them.
+/// The set of invariant checks (oracles) that a run performs. The `bench` command compares the cost
+/// of these sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OracleLevel {
-    /// Nothing.
+    /// No oracle is checked.
     None,
-    /// Per-event safety oracles.
+    /// Only the safety oracles that run after each event are checked.
     Safety,
-    /// Everything, linearizability included.
+    /// All oracles are checked, including liveness and linearizability.
     All,
 }
 
-/// A broken invariant.
+/// A violated invariant, with the event at which it was detected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Which.
+    /// The oracle that detected the violation.
     pub oracle: OracleId,
-    /// Number of the event after which it was seen.
+    /// The number of the event at which the violation was detected.
     pub event: u64,
-    /// World time of that event.
+    /// The simulated time of that event, in nanoseconds.
     pub at: Ns,
-    /// The node it was seen at, if one.
+    /// The node at which the violation was detected, if it concerns a single node.
     pub node: Option<NodeId>,
-    /// One sentence with the evidence.
+    /// A sentence that describes the violation and the observed values.
     pub reason: String,
 }
 
@@ -178,7 +189,7 @@ impl Violation {
     }
 }
 
-/// What an oracle found, before the panel adds when.
+/// A violation that an oracle has found, before the event number and time are added.
 #[derive(Debug)]
 pub(crate) struct Broken {
     pub(crate) rule: Rule,
@@ -192,431 +203,439 @@ impl Broken {
     }
 }
 
-/// The result of one check. The error is boxed so that the good case costs one word.
+/// The result of one check. The error is boxed so that the result is only one word in size.
 pub(crate) type Check = Result<(), Box<Broken>>;
 
-/// Reports `oracle` as broken at `node`.
+/// Returns a violation of `oracle` at `node`.
 #[cold]
 fn broken(oracle: OracleId, node: impl Into<Option<NodeId>>, reason: String) -> Check {
     Err(Box::new(Broken { rule: Rule::of(oracle), node: node.into(), reason }))
 }
 
-/// Phases of a run, in order.
+/// The phases of a run, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Phase {
-    /// Faults and clients.
+    /// Faults are injected while clients run their operations.
     Chaos,
-    /// Healed; waiting for a leader and a committed probe.
+    /// The faults have healed. A leader must be elected and commit a probe write.
     Settle,
-    /// Clients finish.
+    /// The pending client operations must complete.
     Drain,
-    /// Everyone catches up.
+    /// All members must catch up.
     Quiesce,
     /// Every key is read once.
     FinalReads,
 }
 
-/// A snapshot as part of a write.
+/// A snapshot that a write publishes.
 #[derive(Clone, Copy, Debug)]
 pub struct Published<'a> {
-    /// Index of the last entry it stands for.
+    /// The index of the last entry that the snapshot covers.
     pub index: LogIndex,
-    /// The entries it stands for.
+    /// The ids of the entries that the snapshot covers.
     pub ids: &'a [EntryId],
-    /// Whether the log above it stays.
+    /// Whether the log entries after the snapshot are kept.
     pub keep_log: bool,
 }
 
-/// One fact about the run. Nodes are named by [`NodeId`]; `boot` counts starts of that node.
+/// One event of a run, as reported to the oracles. Nodes are identified by [`NodeId`], and `boot`
+/// counts the starts of a node.
 ///
-/// Facts of one turn of a node come in this order: its log, its view, then its outputs as polled.
-/// Writes that a crash lets survive become durable in the event of the crash, before it.
+/// The observations for one step of a node are reported in this order: its log, its view, and then
+/// its outputs in the order in which they were polled. Writes that survive a crash are reported as
+/// durable just before the crash, in the same event.
 #[derive(Clone, Copy, Debug)]
 pub enum Observation<'a> {
-    /// A process started from its disk.
+    /// A node booted from its disk.
     Booted {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// Which start.
+        /// The number of the node's current boot.
         boot: u64,
-        /// Hard state on the disk.
+        /// The hard state on the node's disk.
         hard: HardRecord,
-        /// The log on the disk.
+        /// The log on the node's disk.
         log: &'a [EntryId],
-        /// Its view right after boot.
+        /// The node's view immediately after the boot.
         view: &'a NodeView,
     },
-    /// A process is gone; its disk keeps `hard` and `log`.
+    /// A node crashed, leaving `hard` and `log` on its disk.
     Crashed {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// Hard state left on the disk.
+        /// The hard state that remains on the disk.
         hard: HardRecord,
-        /// The log left on the disk.
+        /// The log that remains on the disk.
         log: &'a [EntryId],
-        /// How many handed-out writes did not survive.
+        /// The number of emitted writes that did not survive.
         writes_lost: u64,
-        /// Power was lost (writes may be gone), rather than the process killed.
+        /// Whether the crash was a power loss, which can lose writes, rather than a killed process.
         power_loss: bool,
     },
-    /// Of the writes a power loss took, this many had been acknowledged above a hole: the
-    /// contract allows it, recovery must bear it. Follows `Crashed` when `count` is not 0.
+    /// A power loss discarded writes that had been acknowledged while an earlier write was
+    /// incomplete. The driver contract allows this, so recovery must tolerate it. Reported after
+    /// `Crashed`, and only if `count` is not 0.
     AckedWritesLost {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// How many.
+        /// The number of acknowledged writes that were lost.
         count: u64,
     },
-    /// A view changed.
+    /// A node's view, which is its externally visible state, changed.
     View {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// Which start.
+        /// The number of the node's current boot.
         boot: u64,
-        /// What may differ.
+        /// The fields that may have changed.
         changed: Changed,
-        /// Before.
+        /// The view before the step.
         before: &'a NodeView,
-        /// After.
+        /// The view after the step.
         after: &'a NodeView,
     },
-    /// The in-memory log from `from` on is now `entries` (comes before the `View` of the step).
+    /// A node's in-memory log was replaced by `entries` from index `from` on. Reported before the
+    /// `View` of the same step.
     Log {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// Lowest index touched.
+        /// The lowest index that changed.
         from: LogIndex,
-        /// Everything from there to the end.
+        /// All entries from that index to the end of the log.
         entries: &'a [EntryId],
-        /// Whether the node led before and after the step, in the same term.
+        /// Whether the node was leader of the same term before and after the step.
         leading: bool,
     },
-    /// A write was handed out. `sequence` counts writes of this boot from 1.
+    /// A node emitted a write.
     PersistHanded {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// Number within the boot.
+        /// The number of the write within the node's boot, starting at 1.
         sequence: u64,
-        /// New hard state.
+        /// The new hard state, if the write contains one.
         hard: Option<HardRecord>,
-        /// Truncation.
+        /// The index from which the write truncates the log, if it does.
         truncate_from: Option<LogIndex>,
-        /// Appended entries.
+        /// The entries that the write appends.
         entries: &'a [EntryId],
-        /// The snapshot it publishes, before the log's part.
+        /// The snapshot that the write publishes before it changes the log, if any.
         snapshot: Option<Published<'a>>,
     },
-    /// A write joined the longest complete prefix on disk: it survives any crash from here on.
+    /// A write became durable, because it and all earlier writes have completed. It now survives
+    /// any crash.
     PersistDurable {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// Number within the boot.
+        /// The number of the write within the node's boot, starting at 1.
         sequence: u64,
-        /// New hard state.
+        /// The new hard state, if the write contains one.
         hard: Option<HardRecord>,
-        /// Truncation.
+        /// The index from which the write truncates the log, if it does.
         truncate_from: Option<LogIndex>,
-        /// Appended entries.
+        /// The entries that the write appends.
         entries: &'a [EntryId],
-        /// The snapshot it publishes, before the log's part.
+        /// The snapshot that the write publishes before it changes the log, if any.
         snapshot: Option<Published<'a>>,
     },
-    /// A message was handed to the network.
+    /// A node sent a message.
     Sent {
-        /// Sender.
+        /// The sending node.
         node: NodeId,
-        /// Destination.
+        /// The node to which the message is addressed.
         to: NodeId,
-        /// What it says.
+        /// A summary of the message's contents.
         label: &'a MessageLabel,
     },
-    /// A message was delivered that is an extra copy, or whose sender has crashed since it was
-    /// sent. Ordinary deliveries are not reported.
+    /// A node received a duplicated message, or a message whose sender has crashed since sending
+    /// it. Other deliveries are not reported with this variant.
     LateDelivery {
-        /// Receiver.
+        /// The receiving node.
         node: NodeId,
-        /// Sender.
+        /// The sending node.
         from: NodeId,
-        /// The sender's term when it was sent.
+        /// The sender's term when it sent the message.
         term: Term,
-        /// It is an extra copy.
+        /// Whether the message is a duplicate injected by the network.
         copy: bool,
-        /// The boot that sent it is over.
+        /// Whether the sender has crashed since it sent the message.
         sender_gone: bool,
     },
-    /// A message reached a process, which takes it in next.
+    /// A message reached a node, which processes it next.
     Delivered {
-        /// Receiver.
+        /// The receiving node.
         node: NodeId,
-        /// Sender.
+        /// The sending node.
         from: NodeId,
-        /// What it says.
+        /// A summary of the message's contents.
         label: &'a MessageLabel,
     },
-    /// Entries were handed out for apply (lane A).
+    /// A node emitted entries for apply.
     ApplyHanded {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// First and last index.
+        /// The index of the first entry.
         first: LogIndex,
-        /// Last index.
+        /// The index of the last entry.
         last: LogIndex,
     },
-    /// An entry was applied; `machine` is the digest of the machine's state after it.
+    /// A node's state machine applied an entry.
     Applied {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// Which entry.
+        /// The id of the entry.
         entry: EntryId,
-        /// Digest of the machine's state after it.
+        /// The digest of the state machine after applying the entry.
         machine: u64,
     },
-    /// The log in memory begins after this position now; the entries before it are `ids` where a
-    /// snapshot put them there.
+    /// The start of a node's in-memory log moved, because of a compaction or a snapshot.
     Based {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// After which position.
+        /// The position after which the log now starts.
         base: LogPosition,
-        /// What the snapshot stands for, as far as the host knows one of that position.
+        /// The ids of the entries up to `base`, if the host knows a snapshot at that position.
         ids: &'a [EntryId],
     },
-    /// The group is founded in this run: its log begins behind these, which count as committed.
+    /// The group is bootstrapped during this run. Its log starts after `ids`, which count as
+    /// committed.
     Founded {
-        /// What counts as its first entries.
+        /// The placeholder entries up to the bootstrap position.
         ids: &'a [EntryId],
-        /// Digest of the machine there.
+        /// The digest of the initial state machine.
         machine: u64,
     },
-    /// The machine was captured for a snapshot.
+    /// A node's state machine was captured for a snapshot.
     SnapshotCaptured {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// What the process says it stands for.
+        /// The metadata that the node specified for the snapshot.
         meta: &'a SnapshotMeta,
-        /// Digest of the machine.
+        /// The digest of the captured state machine.
         machine: u64,
     },
-    /// A snapshot was handed out for the machine to become (lane A).
+    /// A node emitted a snapshot for installation in its state machine.
     InstallHanded {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// Its index.
+        /// The index of the snapshot.
         index: LogIndex,
     },
-    /// The machine became a snapshot.
+    /// A node's state machine was restored from a snapshot.
     Installed {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// Its index.
+        /// The index of the snapshot.
         index: LogIndex,
-        /// Digest of the machine, if the snapshot has data.
+        /// The digest of the restored state machine, or `None` if the snapshot has no data.
         machine: Option<u64>,
     },
-    /// A configuration is about to be written as this entry. Comes before the view of the step in
-    /// which the node handed it out.
+    /// A node emitted a write with a configuration entry. Reported before the `View` of the same
+    /// step.
     ConfigurationWritten {
-        /// Which entry.
+        /// The id of the entry.
         entry: EntryId,
-        /// Its voters; while joint, of the new half.
+        /// The voters of the configuration, or its incoming voters if it is joint.
         voters: &'a [NodeId],
-        /// While joint, the voters of the old half.
+        /// The outgoing voters if the configuration is joint, and otherwise empty.
         outgoing: &'a [NodeId],
-        /// The lives of disks that it states.
+        /// The incarnations that the configuration lists for its members.
         lives: &'a [(NodeId, Incarnation)],
     },
-    /// Entries of the durable log were asked for.
+    /// A node requested entries from its durable log.
     ReadEntries {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// First index.
+        /// The index of the first entry.
         first: LogIndex,
-        /// Last index.
+        /// The index of the last entry.
         last: LogIndex,
     },
-    /// A process announced a role (lane A).
+    /// A node reported a role change, in order with its applies.
     RoleChanged {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// Role.
+        /// The node's new role.
         role: Role,
-        /// Term.
+        /// The term in which the node has that role.
         term: Term,
     },
-    /// A client's operation began. `op` is unique in the run.
+    /// A client invoked an operation.
     OpInvoked {
-        /// Operation.
+        /// The number of the client operation, which is unique in the run.
         op: u64,
-        /// A read?
+        /// Whether the operation is a read.
         read: bool,
     },
-    /// A node accepted the proposal or the read of `op`.
+    /// A node accepted the proposal or read of an operation.
     OpAccepted {
-        /// Operation.
+        /// The number of the client operation, which is unique in the run.
         op: u64,
-        /// Where.
+        /// The node that handled the request.
         node: NodeId,
     },
-    /// A node said for certain that `op` has no effect and never will have by this attempt.
+    /// A node rejected an operation, so this attempt will definitely never take effect.
     OpDeclined {
-        /// Operation.
+        /// The number of the client operation, which is unique in the run.
         op: u64,
-        /// Where.
+        /// The node that handled the request.
         node: NodeId,
-        /// Why, as a stable short name.
+        /// The reason for the rejection, as a short stable name.
         why: &'static str,
     },
-    /// A node accepted the read of `op` because of its lease.
+    /// A leader accepted a read on the basis of its lease.
     LeaseRead {
-        /// Operation.
+        /// The number of the client operation, which is unique in the run.
         op: u64,
-        /// Where.
+        /// The node that handled the request.
         node: NodeId,
     },
-    /// A node says that the read of `op` may be answered.
+    /// A node reported that a read may be served.
     ReadReady {
-        /// Operation.
+        /// The number of the client operation, which is unique in the run.
         op: u64,
-        /// Where.
+        /// The node that handled the request.
         node: NodeId,
-        /// At which level it was asked for.
+        /// The read consistency that the client requested.
         level: Level,
-        /// From which state on.
+        /// The applied index from which the read may be served.
         index: LogIndex,
-        /// The least index its asker named.
+        /// The minimum index that the client requested.
         least: LogIndex,
-        /// How old, by its own clock, the node says that what it has may be.
+        /// The maximum staleness of its state that the node reports, measured by its own clock.
         staleness: Option<Ns>,
-        /// That is more than its asker bears.
+        /// Whether the read is rejected because that staleness exceeds the client's limit.
         refused: bool,
     },
-    /// The command of `op` was applied at a node as the entry at `index`.
+    /// A node applied the command of an operation.
     OpApplied {
-        /// Operation.
+        /// The number of the client operation, which is unique in the run.
         op: u64,
-        /// Index of its entry.
+        /// The index of the operation's entry.
         index: LogIndex,
     },
-    /// The client learnt the result of `op`; `index` is the entry's, or the state a read saw.
+    /// A client received the result of an operation.
     OpReturned {
-        /// Operation.
+        /// The number of the client operation, which is unique in the run.
         op: u64,
-        /// A read?
+        /// Whether the operation is a read.
         read: bool,
-        /// Index of the entry or of the state read.
+        /// The index of a write's entry, or the applied index at which a read was served.
         index: LogIndex,
     },
-    /// The client learnt for certain that `op` has no effect.
+    /// A client learned that its operation definitely had no effect.
     OpRefused {
-        /// Operation.
+        /// The number of the client operation, which is unique in the run.
         op: u64,
     },
-    /// The client gave up on `op` without knowing.
+    /// A client gave up on an operation without learning its outcome.
     OpUnknown {
-        /// Operation.
+        /// The number of the client operation, which is unique in the run.
         op: u64,
     },
-    /// A node gave up on the accepted read of `op`: nothing was read.
+    /// A node failed a read that it had accepted.
     ReadFailed {
-        /// Operation.
+        /// The number of the client operation, which is unique in the run.
         op: u64,
-        /// Where.
+        /// The node that handled the request.
         node: NodeId,
     },
-    /// The compare-and-set of `op` was answered: the key did not hold the expected value.
+    /// A compare-and-set completed without effect, because the key did not have the expected value.
     CasFailed {
-        /// Operation.
+        /// The number of the client operation, which is unique in the run.
         op: u64,
     },
-    /// An operator's request was made.
+    /// An operator sent a request to a node.
     Operated {
-        /// What for.
+        /// The operator's request.
         what: &'a Operation,
-        /// Whether the node asked took it.
+        /// Whether the node accepted the request.
         accepted: bool,
-        /// Whether a transfer that was under way there ended by it.
+        /// Whether the request ended a leadership transfer that was in progress on that node.
         displaced: bool,
     },
     /// A custom host saw a node break the driver contract. This is reported as
     /// [`Rule::DriverContract`].
     ContractBroken {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// How.
+        /// A description of how the contract was broken.
         how: &'a str,
     },
-    /// A shadow instance agreed with the original `steps` times since the last such report.
+    /// A node has behaved exactly like a second instance that receives the same inputs (its shadow)
+    /// since the previous report.
     ShadowAgreed {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// How many comparisons were equal.
+        /// The number of steps in which the two instances matched.
         steps: u64,
     },
-    /// A shadow instance differed from the original.
+    /// A node behaved differently from a second instance that receives the same inputs (its
+    /// shadow), so it is not deterministic.
     ShadowDiffered {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// Field or output that differed.
+        /// The field or output that differed.
         what: &'a str,
     },
-    /// A process halted itself or refused to boot although its disk is intact.
+    /// A node halted or failed to boot although its disk is intact.
     Stopped {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// Why, in its words.
+        /// The reason that the node gave.
         why: &'a str,
     },
-    /// The disk of a node that was removed is empty, and the node is to go on under the same life.
+    /// The disk of a removed node was wiped, and the node will restart with the same incarnation.
     DiskEmptied {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
     },
-    /// The disk of a node that is down is gone for good. What comes back under its id is the
-    /// next life, to be taken for another node.
+    /// The disk of a node that is down is permanently lost. A node that returns with its id is a
+    /// new incarnation, which the oracles treat as a different node.
     DiskLost {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
     },
-    /// All survivors are down, and an operator has them go on by this plan: a new epoch. Whoever
-    /// is no survivor is left to the panel that there was.
+    /// An operator started an unsafe recovery, and with it a new epoch, while all survivors were
+    /// down. The other nodes must be checked by a copy of the oracles from before this observation.
     Recovered {
-        /// The plan.
+        /// The recovery plan that the survivors follow.
         plan: &'a RecoveryPlan,
     },
-    /// The world itself looked whether `oracle` holds.
+    /// The simulator checked an invariant itself, outside the oracles.
     Judged {
-        /// Which invariant.
+        /// The oracle to which the check is attributed.
         oracle: OracleId,
-        /// At which node, if at one.
+        /// The node that was checked, if the check concerns a single node.
         node: Option<NodeId>,
-        /// What breaks it, if anything does.
+        /// A description of the violation, or `None` if the check passed.
         broken: Option<&'a str>,
     },
-    /// A state worth reaching was reached that only the world can tell.
+    /// The run reached a coverage point that the oracles cannot detect themselves.
     Met {
-        /// Which.
+        /// The coverage point that was reached.
         mark: coverage::Mark,
     },
-    /// A phase ended: its goal was reached, or its time ran out.
+    /// A phase ended, either by reaching its goal or by timing out.
     PhaseEnded {
-        /// Which.
+        /// The phase that ended.
         phase: Phase,
-        /// Whether its goal was reached.
+        /// Whether the phase reached its goal.
         reached: bool,
-        /// Whether the core could have reached it: a quorum of intact logs.
+        /// Whether the healed cluster was able to reach the goal, because it has a quorum with
+        /// intact logs.
         recoverable: bool,
-        /// What is missing, for people.
+        /// A human-readable description of what was missing.
         missing: &'a str,
     },
-    /// At the end: a member of the healed core with its digest of applied state.
+    /// The final state of a member of the healed cluster at the end of the run.
     Final {
-        /// Which node.
+        /// The node that this observation concerns.
         node: NodeId,
-        /// Applied index.
+        /// The index of the last entry that the node's state machine applied.
         applied: LogIndex,
-        /// Digest of the machine's state.
+        /// The digest of the node's state machine.
         machine: u64,
-        /// Its view.
+        /// The node's final view.
         view: &'a NodeView,
     },
 }

@@ -78,7 +78,8 @@ impl Monitors {
         }
     }
 
-    /// Checks a fact about node `n`.
+    /// Passes `fact`, something that just happened on node `n`, to the invariant checks, and
+    /// returns the violations that they find.
     pub(crate) fn observe(&mut self, c: &impl Cluster, n: usize, fact: Fact<'_>) -> Violations {
         let mut found = Violations::default();
         match fact {

@@ -1,65 +1,67 @@
-//! The register of client operations: what became of each.
+//! Records the outcome of each client operation.
 //!
-//! An operation has one fate seen from two sides, by its client (returned, refused,
-//! given up) and by the machines (applied at an index, or never). The register keeps both.
+//! The record has both the client's side (succeeded, rejected or unknown) and the state machines'
+//! side (applied at an index, or never applied).
 
 use raft_core::LogIndex;
 
 use crate::collections::FixedMap;
 
-/// What is known of one operation.
+/// The known state of one client operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct OperationRecord {
-    /// It is a read.
+    /// Whether the operation is a read.
     pub(super) read: bool,
-    /// A node accepted it.
+    /// Whether some node has accepted the operation.
     pub(super) accepted: bool,
-    /// The last node that was asked refused it, and none has taken it since.
+    /// Whether the latest attempt was rejected and no node has accepted the operation since.
     pub(super) declined: bool,
-    /// Index at which its command was applied.
+    /// The index at which the operation's command was applied, if it was.
     pub(super) applied: Option<LogIndex>,
-    /// Its client knows that it has no effect in this epoch.
+    /// Set if the client learned that the operation definitely had no effect. The value is the
+    /// number of unsafe recoveries that the cluster had gone through by then.
     pub(super) refused_in: Option<u32>,
-    /// Its client gave up.
+    /// Whether the client gave up without learning the outcome.
     pub(super) unknown: bool,
-    /// Index its client was told.
+    /// The index that was returned to the client, if the operation succeeded.
     pub(super) returned: Option<LogIndex>,
 }
 
-/// The register.
+/// The records of all client operations in a run.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ops {
     fates: FixedMap<u64, OperationRecord>,
-    /// By log index: the operation first applied there.
+    /// For each log index, the operation that was first applied there.
     applied_at: Vec<Option<u64>>,
-    /// How often an operator went on without a majority.
+    /// The number of unsafe recoveries so far.
     epoch: u32,
-    /// Operations applied somewhere.
+    /// The number of operations that some node has applied.
     pub(super) commits: u64,
-    /// Writes given up on.
+    /// The number of writes whose outcome is unknown to their client.
     pub(super) unknown: u64,
-    /// Writes given up on that were applied.
+    /// The number of writes with an unknown outcome that were applied.
     pub(super) unknown_applied: u64,
 }
 
 impl Ops {
-    /// What is known of `op`.
+    /// Returns the record of `op`, creating it if necessary.
     pub(super) fn fate(&mut self, op: u64) -> &mut OperationRecord {
         self.fates.entry(op).or_default()
     }
 
-    /// What is known of `op`, if anything.
+    /// Returns the record of `op`, if there is one.
     pub(super) fn get(&self, op: u64) -> Option<&OperationRecord> {
         self.fates.get(&op)
     }
 
-    /// The operation first applied at `index`.
+    /// Returns the operation that was first applied at `index`.
     pub(super) fn at(&self, index: LogIndex) -> Option<u64> {
         let at = usize::try_from(index.0.checked_sub(1)?).ok()?;
         self.applied_at.get(at).copied().flatten()
     }
 
-    /// Notes that `op` was applied at `index`; only the first index and operation are kept.
+    /// Records that `op` was applied at `index`. Only the first index of an operation and the first
+    /// operation at an index are kept.
     pub(super) fn note_applied(&mut self, op: u64, index: LogIndex) {
         let fate = self.fates.entry(op).or_default();
         if fate.applied.is_none() {
@@ -77,20 +79,21 @@ impl Ops {
         }
     }
 
-    /// The client of `op` was told that it has no effect.
+    /// Records that the client of `op` learned that the operation had no effect.
     pub(super) fn note_refused(&mut self, op: u64) {
         let epoch = self.epoch;
         self.fate(op).refused_in = Some(epoch);
     }
 
-    /// Whether `op` was refused for certain in this epoch. In the next one the log of a survivor
-    /// may stand that those who refused it had overwritten.
+    /// Returns whether `op` was definitely rejected in the current epoch. An earlier epoch does not
+    /// count, because a survivor's log may revive an entry that the lost nodes had overwritten.
     pub(super) fn is_refused(&self, op: u64) -> bool {
         self.get(op).is_some_and(|fate| fate.refused_in == Some(self.epoch))
     }
 
-    /// A new epoch begins: what was applied above `kept` never was. Whether a client had been told
-    /// of any of it.
+    /// Records an unsafe recovery that kept the log only up to index `kept`, so that later
+    /// operations count as never applied. Returns whether any of them had been acknowledged to a
+    /// client.
     pub(super) fn begin_epoch(&mut self, kept: LogIndex) -> bool {
         self.epoch += 1;
         let mut told = false;
@@ -104,7 +107,7 @@ impl Ops {
         told
     }
 
-    /// Notes that the client of `op` gave up. Reads do not count: they have no effect.
+    /// Records that the client of `op` gave up. Reads are not counted, because they have no effect.
     pub(super) fn note_unknown(&mut self, op: u64) {
         let fate = self.fates.entry(op).or_default();
         if fate.read || fate.unknown {

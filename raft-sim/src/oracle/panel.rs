@@ -1,7 +1,8 @@
-//! The panel: all oracles of one run behind one call.
+//! The entry point to all oracles of a run.
 //!
-//! The world tells a fact; the panel answers "fine" or names the first invariant it
-//! breaks. What is not promised, not wanted or switched off is not asked.
+//! The simulator passes in each observation and gets back the first invariant that it violates, if
+//! any. An oracle is skipped if the implementation does not declare its guarantee, the oracle level
+//! excludes it, or it is disabled.
 
 mod clients;
 mod judge;
@@ -43,28 +44,29 @@ use crate::{
     units::Ns,
 };
 
-/// Number of oracles.
+/// The number of oracles.
 const ORACLES: usize = OracleId::ALL.len();
 
-/// What the panel must know of a run.
+/// The parameters of a run that the oracles need.
 #[derive(Clone, Copy, Debug)]
 pub struct OracleSetup<'a> {
-    /// All voters, at most 64.
+    /// The initial voters, of which there may be at most 64.
     pub voters: &'a [NodeId],
-    /// What the system promises; nothing else is demanded of it.
+    /// The guarantees that the implementation declares. Oracles for other optional guarantees are
+    /// disabled.
     pub promises: Promises,
-    /// Oracles that are off.
+    /// The oracles to disable.
     pub without: &'a [OracleId],
-    /// How much is checked.
+    /// Selects which set of invariant checks runs.
     pub level: OracleLevel,
-    /// How far clocks may be off, in millionths.
+    /// The maximum drift of any clock, in parts per million.
     pub clock_error_ppm: u32,
 }
 
-/// All oracles of one run, with what they remember.
+/// All oracles of one run, together with their state.
 #[derive(Clone, Debug)]
 pub struct Oracles {
-    /// Bit `id as u32`: the oracle is on.
+    /// The enabled oracles, as a bit set indexed by `OracleId`.
     on: u32,
     /// Rules that are disabled although their oracle is on.
     ignored: RuleSet,
@@ -97,15 +99,15 @@ pub struct Oracles {
     pub(super) only_voters: OnlyVoters,
     pub(super) lease_bound: LeaseBound,
     pub(super) contacts: Contacts,
-    /// Comparisons that the world made itself.
+    /// For each oracle, the number of checks that the simulator made on its behalf.
     judged: [u64; ORACLES],
 }
 
 impl Oracles {
-    /// A panel for one run.
+    /// Creates the oracles for one run.
     ///
     /// # Panics
-    /// With more than 64 voters.
+    /// Panics if there are more than 64 voters.
     #[must_use]
     pub fn new(setup: OracleSetup<'_>) -> Self {
         let mut on = 0;
@@ -162,7 +164,7 @@ impl Oracles {
         }
     }
 
-    /// The same panel for a system that takes `liberties`.
+    /// Adjusts the invariant checks to tolerate the legal but unusual behaviours in `liberties`.
     #[must_use]
     pub fn with_liberties(mut self, liberties: Liberties) -> Self {
         if liberties.no_leases {
@@ -191,10 +193,11 @@ impl Oracles {
         self.ignored.contains(rule)
     }
 
-    /// Takes in one fact seen in `event` at world time `at`.
+    /// Checks one observation, which was made in event number `event` at simulated time `at`.
     ///
     /// # Errors
-    /// The first invariant it breaks. The panel's memory is then no longer reliable: end the run.
+    /// Returns the first invariant that the observation violates. The oracles' state is unreliable
+    /// after that, so the run must end.
     #[inline]
     pub fn observe(
         &mut self,
@@ -205,7 +208,7 @@ impl Oracles {
         self.watch(event, at, &observation)
     }
 
-    /// The same without moving the fact.
+    /// Checks one observation like [`Oracles::observe`], but takes it by reference.
     pub(crate) fn watch(
         &mut self,
         event: u64,
@@ -222,8 +225,9 @@ impl Oracles {
         if self.ignores(violation.rule()) { Ok(()) } else { Err(violation) }
     }
 
-    /// Comparisons each oracle made, by [`OracleId::ALL`]. A fact with nothing to compare it to
-    /// does not count. `linearizable` is counted elsewhere and 0 here.
+    /// Returns the number of checks that each oracle has made, in the order of [`OracleId::ALL`].
+    /// An observation with nothing to compare does not count. The count for `linearizable` is 0,
+    /// because that check runs elsewhere.
     #[must_use]
     pub fn checks(&self) -> [u64; ORACLES] {
         let mut checks = self.judged;
@@ -256,7 +260,8 @@ impl Oracles {
         checks
     }
 
-    /// Times each mark was hit, by [`super::coverage::Mark::ALL`]. Complete only when everything is checked.
+    /// Returns the hit count of each coverage point, in the order of
+    /// [`super::coverage::Mark::ALL`]. The counts are complete only if all oracles are enabled.
     #[must_use]
     pub fn marks(&self) -> &[u64; MARKS] {
         self.coverage.counts.first_chunk().unwrap_or(&[0; MARKS])
@@ -269,49 +274,49 @@ impl Oracles {
         &self.coverage.counts
     }
 
-    /// Whether `id` is wanted, promised and not switched off.
+    /// Returns whether the oracle `id` is enabled in this run.
     #[must_use]
     pub const fn is_on(&self, id: OracleId) -> bool {
         self.on >> id as u32 & 1 == 1
     }
 
-    /// Client commands committed: operations applied somewhere, once each.
+    /// Returns the number of distinct client commands that some node has applied.
     #[must_use]
     pub const fn commits(&self) -> u64 {
         self.ops.commits
     }
 
-    /// Terms that had a leader.
+    /// Returns the number of terms that had a leader.
     #[must_use]
     pub const fn terms(&self) -> u64 {
         self.mirrors.terms
     }
 
-    /// Length of the committed log.
+    /// Returns the highest index that any node has committed.
     #[must_use]
     pub const fn committed(&self) -> LogIndex {
         self.commit_max
     }
 
-    /// The id of every committed entry up to `index`.
+    /// Returns the ids of the committed entries up to `index`.
     #[must_use]
     pub fn committed_ids(&self, index: LogIndex) -> Vec<crate::process::EntryId> {
         self.mirrors.committed_ids(index)
     }
 
-    /// The leader of the highest term that has one right now, as its view says.
+    /// Returns the running node that reports itself as leader of the highest term, if any.
     #[must_use]
     pub fn leader_now(&self) -> Option<NodeId> {
         self.mirrors.leader_now()
     }
 
-    /// Index at which the command of `op` was applied, if it was.
+    /// Returns the index at which the command of `op` was applied, if it was.
     #[must_use]
     pub fn applied_index(&self, op: u64) -> Option<LogIndex> {
         self.ops.get(op).and_then(|fate| fate.applied)
     }
 
-    /// Only what reports need, when nothing is checked.
+    /// Updates only the counters that reports need. Used when no oracle is checked.
     fn count(&mut self, observation: &Observation<'_>) {
         match *observation {
             Observation::Booted { node, boot, view, .. } => {
@@ -341,7 +346,7 @@ impl Oracles {
     }
 }
 
-/// Whether a reign began between the two views.
+/// Returns whether the node became leader between the two views.
 fn elected(before: &NodeView, after: &NodeView) -> bool {
     after.role == Role::Leader && (before.role != Role::Leader || before.term != after.term)
 }
@@ -385,8 +390,8 @@ mod tests {
 
     #[test]
     fn with_its_oracle_off_another_sees_the_breach_or_nobody() {
-        // The commit of what is not durable: caught first by committed-durable, then by the count
-        // of what was told, and without both by nobody until something is lost.
+        // Committing an entry that is not durable is detected first by `committed-durable` and then
+        // by `only-voters-count`. Without both, it goes unnoticed until the entry is lost.
         let unsafe_commit = |without: &[OracleId]| {
             let mut kit = Kit::with(3, ALL, without);
             kit.elect(1, 1, &[2, 3]).unwrap();

@@ -13,16 +13,16 @@ use crate::{
 pub(crate) struct Strictness {
     /// Whether the schedule contains [`Fault::Strict`].
     pub(crate) on: bool,
-    /// A bit for each demand.
+    /// The enabled optional checks, as a bit set indexed by `Demand`.
     demands: u32,
-    /// Every write takes so long at least.
+    /// The minimum latency of every disk write, in nanoseconds.
     pub(crate) write_ns: Ns,
-    /// The longest election timeout that anybody could have been given.
+    /// The longest election timeout that the schedule can give any node, in nanoseconds.
     pub(crate) longest_election: Ns,
 }
 
 impl Strictness {
-    /// What `schedule` asks for.
+    /// Extracts the strictness settings from `schedule`.
     pub(crate) fn of(schedule: &Schedule) -> Self {
         let percent = longest_timeout_percent(schedule, Ns::MAX);
         let longest_election = schedule.plan.knobs.election_ns.saturating_mul(percent) / 100;
@@ -40,7 +40,7 @@ impl Strictness {
         strict
     }
 
-    /// Whether the run is held to this as well.
+    /// Returns whether the optional check `demand` is enabled in this run.
     pub(crate) const fn demands(&self, demand: Demand) -> bool {
         self.demands >> demand as u32 & 1 == 1
     }
@@ -51,8 +51,8 @@ impl Strictness {
     }
 }
 
-/// The longest election timeouts that anybody could have been given until `then`, in percent of the
-/// plan's.
+/// Returns the longest election timeout that the schedule can have given any node up to time
+/// `then`, as a percentage of the plan's timeout.
 pub(super) fn longest_timeout_percent(schedule: &Schedule, then: Ns) -> u64 {
     let requested = |what: &Operation| match what {
         Operation::Settings { election_percent, .. } => u64::from(*election_percent),

@@ -1,8 +1,8 @@
-//! A hand-driven cluster of facts for the oracles' tests.
+//! A manually driven cluster that produces observations for the oracles' tests.
 //!
-//! Each call tells the panel the facts a well-behaved host would tell, in that
-//! order; a test then tells one wrong fact and sees who objects. All oracles are on, so a test
-//! also shows that nobody else objects earlier.
+//! Each helper reports the observations that a correct host would report, in the same order. A test
+//! then reports one incorrect observation and checks which oracle detects it. All oracles are
+//! enabled, so a test also shows that no other oracle reports a violation earlier.
 
 use raft_core::{LogIndex, LogPosition, NodeId, Role, Term};
 
@@ -17,12 +17,12 @@ use crate::{
 
 pub(super) const ALL: Promises = Promises::ALL;
 
-/// The entry of `term` at `index` with the content that everyone agrees on.
+/// Returns the standard test entry of `term` at `index`.
 pub(super) fn entry(term: u64, index: u64) -> EntryId {
     other_entry(term, index, 0)
 }
 
-/// An entry at the same place with other content.
+/// Returns an entry of `term` at `index` whose hash also depends on `content`.
 pub(super) fn other_entry(term: u64, index: u64, content: u64) -> EntryId {
     EntryId {
         position: LogPosition::new(Term(term), LogIndex(index)),
@@ -35,7 +35,7 @@ pub(super) fn hard(term: u64, vote: u64) -> HardRecord {
     HardRecord { term: Term(term), vote, ..HardRecord::default() }
 }
 
-/// One node as its host keeps it.
+/// The simulated state of one node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Node {
     pub(super) view: NodeView,
@@ -49,17 +49,17 @@ pub(super) struct Node {
 
 pub(super) type Seen = Result<(), Violation>;
 
-/// The cluster.
+/// The test cluster and its oracles.
 pub(super) struct Kit {
     pub(super) oracles: Oracles,
     pub(super) event: u64,
     nodes: Vec<Node>,
-    /// (term, candidate, voter) of every vote that became durable.
+    /// The term, candidate and voter of every vote that became durable.
     votes: Vec<(u64, u64, u64)>,
 }
 
 impl Kit {
-    /// `voters` running nodes with empty disks and all oracles on.
+    /// Creates a cluster of `voters` running nodes with empty disks, with all oracles enabled.
     pub(super) fn new(voters: u64) -> Self {
         Self::with(voters, ALL, &[])
     }
@@ -89,13 +89,13 @@ impl Kit {
         &mut self.nodes[node as usize - 1]
     }
 
-    /// Tells one fact, as one event.
+    /// Reports one observation as an event of its own, 1 µs after the previous one.
     pub(super) fn see(&mut self, observation: Observation<'_>) -> Seen {
         self.event += 1;
         self.oracles.observe(self.event, self.event * 1_000, observation)
     }
 
-    /// Starts `node` from its disk.
+    /// Boots `node` from its disk.
     pub(super) fn boot(&mut self, node: u64) -> Seen {
         let n = self.node(node);
         n.boot += 1;
@@ -112,7 +112,7 @@ impl Kit {
         self.boot_as(node, &view)
     }
 
-    /// Starts `node` from its disk and lets it show `view`.
+    /// Reports that `node` booted from its disk with the given `view`.
     pub(super) fn boot_as(&mut self, node: u64, view: &NodeView) -> Seen {
         let n = self.node(node);
         n.view.clone_from(view);
@@ -120,7 +120,7 @@ impl Kit {
         self.see(Observation::Booted { node: NodeId(node), boot, hard, log: &log, view })
     }
 
-    /// Kills `node`; its disk keeps what is durable.
+    /// Crashes `node`, whose disk keeps everything that is durable.
     pub(super) fn crash(&mut self, node: u64) -> Seen {
         let n = self.node(node);
         let (hard, log) = (n.hard, n.disk.clone());
@@ -133,7 +133,7 @@ impl Kit {
         })
     }
 
-    /// Kills `node` and leaves `hard` and the first `keep` entries on its disk.
+    /// Cuts the power of `node`, leaving `hard` and the first `keep` entries on its disk.
     pub(super) fn crash_leaving(&mut self, node: u64, hard: HardRecord, keep: usize) -> Seen {
         let n = self.node(node);
         n.hard = hard;
@@ -148,7 +148,7 @@ impl Kit {
         })
     }
 
-    /// Changes the view of `node`.
+    /// Applies `change` to the view of `node` and reports the new view.
     pub(super) fn view(&mut self, node: u64, change: impl FnOnce(&mut NodeView)) -> Seen {
         let n = self.node(node);
         let before = n.view.clone();
@@ -159,7 +159,8 @@ impl Kit {
         self.see(Observation::View { node: NodeId(node), boot, changed, before, after })
     }
 
-    /// A write with this content is handed out and becomes durable.
+    /// Reports that `node` emits a write with the given contents, and that the write becomes
+    /// durable.
     pub(super) fn write(
         &mut self,
         node: u64,
@@ -219,7 +220,7 @@ impl Kit {
         })
     }
 
-    /// `node` takes over `term` and votes for `vote` (0: nobody), durably.
+    /// Makes `node` enter `term` and persist a vote for `vote`, or no vote if that is 0.
     pub(super) fn vote(&mut self, node: u64, term: u64, vote: u64) -> Seen {
         let record = hard(term, vote);
         let role = if vote == node { Role::Candidate } else { Role::Follower };
@@ -232,7 +233,7 @@ impl Kit {
         Ok(())
     }
 
-    /// `node` wins `term` with the votes of `voters` and itself.
+    /// Makes `node` win `term` with its own vote and those of `voters`.
     pub(super) fn elect(&mut self, node: u64, term: u64, voters: &[u64]) -> Seen {
         self.vote(node, term, node)?;
         for voter in voters {
@@ -241,7 +242,7 @@ impl Kit {
         self.lead(node)
     }
 
-    /// `from` told `to` something in the term of `to`, and it arrived.
+    /// Delivers a reply with `claim` from node `from` to node `to`, in the receiver's term.
     pub(super) fn tell(&mut self, from: u64, to: u64, claim: Claim) -> Seen {
         let term = self.node(to).view.term;
         let kind = match claim {
@@ -252,7 +253,7 @@ impl Kit {
         self.see(Observation::Delivered { node: NodeId(to), from: NodeId(from), label })
     }
 
-    /// The view of `node` says that it leads its term; whoever voted for it has told it so.
+    /// Delivers all persisted votes for `node` in its term, and makes it leader.
     pub(super) fn lead(&mut self, node: u64) -> Seen {
         let term = self.node(node).view.term.0;
         let won = |(at, candidate, _): &&(u64, u64, u64)| (*at, *candidate) == (term, node);
@@ -263,7 +264,7 @@ impl Kit {
         self.lead_untold(node)
     }
 
-    /// The view of `node` says that it leads its term.
+    /// Makes `node` leader of its term without delivering any votes.
     pub(super) fn lead_untold(&mut self, node: u64) -> Seen {
         let count = self.nodes.len() as u64;
         self.view(node, |v| {
@@ -282,7 +283,7 @@ impl Kit {
         })
     }
 
-    /// The log of `node` in memory is `entries` from `from` on.
+    /// Replaces the in-memory log of `node` with `entries` from index `from` on.
     pub(super) fn log(&mut self, node: u64, from: u64, entries: &[EntryId]) -> Seen {
         let n = self.node(node);
         n.memory.truncate(from as usize - 1);
@@ -297,14 +298,14 @@ impl Kit {
         })
     }
 
-    /// `node` appends `count` entries of `term` in memory.
+    /// Appends `count` entries of `term` to the in-memory log of `node`.
     pub(super) fn append(&mut self, node: u64, term: u64, count: u64) -> Seen {
         let last = self.node(node).memory.len() as u64;
         let entries: Vec<_> = (1..=count).map(|i| entry(term, last + i)).collect();
         self.log(node, last + 1, &entries)
     }
 
-    /// The disk of `node` catches up with its memory.
+    /// Persists the in-memory log of `node`.
     pub(super) fn store(&mut self, node: u64) -> Seen {
         let n = self.node(node);
         let same = n.memory.iter().zip(&n.disk).take_while(|(a, b)| a == b).count();
@@ -315,13 +316,14 @@ impl Kit {
         self.view(node, |v| v.durable = durable)
     }
 
-    /// `node` appends `count` entries of `term` and stores them.
+    /// Appends `count` entries of `term` to the log of `node` and persists them.
     pub(super) fn replicate(&mut self, node: u64, term: u64, count: u64) -> Seen {
         self.append(node, term, count)?;
         self.store(node)
     }
 
-    /// The commit index of `node` is now `index`; a leader was told by everyone who stored that.
+    /// Delivers acknowledgements from all nodes that have stored `index`, and sets the commit index
+    /// of `node` to it.
     pub(super) fn commit(&mut self, node: u64, index: u64) -> Seen {
         let stored = |at: usize, n: &Node| (n.disk.len() as u64 >= index).then_some(at as u64 + 1);
         let holders: Vec<u64> =
@@ -332,12 +334,12 @@ impl Kit {
         self.commit_untold(node, index)
     }
 
-    /// The commit index of `node` is now `index`.
+    /// Sets the commit index of `node` to `index` without delivering any acknowledgements.
     pub(super) fn commit_untold(&mut self, node: u64, index: u64) -> Seen {
         self.view(node, |v| v.commit = LogIndex(index))
     }
 
-    /// `node` hands out and applies what lies between the last time and `upto`.
+    /// Makes `node` emit and apply its remaining entries up to `upto`.
     pub(super) fn apply(&mut self, node: u64, upto: u64) -> Seen {
         let n = self.node(node);
         let (first, entries) = (n.handed + 1, n.memory.clone());
@@ -357,7 +359,7 @@ impl Kit {
         self.see(Observation::Applied { node: NodeId(node), entry, machine })
     }
 
-    /// `node` sends a message that claims `claim` in its current term.
+    /// Makes `node` send a message with `claim` to node `to`, in its current term.
     pub(super) fn send(&mut self, node: u64, to: u64, claim: Claim) -> Seen {
         let term = self.node(node).view.term;
         let kind = match claim {
@@ -370,7 +372,8 @@ impl Kit {
         self.see(Observation::Sent { node: NodeId(node), to: NodeId(to), label })
     }
 
-    /// Three voters; n1 leads term 1 and everyone stores and commits its entries 1 to `count`.
+    /// Creates a three-node cluster in which n1 leads term 1, and all nodes have stored and
+    /// committed entries 1 to `count`.
     pub(super) fn settled(count: u64) -> Self {
         let mut kit = Self::new(3);
         kit.elect(1, 1, &[2, 3]).unwrap();
@@ -384,7 +387,8 @@ impl Kit {
         kit
     }
 
-    /// Asserts that the last fact broke `oracle` at `node` for a reason that contains `reason`.
+    /// Asserts that the last observation violated `oracle` at `node`, with a message that contains
+    /// `reason`.
     #[track_caller]
     pub(super) fn broke(
         &self,

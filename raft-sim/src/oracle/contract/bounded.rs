@@ -1,7 +1,7 @@
-//! Queues and windows stay within the limits they state.
+//! Checks that queues and windows stay within their declared limits.
 //!
-//! A bound that is only meant to hold is no bound. The view states each size together with its
-//! limit, after every event. Thesis §10.2 asks for flow control in pipelining.
+//! A node's view reports the size and the limit of each queue after every event. Thesis §10.2
+//! requires flow control for pipelining.
 
 use raft_core::NodeId;
 
@@ -10,14 +10,14 @@ use crate::{
     process::view::Loads,
 };
 
-/// The oracle.
+/// The `bounded` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Bounded {
     pub(crate) checks: u64,
 }
 
 impl Bounded {
-    /// The loads of `node` are now these.
+    /// Checks that each queue size in the `loads` of `node` is within its limit.
     pub(crate) fn judge(&mut self, node: NodeId, loads: &Loads) -> Check {
         self.checks += 1;
         let within = |(size, limit): (u64, u64)| size <= limit;

@@ -15,10 +15,10 @@ pub(crate) fn on_sending(c: &impl Cluster, n: usize, label: &MessageLabel) -> Ch
     Defect::SentWhileDisabled.at(id, format!("{id} is disabled, but sent {kind} in term {term}"))
 }
 
-/// Node `n` takes a write, or appends one that waited.
+/// Checks that node `n` does not accept a write, or append a deferred one, while its store is full.
 pub(crate) fn on_write_accepted(c: &impl Cluster, n: usize) -> Check {
     let node = c.node(n);
-    // The layer keeps what its clients ask for, and offers it again.
+    // The state machine layer is exempt, because it buffers client requests and retries them.
     if !node.faults.store_full || c.has_layer() {
         return Ok(());
     }

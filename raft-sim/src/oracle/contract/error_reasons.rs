@@ -7,7 +7,8 @@ use crate::{
     schedule::strike::Demand,
 };
 
-/// Bytes of low priority that may still count when they are applied, beside one entry.
+/// The allowance, in bytes, for low-priority proposals that may still count towards the limit after
+/// they have been applied.
 const COUNTED_LATE: u64 = 16 << 10;
 
 /// A node that rejects a write because a queue is full must have a queue that is nearly full.
@@ -21,7 +22,8 @@ pub(crate) fn on_write_rejected(c: &impl Cluster, n: usize, why: &str) -> Check 
     let unapplied = view.applied.next()..=view.durable;
     let written = node.disk.entries.iter().filter(|it| unapplied.contains(&it.position.index));
     let written: usize = written.map(|it| it.payload.len()).sum();
-    // Those that are not written, the refused one, and one that counts late: each at its largest.
+    // Assume the maximum size for the unwritten entries, the rejected proposal, and one entry that
+    // is still counted after being applied.
     let others = (view.last.index.since(view.durable) + 2).saturating_mul(c.command_bytes_max());
     let bytes = written as u64 + others + view.loads.deferred_bytes.0 + COUNTED_LATE;
     let (count_max, bytes_max) = (limits.deferred.min(limits.proposals), limits.deferred_bytes);
@@ -37,8 +39,9 @@ pub(crate) fn on_write_rejected(c: &impl Cluster, n: usize, why: &str) -> Check 
     )
 }
 
-/// Node `n` has committed more. However much is on its way, the voter that is furthest and holds all
-/// that is committed is ready to lead.
+/// Checks, after leader `n` has committed, that it does not report its most advanced voter as
+/// lagging. A voter that has all committed entries is ready to lead, however many entries are in
+/// flight.
 pub(crate) fn check_lagging(c: &impl Cluster, n: usize) -> Check {
     let node = c.node(n);
     let (id, view) = (node.id, node.view);

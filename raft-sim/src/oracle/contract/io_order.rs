@@ -13,13 +13,13 @@ use crate::{
 
 #[derive(Clone, Copy, Debug, Default)]
 struct QueueEnds {
-    /// Number of the last write.
+    /// The sequence number of the last write.
     sequence: u64,
-    /// End of the log after all writes handed out.
+    /// The last log index after all emitted writes.
     log_end: LogIndex,
 }
 
-/// The oracle.
+/// The oracle that checks that writes and applies are emitted in order and without gaps.
 #[derive(Clone, Debug)]
 pub(crate) struct LaneOrder {
     pub(crate) checks: u64,
@@ -38,14 +38,16 @@ impl LaneOrder {
         self.lanes[slot] = QueueEnds { sequence: 0, log_end: last };
     }
 
-    /// A write publishes a snapshot of `index`: without `keep_log` the log goes on from there.
+    /// Records that a write publishes a snapshot at `index`. Unless `keep_log` is set, the log
+    /// continues from that index.
     pub(crate) fn on_publish(&mut self, slot: usize, index: LogIndex, keep_log: bool) {
         if !keep_log {
             self.lanes[slot].log_end = index;
         }
     }
 
-    /// A write was handed out.
+    /// Checks that an emitted write has the next sequence number, truncates no committed entries,
+    /// and leaves no gap in the log.
     pub(crate) fn on_persist(
         &mut self,
         slot: usize,
@@ -69,8 +71,9 @@ impl LaneOrder {
                     format!("{node} truncates from {from}, but its log ends at {}", lanes.log_end),
                 );
             }
-            // A follower may commit entries that wait for room in the window of writes; the write
-            // that then replaces what they conflicted with on disk brings them along.
+            // A follower may commit entries whose write is still waiting for space in the write
+            // window. That write then truncates the conflicting entries on disk and appends the
+            // committed ones, which is valid.
             let end = entries.last().map_or(LogIndex::ZERO, |entry| entry.position.index);
             if from <= commit && end < commit {
                 return Defect::TruncationOfCommitted.at(

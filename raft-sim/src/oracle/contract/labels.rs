@@ -1,4 +1,5 @@
-//! `labels-monotone`: the labels of the applied entries never decrease.
+//! The `labels-monotone` check: labels, the optional numbers that proposers attach to log entries,
+//! never decrease as a node applies entries.
 
 use raft_core::SnapshotMeta;
 
@@ -7,7 +8,7 @@ use crate::{
     process::Entry,
 };
 
-/// For each node, the label of the last entry that it applied.
+/// For each node, the label (a number attached by the proposer) of the last entry that it applied.
 #[derive(Debug)]
 pub(crate) struct Labels(Vec<u64>);
 

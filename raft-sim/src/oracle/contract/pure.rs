@@ -1,25 +1,27 @@
-//! The same inputs give the same outputs.
+//! Checks that a node is deterministic: equal inputs must produce equal outputs.
 //!
-//! A clone that is fed the same inputs and hands out something else has looked at
-//! something it was not given: a clock, an address, a map's order.
+//! A second instance that receives the same inputs but emits different outputs depends on something
+//! else, such as a clock, a memory address or the iteration order of a hash map.
 
 use raft_core::NodeId;
 
 use crate::oracle::{Check, OracleId, broken};
 
-/// The oracle.
+/// The `pure` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pure {
     pub(crate) checks: u64,
 }
 
 impl Pure {
-    /// A shadow agreed `steps` times.
+    /// Counts `steps` steps in which a node behaved exactly like a second instance that received
+    /// the same inputs.
     pub(crate) fn on_agreed(&mut self, steps: u64) {
         self.checks += steps;
     }
 
-    /// A shadow of `node` differed in `what`.
+    /// Reports nondeterminism: `node` and a second instance that received the same inputs differed
+    /// in `what`.
     pub(crate) fn on_differed(&mut self, node: NodeId, what: &str) -> Check {
         self.checks += 1;
         broken(

@@ -1,4 +1,5 @@
-//! `request-completion`: every accepted request has its own ticket and completes exactly once.
+//! The `request-completion` check: every accepted request gets a unique id (its ticket) and
+//! completes exactly once.
 
 use crate::{
     oracle::{Check, Cluster, Defect, RequestKind},
@@ -24,14 +25,17 @@ impl RequestCompletion {
         }
     }
 
-    /// Node `n` was told that its machine failed: nobody waits for that any more.
+    /// Checks that leader `n` has completed its pending proposals after being notified that its
+    /// state machine failed.
     pub(crate) fn on_machine_failed(&self, c: &impl Cluster, n: usize) -> Check {
         let node = c.node(n);
-        // The layer keeps what its clients ask for, and offers it elsewhere.
+        // The state machine layer is exempt, because it buffers client requests and retries them
+        // elsewhere.
         if !c.demands(Demand::Promptness) || c.has_layer() || !node.is_leader() {
             return Ok(());
         }
-        // What an earlier lead left open may have been cut off, and waits for no machine.
+        // Ignore proposals from an earlier term as leader, which may have been truncated and do not
+        // wait for the state machine.
         let waiting = c.pending_proposals(n).filter(|it| it.since > self.role_since[n]).count();
         if waiting == 0 || !c.status(n).is_some_and(|status| status.machine_failed) {
             return Ok(());
@@ -47,9 +51,10 @@ impl RequestCompletion {
     }
 }
 
-/// Node `n` has halted: everything it had accepted has ended, or was handed out for apply.
+/// Checks that the halted node `n` has completed every accepted request, except the `applying`
+/// proposals that it emitted for apply.
 pub(crate) fn on_halted(c: &impl Cluster, n: usize, applying: usize) -> Check {
-    // Clients of the layer are gone with their node.
+    // With the state machine layer, client requests end together with their node.
     let (proposals, reads) = if c.has_layer() {
         (0, 0)
     } else {

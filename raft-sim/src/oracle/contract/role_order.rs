@@ -19,14 +19,15 @@ impl RoleOrder {
         self.0[slot] = (term, Role::Follower);
     }
 
-    /// A role was announced.
+    /// Checks a reported role change against the node's previous role and term.
     pub(crate) fn on_role(&mut self, slot: usize, node: NodeId, role: Role, term: Term) -> Check {
         let (old_term, old_role) = core::mem::replace(&mut self.0[slot], (term, role));
         if term < old_term {
             let details = format!("{node} reports term {term} after term {old_term}");
             return Defect::RoleOfOldTerm.ending_in(role, node, &details);
         }
-        // Within a term a leader can only become a follower (and then ask for a next term).
+        // Within its term, a leader can only become a follower, and after that a pre-candidate for
+        // the next term.
         if term == old_term
             && old_role == Role::Leader
             && matches!(role, Role::Leader | Role::Candidate)

@@ -8,12 +8,13 @@ use crate::{
     schedule::{Operation, strike::Demand},
 };
 
-/// So many messages of its leader a disk that nobody announced may hear, and say nothing of it.
+/// The number of heartbeats for its old incarnation that a node with a replaced disk may receive
+/// before it must report the problem.
 const UNANNOUNCED_MAX: u8 = 4;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct NodeRecord {
-    /// In which term it last told somebody to campaign, and where its log ended then.
+    /// The term and last log index at which the node last sent `TimeoutNow`.
     last_transfer: Option<(Term, LogIndex)>,
     /// Consecutive heartbeats for the node's previous incarnation that it has not reacted to.
     misaddressed: u8,
@@ -73,8 +74,9 @@ impl StatusAccuracy {
         }
     }
 
-    /// Node `n` has heard `from`. If that leads and takes it for the disk that was lost, it says that it
-    /// takes no part: an operator must be able to see it.
+    /// Checks node `n` after a heartbeat from `from`. If the leader addresses the node's lost
+    /// incarnation, the node must report that it is not participating, so that an operator can
+    /// notice.
     pub(crate) fn on_heartbeat(&mut self, c: &impl Cluster, n: usize, from: usize) -> Check {
         let node = c.node(n);
         if !node.faults.unannounced || !c.node(from).up {
@@ -84,7 +86,8 @@ impl StatusAccuracy {
         let is_old = |peer: &PeerStatus| {
             peer.peer == node.id && (1..node.incarnation).contains(&peer.incarnation.0)
         };
-        // The oldest protocol level has no word for whom a message is meant, and a leader may name nobody.
+        // In the oldest protocol version, a message cannot name the incarnation (the particular
+        // disk) of its receiver. A leader may also not know that incarnation.
         let addressed = c.peers(from).iter().any(is_old) && node.view.term == Term::ZERO;
         let unaware = addressed
             && c.all_upgraded()
@@ -106,7 +109,8 @@ impl StatusAccuracy {
     }
 }
 
-/// Node `n` has accepted `what`. If that is to keep the lead where it is, it goes nowhere else.
+/// Checks node `n` after it has accepted `what`. A transfer to the leader itself must cancel any
+/// transfer to another node.
 pub(crate) fn on_accepted(c: &impl Cluster, n: usize, what: &Operation) -> Check {
     let node = c.node(n);
     let (id, term) = (node.id, node.view.term);

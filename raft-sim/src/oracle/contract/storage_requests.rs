@@ -4,7 +4,8 @@ use raft_core::{LogIndex, NodeId};
 
 use crate::oracle::{Check, Cluster, Defect};
 
-/// Entries were asked for from a disk that is durable up to `durable`.
+/// Checks that a request for the entries `first` to `last` is within the durable log, which ends at
+/// `durable`.
 pub(crate) fn on_read(node: NodeId, first: LogIndex, last: LogIndex, durable: LogIndex) -> Check {
     if first > LogIndex::ZERO && first <= last && last <= durable {
         return Ok(());

@@ -1,4 +1,5 @@
-//! `version-compatibility`: a node respects the limits of each protocol level.
+//! The `version-compatibility` check: in a cluster of mixed protocol versions, a node respects the
+//! limits of each version.
 
 use raft_core::EntryKind;
 
@@ -8,7 +9,8 @@ use crate::{
     schedule::strike::Demand,
 };
 
-/// An entry is handed out at node `n`, whose level must know it.
+/// Checks that node `n`, which runs protocol version `level`, supports the kind of an entry that it
+/// applies.
 pub(crate) fn on_applying(c: &impl Cluster, n: usize, entry: &Entry, level: Option<u8>) -> Check {
     let Some(level) = level.filter(|level| !EntryKind(entry.kind).is_known(*level)) else {
         return Ok(());

@@ -1,8 +1,8 @@
-//! Marks: hard states a campaign must reach, or it has shown nothing.
+//! Coverage points: hard-to-reach states that a fuzz campaign must reach to be meaningful.
 //!
-//! A simulator that never splits a vote has not tested split votes, however many
-//! runs were clean. Each mark is a state that some bug needs; a campaign counts in how many of its
-//! runs each was reached, and is vacuous where one was within reach and never met.
+//! For example, a campaign in which no vote was ever split has not tested split votes, however many
+//! of its runs were clean. Each coverage point is a state that some bug needs. A campaign counts
+//! the runs that reached each point, and is vacuous if a reachable point was hit too rarely.
 
 mod reach;
 mod requests;
@@ -35,7 +35,8 @@ macro_rules! marks {
                 match self { $(Self::$variant => $name,)+ $(Self::$new => $new_name,)* }
             }
 
-            /// Returns the [`Mark`] for this point, or `None` if the point was added later.
+            /// Converts this coverage point to a [`Mark`]. Returns `None` if that enum, which never
+            /// gains variants, does not include it.
             #[must_use]
             pub fn mark(self) -> Option<Mark> {
                 Mark::ALL.get(self as usize).copied()
@@ -48,14 +49,14 @@ macro_rules! marks {
             }
         }
 
-        /// States worth reaching.
+        /// A coverage point: a hard-to-reach state that a fuzz campaign should reach.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Mark { $($(#[$doc])* $variant),+ }
         impl Mark {
-            /// All marks.
+            /// All coverage points, in the order in which their counts are reported.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
             const fn point(self) -> Point { match self { $(Self::$variant => Point::$variant),+ } }
-            /// Name in reports.
+            /// Returns the name of this coverage point in reports.
             #[must_use]
             pub const fn name(self) -> &'static str { match self { $(Self::$variant => $name),+ } }
         }
@@ -63,209 +64,221 @@ macro_rules! marks {
 }
 
 marks! {
-    /// Two candidates shared the votes of a term and nobody won it before the next one began.
+    /// Two candidates split the votes of a term, and no node won it before the next term began.
     VoteSplit => "vote-split",
-    /// Three nodes or more were candidates at the same time.
+    /// Three or more nodes were candidates at the same time.
     ThreeCandidates => "three-candidates-at-once",
-    /// A pre-candidate went back to following: its round was refused, or a leader was heard.
+    /// A pre-candidate became a follower again, because its pre-vote failed or a leader contacted
+    /// it.
     PreVoteRefused => "pre-vote-refused",
-    /// A leader gave up its role within its term, since it heard no quorum.
+    /// A leader stepped down within its term, as check-quorum requires when no quorum responds.
     CheckQuorumStepdown => "check-quorum-stepdown",
-    /// Two nodes led at the same time, in different terms.
+    /// Two nodes were leaders of different terms at the same time.
     TwoLeaders => "two-leaders-in-different-terms",
     /// A leader stepped down after a later term already had a leader.
     MinorityLeaderFenced => "minority-leader-fenced",
-    /// A leader stepped down before an entry of its own term was committed.
+    /// A leader stepped down before it had committed an entry of its own term.
     LeaderWithoutCommit => "leader-without-commit",
-    /// A leader stepped down with entries that were not committed.
+    /// A leader stepped down with uncommitted entries in its log.
     LeaderDeposedWithTail => "leader-deposed-with-uncommitted-tail",
     /// A leader crashed.
     LeaderCrashed => "leader-crashed",
-    /// A node removed entries from its log.
+    /// A node truncated its log.
     FollowerTruncated => "follower-truncated",
-    /// Among the removed entries some had become durable.
+    /// A node truncated log entries that were already durable.
     DurableTailTruncated => "durable-tail-truncated",
-    /// A leader moved a peer's next index back.
+    /// A leader decreased a peer's next index, as it does after a rejected append.
     AppendRefused => "append-refused",
-    /// A majority held an entry of an earlier term, and the leader had to wait for its own.
+    /// A majority had an entry of an earlier term, but the leader could not commit it before an
+    /// entry of its own term.
     CommitBlockedByPriorTerm => "commit-blocked-by-prior-term",
-    /// A leader committed what its own disk did not hold yet.
+    /// A leader committed an entry that was not yet durable on its own disk.
     CommitAheadOfDisk => "commit-ahead-of-leaders-disk",
-    /// Writes completed out of order.
+    /// Disk writes completed out of order.
     AcksOutOfOrder => "acks-out-of-order",
-    /// As many writes were open as a node allows.
+    /// A node reached its limit of pending writes.
     PersistWindowFull => "persist-window-full",
-    /// A crash came after a write reached the disk and before anything could be sent on it.
+    /// A node crashed after a write became durable and before it could send the messages that
+    /// depend on that write.
     CrashBetweenPersistAndSend => "crash-between-persist-and-send",
-    /// Power loss took writes.
+    /// A power loss discarded pending writes.
     PowerLossLostWrites => "power-loss-lost-writes",
-    /// Power loss took writes that had been acknowledged above a hole.
+    /// A power loss discarded a write that had been acknowledged while an earlier write was still
+    /// incomplete.
     AckAboveHoleLost => "acknowledged-write-above-hole-lost",
-    /// A node started with entries that were not committed.
+    /// A node restarted with uncommitted entries in its log.
     RestartWithTail => "restart-with-uncommitted-tail",
     /// All voters were down at the same time.
     AllNodesDown => "all-nodes-down",
-    /// Too few voters were up for a quorum, and later enough.
+    /// Fewer than a quorum of voters were running, and later a quorum was running again.
     QuorumLostAndRegained => "quorum-lost-and-regained",
     /// A node applied an entry again after a restart.
     ApplyReplayed => "apply-replayed-after-restart",
-    /// A node read entries back from its disk.
+    /// A node read log entries back from its disk.
     EntriesRead => "entries-read-for-catch-up",
-    /// A copy of a message arrived when its receiver was in a later term.
+    /// A duplicated message arrived after its receiver had moved to a later term.
     DuplicateCrossedTerms => "duplicate-crossed-terms",
-    /// A message arrived after the boot that sent it was over.
+    /// A message arrived after its sender had crashed.
     MessageOutlivedSender => "message-outlived-its-sender",
-    /// A client gave up on a write that took effect.
+    /// A write whose outcome was unknown to its client took effect.
     UnknownYetApplied => "op-unknown-yet-applied",
-    /// A client gave up on a write that never took effect.
+    /// A write whose outcome was unknown to its client never took effect.
     UnknownNeverApplied => "op-unknown-never-applied",
-    /// A proposal was accepted and then displaced for certain.
+    /// An accepted proposal was definitely replaced by another entry.
     ProposalSuperseded => "proposal-superseded",
-    /// A read was accepted while commands below its index were not applied yet.
+    /// A node accepted a read while it had committed entries that were not yet applied.
     ReadWaitedForApply => "read-waited-for-apply",
-    /// A node gave up on a read it had accepted.
+    /// A node failed a read that it had accepted.
     ReadFailed => "read-failed-on-stepdown",
-    /// A compare-and-set met another value.
+    /// A compare-and-set found a value other than the expected one.
     CasFailed => "cas-failed",
-    /// A machine became a snapshot that came from another node.
+    /// A node installed a snapshot from another node in its state machine.
     SnapshotInstalled => "snapshot-installed",
-    /// A leader put other voters in force.
+    /// A leader changed the set of voters.
     VotersChanged => "voters-changed",
-    /// A leader put a joint configuration in force.
+    /// A leader entered a joint configuration.
     JointEntered => "joint-entered",
-    /// A node was stopped and started with a newer protocol level.
+    /// A node was restarted with a newer protocol version.
     NodeUpgraded => "node-upgraded",
-    /// A node was stopped and started with an older protocol level.
+    /// A node was restarted with an older protocol version.
     NodeDowngraded => "node-downgraded",
-    /// A node spoke an older version than its own to a peer that knows no newer one.
+    /// A node used an older wire version than its own for a peer that supports no newer one.
     VersionsMixed => "versions-mixed",
-    /// A message was left unsent because its version has no words for it.
+    /// A message was not sent because the negotiated wire version cannot represent it.
     MessageNotInVersion => "message-not-in-version",
-    /// Two nodes took up the newest version with each other once all were upgraded.
+    /// A node switched to the newest wire version for a peer after all nodes had been upgraded.
     LevelRaised => "level-raised",
-    /// A node went out of service at an entry that its level does not know.
+    /// A node disabled itself because of an entry that its protocol version does not support.
     UnknownEntryStopped => "unknown-entry-stopped-a-node",
-    /// A machine failed at a command.
+    /// A state machine failed on a command.
     MachineFailed => "machine-failed",
-    /// A node passed over an entry that the cluster agreed to skip.
+    /// A node skipped an entry that the group had agreed to skip.
     EntrySkipped => "entry-skipped",
-    /// A node that had lost its disk votes again, as a new life.
+    /// A node that had lost its disk became a voter again with a new incarnation.
     DiskReplaced => "lost-disk-replaced",
-    /// An operator had the survivors of a lost majority go on by plan.
+    /// An operator performed an unsafe recovery after the loss of a majority.
     MajorityGivenUp => "majority-given-up",
-    /// A write that its client had been told of was lost by that.
+    /// An unsafe recovery lost a write that had been acknowledged to its client.
     AcknowledgedWriteGivenUp => "acknowledged-write-given-up",
-    /// A message of another epoch arrived.
+    /// A node received a message from the other side of an unsafe recovery (a forced restart after
+    /// the loss of a majority): from the old cluster in the recovered one, or the reverse.
     OtherEpochHeard => "other-epoch-heard",
-    /// Those who were given up elected a leader of their own.
+    /// The nodes that an unsafe recovery left behind elected a leader of their own.
     OldEpochLed => "old-epoch-led",
-    /// A leader read by its lease while some voter was not bound to it.
+    /// A leader served a lease read while some voter was not bound by a promise to elect no other
+    /// leader.
     LeaseReadWithoutAll => "lease-read-without-all-voters",
-    /// A leader read by its lease while a voter that is not bound to it was down.
+    /// A leader served a lease read while a voter was down and not bound by a promise to elect no
+    /// other leader.
     LeaseReadAfterCrash => "lease-read-with-a-voter-down",
-    /// A follower answered a read that its leader had confirmed.
+    /// A follower served a read whose index its leader had confirmed.
     FollowerRead => "follower-read-confirmed",
-    /// A read went through the log.
+    /// A read was served through the log.
     ReadThroughLog => "read-through-the-log",
-    /// A local read was answered.
+    /// A local read was served.
     LocalRead => "local-read-answered",
-    /// A local read was refused: what was there was too old for its asker.
+    /// A local read was rejected because the node's state was staler than the client allowed.
     StaleReadRefused => "stale-local-read-refused",
-    /// A local read named the least index it may see.
+    /// A local read with a minimum index was served.
     LocalReadNamedIndex => "local-read-named-an-index",
-    /// A leader asked a peer to campaign at once.
+    /// A leader sent `TimeoutNow` to transfer leadership.
     TransferAsked => "transfer-asked",
-    /// A node came to lead because the leader before asked it to.
+    /// A node became leader through a leadership transfer.
     LeadershipHandedOver => "leadership-handed-over",
-    /// A transfer took the place of another.
+    /// A leadership transfer replaced one that was in progress.
     TransferReplaced => "transfer-replaced",
-    /// A transfer was called off.
+    /// A leadership transfer was cancelled.
     TransferCancelled => "transfer-cancelled",
-    /// A node campaigned in a term that an operator named.
+    /// A node campaigned in a term that an operator specified.
     CampaignNamedTerm => "campaign-in-a-named-term",
-    /// A leader stepped down on request.
+    /// A leader stepped down at an operator's request.
     SteppedDown => "stepped-down-on-request",
-    /// A node was told to follow nobody, and did.
+    /// A node forgot its leader at an operator's request.
     LeaderForgotten => "leader-forgotten",
-    /// A node was told not to campaign.
+    /// An operator made a node ineligible to lead, or gave it priority 0.
     MayNotCampaign => "told-not-to-campaign",
-    /// Leases were switched while the group was at work.
+    /// Leases were enabled or disabled while the group was running.
     LeaseSwitched => "leases-switched",
-    /// A proposal that had to wait was appended.
+    /// A deferred proposal was appended to the log.
     ProposalWaited => "proposal-appended-after-a-wait",
-    /// A candidate kept a proposal until its election was decided.
+    /// A candidate buffered a proposal until its election was decided.
     ProposalKept => "proposal-kept-by-a-candidate",
-    /// A kept proposal ended with the election that it waited for.
+    /// A buffered proposal was rejected because the candidate lost its election.
     KeptProposalRefused => "kept-proposal-refused",
-    /// A proposal was refused since its time was over.
+    /// A proposal was rejected because its deadline had passed.
     DeadlinePassed => "proposal-deadline-passed",
-    /// As many proposals were open, or waited, as a node allows.
+    /// A proposal was rejected because the node had reached its limit of pending or deferred
+    /// proposals.
     ProposalQueueFull => "proposal-queue-full",
-    /// The machine was so far behind that requests were refused.
+    /// A request was rejected because the state machine was too far behind.
     ApplyQueueFull => "apply-queue-full",
-    /// As many reads were open as a node allows.
+    /// A read was rejected because the node had reached its limit of pending reads.
     ReadQueueFull => "read-queue-full",
-    /// A write was refused since the store was full.
+    /// A write was rejected because the store was full.
     StoreWasFull => "write-refused-by-full-store",
-    /// A leader was told that a peer cannot be reached, which was true.
+    /// A driver correctly reported a peer as unreachable to a leader.
     UnreachableInTruth => "unreachable-peer-reported",
-    /// A leader was told so of a peer that could be reached.
+    /// A driver wrongly reported a reachable peer as unreachable to a leader.
     UnreachableInError => "reachable-peer-reported-unreachable",
-    /// An operator took a node out of service.
+    /// An operator disabled a node.
     TakenOutOfService => "taken-out-of-service",
-    /// A node that an operator had taken out of service stayed so across a restart.
+    /// A node that an operator had disabled stayed disabled after a restart.
     OutOfServiceAfterRestart => "out-of-service-after-restart",
-    /// An operator put a node back.
+    /// An operator re-enabled a node.
     PutBackIntoService => "put-back-into-service",
     /// An operator shut a node down.
     ShutDown => "shut-down-on-request",
-    /// A write failed, and its node halted.
+    /// A disk write failed and its node halted.
     WriteFailed => "write-failed",
-    /// A snapshot was taken because somebody asked for it.
+    /// A node accepted an operator's request to take a snapshot.
     SnapshotAsked => "snapshot-asked-for",
-    /// A change of membership began that said rightly what it expects.
+    /// A membership change with a correct precondition started.
     ChangeExpected => "change-with-expectation",
-    /// A change of membership began that was forced.
+    /// A forced membership change started.
     ChangeForced => "change-forced",
-    /// An operator founded the group on an empty disk.
+    /// An operator bootstrapped the group on an empty disk.
     GroupFounded => "group-founded",
-    /// An operator came to found the group where it had taken the node in already.
+    /// An operator tried to bootstrap a node that had already joined the group.
     FoundingCameLate => "founding-came-late",
-    /// A copy of a disk went on as a group of its own.
+    /// A copy of a disk was forked into a group of its own.
     DiskForked => "disk-forked",
-    /// A member whose log is limited in bytes took a snapshot.
+    /// A node whose log has byte limits took a snapshot.
     LogLimitedByBytes => "log-limited-by-bytes",
-    /// It took one for the bytes of its log, before their number asked for it.
+    /// A node took a snapshot because of its log's size in bytes, before the entry count required
+    /// one.
     SnapshotForBytes => "snapshot-taken-for-bytes",
-    /// It kept less below a snapshot than its limit in entries allows.
+    /// A byte limit made a node retain fewer entries before its snapshot than its entry limit
+    /// allows.
     LogCutForBytes => "log-cut-for-bytes",
-    /// A leader kept less for a member that lags than its limit in entries allows.
+    /// A byte limit made a leader retain fewer entries for a lagging member than its entry limit
+    /// allows.
     LeftBehindForBytes => "member-left-behind-for-bytes",
-    /// A snapshot came in chunks.
+    /// A node received a snapshot in chunks.
     SnapshotInChunks => "snapshot-in-chunks",
-    /// One went on after a restart where it had been before.
+    /// A chunked snapshot transfer resumed from its previous offset after the receiver restarted.
     SnapshotResumed => "snapshot-resumed-after-restart",
     /// A client opened a session.
     SessionOpened => "session-opened",
-    /// A write had been applied though its client did not know, and was given its reply when it came
-    /// again.
+    /// A client retried a write that had already been applied, and received the cached reply.
     WriteReplayed => "write-replayed",
-    /// A session expired while a write of it was on its way.
+    /// A session expired while one of its writes was in flight.
     SessionExpiredInFlight => "session-expired-with-write-in-flight",
-    /// A watch fired because the owner of what it watched was over.
+    /// A watch fired because the session that owned the watched key ended.
     OwnersWatchFired => "watch-fired-by-end-of-owner",
-    /// A leader went while it kept watches.
+    /// A leader lost leadership while it held armed watches.
     LeaderChangedWithWatches => "leader-changed-with-armed-watches",
-    /// A machine became a snapshot with live sessions in it.
+    /// A node installed a snapshot that contained live sessions.
     SnapshotWithSessions => "snapshot-with-sessions",
-    /// A machine learned of other limits by a snapshot.
+    /// A node learned of changed session limits from a snapshot.
     LimitsBySnapshot => "limits-by-snapshot",
-    /// A client was told that the group passed over its command.
+    /// A client was notified that the group had skipped its command.
     SkipTold => "skipped-command-told";
-    // New points go here, because `Mark` is exhaustive and cannot grow.
+    // Add new coverage points here, because adding a variant to the exhaustive public enum `Mark`
+    // would be a breaking change.
 }
 
-/// How many marks there are.
+/// The number of coverage points in [`Mark`], which are the hard-to-reach states that the simulator
+/// counts.
 pub const MARKS: usize = Mark::ALL.len();
 /// The number of coverage points.
 pub(crate) const POINTS: usize = Point::ALL.len();

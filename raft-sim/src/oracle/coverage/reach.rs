@@ -10,43 +10,44 @@ use Axis::{
     StorePressure, Unreachable,
 };
 
-/// Trouble that keeps nodes from hearing each other.
+/// The kinds of fault that prevent nodes from communicating.
 const APART: &[Axis] = &[Partition, Loss, Delay, Clog, Pause];
-/// Trouble that deposes leaders.
+/// The kinds of fault that can depose a leader.
 const DEPOSES: &[Axis] = &[Partition, Loss, Delay, Clog, Pause, Crash, PowerLoss, ClusterPowerLoss];
-/// Trouble that restarts nodes.
+/// The kinds of fault that restart nodes.
 const RESTARTS: &[Axis] = &[Crash, PowerLoss, ClusterPowerLoss];
-/// Trouble that loses power.
+/// The kinds of fault that cause power losses.
 const POWER: &[Axis] = &[PowerLoss, ClusterPowerLoss];
-/// Slow disks.
+/// The kinds of fault that slow down disks.
 const SLOW: &[Axis] = &[DiskLatency, SlowNode];
 
-/// A promise without which a mark is out of reach.
+/// A capability of the implementation, or a feature of the run, without which a coverage point is
+/// unreachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Asks {
-    /// Any system can reach it.
+    /// Any implementation can reach the point.
     Nothing,
-    /// Pre-Vote and check-quorum.
+    /// The implementation must have Pre-Vote and check-quorum.
     PartialPartitionProgress,
-    /// Limits, stated and kept.
+    /// The implementation must declare and enforce limits on its queues.
     Bounded,
-    /// Old entries that leave memory.
+    /// The implementation must evict old entries from memory and read them back from disk.
     ReadsLogBack,
-    /// Leaders that do not wait for their own disk.
+    /// The implementation's leaders must be able to commit without waiting for their own disk.
     CommitsAheadOfDisk,
-    /// What operators ask for.
+    /// The implementation must support operator requests.
     Operable,
-    /// The layer that applications use.
+    /// The nodes must run the state machine layer (`rsm`).
     Layer,
-    /// Limits of the log in bytes, which only some runs have.
+    /// The run must limit the size of the log in bytes, which only some runs do.
     LogBytes,
-    /// Snapshots that travel in chunks, which only some runs have.
+    /// The run must transfer snapshots in chunks, which only some runs do.
     Chunks,
 }
 
 impl Point {
-    /// The axes that bring it within reach: it is demanded of runs in which *any* of them is on,
-    /// and of every run if there is none.
+    /// Returns the fault axes that make this point reachable. The point is expected in runs with
+    /// *any* of them enabled, or in all runs if the list is empty.
     #[must_use]
     pub const fn needs(self) -> &'static [Axis] {
         match self {
@@ -142,7 +143,8 @@ impl Point {
         }
     }
 
-    /// Axes that must be on *besides* one of [`Point::needs`]: all of them.
+    /// Returns the kinds of fault that must *all* be enabled for a run to reach this coverage
+    /// point, in addition to one of [`Point::needs`].
     #[must_use]
     pub const fn needs_all(self) -> &'static [Axis] {
         match self {
@@ -154,7 +156,7 @@ impl Point {
         }
     }
 
-    /// Fewest voters with which it can be reached.
+    /// Returns the minimum number of voters with which this point is reachable.
     #[must_use]
     pub const fn voters_min(self) -> u32 {
         match self {
@@ -189,7 +191,7 @@ impl Point {
         }
     }
 
-    /// What the system must have promised.
+    /// Returns the capability or feature that is required to reach this point.
     #[must_use]
     pub const fn asks(self) -> Asks {
         match self {
@@ -267,23 +269,26 @@ impl Point {
         }
     }
 
-    /// Whether a system that takes `liberties` never gets there.
+    /// Returns whether this coverage point is unreachable for a Raft implementation with the legal
+    /// but unusual behaviours in `liberties`.
     #[must_use]
     pub const fn is_out_of_reach(self, liberties: Liberties) -> bool {
         match self {
-            // One write at a time keeps its order and leaves no hole.
+            // With only one write in flight at a time, writes cannot be reordered and leave no
+            // gaps.
             Self::AcksOutOfOrder | Self::AckAboveHoleLost | Self::PersistWindowFull => {
                 liberties.waits_for_disk
             }
-            // Nobody holds entries of earlier terms without the first one of the leader's own.
+            // With whole appends, no follower gets entries of earlier terms without the leader's
+            // first own entry. With hidden progress, the state cannot be observed.
             Self::CommitBlockedByPriorTerm => liberties.whole_appends || liberties.hides_progress,
             Self::AppendRefused => liberties.hides_progress,
             _ => false,
         }
     }
 
-    /// Whether it is about requests that clients make of a node itself, or about what the layer above
-    /// the node takes no part in: out of reach where there is one.
+    /// Returns whether this point is unreachable when nodes run the state machine layer, because it
+    /// concerns direct client requests to a node or features that the layer does not use.
     #[must_use]
     pub const fn is_below_layer(self) -> bool {
         matches!(
@@ -313,7 +318,7 @@ impl Point {
         )
     }
 
-    /// Of a thousand runs that could reach it, how many must.
+    /// Returns how many of every thousand runs that can reach this point must reach it.
     #[must_use]
     pub const fn per_thousand(self) -> u64 {
         1
@@ -321,43 +326,43 @@ impl Point {
 }
 
 impl Mark {
-    /// See [`Point::needs`].
+    /// Returns the statistics of [`Point::needs`] for updating.
     #[must_use]
     pub const fn needs(self) -> &'static [Axis] {
         self.point().needs()
     }
 
-    /// See [`Point::needs_all`].
+    /// Returns the statistics of [`Point::needs_all`] for updating.
     #[must_use]
     pub const fn needs_all(self) -> &'static [Axis] {
         self.point().needs_all()
     }
 
-    /// See [`Point::voters_min`].
+    /// Returns the statistics of [`Point::voters_min`] for updating.
     #[must_use]
     pub const fn voters_min(self) -> u32 {
         self.point().voters_min()
     }
 
-    /// See [`Point::asks`].
+    /// Returns the statistics of [`Point::asks`] for updating.
     #[must_use]
     pub const fn asks(self) -> Asks {
         self.point().asks()
     }
 
-    /// See [`Point::is_out_of_reach`].
+    /// Returns the statistics of [`Point::is_out_of_reach`] for updating.
     #[must_use]
     pub const fn is_out_of_reach(self, liberties: Liberties) -> bool {
         self.point().is_out_of_reach(liberties)
     }
 
-    /// See [`Point::is_below_layer`].
+    /// Returns the statistics of [`Point::is_below_layer`] for updating.
     #[must_use]
     pub const fn is_below_layer(self) -> bool {
         self.point().is_below_layer()
     }
 
-    /// See [`Point::per_thousand`].
+    /// Returns the statistics of [`Point::per_thousand`] for updating.
     #[must_use]
     pub const fn per_thousand(self) -> u64 {
         self.point().per_thousand()

@@ -1,7 +1,7 @@
-//! Notices the marks of reads and of what operators ask for.
+//! Detects the coverage points of reads and operator requests.
 //!
-//! A level of reading or a request that no run ever met is untested, whatever the
-//! plans say: drawing it is not the same as a node taking it.
+//! A read level or request counts as tested only if a node actually accepted it, not merely because
+//! a schedule contained it.
 
 use raft_core::{LogIndex, Role};
 
@@ -9,7 +9,8 @@ use super::{Coverage, Mark};
 use crate::{schedule::Operation, workload::reads::Level};
 
 impl Coverage {
-    /// A node in `role` says that a read may be answered.
+    /// Updates the coverage counts when a node in `role` reports that a read with consistency
+    /// `level` may be served.
     pub(in crate::oracle) fn on_ready(
         &mut self,
         role: Role,
@@ -28,7 +29,7 @@ impl Coverage {
         }
     }
 
-    /// A node refused a request for certain.
+    /// Records that a node definitely rejected a request for the reason `why`.
     pub(in crate::oracle) fn on_declined(&mut self, why: &str) {
         match why {
             "queue-full" => self.hit(Mark::ProposalQueueFull),
@@ -40,7 +41,8 @@ impl Coverage {
         }
     }
 
-    /// An operator asked for `what`; `displaced` if a transfer under way ended by it.
+    /// Records the operator request `what`. `displaced` specifies whether it ended a leadership
+    /// transfer that was in progress.
     pub(in crate::oracle) fn on_operated(
         &mut self,
         what: &Operation,

@@ -1,8 +1,9 @@
-//! The gate of a campaign: which marks were within reach and never met.
+//! The coverage gate of a fuzz campaign, which finds the coverage points that were reachable but
+//! hit too rarely.
 //!
-//! Each run says which trouble it had and which marks it met. A mark is *armed* in
-//! a run whose axes, size and system could bring it about; a campaign in which too few of the
-//! armed runs met it has not tested what it claims to.
+//! A point is *armed* in a run if the run's fault axes, cluster size and implementation make it
+//! reachable. If too few of the armed runs hit the point, the campaign has not tested what it
+//! claims to.
 
 use core::fmt;
 
@@ -12,25 +13,28 @@ use crate::{
     schedule::plan::Axis,
 };
 
-/// Over a whole campaign: in how many runs each mark was within reach, and met.
+/// The coverage totals of a fuzz campaign: for each point, the number of runs in which it was
+/// reachable and in which it was hit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tally {
-    /// Runs counted.
+    /// The number of runs that were counted.
     pub runs: u64,
-    /// By [`Point::ALL`]: runs in which it was within reach.
+    /// For each coverage point in [`Point::ALL`], the number of runs whose configuration made it
+    /// reachable.
     pub armed: Vec<u64>,
-    /// By [`Point::ALL`]: runs of those in which it was met.
+    /// For each coverage point in [`Point::ALL`], the number of runs in which it was both reachable
+    /// and hit.
     pub hit: Vec<u64>,
 }
 
-/// A mark that a campaign should have met and did not, or too rarely.
+/// A coverage point that a fuzz campaign hit too rarely or not at all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Missing {
-    /// Which.
+    /// The coverage point.
     pub mark: Mark,
-    /// Runs in which it was within reach.
+    /// The number of runs in which the point was reachable.
     pub armed: u64,
-    /// Runs in which it was met.
+    /// The number of those runs in which the point was hit.
     pub hit: u64,
 }
 
@@ -70,7 +74,7 @@ impl fmt::Display for Gap {
     }
 }
 
-/// Below this many runs [`Tally::gate`] is silent.
+/// The minimum number of runs for which [`Tally::gate`] reports missing coverage.
 pub const GATE_RUNS: u64 = 1_000;
 
 impl Default for Tally {
@@ -80,7 +84,9 @@ impl Default for Tally {
 }
 
 impl Tally {
-    /// Counts one run: its axes, voters, the system's promises, and its [`crate::oracle::Oracles::marks`].
+    /// Adds one run to the coverage statistics. `has` returns whether a kind of fault was enabled,
+    /// `promises` are the guarantees that the Raft implementation declares, and `marks` are the hit
+    /// counts of the coverage points from [`crate::oracle::Oracles::marks`].
     pub fn add(
         &mut self,
         has: impl Fn(Axis) -> bool,
@@ -91,7 +97,8 @@ impl Tally {
         self.add_free(has, voters, (promises, Liberties::default()), marks);
     }
 
-    /// The same for a system that takes liberties.
+    /// Counts one run like [`Tally::add`], for an implementation that declares deviations from
+    /// standard behaviour (`Liberties`).
     pub fn add_free(
         &mut self,
         has: impl Fn(Axis) -> bool,
@@ -131,7 +138,7 @@ impl Tally {
         }
     }
 
-    /// Adds another part of the same campaign.
+    /// Adds the totals of another part of the same fuzz campaign.
     pub fn merge(&mut self, other: &Self) {
         self.runs += other.runs;
         for (a, b) in self.armed.iter_mut().zip(&other.armed) {
@@ -142,7 +149,7 @@ impl Tally {
         }
     }
 
-    /// The marks that were within reach and met too rarely, whatever the number of runs.
+    /// Returns the points that were reachable but hit too rarely, regardless of the number of runs.
     #[must_use]
     pub fn missing(&self) -> Vec<Missing> {
         self.gaps().into_iter().filter_map(Gap::missing).collect()
@@ -161,8 +168,8 @@ impl Tally {
             .collect()
     }
 
-    /// What makes the campaign vacuous: [`Tally::missing`] once it has [`GATE_RUNS`] runs, and
-    /// nothing before.
+    /// Returns the points that make the campaign vacuous. This is [`Tally::missing`] once
+    /// [`GATE_RUNS`] runs have been counted, and empty before that.
     #[must_use]
     pub fn gate(&self) -> Vec<Missing> {
         if self.runs < GATE_RUNS { Vec::new() } else { self.missing() }
@@ -181,7 +188,8 @@ mod tests {
         let mut tally = Tally::default();
         let mut marks = [1; POINTS];
         marks[Mark::DuplicateCrossedTerms as usize] = 0;
-        // A run with sessions is one of the layer above, which is asked for less of what is below.
+        // A run that opens sessions uses the state machine layer, for which fewer low-level points
+        // are expected.
         marks[Mark::SessionOpened as usize] = 0;
         for _ in 0..999 {
             tally.add(only(Duplicate), 3, ALL, &marks);

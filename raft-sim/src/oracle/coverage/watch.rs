@@ -1,7 +1,7 @@
-//! Notices the marks of one run.
+//! Detects the coverage points of one run.
 //!
-//! Most marks are a comparison of two facts that the mirrors already hold, at the
-//! moment one of them changes; few need a memory of their own.
+//! Most points are detected by comparing two values in the oracles' copy of the cluster state when
+//! one of them changes. Only a few need state of their own.
 
 use raft_core::{LogIndex, NodeId, Role, Term};
 
@@ -11,21 +11,24 @@ use crate::{
     process::{Changed, NodeView},
 };
 
-/// The marks of one run.
+/// The hit counts of all coverage points in one run, and the state needed to detect them.
 #[derive(Clone, Debug)]
 pub(in crate::oracle) struct Coverage {
     pub(in crate::oracle) counts: [u64; POINTS],
-    /// The newest term anybody was a candidate in, and who (bits by slot).
+    /// The latest term that had a candidate, and its candidates as a bit set of node indexes.
     candidates: (Term, u64),
-    /// The quorum is lost at the moment.
+    /// Whether fewer than a quorum of voters are currently running.
     quorum_lost: bool,
-    /// Some node has been up.
+    /// Whether a quorum of voters has been running at some point.
     started: bool,
-    /// Event and slot of the last write that became durable, and how many did there and then.
+    /// The event number and node index of the latest write that became durable, and the number of
+    /// writes that became durable on that node in that event.
     last_durable: (u64, usize, u64),
-    /// By slot: highest index applied in earlier boots, and in this one.
+    /// For each node, the highest index applied before its latest start, and the highest applied
+    /// since.
     applied: Vec<(LogIndex, LogIndex)>,
-    /// By slot: the term whose commit was already seen blocked.
+    /// For each node, the latest term in which a commit was seen blocked by an entry of an earlier
+    /// term.
     blocked: Vec<Term>,
     unknown_counted: bool,
 }
@@ -46,17 +49,18 @@ impl Default for Coverage {
 }
 
 impl Coverage {
-    /// Counts `mark`.
+    /// Counts one hit of the coverage point `mark`.
     pub(in crate::oracle) fn hit(&mut self, mark: impl Into<Point>) {
         self.counts[mark.into() as usize] += 1;
     }
 
-    /// Counts `mark` if `condition` holds.
+    /// Counts one hit of the coverage point `mark` if `condition` is true.
     pub(in crate::oracle) fn hit_if(&mut self, condition: bool, mark: impl Into<Point>) {
         self.counts[mark.into() as usize] += u64::from(condition);
     }
 
-    /// A process started; the mirrors know.
+    /// Updates the coverage counts when the node with index `slot` starts. `mirrors`, the checker's
+    /// copy of the cluster state, must already reflect the start.
     pub(in crate::oracle) fn on_boot(&mut self, mirrors: &Mirrors, slot: usize) {
         let node = &mirrors.nodes[slot];
         self.hit_if(
@@ -74,8 +78,8 @@ impl Coverage {
         }
     }
 
-    /// A process is gone, after the writes that survive it were reported as durable in this very
-    /// event; `grew` if the disk holds more than that.
+    /// Handles a crash of the node at `slot`, whose surviving writes were reported as durable
+    /// earlier in the same event. `grew` specifies whether the disk holds more than those writes.
     pub(in crate::oracle) fn on_crash(
         &mut self,
         event: u64,
@@ -86,7 +90,7 @@ impl Coverage {
         let (last_event, last_slot, count) = self.last_durable;
         let survived = (last_event, last_slot) == (event, slot) && count > 0;
         if survived {
-            // These were completed by the crash, not out of order.
+            // These writes became durable because of the crash, so they do not count as reordered.
             self.counts[Mark::AcksOutOfOrder as usize] -= count - 1;
             self.last_durable.2 = 0;
         }
@@ -98,7 +102,8 @@ impl Coverage {
         }
     }
 
-    /// A view changed; the mirrors know, the ghost too.
+    /// Updates the coverage counts when a node's observable state changes. `mirrors`, the checker's
+    /// copy of the cluster state and committed log, must already reflect the change.
     pub(in crate::oracle) fn on_view(
         &mut self,
         mirrors: &Mirrors,
@@ -182,7 +187,8 @@ impl Coverage {
         if self.blocked[slot] == after.term {
             return;
         }
-        // The newest index of an earlier term that a quorum matches.
+        // Check whether a quorum has the first uncommitted entry, and whether that entry is from an
+        // earlier term.
         let memory = &mirrors.nodes[slot].memory;
         let held = after.commit.next();
         if memory.link(held).is_none_or(|l| l.term >= after.term) {
@@ -200,14 +206,14 @@ impl Coverage {
         }
     }
 
-    /// A log lost entries from `from` on; its disk was durable up to `durable`.
+    /// Records that a log that was durable up to `durable` was truncated from index `from`.
     pub(in crate::oracle) fn on_truncated(&mut self, from: LogIndex, durable: LogIndex) {
         self.hit(Mark::FollowerTruncated);
         self.hit_if(from <= durable, Mark::DurableTailTruncated);
     }
 
-    /// A write became durable at `slot` in `event`. A second one in the same event was complete
-    /// before the first.
+    /// Records that a write became durable at `slot` in `event`. A second write in the same event
+    /// must have completed before the first, so it counts as reordered.
     pub(in crate::oracle) fn on_durable(&mut self, event: u64, slot: usize) {
         let (last_event, last_slot, count) = &mut self.last_durable;
         if (*last_event, *last_slot) == (event, slot) && *count > 0 {
@@ -218,7 +224,7 @@ impl Coverage {
         }
     }
 
-    /// An entry was applied.
+    /// Records that the node at `slot` applied the entry at `index`.
     pub(in crate::oracle) fn on_applied(&mut self, slot: usize, index: LogIndex) {
         let (earlier, now) = &mut self.applied[slot];
         *now = index;
@@ -226,7 +232,7 @@ impl Coverage {
         self.hit_if(again, Mark::ApplyReplayed);
     }
 
-    /// A message came late.
+    /// Records the delivery of a duplicate, or of a message whose sender has crashed.
     pub(in crate::oracle) fn on_late(
         &mut self,
         receiver: Term,
@@ -238,7 +244,8 @@ impl Coverage {
         self.hit_if(sender_gone, Mark::MessageOutlivedSender);
     }
 
-    /// The run is over: so many writes were given up on, so many of them were applied.
+    /// Records at the end of a run that `unknown` writes had an unknown outcome, of which
+    /// `unknown_applied` took effect.
     pub(in crate::oracle) fn on_final(&mut self, unknown: u64, unknown_applied: u64) {
         if !self.unknown_counted {
             self.unknown_counted = true;
@@ -264,7 +271,8 @@ mod tests {
         }
     }
 
-    /// Runs `story`; `mark` must be hit exactly once by its last step and by none before.
+    /// Asserts that the coverage point `mark` has not been hit yet, runs `last`, and asserts that
+    /// it has been hit exactly once.
     #[track_caller]
     fn once(mark: Mark, mut kit: Kit, last: impl FnOnce(&mut Kit)) -> Kit {
         assert_eq!(kit.hits(mark), 0, "{} came too early", mark.name());
@@ -350,7 +358,7 @@ mod tests {
         kit.replicate(2, 1, 1).unwrap();
         once(Mark::DurableTailTruncated, kit, |kit| cut(kit, 2, 3));
 
-        // n2 leads term 2 with an entry of term 1 that a quorum holds.
+        // n2 leads term 2, and a quorum has an uncommitted entry of term 1.
         let mut kit = Kit::settled(2);
         kit.replicate(2, 1, 1).unwrap();
         kit.replicate(3, 1, 1).unwrap();

@@ -7,7 +7,8 @@ use crate::{
     schedule::strike::Demand,
 };
 
-/// What node `n` has under way to its peers has changed: one with the same limits can hold it.
+/// Checks that leader `n` has no more bytes in flight to a peer than a node with the same limits
+/// can hold in memory.
 pub(crate) fn check_window(c: &impl Cluster, n: usize) -> Check {
     let node = c.node(n);
     let (id, (_, limit)) = (node.id, node.view.loads.tail_bytes);
@@ -24,8 +25,8 @@ pub(crate) fn check_window(c: &impl Cluster, n: usize) -> Check {
     }
 }
 
-/// Node `n` asks its disk for `first` to `last`. What is for a machine that has work is worth a read,
-/// or all there is.
+/// Checks that node `n` reads entries for a busy state machine in batches of a useful size, unless
+/// it reads all entries that are available.
 pub(crate) fn on_disk_read(
     c: &impl Cluster,
     n: usize,

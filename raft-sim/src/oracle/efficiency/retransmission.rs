@@ -9,19 +9,21 @@ use crate::{
     units::{Ns, time},
 };
 
-/// How often a read that is on its way may be asked for.
+/// The number of times that a node may issue the same disk read before the backoff rule applies.
 const READS_MAX: u32 = 4;
-/// How often an entry may be sent to one peer, where nothing is lost.
+/// The average number of times that an entry may be sent to one peer on a network without loss.
 const SENDS_MAX: u64 = 4;
 
-/// What passed between a leader and one peer.
+/// The replication traffic between a leader and one peer.
 #[derive(Clone, Copy, Debug, Default)]
 struct Exchange {
-    /// The leader's term and configuration: with either all begins anew.
+    /// The leader's term and configuration index. The record is reset when either changes.
     scope: (Term, LogIndex),
-    /// The last entry sent since the peer said that it lacks something, or was given up.
+    /// The last index sent since the peer last rejected an append or the leader considered its
+    /// messages lost.
     sent: LogIndex,
-    /// The newest round that it was asked in, and that it answered.
+    /// The latest round sent to the peer. The next field is the latest round to which the peer
+    /// replied.
     round_sent: u64,
     round_replied: u64,
 }
@@ -85,7 +87,8 @@ impl Retransmission {
         }
     }
 
-    /// Whether `label` starts a round, and node `to` has acknowledged all earlier rounds and entries.
+    /// Returns whether the message that `label` describes starts a new heartbeat round, and node
+    /// `to` has acknowledged all earlier rounds and entries.
     pub(crate) fn peer_is_idle(
         &mut self,
         c: &impl Cluster,
@@ -122,7 +125,7 @@ impl Retransmission {
             MessageKind::APPEND => exchange.sent = sent.max(label.last),
             _ => {}
         }
-        // A probe carries one entry, and is repeated.
+        // Allow one repeated entry, because a probe carries one entry and may be resent.
         if label.kind != MessageKind::APPEND || label.first >= sent.min(label.last) {
             return Ok(());
         }
@@ -163,7 +166,7 @@ impl Retransmission {
         )
     }
 
-    /// Node `n` asks its disk for entries.
+    /// Checks that node `n` repeats the pending disk read `id` only with exponential backoff.
     pub(crate) fn on_disk_read(&mut self, c: &impl Cluster, n: usize, id: u64) -> Check {
         if !c.demands(Demand::Frugality) {
             return Ok(());
@@ -179,7 +182,8 @@ impl Retransmission {
             return Ok(());
         }
         let Some(status) = c.status(n) else { return Ok(()) };
-        // Each time it may wait as long as it has waited.
+        // With exponential backoff, the number of requests grows with the logarithm of the waiting
+        // time.
         let allowed = READS_MAX + (waited / status.election_ns.max(1) + 1).ilog2();
         if requests <= allowed {
             return Ok(());
@@ -205,7 +209,7 @@ fn is_tracked(c: &impl Cluster, label: &MessageLabel) -> bool {
     c.demands(Demand::Portions) && rounds.contains(&label.kind)
 }
 
-/// Whether nobody is ever cut off or down, so that whatever is sent arrives.
+/// Returns whether the run has no faults that lose messages, such as partitions or crashes.
 fn is_lossless(c: &impl Cluster) -> bool {
     let harmless = [Axis::DiskLatency, Axis::DiskReorder, Axis::SlowNode, Axis::Drift];
     let mut axes = c.schedule().plan.axes.iter();

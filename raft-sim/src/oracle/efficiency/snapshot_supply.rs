@@ -8,30 +8,34 @@ use crate::{
     units::{Ns, time},
 };
 
-/// At so many looks in a row a member that is back may be found waiting.
+/// The number of consecutive inspections at which a responsive member may still be waiting for a
+/// snapshot.
 const WAITS_MAX: u8 = 2;
-/// Election timeouts in which a transfer that gets nowhere ends: a little more than its options allow.
+/// The number of election timeouts within which a transfer without progress must end. This is
+/// slightly more than the options allow.
 const STUCK_WITHIN: u64 = 48;
 
-/// The last snapshot that a leader wanted brought to one peer.
+/// The latest snapshot transfer that a leader requested for one peer.
 #[derive(Clone, Copy, Debug)]
 struct Transfer {
     id: u64,
     to: NodeId,
     index: LogIndex,
-    /// The leader's term and configuration then: with either all begins anew.
+    /// The leader's term and configuration index at the time of the request. The transfer is no
+    /// longer checked once either changes.
     scope: (Term, LogIndex),
     state: State,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// It travels, and the log behind it is there.
+    /// The snapshot is in flight, and the leader still has the entries that follow it.
     InFlight,
     /// The snapshot is in flight, but the leader has compacted the entries that follow it.
     Outdated,
     Failed,
-    /// It failed and the peer was silent; since then it was found waiting so often.
+    /// The transfer failed while the peer was unresponsive. Holds the number of inspections at
+    /// which the peer has since been waiting for a retry.
     AwaitingRetry(u8),
 }
 
@@ -62,10 +66,11 @@ struct ChunkProgress {
 
 #[derive(Clone, Debug, Default)]
 struct NodeRecord {
-    /// Snapshots that it wanted brought to peers in this boot.
+    /// The snapshot transfers that the node has requested in this boot.
     transfers: Vec<Transfer>,
     chunked: Vec<ChunkProgress>,
-    /// At so many looks in a row it left a voter without a snapshot, and served others.
+    /// The number of consecutive inspections at which the node served only learners while a voter
+    /// needed a snapshot.
     voter_waited: u8,
     /// The last incomplete snapshot that the node discarded, and how many bytes it had received.
     discarded: Option<(SnapshotMeta, usize)>,
@@ -83,7 +88,8 @@ impl SnapshotSupply {
         self.0[n] = NodeRecord { voter_waited: self.0[n].voter_waited, ..NodeRecord::default() };
     }
 
-    /// Node `n` wants the snapshot of `index` brought to `to`, perhaps once more under the same `id`.
+    /// Records that node `n` requests to send its snapshot at `index` to `to`. A repeated request
+    /// with the same `id` is ignored.
     pub(crate) fn on_requested(
         &mut self,
         c: &impl Cluster,
@@ -175,8 +181,9 @@ impl SnapshotSupply {
         }
     }
 
-    /// Node `n` lets go of its log up to `index`. Only a limit in bytes or terms, a full store or a skipped
-    /// command may take what a peer that answers will need behind its snapshot.
+    /// Checks that node `n`, when compacting up to `index`, keeps the entries that a responsive
+    /// peer will need after its in-flight snapshot. Only a byte or term limit, a full store or a
+    /// skipped command justifies dropping them.
     pub(crate) fn on_compacting(&mut self, c: &impl Cluster, n: usize, index: LogIndex) -> Check {
         let node = c.node(n);
         let forced = node.log_bytes.is_some()
@@ -202,7 +209,8 @@ impl SnapshotSupply {
         check
     }
 
-    /// Whoever was away while its snapshot failed gets another as soon as it answers again.
+    /// Checks that a peer whose snapshot transfer failed while it was unreachable gets a new
+    /// transfer soon after it responds again.
     pub(crate) fn survey_retries(&mut self, c: &impl Cluster, n: usize) -> Check {
         let transfers = &mut self.0[n].transfers;
         let free = can_send(c, n) && !transfers.iter().any(Transfer::is_in_flight);

@@ -1,23 +1,24 @@
-//! After healing, all members of the core reach the same state.
+//! Checks that all members of the healed cluster reach the same state.
 //!
-//! When the trouble is over and clients are silent, everyone can catch up; a member that stays
-//! behind is stuck, and one that is different was wrong before. Thesis §3.5 (a leader repeats until
-//! every follower stores everything).
+//! Once faults have stopped and clients are idle, every member can catch up. A member that stays
+//! behind is stuck, and a member with a different state has diverged. Thesis §3.5: a leader retries
+//! until every follower stores all entries.
 
 use raft_core::{LogIndex, NodeId};
 
 use crate::oracle::{Check, Defect, OracleId, Phase, broken};
 
-/// The oracle.
+/// The `converges` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Convergence {
     pub(crate) checks: u64,
-    /// The first member that reported: node, applied index, digest.
+    /// The id, applied index and state digest of the first member that reported its final state.
     first: Option<(NodeId, LogIndex, u64)>,
 }
 
 impl Convergence {
-    /// A phase ended.
+    /// Checks that the convergence phase reached its goal, unless the cluster was unable to
+    /// recover.
     pub(crate) fn on_phase(
         &mut self,
         phase: Phase,
@@ -35,7 +36,7 @@ impl Convergence {
         Defect::NotConverged.at(None, missing)
     }
 
-    /// A member's final state.
+    /// Checks that the final state of `node` equals that of the first member.
     pub(crate) fn on_final(&mut self, node: NodeId, applied: LogIndex, machine: u64) -> Check {
         let Some((other, other_applied, other_machine)) = self.first else {
             self.first = Some((node, applied, machine));

@@ -1,8 +1,9 @@
 //! `healthy` and `promise-expiry`: after healing, the group becomes healthy in every respect.
 //!
-//! An operator does one thing after the other, each when all is well again. Before the first and
-//! after each, somebody leads, every member has the part that the newest configuration gives it,
-//! all that was accepted has ended, leases are back, settings agree, and nobody says otherwise.
+//! The simulated operator makes one request at a time, and waits for the group to become healthy
+//! before the first request and after each one. Healthy means that there is a leader with a lease
+//! if leases are enabled, every member has the role and settings that the newest configuration
+//! gives it, all accepted requests have completed, and no member reports a problem.
 
 use raft_core::{LogIndex, Membership, NodeId, Term};
 
@@ -14,20 +15,21 @@ use crate::{
     units::{Ns, time},
 };
 
-/// Election timeouts in which all is to be well.
+/// The number of election timeouts within which the group must become healthy.
 const DEADLINE_ROUNDS: u64 = 60;
 /// How often an accepted request may have no effect.
 const ATTEMPTS_MAX: u32 = 4;
 
 #[derive(Debug, Default)]
 pub(crate) struct Healthy {
-    /// When all must be well again.
+    /// The time by which the group must be healthy again.
     deadline: Ns,
     /// The leader's commit index when the operator last made a request.
     backlog_end: LogIndex,
     /// The most entries up to that index that all nodes together have held since then.
     backlog_stored: u64,
-    /// Who led when the last work began that needs no other leader.
+    /// The leader and its term at the time of the last request, if that request must not cause a
+    /// leader change.
     stable_leader: Option<(usize, Term)>,
     /// The last request, if it must have taken effect once the group is healthy, and its leader.
     expected: Option<(Operation, usize)>,
@@ -139,7 +141,7 @@ impl Healthy {
         let (id, term) = (node.id, node.view.term);
         if let Some((before, old_term)) = self.stable_leader
             && (before, old_term) != (leader, term)
-            // Who is not to lead while others can hands over to them.
+            // A leader with priority 0 may legitimately transfer leadership to another node.
             && !c.node(before).faults.passive
         {
             let old = c.node(before).id;
@@ -181,7 +183,8 @@ fn check_leadership(c: &impl Cluster, leader: &NodeState<'_>, status: &Standing)
         );
     }
     match &status.no_lease {
-        // Older releases know of no promises.
+        // In older protocol versions, voters do not make the promises on which leases rely, so a
+        // lease is required only after all nodes are upgraded.
         Some(why) if c.all_upgraded() => {
             Defect::NoLease.at(id, format!("{why}: {id} leads term {}", view.term))
         }
@@ -219,7 +222,7 @@ fn check_member(c: &impl Cluster, n: usize, leader: &NodeState<'_>, leading: &St
         (true, true) => Membership::Voter,
         (true, false) => Membership::Witness,
         (false, true) => Membership::Learner,
-        // A learner without data is in neither list; it says so itself.
+        // A non-voting witness is in neither list, so accept the membership that the node reports.
         _ if matches!(own, Membership::Removed | Membership::Blank | Membership::Witness) => {
             return Ok(());
         }
@@ -257,7 +260,8 @@ fn check_caught_up(
         let (ours, theirs) = (uses(own.configuration), uses(view.configuration));
         return differs(Defect::ConfigurationDiffers, ours, theirs);
     }
-    // The next leader tells those of the founding again.
+    // A driver that omits control entries loses the initial settings until the next leader
+    // replicates them again.
     let excused = node.omits_marks && leading.as_founded;
     if status.settings != leading.settings && !excused {
         let has = |status: &Standing| format!("has {:?}", status.settings);
@@ -278,8 +282,9 @@ fn check_caught_up(
     Ok(())
 }
 
-/// A node that restarts waits for the vote promise on its disk, so that promise must shrink again
-/// after the election timeout was shortened.
+/// Checks that the time for which node `n` promises not to elect another leader also shrinks on its
+/// disk after the election timeout was shortened, because a restarted node waits for the stored
+/// time.
 fn check_promise(c: &impl Cluster, n: usize) -> Check {
     let (id, stored) = (c.node(n).id, c.node(n).disk.hard.promise);
     match c.status(n).map(|status| status.promise_ns) {
@@ -294,9 +299,9 @@ fn check_promise(c: &impl Cluster, n: usize) -> Check {
     }
 }
 
-/// Whether nothing stands in the way of `what`.
+/// Returns whether nothing can prevent the request `what` from taking effect.
 fn must_take_effect(c: &impl Cluster, what: &Operation) -> bool {
-    // An emptied disk is not taken back under its old incarnation.
+    // A wiped disk is not readmitted under its old incarnation.
     let usable = |node: &NodeState<'_>| {
         node.up && !(node.faults.excluded || node.faults.unrepaired || node.faults.wiped)
     };
@@ -316,7 +321,7 @@ fn must_take_effect(c: &impl Cluster, what: &Operation) -> bool {
     }
 }
 
-/// Whether `what` is no reason for anybody else to lead.
+/// Returns whether the request `what` must not cause a leader change.
 fn keeps_the_leader(c: &impl Cluster, what: &Operation) -> bool {
     let knobs = &c.schedule().plan.knobs;
     let stable = knobs.pre_vote && knobs.check_quorum;

@@ -1,21 +1,23 @@
-//! After healing the cluster makes progress in bounded time.
+//! Checks that the cluster makes progress in bounded time after healing.
 //!
-//! Silence proves nothing while the network is broken. Once it is healed and a quorum of intact
-//! logs is up, a leader must come and commands must commit before a generous deadline. A node that
-//! stops although its disk is intact has given up on its own. Thesis §3.9 (timing), §9 (elections).
+//! No progress is required while the network is faulty. Once it has healed and a quorum with intact
+//! logs is running, a leader must be elected and commands must commit before a generous deadline. A
+//! node that halts although its disk is intact also violates liveness. Thesis §3.9 (timing) and §9
+//! (elections).
 
 use raft_core::NodeId;
 
 use crate::oracle::{Check, Defect, OracleId, Phase, broken};
 
-/// The oracle.
+/// The `live` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Liveness {
     pub(crate) checks: u64,
 }
 
 impl Liveness {
-    /// A phase ended. Phases that could not succeed say nothing.
+    /// Checks that a phase reached its goal. A phase in which the cluster was unable to recover is
+    /// not checked.
     pub(crate) fn on_phase(
         &mut self,
         phase: Phase,
@@ -39,7 +41,7 @@ impl Liveness {
         broken(OracleId::Live, None, format!("{what}: {missing}"))
     }
 
-    /// A process halted or refused to start, and its disk is intact.
+    /// Reports that `node` halted or failed to boot although its disk is intact.
     pub(crate) fn on_stopped(&mut self, node: NodeId, why: &str) -> Check {
         self.checks += 1;
         broken(OracleId::Live, node, format!("{node} stopped on an intact disk: {why}"))

@@ -1,9 +1,10 @@
-//! A group at work while faults last: where enough members work and hear each other, what clients
-//! ask for is committed in bounded time, whoever else is cut off, slow or down.
+//! Checks progress while faults are active. If a quorum of members is working and connected, client
+//! writes must commit in bounded time, whichever other members are partitioned, slow or down.
 //!
-//! Who works and who hears whom is what the world has done to them, not what they say. It is noted
-//! when faults change and every few election timeouts, never at an event; what ends unseen counts
-//! from the next look, so the judge may be late and is never early.
+//! Which nodes work and are connected is derived from the injected faults, not from what the nodes
+//! report. This is sampled when faults change and every few election timeouts. A fault that ends
+//! between two samples counts until the next one, so a violation may be reported late but never too
+//! early.
 
 use raft_core::{LogIndex, NodeId};
 
@@ -13,25 +14,27 @@ use crate::{
     units::{Ns, time},
 };
 
-/// So many looks apart it is noted that somebody looked, also where nobody waits.
+/// While no client is overdue, only one in this many surveys performs and counts a check.
 const COUNTED_EVERY: u32 = 4;
-/// Rounds of an election in which something must be committed, where no message is lost.
+/// The number of election rounds within which an entry must commit, on a network without message
+/// loss.
 const DEADLINE_ROUNDS: u64 = 16;
 
-/// What the world knows of who could work.
+/// The state of the progress check: which nodes have been working and connected, and since when.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    /// By position: which start is running, and since when nothing is wrong with it.
+    /// For each host that is free of faults, its boot number and the time since which it has been
+    /// working.
     working: Vec<Option<(u64, Ns)>>,
-    /// By two positions: since when messages pass from the first to the second and back.
+    /// For each pair of hosts, the time since which messages have passed in both directions.
     connected: Vec<Vec<Option<Ns>>>,
-    /// The highest index that anybody has committed.
+    /// The highest commit index of any node.
     committed: LogIndex,
-    /// When the group last owed nothing to anybody.
+    /// The last time at which the group committed an entry or had no client write to commit.
     idle_at: Ns,
-    /// A leader refused a write since the last look.
+    /// Whether a leader has rejected a write since the previous survey.
     rejected: bool,
-    /// Looks so far.
+    /// The number of surveys so far.
     surveys: u32,
 }
 
@@ -44,7 +47,7 @@ impl Progress {
     /// Whether this rule applies to the run.
     pub(crate) fn applies(c: &impl Cluster) -> bool {
         let knobs = &c.schedule().plan.knobs;
-        // Without these two a single member that was away may depose every leader.
+        // Without Pre-Vote and check-quorum, a single returning member can depose every leader.
         c.demands(Demand::Progress) && knobs.pre_vote && knobs.check_quorum
     }
 
@@ -56,7 +59,7 @@ impl Progress {
         }
     }
 
-    /// The highest index that anybody has committed.
+    /// Returns the highest commit index of any node.
     pub(crate) const fn highest_commit(&self) -> LogIndex {
         self.committed
     }
@@ -65,7 +68,7 @@ impl Progress {
         self.rejected |= c.node(n).is_leader();
     }
 
-    /// Notes who works and who hears whom.
+    /// Updates which nodes are working and which pairs of nodes are connected.
     pub(crate) fn on_faults_changed(&mut self, c: &impl Cluster) {
         if !Self::applies(c) {
             return;
@@ -109,7 +112,8 @@ impl Progress {
         Some(Defect::NoProgress.at(None, details))
     }
 
-    /// Whether node `n` leads enough members that work, and has committed all it was given.
+    /// Returns whether node `n` is a leader that is connected to a working quorum and has committed
+    /// its entire log.
     fn is_ready(&self, c: &impl Cluster, n: usize) -> bool {
         let node = c.node(n);
         let view = node.view;
@@ -132,7 +136,7 @@ impl Progress {
             return None;
         }
         let of_ids = |half: &[NodeId]| bits(half.iter().filter_map(|id| c.position(*id)));
-        // Nobody goes by what came before the newest configuration that is committed.
+        // Ignore configurations that are older than the newest committed one.
         let views = || c.nodes().map(|node| node.view);
         let committed = views().filter(|view| view.configuration <= view.commit);
         let newest = committed.map(|view| view.configuration).max().unwrap_or_default();
@@ -147,7 +151,7 @@ impl Progress {
         let long_enough = |start: Option<Ns>| start.is_some_and(|at| at <= since);
         let reached =
             |n: usize| bits((0..c.size()).filter(|at| long_enough(self.connected[n][*at])));
-        // A slow one may lead; nobody is held to work with it.
+        // Do not rely on the deliberately slow node, although it may be the leader.
         let slow = c.schedule().plan.disk.slow_node;
         let works =
             |n: &usize| c.node(*n).id.0 != slow && long_enough(self.working[*n].map(|(_, at)| at));
@@ -177,8 +181,8 @@ fn members(c: &impl Cluster, group: u32) -> impl Iterator<Item = NodeState<'_>> 
     (0..c.size()).filter(move |n| group >> n & 1 == 1).map(|n| c.node(n))
 }
 
-/// Whether nothing is wrong with a member: it is up, its disk takes everything, its machine runs,
-/// and nobody has told it to stand back.
+/// Returns whether a node is free of faults: it is running, its disk and state machine work, and no
+/// operator has disabled it or made it ineligible.
 fn is_working(node: &NodeState<'_>, now: Ns) -> bool {
     let faults = &node.faults;
     node.up
@@ -189,8 +193,9 @@ fn is_working(node: &NodeState<'_>, now: Ns) -> bool {
         && !(faults.machine_failed || faults.machine_broken)
 }
 
-/// How long clients may have to wait: so many rounds of an election, each with its timeout, its
-/// messages and its writes, and more of them where messages are lost.
+/// Returns how long a client may have to wait for a commit. This is a fixed number of election
+/// rounds, each with its timeout, messages and writes, and is extended in proportion to the message
+/// loss.
 fn deadline(c: &impl Cluster) -> Ns {
     let plan = &c.schedule().plan;
     let (knobs, net, disk) = (&plan.knobs, &plan.net, &plan.disk);
@@ -205,8 +210,9 @@ fn deadline(c: &impl Cluster) -> Ns {
     round.saturating_mul(DEADLINE_ROUNDS).saturating_mul(8 + lost) / 8
 }
 
-/// Whether one of the voters in `group` that holds data could lead them, and bring up all others by
-/// entries. A learner's copy, or a spare disk, is none that a witness may wait for.
+/// Returns whether a data voter in `group` has the most up-to-date log and can catch up the others
+/// without a snapshot. Copies on learners or spare disks do not count towards the copies that a
+/// witness waits for.
 fn has_the_log(c: &impl Cluster, group: u32) -> bool {
     let end = |node: NodeState<'_>| node.durable_ids.last().map(|id| id.position);
     let longest = members(c, group).map(end).max().flatten();

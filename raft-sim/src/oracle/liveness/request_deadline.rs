@@ -8,20 +8,23 @@ use crate::{
     units::{Ns, time},
 };
 
-/// Election timeouts, and writes to a slow disk, in which a request ends, whatever happens.
+/// The number of rounds, each an election timeout plus one slow write, within which every request
+/// must complete despite faults.
 const ENDS_WITHIN: u64 = 100;
-/// Election timeouts in which a local read ends that waits for what is not committed: a little more than
-/// the options allow.
+/// The number of election timeouts within which a local read that waits for an uncommitted index
+/// must complete. This is slightly more than the options allow.
 const UNCOMMITTED_WITHIN: u64 = 9;
 
-/// While faults last: whatever node `n` has accepted ends in bounded time.
+/// Checks that every request that node `n` has accepted completes in bounded time, even while
+/// faults are active.
 pub(crate) fn check(c: &impl Cluster, n: usize) -> Check {
     if !c.schedule().plan.knobs.check_quorum {
         return Ok(());
     }
     let node = c.node(n);
     let hang = node.faults.total_hang.max(quorum_hang(c, &node));
-    // On slow disks a voter that was just added may take each entry by itself.
+    // The limit is generous, because on slow disks a newly added voter may need one write per
+    // entry.
     let limit = c.strictness().round().saturating_mul(ENDS_WITHIN).saturating_add(hang);
     let overdue = |defect: Defect, request: &PendingRequest, since: Ns, limit: Ns| {
         let (id, ticket, age) = (node.id, request.ticket, c.now().saturating_sub(since));
@@ -42,7 +45,7 @@ pub(crate) fn check(c: &impl Cluster, n: usize) -> Check {
             overdue(Defect::ReadOverdue, &read, read.since.max(node.faults.paused_until), limit)?;
         }
     }
-    // What a candidate keeps waits for a leader, for ever if its client gave no deadline.
+    // A proposal that a candidate has buffered may wait for a leader forever if it has no deadline.
     c.pending_proposals(n)
         .filter(|proposal| node.is_leader() || !Ticket(proposal.ticket).is_deferred())
         .try_for_each(|proposal| overdue(Defect::ProposalOverdue, &proposal, proposal.since, limit))
@@ -53,7 +56,7 @@ fn quorum_hang(c: &impl Cluster, node: &NodeState<'_>) -> Ns {
     let hang = |voter: &NodeId| c.find(*voter).map_or(0, |voter| voter.faults.total_hang);
     let of = |half: &[NodeId]| {
         let mut hangs: Vec<Ns> = half.iter().map(hang).collect();
-        // As many as may be missed are: the longest of the others counts.
+        // Take the median, because a quorum can do without the voters that hang longest.
         hangs.sort_unstable();
         hangs.get(hangs.len() / 2).copied().unwrap_or(0)
     };

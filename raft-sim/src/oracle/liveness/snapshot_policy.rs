@@ -7,16 +7,18 @@ use crate::{
     schedule::{Operation, strike::Demand},
 };
 
-/// A snapshot counts as at least so large where the log's growth is measured by it.
+/// The minimum size in bytes that is assumed for a snapshot when the log's growth is compared with
+/// it.
 const SNAPSHOT_BYTES_MIN: u64 = 64 << 10;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct NodeRecord {
-    /// It was asked for a snapshot of at least this index, and took none yet.
+    /// The minimum index of a snapshot that was requested from the node and has not been started
+    /// yet.
     requested: Option<LogIndex>,
     /// The value of `requested` to restore if the node rejects the current operator request.
     requested_before: Option<LogIndex>,
-    /// Starts since it last took a snapshot.
+    /// The number of boots since the node last stored a snapshot.
     restarts: u64,
 }
 
@@ -42,7 +44,8 @@ impl SnapshotPolicy {
         let record = &mut self.0[n];
         record.requested_before = record.requested;
         if matches!(what, Operation::TakeSnapshot) {
-            // It may be taken in the very step that promises it.
+            // Record the request before the step, because the node may start the snapshot in that
+            // same step.
             record.requested = Some(c.node(n).view.applied);
         }
     }
@@ -60,15 +63,17 @@ impl SnapshotPolicy {
     }
 
     pub(crate) fn on_published(&mut self, n: usize, index: LogIndex, received: bool) {
-        // A witness describes its snapshot by itself; one that was sent must be new enough.
+        // A witness's own snapshot always satisfies the request. A received snapshot does so only
+        // if it is new enough.
         self.0[n].requested.take_if(|requested| !received || index >= *requested);
     }
 
     /// Checks that node `n`, which may have been `removed` from the group, has no request pending.
     pub(crate) fn check_requested(&self, c: &impl Cluster, n: usize, removed: bool) -> Check {
         let node = c.node(n);
-        // Who left the group is sent nothing any more, not even a skip: where its machine failed it
-        // stands for good, and no snapshot can be taken between a command and a skip that is not decided.
+        // A removed node receives no more entries, not even a skip. If its state machine failed it
+        // is stuck forever, and it cannot take a snapshot between a command and its uncommitted
+        // skip.
         let stuck = removed && (node.faults.machine_failed || c.skip_requested());
         match self.0[n].requested {
             Some(index) if c.demands(Demand::PromisedSnapshots) && !stuck => {

@@ -8,7 +8,8 @@ use crate::{
     units::time,
 };
 
-/// Node `n` has started. If it is the only voter, it waits for nothing but its own promise.
+/// Checks that node `n`, after starting as the only voter, campaigns as soon as its persisted
+/// promise not to elect another leader has expired.
 pub(crate) fn on_started(c: &impl Cluster, n: usize) -> Check {
     let node = c.node(n);
     let (id, view, promise) = (node.id, node.view, node.disk.hard.promise);

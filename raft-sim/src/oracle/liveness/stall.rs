@@ -1,8 +1,8 @@
-//! What a group looked like when a phase ended without its goal, in kind.
+//! Classifies why a group was stuck when a phase timed out.
 //!
-//! Runs that fail for one reason differ in ids, terms and indexes, and in what each node was doing
-//! at that very moment. What they share is what the group as a whole could not do: a finding is
-//! named by that.
+//! Runs that fail for the same reason differ in ids, terms, indexes and what each node was doing.
+//! They share the step that the group as a whole could not complete, so findings are grouped by
+//! that step.
 
 /// The step at which a group was stuck when a phase timed out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,7 +15,8 @@ use crate::{
     schedule::{Expectation, Operation, strike::Demand},
 };
 
-/// Monitors for a fake cluster. Facts are about the first node, which is the leader.
+/// A test fixture that runs the invariant checks on a fake cluster. All reported events concern the
+/// first node, which is the leader.
 struct Rig {
     cluster: FakeCluster,
     monitors: Monitors,

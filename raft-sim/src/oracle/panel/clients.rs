@@ -1,7 +1,7 @@
-//! What clients and machines say of operations.
+//! Handles the observations about client operations.
 //!
-//! Every fact about an operation goes into the register; freshness and nothing-lost
-//! compare it with what the register held before.
+//! Each observation is checked by the `read-freshness` and `nothing-lost` oracles against the
+//! operation's record, and then added to that record.
 
 use raft_core::Role;
 
@@ -20,7 +20,8 @@ use crate::{
 };
 
 impl Oracles {
-    /// Holds reads that are confirmed to answers which came for them.
+    /// Enables the check that a read is confirmed only by replies to messages that were sent after
+    /// the read arrived.
     pub(crate) fn demand_confirmed_reads(&mut self) {
         self.read_freshness.confirmed = true;
     }

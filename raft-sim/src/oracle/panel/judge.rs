@@ -1,8 +1,8 @@
-//! Which oracles a fact concerns, and in which order they are asked.
+//! Dispatches each observation to the oracles that it can affect.
 //!
-//! The mirrors move first, then those oracles compare that this fact can have
-//! broken. When one fact breaks several invariants the most telling speaks first: what a node did
-//! to its own log before what it means for the cluster.
+//! The shared copy of the cluster's state is updated first, and then the oracles run. If one
+//! observation violates several invariants, the most specific one is reported: a fault in a node's
+//! own log comes before its consequences for the cluster.
 
 use raft_core::{DisableReason, LogIndex, LogPosition, NodeId, Role, Term};
 
@@ -272,7 +272,7 @@ impl Oracles {
         self.on_disk_changed(slot, node, cut)
     }
 
-    /// The disk of `node` is not as mirrored from `from` on.
+    /// Checks the durable log of `node` if it differs from the recorded copy from index `from` on.
     fn on_disk_changed(&mut self, slot: usize, node: NodeId, from: Option<LogIndex>) -> Check {
         let Some(from) = from else { return Ok(()) };
         if self.is_on(OracleId::LogMatching) {
@@ -391,7 +391,8 @@ impl Oracles {
         let slot = self.mirrors.slot(node);
         let mirror = &mut self.mirrors.nodes[slot];
         let last = mirror.memory.last();
-        // Entries that left memory are durable and unchanged: the mirror keeps its own copy.
+        // Entries that the node has evicted from memory are durable and unchanged, so keep the
+        // recorded copy of them.
         let from = entries.first().map_or(from, |e| from.max(e.position.index));
         if leading && self.on >> OracleId::LeaderAppendOnly as u32 & 1 == 1 {
             self.append_only.on_log(node, from, last)?;
@@ -493,8 +494,8 @@ impl Oracles {
         Ok(())
     }
 
-    /// The log in memory of `node` begins after `base` now. Where its mirror has no such entry, a
-    /// snapshot has put it there.
+    /// Handles that the in-memory log of `node` now starts after `base`. If the recorded log has no
+    /// entry there, a snapshot must have replaced the log.
     fn on_based(&mut self, node: NodeId, base: LogPosition, ids: &[EntryId]) -> Check {
         let slot = self.mirrors.slot(node);
         let mirror = &mut self.mirrors.nodes[slot];
@@ -538,7 +539,8 @@ impl Oracles {
 
     fn on_delivered(&mut self, at: Ns, node: NodeId, from: NodeId, label: &MessageLabel) {
         let slot = self.mirrors.slot(node);
-        // What was under way when a disk was lost is of its old life.
+        // A message that was in flight when a disk was lost belongs to the sender's old
+        // incarnation.
         let from = self.mirrors.slot_in_life(from, label.life);
         self.contacts.on_delivered(&self.mirrors, slot, from, label, at);
         self.only_voters.on_delivered(&self.mirrors, slot, from, label);

@@ -1,20 +1,21 @@
-//! A leader only appends to its own log.
+//! Checks that a leader only appends to its own log.
 //!
-//! A leader counts copies of its entries. If it could change one afterwards, the copies would be of
-//! something else. Thesis Fig. 3.2, §3.5.
+//! A leader commits by counting the replicas of its entries. If it could change an entry
+//! afterwards, those replicas would hold a different entry. Thesis Fig. 3.2, §3.5.
 
 use raft_core::{LogIndex, NodeId};
 
 use crate::oracle::{Check, OracleId, broken};
 
-/// The oracle.
+/// The `leader-append-only` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AppendOnly {
     pub(crate) checks: u64,
 }
 
 impl AppendOnly {
-    /// A node that leads touched its log from `from` on; it ended at `last` before.
+    /// Checks that a leader whose log ended at `last` has changed it only after that index. `from`
+    /// is the first changed index.
     pub(crate) fn on_log(&mut self, node: NodeId, from: LogIndex, last: LogIndex) -> Check {
         self.checks += 1;
         if from > last {

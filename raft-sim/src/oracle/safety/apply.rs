@@ -1,8 +1,8 @@
-//! Entries are applied in order, each once in a boot, and with the same result everywhere.
+//! Checks that entries are applied in order, once per boot, and with the same result on every node.
 //!
-//! The first node to apply an index writes down the state it reached. Every other application of
-//! that index, on any node in any boot, must reach the same state. Thesis Fig. 3.2 (state machine
-//! safety), §3.5, §3.8 (a volatile machine is replayed from its start).
+//! The state after each index is recorded when the first node applies it. Every later application
+//! of that index, on any node and in any boot, must produce the same state. Thesis Fig. 3.2 (State
+//! Machine Safety), §3.5, and §3.8 (a volatile state machine replays the log).
 
 use raft_core::{LogIndex, NodeId};
 
@@ -14,22 +14,24 @@ use crate::{
     process::EntryId,
 };
 
-/// The oracle.
+/// The `apply-once-in-order` oracle.
 #[derive(Clone, Debug)]
 pub(crate) struct Apply {
     pub(crate) checks: u64,
-    /// By slot: last index applied in this boot.
+    /// For each node, the last index applied since its latest start.
     upto: Vec<LogIndex>,
-    /// By slot: last index handed out in this boot.
+    /// For each node, the last index that it has passed to its state machine since its latest
+    /// start.
     handed: Vec<LogIndex>,
-    /// By index: entry hash and machine digest after it, as first seen.
+    /// For each index, the entry's hash and the state machine's digest after its first application.
     seen: Vec<(u64, u64)>,
-    /// Whether applying what is not durable at the node is a breach.
+    /// Whether a node may apply only entries that are durable on its own disk.
     durable_first: bool,
 }
 
 impl Apply {
-    /// `durable_first`: the system promises to apply only what is durable at the node itself.
+    /// Creates the oracle. `durable_first` specifies whether the implementation guarantees to apply
+    /// only entries that are durable on the applying node.
     pub(crate) fn new(durable_first: bool) -> Self {
         Self {
             checks: 0,
@@ -40,30 +42,31 @@ impl Apply {
         }
     }
 
-    /// Digest of the machine after `index`, as first seen.
+    /// Returns the digest of the state machine after `index`, if some node has applied that index.
     pub(crate) fn state_at(&self, index: LogIndex) -> Option<u64> {
         let at = usize::try_from(index.0.checked_sub(1)?).ok()?;
         self.seen.get(at).map(|(_, machine)| *machine)
     }
 
-    /// The group begins behind `ids`, where machines are in this state.
+    /// Records the bootstrap prefix `ids`, after which state machines have the digest `machine`.
     pub(crate) fn found(&mut self, ids: &[EntryId], machine: u64) {
         self.seen.extend(ids.iter().map(|id| (id.hash, machine)));
     }
 
-    /// A new epoch begins, in which nothing above `kept` was applied.
+    /// Forgets that entries after `kept` were applied, because an unsafe recovery has discarded
+    /// them.
     pub(crate) fn begin_epoch(&mut self, kept: LogIndex) {
         self.seen.truncate(usize::try_from(kept.0).unwrap_or(usize::MAX));
     }
 
-    /// A process started with `applied` done already.
+    /// Records that the node at `slot` booted with applied index `applied`.
     pub(crate) fn on_boot(&mut self, slot: usize, applied: LogIndex) {
         self.upto[slot] = applied;
         self.handed[slot] = applied;
     }
 
-    /// A snapshot of `index` was handed out for the machine. One that is older than what was handed
-    /// out would have entries applied twice.
+    /// Checks that a snapshot emitted for installation is not older than the entries already
+    /// emitted, because they would be applied twice.
     pub(crate) fn on_install_handed(
         &mut self,
         slot: usize,
@@ -82,12 +85,13 @@ impl Apply {
         broken(OracleId::ApplyOnceInOrder, node, how)
     }
 
-    /// The machine became a snapshot of `index`.
+    /// Records that the node at `slot` installed a snapshot at `index`.
     pub(crate) fn on_installed(&mut self, slot: usize, index: LogIndex) {
         self.upto[slot] = index;
     }
 
-    /// Entries `first` to `last` were handed out for apply.
+    /// Checks that the entries `first` to `last` that a node emits for apply follow the previous
+    /// ones, are committed and, if required, are durable.
     pub(crate) fn on_handed(
         &mut self,
         mirrors: &Mirrors,
@@ -137,7 +141,8 @@ impl Apply {
         Ok(())
     }
 
-    /// `entry` was applied and the machine's state is now `machine`.
+    /// Checks that `entry` is the next committed entry, and that the resulting state digest
+    /// `machine` matches that of other nodes.
     pub(crate) fn on_applied(
         &mut self,
         mirrors: &Mirrors,
@@ -197,8 +202,8 @@ impl Apply {
                     ),
                 )
             }
-            // Applying is contiguous in each boot and machines start empty, so the first node to
-            // come here is one past the end.
+            // Entries are applied without gaps, so the first application of an index extends the
+            // list by exactly one.
             None if at == self.seen.len() => {
                 self.seen.push((hash, machine));
                 Ok(())

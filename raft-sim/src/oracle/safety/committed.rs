@@ -1,8 +1,8 @@
-//! What is committed never changes.
+//! Checks that a committed entry never changes.
 //!
-//! The first node to commit an index fixes its content in the ghost. Every later commit anywhere
-//! must find the same prefix, and no log loses it again. Thesis Fig. 3.2 (state machine safety),
-//! §3.6.2.
+//! The first node that commits an index adds its entry to the global committed log. Every later
+//! commit on any node must have the same prefix, and no node may change entries that it has
+//! committed. Thesis Fig. 3.2 (State Machine Safety), §3.6.2.
 
 use raft_core::{LogIndex, NodeId};
 
@@ -11,14 +11,15 @@ use crate::oracle::{
     mirrors::{CommitStep, Mirrors},
 };
 
-/// The oracle.
+/// The `committed-immutable` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Committed {
     pub(crate) checks: u64,
 }
 
 impl Committed {
-    /// The commit index of `node` rose to `commit`, with this meaning for the ghost.
+    /// Checks that the commit index of `node` rose to `commit` consistently. `step` is the result
+    /// of comparing its log with the committed log.
     pub(crate) fn on_commit(
         &mut self,
         mirrors: &Mirrors,
@@ -52,7 +53,8 @@ impl Committed {
         }
     }
 
-    /// The log of the node at `slot` changed from `from` on, and it had committed up to `commit`.
+    /// Checks that a change to the log of the node at `slot`, starting at `from`, leaves its
+    /// entries up to `commit` unchanged.
     pub(crate) fn on_log(
         &mut self,
         mirrors: &Mirrors,
@@ -131,7 +133,7 @@ mod tests {
         kit.replicate(2, 1, 1).unwrap();
         kit.commit(1, 4).unwrap();
         kit.commit(2, 4).unwrap();
-        // n3 may change what it has not committed.
+        // n3 may change entries that it has not committed.
         kit.log(3, 4, &[entry(1, 4)]).unwrap();
         kit.commit(3, 4).unwrap();
         assert_eq!(kit.oracles.committed().0, 4);

@@ -1,8 +1,8 @@
-//! Leader completeness: a leader holds everything committed in earlier terms.
+//! Checks Leader Completeness: a leader has all entries that were committed in earlier terms.
 //!
-//! Nothing flows towards a leader, so what it lacks at its election is lost when it makes the
-//! others equal to itself. A leader elected late, for an old term, owes nothing of later terms: the
-//! ghost knows in which term each index was committed. Thesis Fig. 3.2, §3.6.
+//! Entries never flow towards a leader, so a committed entry that it lacks would be overwritten on
+//! its followers. A leader that is elected late for an old term need not have entries from later
+//! terms, so the oracle tracks the term in which each index was committed. Thesis Fig. 3.2, §3.6.
 
 use raft_core::{LogIndex, Role, Term};
 
@@ -11,14 +11,15 @@ use crate::oracle::{
     mirrors::{Mirrors, NodeMirror},
 };
 
-/// The oracle.
+/// The `leader-completeness` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Completeness {
     pub(crate) checks: u64,
 }
 
 impl Completeness {
-    /// The node at `slot` became leader of `term`; its log in memory is mirrored.
+    /// Checks that the new leader of `term` at `slot` has all entries that were committed in
+    /// earlier terms.
     pub(crate) fn on_elected(&mut self, mirrors: &Mirrors, slot: usize, term: Term) -> Check {
         let owed = mirrors.committed_before(term);
         if owed == LogIndex::ZERO {
@@ -27,8 +28,8 @@ impl Completeness {
         self.judge(mirrors, &mirrors.nodes[slot], owed, term)
     }
 
-    /// The ghost grew to `upto` by a commit in `term`: leaders of later terms, elected while the
-    /// acknowledgements were under way, must hold it too.
+    /// Checks, after a commit up to `upto` in `term`, that the leaders of later terms have those
+    /// entries. Such a leader may have been elected while the acknowledgements were in flight.
     pub(crate) fn on_committed(&mut self, mirrors: &Mirrors, upto: LogIndex, term: Term) -> Check {
         if mirrors.newest_reign <= term {
             return Ok(());
@@ -64,7 +65,8 @@ mod tests {
     use crate::oracle::OracleId::LeaderCompleteness;
     use crate::oracle::testkit::{Kit, entry};
 
-    /// n1 leads term 1; entries 1 and 2 are committed on n1 and n2; n3 holds entry 1 only.
+    /// Returns a cluster in which n1 leads term 1, entries 1 and 2 are committed and stored on n1
+    /// and n2, and n3 has only entry 1.
     fn two_of_three() -> Kit {
         let mut kit = Kit::new(3);
         kit.elect(1, 1, &[2, 3]).unwrap();
@@ -108,7 +110,7 @@ mod tests {
             kit.replicate(node, 3, 1).unwrap();
         }
         kit.commit(1, 1).unwrap();
-        // Its votes of term 2 were under way all the time.
+        // The votes for n5 in term 2 were in flight all this time.
         kit.lead(5).unwrap();
     }
 
@@ -118,7 +120,7 @@ mod tests {
         kit.elect(1, 1, &[2, 3]).unwrap();
         kit.replicate(1, 1, 1).unwrap();
         kit.elect(3, 2, &[2]).unwrap();
-        // n2 should have refused this entry of term 1 after its vote in term 2.
+        // n2 should have rejected this entry of term 1, because it has voted in term 2.
         kit.replicate(2, 1, 1).unwrap();
         let seen = kit.commit(1, 1);
         kit.broke(seen, LeaderCompleteness, 3, "n3 leads term 2 without");

@@ -1,10 +1,11 @@
-//! A leader changes membership only in steps that cannot make two majorities at once.
+//! Checks that a leader changes the membership only in steps that cannot create two disjoint
+//! majorities.
 //!
-//! If any majority of the configuration before and any majority of the one after share a server, no
-//! moment of the change lets two leaders or two commits pass each other. That holds for one voter
-//! more or less, and for entering and leaving a joint configuration. And it holds only pair by
-//! pair: the next step must wait until the last one is committed. Thesis §4.1–§4.3; the bug of the
-//! single-server change is the thesis author's note of 2015 ( in ).
+//! A step is safe if every majority of the old configuration overlaps every majority of the new
+//! one. That is true for adding or removing one voter, and for entering or leaving a joint
+//! configuration. It holds only for consecutive configurations, so each step must wait until the
+//! previous one is committed. Thesis §4.1–§4.3, and Ongaro's 2015 note on the bug in single-server
+//! changes.
 
 use raft_core::{NodeId, Role};
 
@@ -13,20 +14,20 @@ use crate::{
     process::NodeView,
 };
 
-/// The oracle.
+/// The `configuration-safety` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConfigurationSafety {
     pub(crate) checks: u64,
 }
 
-/// How many voters two halves do not share.
+/// Returns the number of voters that are in only one of the two sets.
 fn apart(a: &[NodeId], b: &[NodeId]) -> usize {
     let missing = |from: &[NodeId], of: &[NodeId]| from.iter().filter(|n| !of.contains(n)).count();
     missing(a, b) + missing(b, a)
 }
 
-/// Whether all that a leader changes is that members keep their data which a change that is not
-/// decided was to take from them. The voters are the same, so no two majorities can pass each other.
+/// Returns whether the change only reverts an uncommitted conversion of members to witnesses. The
+/// voters stay the same, so all majorities still overlap.
 fn spares_data(before: &NodeView, after: &NodeView) -> bool {
     let kept = |node: &NodeId| after.members.contains(node);
     before.configuration > before.commit
@@ -37,8 +38,9 @@ fn spares_data(before: &NodeView, after: &NodeView) -> bool {
 }
 
 impl ConfigurationSafety {
-    /// A leader appends a configuration only when an entry of its own term is committed: until
-    /// then another may be on its way that it does not know to be decided.
+    /// Checks that a leader appends a configuration only after it has committed an entry of its own
+    /// term. Until then, a configuration from an earlier leader that it does not know of could
+    /// still commit.
     fn has_committed(
         &mut self,
         mirrors: &Mirrors,
@@ -64,7 +66,7 @@ impl ConfigurationSafety {
         broken(OracleId::ConfigurationSafety, id, how)
     }
 
-    /// Another configuration is in force at the node of `slot`.
+    /// Checks a change of the effective configuration on the node at `slot`.
     pub(crate) fn on_view(
         &mut self,
         mirrors: &Mirrors,
@@ -87,7 +89,7 @@ impl ConfigurationSafety {
         } else if before.outgoing.is_empty() {
             after.outgoing == before.voters
         } else {
-            // On to the new half, or back to the old one.
+            // A joint configuration may be left for either the incoming or the outgoing voters.
             after.outgoing.is_empty() && [&before.voters, &before.outgoing].contains(&&after.voters)
         };
         if !step {
@@ -128,8 +130,9 @@ mod tests {
         ids.iter().copied().map(NodeId).collect()
     }
 
-    /// What a new leader makes of a log that ends with a change by which n2 is to hold no data,
-    /// before it has committed anything.
+    /// Elects a leader whose log ends with an uncommitted conversion of n2 to a witness, and lets
+    /// it append a configuration with the given voters and data members before it has committed
+    /// anything.
     fn changed_to(voters: &[u64], members: &[u64]) -> (Kit, Seen) {
         let mut kit = Kit::new(3);
         kit.elect(2, 1, &[1, 3]).unwrap();

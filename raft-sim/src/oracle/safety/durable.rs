@@ -1,26 +1,26 @@
-//! What is committed is on the disks of a quorum, for ever.
+//! Checks that every committed entry stays durable on the disks of a quorum.
 //!
-//! A commit is a promise about disks. So disks are asked, those of crashed nodes included, and
-//! memory is not: an entry that only lives in memory counts for nothing, and a crashed node's copy
-//! counts in full. Thesis §3.5, §3.8.
+//! Only disks count. An entry that a node has only in memory does not count, and an entry on the
+//! disk of a crashed node does. Thesis §3.5, §3.8.
 
 use raft_core::{LogIndex, NodeId};
 
 use crate::oracle::{Check, OracleId, broken, mirrors::Mirrors};
 
-/// The oracle.
+/// The `committed-durable` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Durable {
     pub(crate) checks: u64,
 }
 
 impl Durable {
-    /// The ghost grew, seen at `node`.
+    /// Checks that a quorum has the committed log on disk, after `node` has extended it.
     pub(crate) fn on_committed(&mut self, mirrors: &Mirrors, node: NodeId) -> Check {
         self.judge(mirrors, node, "was committed")
     }
 
-    /// The disk of `node` changed from `from` on by more than growing.
+    /// Checks that a quorum still has the committed log on disk, after the disk of `node` lost or
+    /// replaced its entries from index `from` on.
     pub(crate) fn on_disk_cut(&mut self, mirrors: &Mirrors, node: NodeId, from: LogIndex) -> Check {
         if from > mirrors.committed.last() {
             return Ok(());
@@ -35,7 +35,7 @@ impl Durable {
         }
         self.checks += 1;
         let chain = mirrors.committed.at(upto);
-        // A prefix hash at `upto` vouches for everything below, so one index is enough.
+        // The prefix hash at `upto` covers all earlier entries, so one comparison is enough.
         let holders = mirrors.which(|n| n.disk.at(upto) == chain);
         let quorum = mirrors.decided;
         if quorum.is_in(holders) {
@@ -64,7 +64,7 @@ mod tests {
         kit
     }
 
-    /// After openraft #1753.
+    /// The scenario comes from openraft #1753.
     #[test]
     fn a_commit_on_memory_alone_is_seen() {
         let mut kit = led();
@@ -84,7 +84,7 @@ mod tests {
         assert_eq!(kit.checks(CommittedDurable), 1);
     }
 
-    /// After openraft #1753.
+    /// The scenario comes from openraft #1753.
     #[test]
     fn the_disk_of_a_crashed_node_counts() {
         let mut kit = led();
@@ -99,7 +99,8 @@ mod tests {
         let mut kit = led();
         kit.store(1).unwrap();
         kit.append(2, 1, 2).unwrap();
-        // Handed out, even acknowledged, but not yet part of the complete prefix.
+        // The write is emitted but not durable, like one that was acknowledged while an earlier
+        // write is incomplete.
         kit.hand(2, None, None, &[]).unwrap();
         let seen = kit.commit(1, 2);
         kit.broke(seen, CommittedDurable, 1, "only n1 would still");
@@ -111,7 +112,7 @@ mod tests {
         kit.store(1).unwrap();
         kit.replicate(2, 1, 2).unwrap();
         kit.commit(1, 2).unwrap();
-        // n2 does not know of the commit yet and cuts its log.
+        // n2 does not know of the commit yet and truncates its log.
         kit.log(2, 2, &[]).unwrap();
         let seen = kit.store(2);
         kit.broke(

@@ -1,21 +1,22 @@
-//! Election safety: a term has at most one reign.
+//! Checks Election Safety: each term has at most one period of leadership.
 //!
-//! The key is not the node but its reign: (node, boot, number). A leader that loses its memory and
-//! leads the same term again can put a second entry at the same place, just as a second node could.
-//! Thesis Fig. 3.2.
+//! A period is identified by node, boot and sequence number, not by node alone. A leader that loses
+//! its memory and leads the same term again could append a different entry at the same index, just
+//! as a second node could. Thesis Fig. 3.2.
 
 use raft_core::Term;
 
 use crate::oracle::{Check, OracleId, broken, mirrors::Reign};
 
-/// The oracle; the register of reigns is shared and lives in the mirrors.
+/// The `election-safety` oracle. The record of leaders is part of the state that all oracles share.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Election {
     pub(crate) checks: u64,
 }
 
 impl Election {
-    /// `reign` has begun in `term`, which `held` had before.
+    /// Checks the new leadership period `reign` of `term`. It is a violation if the term already
+    /// had the period `held`.
     pub(crate) fn judge(&mut self, term: Term, reign: Reign, held: Option<Reign>) -> Check {
         self.checks += 1;
         match held {

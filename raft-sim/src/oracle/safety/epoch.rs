@@ -1,12 +1,13 @@
-//! A new epoch: what is still owed when an operator went on without a majority.
+//! Checks the guarantees that remain after an unsafe recovery.
 //!
-//! A recovery by plan may lose what was acknowledged, and nothing else may ever. So an epoch is a
-//! world of its own, with a panel of its own: the one that there was stays with the nodes left
-//! behind and demands of them what it always did; the survivors' begins with what the kept log
-//! holds of the committed one, as committed, and demands everything from there. Between the two
-//! there is one rule: the new group begins with the kept log, whole and unchanged, and that log
-//! lacks nothing that any survivor could know to be committed. Thesis §3.6.1 (which log is more
-//! up-to-date).
+//! An unsafe recovery is the only event that may lose acknowledged writes, so each epoch is checked
+//! by its own set of oracles. The existing oracles keep checking the nodes that were left behind.
+//! The survivors' oracles start with the committed entries that the kept log contains, and enforce
+//! all invariants from there.
+//!
+//! Two rules connect the epochs. Every leader of the new epoch must have the entire kept log, and
+//! that log must contain every entry that any survivor could know to be committed. Thesis §3.6.1
+//! defines which log is more up to date.
 
 use raft_core::{LogIndex, NodeId, RecoveryPlan, Role, Term};
 
@@ -17,7 +18,8 @@ use crate::oracle::{
 };
 
 impl Oracles {
-    /// The survivors go on by `plan`; all of them are down.
+    /// Checks `plan`, which forcibly recovers the cluster from the loss of a majority, and resets
+    /// the invariant checks for the recovered cluster. All surviving nodes must be down.
     pub(crate) fn on_recovered(&mut self, plan: &RecoveryPlan) -> Check {
         let keeper = self.mirrors.slot(plan.keep);
         let survivors: Vec<usize> = plan.survivors.iter().map(|n| self.mirrors.slot(*n)).collect();
@@ -54,19 +56,19 @@ impl Oracles {
     }
 }
 
-/// The log that a new epoch begins with.
+/// The log from which the cluster continues after an unsafe recovery from the loss of a majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct KeptLog {
-    /// Where it ended.
+    /// The last index of the log.
     pub(crate) last: LogIndex,
-    /// Its prefix hash there.
+    /// The prefix hash at that index.
     pub(crate) chain: u64,
 }
 
 impl Mirrors {
-    /// The highest index up to `upto` that was committed in the term of its own entry: whoever
-    /// holds it can know, and every later leader holds it too. An entry that was committed by a
-    /// later one is as good as uncommitted to those who lack that one.
+    /// Returns the highest index up to `upto` whose entry was committed in its own term. Every
+    /// later leader has that entry. In contrast, an entry that was committed only by a later entry
+    /// looks uncommitted to nodes that lack the later one.
     fn committed_for_certain(&self, upto: LogIndex) -> LogIndex {
         let mut index = upto;
         while let Some(link) = self.committed.link(index) {
@@ -78,7 +80,8 @@ impl Mirrors {
         LogIndex::ZERO
     }
 
-    /// Begins anew with the disk of `keeper`, which holds what was committed up to `kept`.
+    /// Resets the tracked cluster state after an unsafe recovery that continues from the durable
+    /// log of node `keeper`. That log has the committed entries up to `kept`.
     fn begin_epoch(&mut self, keeper: usize, kept: LogIndex) {
         for node in &mut self.nodes {
             (node.up, node.role) = (false, Role::Follower);
@@ -87,14 +90,14 @@ impl Mirrors {
         let last = disk.last();
         self.kept = disk.at(last).map(|chain| KeptLog { last, chain });
         self.forget_terms(kept);
-        // Until the new group has committed, this one disk is all that vouches for it.
+        // Until the new group commits an entry, this one disk is the only required copy.
         self.decided = Quorum { incoming: 1 << keeper, outgoing: 0 };
     }
 }
 
 impl crate::oracle::safety::completeness::Completeness {
-    /// The log of `keep` goes on and holds what was committed up to `kept`; `survivor` could know
-    /// of everything up to `known`.
+    /// Checks that the kept log of `keep`, which has the committed entries up to `kept`, includes
+    /// everything up to `known`, which `survivor` could know to be committed.
     fn on_kept(
         &mut self,
         keep: NodeId,
@@ -116,7 +119,8 @@ impl crate::oracle::safety::completeness::Completeness {
         )
     }
 
-    /// The node at `slot` leads `term` of an epoch that began with a log kept whole.
+    /// Checks that a new leader at `slot` has the entire log that the unsafe recovery kept, if
+    /// there was a recovery.
     pub(crate) fn on_elected_in_epoch(
         &mut self,
         mirrors: &Mirrors,
@@ -150,8 +154,8 @@ mod tests {
         testkit::{Kit, Seen},
     };
 
-    /// n1 of three leads term 1; its entries 1 to 3 are committed on n1 and n2, and n3 has `held`
-    /// of them.
+    /// Returns a cluster in which n1 leads term 1, entries 1 to 3 are committed and stored on n1
+    /// and n2, and n3 has the first `held` of them.
     fn settled(held: u64) -> Kit {
         let mut kit = Kit::new(3);
         kit.elect(1, 1, &[2, 3]).unwrap();
@@ -167,7 +171,7 @@ mod tests {
         kit
     }
 
-    /// Everybody stops, and `survivors` go on with the log of `keep`.
+    /// Crashes all nodes and recovers `survivors` with the log of `keep`.
     fn recover(kit: &mut Kit, keep: u64, survivors: &[u64]) -> Seen {
         for node in 1..=3 {
             kit.crash(node).unwrap();
@@ -189,9 +193,10 @@ mod tests {
         recover(&mut kit, 3, &[3]).unwrap();
         assert_eq!(kit.oracles.committed(), LogIndex(2));
         assert!(kit.oracles.marks()[Mark::AcknowledgedWriteGivenUp as usize] > 0);
-        // Another operation at index 3, where one was acknowledged in the epoch before.
+        // Another operation may be applied at index 3, although one was acknowledged there before
+        // the recovery.
         kit.see(Observation::OpApplied { op: 9, index: LogIndex(3) }).unwrap();
-        // What was kept stays where it is.
+        // An operation that the recovery kept must stay at its index.
         let seen = kit.see(Observation::OpApplied { op: 9, index: LogIndex(2) });
         kit.broke(
             seen,
@@ -213,14 +218,14 @@ mod tests {
     fn a_leader_without_the_kept_log_is_seen() {
         for (node, lacks) in [(2, false), (3, true)] {
             let mut kit = settled(2);
-            // An entry that nobody committed is kept all the same.
+            // The recovery also keeps an uncommitted entry.
             kit.replicate(1, 1, 1).unwrap();
             kit.replicate(2, 1, 1).unwrap();
             recover(&mut kit, 2, &[2, 3]).unwrap();
             kit.boot(2).unwrap();
             kit.boot(3).unwrap();
             if lacks {
-                // It has what was committed, and not the last of the kept log.
+                // n3 has all committed entries, but not the last entry of the kept log.
                 kit.replicate(3, 1, 1).unwrap();
             }
             let seen = kit.elect(node, 2, &[5 - node]);
@@ -236,7 +241,7 @@ mod tests {
     #[test]
     fn terms_of_the_epoch_before_are_free_again() {
         let mut kit = settled(3);
-        // n1 and n2 went on to term 2 without n3.
+        // n1 and n2 move to term 2 without n3.
         kit.elect(1, 2, &[2]).unwrap();
         recover(&mut kit, 3, &[3]).unwrap();
         kit.boot(3).unwrap();

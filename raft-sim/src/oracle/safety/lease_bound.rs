@@ -1,12 +1,16 @@
-//! No lease outlives the promises it stands on, and nobody breaks a promise.
+//! Checks that no lease outlasts the vote promises on which it is based, and that no voter breaks a
+//! promise.
 //!
-//! A voter that states a promise in answer to a round elects nobody else for that long, counted
-//! from hearing; nobody heard before the round was spoken, and no clock is faster than allowed. So
-//! from the speaking on, by true time, it is bound at least for its promise as the fastest clock
-//! shows it. A leader may read by lease while a quorum is surely bound in this sense, and not a
-//! moment longer; a voter that votes for another before that breaks its word, whether or not
-//! anybody reads. Mistakes seen elsewhere: a promise forgotten in a restart; counted from arrival;
-//! a transfer that may come back to life. Thesis §6.4.1.
+//! A voter that replies to a round with a promise will not vote for another node for that duration,
+//! measured from when it received the round. It cannot have received the round before the leader
+//! sent it, and its clock has bounded drift. In true time, the promise therefore certainly holds
+//! from the send time for the duration as measured by the fastest allowed clock.
+//!
+//! A leader may serve lease reads only while a quorum is certainly bound in this sense. A voter
+//! that votes for another node earlier violates the invariant, whether or not a read happens.
+//!
+//! Known bugs in other implementations include forgetting a promise on restart, measuring it from
+//! the reply's arrival, and an aborted leadership transfer that can still succeed. Thesis §6.4.1.
 
 use raft_core::{LogIndex, NodeId, Role, Term};
 
@@ -20,32 +24,32 @@ use crate::{
     units::{Ns, time},
 };
 
-/// What a voter has promised.
+/// A voter's promise not to vote for any node other than its leader.
 #[derive(Clone, Copy, Debug)]
 struct VotePromise {
-    /// To whom, by slot, and in which term.
+    /// The node index of the leader to which the promise was made.
     leader: usize,
     term: Term,
-    /// Until when it is surely kept, by true time.
+    /// The simulated time until which the promise certainly holds.
     until: Ns,
 }
 
-/// A leader's word that a peer may campaign at once.
+/// A leader's `TimeoutNow` message, which authorises a peer to campaign immediately.
 #[derive(Clone, Copy, Debug)]
 struct LeadershipTransfer {
     term: Term,
     to: usize,
-    /// The peer takes it only while its log ends here.
+    /// The last log index in the message. The peer acts on the message only if its log ends there.
     told: LogIndex,
-    /// The peer has asked for votes with it.
+    /// Whether the peer has requested votes with this authorisation.
     used: bool,
 }
 
-/// The oracle.
+/// The `lease-bound` oracle.
 #[derive(Clone, Debug)]
 pub(crate) struct LeaseBound {
     pub(crate) checks: u64,
-    /// By slot.
+    /// For each node, its current promise not to elect another leader, if any.
     bound: Vec<Option<VotePromise>>,
     handed: Vec<LeadershipTransfer>,
 }
@@ -57,13 +61,15 @@ impl Default for LeaseBound {
 }
 
 impl LeaseBound {
-    /// A new epoch begins: to leaders of the one before nothing is owed.
+    /// Forgets all promises to leaders and all leadership transfers when the cluster is forcibly
+    /// recovered after losing its majority.
     pub(crate) fn begin_epoch(&mut self) {
         self.bound.fill(None);
         self.handed.clear();
     }
 
-    /// The node at `slot` handed a message for `to` to the network.
+    /// Records and checks a message from the node at `slot` to the node at `to`, if it carries a
+    /// vote promise or belongs to a leadership transfer.
     pub(crate) fn on_sent(
         &mut self,
         mirrors: &Mirrors,
@@ -77,7 +83,8 @@ impl LeaseBound {
             MessageKind::TIMEOUT_NOW => {
                 let known = self.handed.iter_mut().find(|h| h.term == term && h.to == to);
                 match known {
-                    // Asked again, or for another transfer: the last word is what may come true.
+                    // For a repeated or later transfer to the same peer, keep the highest index,
+                    // because that message may still take effect.
                     Some(handed) => handed.told = handed.told.max(label.last),
                     None => self.handed.push(LeadershipTransfer {
                         term,
@@ -166,7 +173,8 @@ impl LeaseBound {
         Ok(())
     }
 
-    /// A view changed, or was taken at boot.
+    /// Checks that a newly cast vote does not break the node's promise to elect no other leader.
+    /// `before` is the node's previous state, or `None` if it has just started.
     pub(crate) fn on_view(
         &mut self,
         mirrors: &Mirrors,
@@ -180,7 +188,8 @@ impl LeaseBound {
         if after.term > held.term {
             let other = after.leader.is_some_and(|leader| leader != mirrors.nodes[held.leader].id);
             if other {
-                // Somebody leads a later term: what was promised to the one before is moot.
+                // The node follows another leader in a later term, so its promise to the previous
+                // leader no longer matters.
                 self.bound[slot] = None;
                 return Ok(());
             }
@@ -195,7 +204,7 @@ impl LeaseBound {
         self.checks += 1;
         let in_its_name = self.handed.iter().any(|handed| {
             let to = mirrors.nodes[handed.to].id;
-            // A later leader took its place, perhaps unheard here, and may hand over in its turn.
+            // The transfer may also come from a later leader that this node has not heard from.
             let led = handed.term == held.term || mirrors.newest_reign >= handed.term;
             let passed_on = handed.term >= held.term && led;
             handed.term.next() == Some(after.term)
@@ -205,8 +214,8 @@ impl LeaseBound {
         });
         self.bound[slot] = None;
         let node = mirrors.nodes[slot].id;
-        // Whoever leads leaves the lead with the commit that makes one voter the only one, and
-        // nobody else knows of the commit before.
+        // A committed sole voter is free to vote. The outgoing leader steps down when that change
+        // commits, and no other node learns of the commit earlier.
         let alone = after.voters == [node] && after.outgoing.is_empty();
         let alone = alone && after.configuration <= after.commit;
         if in_its_name || alone || at.saturating_add(ROUNDING_NS) >= held.until {
@@ -225,8 +234,9 @@ impl LeaseBound {
         )
     }
 
-    /// The durable hard state of the node at `slot` went from `before` to `hard`. A restart is bound
-    /// by what it says, so it may say less once that covers what is left of every promise.
+    /// Checks a change of the durable hard state from `before` to `hard`. A restarted node relies
+    /// on the stored promise, so it may be shortened only if it still covers the remainder of the
+    /// current promise.
     pub(crate) fn on_durable(
         &mut self,
         contacts: &Contacts,
@@ -255,12 +265,14 @@ impl LeaseBound {
         )
     }
 
-    /// Whether the node at `slot` came to `term` in the name of the leader before.
+    /// Returns whether the node at `slot` campaigned for `term` because the previous leader
+    /// transferred leadership to it.
     pub(crate) fn was_asked(&self, slot: usize, term: Term) -> bool {
         self.handed.iter().any(|h| h.used && h.to == slot && h.term.next() == Some(term))
     }
 
-    /// Those who surely elect nobody but the leader at `slot` at this moment, bits by slot.
+    /// Returns the bit set of the nodes that, at time `at`, certainly vote for no node other than
+    /// the leader of `term` at `slot`.
     pub(crate) fn bound_to(&self, slot: usize, term: Term, at: Ns) -> u64 {
         let holds = |bound: &VotePromise| {
             (bound.leader, bound.term) == (slot, term) && bound.until + ROUNDING_NS > at
@@ -271,7 +283,7 @@ impl LeaseBound {
         })
     }
 
-    /// The node at `slot` reads by lease.
+    /// Checks that the node at `slot` holds a valid lease when it serves a lease read.
     pub(crate) fn on_lease_read(&mut self, mirrors: &Mirrors, slot: usize, at: Ns) -> Check {
         self.checks += 1;
         let node = &mirrors.nodes[slot];
@@ -307,11 +319,13 @@ impl LeaseBound {
         }
         let alive = |handed: &&LeadershipTransfer| {
             let target = &mirrors.nodes[handed.to];
-            // Nor does a majority elect it that holds a committed entry which it lacks.
+            // The target also cannot win once the leader has committed an entry that the target
+            // lacks.
             let behind = target.term <= term
                 && target.disk.last() <= handed.told
                 && node.commit <= handed.told;
-            // A disk that is lost asks for nothing any more, and its heir was not asked to.
+            // A target whose disk is lost cannot campaign, and its next incarnation is not
+            // authorised to.
             handed.term == term && behind && !target.retired
         };
         match self.handed.iter().find(alive) {

@@ -1,7 +1,7 @@
-//! What clients saw, judged at the end of a run: one order for each epoch.
+//! Checks at the end of a run that the client history is linearizable (Herlihy and Wing, 1990).
 //!
-//! Where an operator went on without a majority, what was seen before and what was seen since are
-//! two histories, and each must be explained by itself. Herlihy and Wing 1990.
+//! After an unsafe recovery, the operations before and after it form two histories, and each is
+//! checked on its own.
 
 use crate::{
     lin::{self, history::Operation},

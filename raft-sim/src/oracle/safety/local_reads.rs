@@ -25,13 +25,13 @@ impl StalenessBound {
         self.0[n].push((c.now(), c.node(n).view.commit));
     }
 
-    /// Node `n` says that a local answer is at most so old: all that it knew to be committed then
-    /// is in its machine.
+    /// Checks the `staleness` that node `n` reports for a local read: the node must have applied
+    /// everything that it knew to be committed that long ago.
     pub(crate) fn on_read(&self, c: &impl Cluster, n: usize, staleness: Option<Ns>) -> Check {
         let Some(staleness) = staleness.filter(|_| c.demands(Demand::DataAge)) else {
             return Ok(());
         };
-        // Its clock may be slow, by twice as much as any is.
+        // Allow for the node's clock running slow by twice the maximum drift.
         let drift = u64::from(c.schedule().plan.timed.drift_ppb).div_ceil(500);
         let slack = staleness.div_ceil(1_000_000) * drift + 64;
         let then = c.now().saturating_sub(staleness.saturating_add(slack));

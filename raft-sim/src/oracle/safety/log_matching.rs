@@ -1,8 +1,8 @@
-//! Log matching: an entry is known by index and term, and so is everything before it.
+//! Checks Log Matching: an index and a term identify an entry and all entries before it.
 //!
-//! One global table from (index, term) to the hash of the whole prefix. Every log anywhere, in
-//! memory or on disk, must agree with it wherever it has that index and term. Thesis Fig. 3.2,
-//! §3.5; terms along a log never fall (§3.6.3).
+//! One global table maps each index and term to the hash of the entire prefix. Every log, in memory
+//! or on disk, must agree with the table wherever it has that index and term. Terms must also never
+//! decrease along a log. Thesis Fig. 3.2, §3.5, §3.6.3.
 
 use raft_core::{LogIndex, NodeId, Term};
 
@@ -15,24 +15,27 @@ use crate::{
     process::EntryId,
 };
 
-/// The oracle.
+/// The `log-matching` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogMatching {
     pub(crate) checks: u64,
-    /// By index: the first term seen there, with its prefix hash. Most indexes see one term only.
+    /// For each index, the first term seen there and its prefix hash. Most indexes only ever have
+    /// one term.
     first: Vec<Option<(Term, u64)>>,
-    /// Further terms.
+    /// The prefix hashes for any further terms at an index.
     others: FixedMap<(LogIndex, Term), u64>,
 }
 
 impl LogMatching {
-    /// A new epoch begins, whose terms may be those of the one before.
+    /// Forgets all recorded entries after an unsafe recovery, because the recovered cluster may
+    /// reuse earlier terms.
     pub(crate) fn begin_epoch(&mut self) {
         self.first.clear();
         self.others.clear();
     }
 
-    /// A log that ended at `last` is now `entries` from `from` on: their indexes must continue it.
+    /// Checks that `entries`, which replace a log that ended at `last` from index `from` on, have
+    /// consecutive indexes and leave no gap.
     pub(crate) fn on_indexes(
         &mut self,
         node: NodeId,
@@ -57,7 +60,8 @@ impl LogMatching {
         Ok(())
     }
 
-    /// The log `chain` of `node` (in memory, or on disk) is new from `from` on.
+    /// Checks the entries of the log `chain` of `node` from index `from` on against the table.
+    /// `place` states whether the log is in memory or on disk.
     pub(crate) fn on_log(
         &mut self,
         node: NodeId,
@@ -180,7 +184,8 @@ mod tests {
         let mut rng = ChaCha8Rng::seed_from_u64(7);
         let mut draw = move |below: u64| rng.random_range(0..below);
         for _ in 0..50 {
-            // A tree of logs: each new one is a prefix of an old one plus entries of a new term.
+            // Build a tree of logs, in which each new log is a prefix of an earlier one plus
+            // entries of a new term.
             let mut logs: Vec<Vec<EntryId>> = vec![Vec::new()];
             let mut kit = Kit::new(9);
             for term in 1..20u64 {

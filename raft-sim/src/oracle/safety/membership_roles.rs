@@ -12,14 +12,14 @@ use crate::{
     schedule::strike::Demand,
 };
 
-/// What the world knows of one member's part.
+/// The oracle's record of one member.
 #[derive(Clone, Copy, Debug, Default)]
 struct Member {
-    /// The least that a leader had committed when it spoke to this disk.
+    /// The lowest commit index that any leader had when it sent a message to this incarnation.
     commit_at_first_contact: Option<LogIndex>,
-    /// The lowest index at which anybody wrote that it is a witness.
+    /// The lowest index of any written configuration that makes this member a witness.
     witness_from: Option<LogIndex>,
-    /// The furthest that its log on disk ever reached.
+    /// The highest index that the member's durable log has ever reached.
     longest_log: LogIndex,
 }
 
@@ -35,7 +35,7 @@ impl MembershipRoles {
         Self(vec![Member::default(); nodes])
     }
 
-    /// The member goes on with another disk.
+    /// Records that node `n` continues with a new disk.
     pub(crate) fn on_disk_lost(&mut self, n: usize) {
         self.0[n].commit_at_first_contact = None;
     }
@@ -44,7 +44,7 @@ impl MembershipRoles {
         self.0[n].longest_log = c.node(n).disk.last().max(self.0[n].longest_log);
     }
 
-    /// Node `n` writes `configuration` at `index`.
+    /// Records that node `n` writes `configuration` at `index`.
     pub(crate) fn on_configuration(
         &mut self,
         c: &impl Cluster,
@@ -55,7 +55,8 @@ impl MembershipRoles {
         let writer = c.node(n);
         for (node, member) in c.nodes().zip(&mut self.0) {
             if configuration.is_witness(node.id) {
-                // Nobody counts on the data of who comes from outside.
+                // A node that joins directly as a witness may drop its data at any time, because
+                // the group never relied on it.
                 let outside = writer.is_leader() && !writer.view.members.contains(&node.id);
                 lower(&mut member.witness_from, if outside { LogIndex::ZERO } else { index });
             }
@@ -131,8 +132,9 @@ impl MembershipRoles {
         wanted.unwrap_or_default().max(view.commit)
     }
 
-    /// The log of node `n` has changed. If it has a voice and is no founder, it holds all that
-    /// was committed when a leader first spoke to it: what is older may be of a time when it was alone.
+    /// Checks, after its log has changed, that node `n` cannot vote before it has everything that
+    /// was committed when a leader first contacted it. A shorter log may end at an outdated
+    /// configuration, such as one in which it was the sole voter. Initial members are exempt.
     pub(crate) fn check_vote(&self, c: &impl Cluster, n: usize) -> Check {
         let node = c.node(n);
         let (id, last) = (node.id, node.view.last.index);
@@ -153,7 +155,8 @@ impl MembershipRoles {
     }
 }
 
-/// Node `n` has committed more: where witnesses wait for data, two disks with data have it.
+/// Checks, after leader `n` has committed, that two data members have the entry on disk if the
+/// group requires a data copy before witnesses count.
 pub(crate) fn check_copies(c: &impl Cluster, n: usize) -> Check {
     let node = c.node(n);
     let (id, view) = (node.id, node.view);
@@ -163,13 +166,14 @@ pub(crate) fn check_copies(c: &impl Cluster, n: usize) -> Check {
     let with_data = || view.voters.iter().filter(|voter| view.members.contains(voter));
     if !(2..view.voters.len()).contains(&with_data().count())
         || !view.outgoing.is_empty()
-        // What is in force and not decided yet had no part in this commit.
+        // Skip the check while the effective configuration is uncommitted, because it did not
+        // decide this commit.
         || view.configuration > view.commit
     {
         return Ok(());
     }
     let holds = |voter: &NodeState<'_>| voter.durable_ids.len() as u64 >= view.commit.0;
-    // A leader that is to be a witness has the data for as long as it leads.
+    // A leader that is becoming a witness keeps its data for as long as it leads.
     let own = usize::from(!with_data().any(|voter| *voter == id));
     let copies = own + with_data().filter_map(|voter| c.find(*voter)).filter(holds).count();
     if copies >= 2 {
@@ -184,8 +188,8 @@ pub(crate) fn check_copies(c: &impl Cluster, n: usize) -> Check {
     )
 }
 
-/// Node `n` has committed more. If it learns by that that it is a witness, it does not leave the
-/// lead before a voter with data holds all that it has appended.
+/// Checks that a leader that has become a witness steps down only after a data member has all of
+/// its entries.
 pub(crate) fn check_step_down(c: &impl Cluster, n: usize) -> Check {
     let NodeState { id, before, view, .. } = c.node(n);
     let stepped_down =
@@ -205,8 +209,8 @@ pub(crate) fn check_step_down(c: &impl Cluster, n: usize) -> Check {
     )
 }
 
-/// The log of node `n` has changed. If it leads as a witness it has taken nothing that it could be cut
-/// off with.
+/// Checks that a leader that is becoming a witness appends no new entries, because it could be
+/// partitioned with the only copy of their data.
 pub(crate) fn check_witness_log(c: &impl Cluster, n: usize) -> Check {
     let NodeState { id, before, view, .. } = c.node(n);
     let leads = |view: &NodeView| view.role == Role::Leader && view.is_witness(id);

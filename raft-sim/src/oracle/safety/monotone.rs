@@ -1,8 +1,9 @@
-//! Things that only rise: the term for ever, commit and applied within a boot, match in a reign.
+//! Checks the values that must never decrease: the term, the commit and applied indexes within a
+//! boot, and match indexes within a leader's term.
 //!
-//! Every argument of Raft takes an old statement and says that it still holds. That is only true of
-//! numbers that never go back. Thesis §3.3 (terms), §3.5 (indexes), §3.8 (a restart may forget
-//! commit and applied, never a term).
+//! Raft's safety arguments rely on earlier statements staying true, which requires these values to
+//! be monotonic. Thesis §3.3 (terms), §3.5 (indexes), and §3.8 (a restart may forget the commit and
+//! applied indexes, but never the term).
 
 use raft_core::{LogIndex, NodeId, Role, Term};
 
@@ -11,13 +12,14 @@ use crate::{
     process::{Changed, HardRecord, NodeView},
 };
 
-/// The oracle.
+/// The `monotone` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Monotone {
     pub(crate) checks: u64,
-    /// What comes next for a peer may be known to match there already.
+    /// Whether the implementation may set a peer's next index at or below its match index.
     pub(crate) next_is_a_guess: bool,
-    /// Nodes that lost a disk: a leader that hears the next one begins with nothing there.
+    /// The nodes that have lost a disk. A leader may reset their match index to 0 when it sees the
+    /// new incarnation.
     pub(crate) replaced: Vec<NodeId>,
 }
 
@@ -26,8 +28,8 @@ fn fell(node: NodeId, what: &str, before: u64, after: u64) -> Check {
 }
 
 impl Monotone {
-    /// A process started: `durable` is the highest term its disk ever held, `committed` what the
-    /// whole cluster ever committed.
+    /// Checks the view of a node after a boot. `durable` is the highest term that its disk ever
+    /// held, and `committed` is the highest index that any node has committed.
     pub(crate) fn on_boot(
         &mut self,
         node: NodeId,
@@ -53,7 +55,7 @@ impl Monotone {
         ordered(node, view)
     }
 
-    /// A view changed within a boot.
+    /// Checks a change of a node's view within one boot.
     pub(crate) fn on_view(
         &mut self,
         node: NodeId,
@@ -78,7 +80,8 @@ impl Monotone {
     }
 
     fn on_peers(&mut self, node: NodeId, before: &NodeView, after: &NodeView) -> Check {
-        // A member that left and came back under the same id begins anew.
+        // Compare match indexes only within one configuration, because a member that is removed and
+        // added again starts from 0.
         let same_reign = before.role == Role::Leader
             && before.term == after.term
             && before.configuration == after.configuration;
@@ -98,7 +101,7 @@ impl Monotone {
             if !same_reign {
                 continue;
             }
-            // Both lists ascend by peer; a peer may be missing from either.
+            // Both lists are sorted by peer, and a peer may be missing from either.
             while old.next_if(|o| o.peer < peer.peer).is_some() {}
             if let Some(old) = old.next_if(|o| o.peer == peer.peer)
                 && peer.matched < old.matched
@@ -117,7 +120,8 @@ impl Monotone {
         Ok(())
     }
 
-    /// A hard state was handed out after one with term `before` in the same boot.
+    /// Checks that an emitted hard state does not have a lower term than `before`, the term of the
+    /// previous one in the same boot.
     pub(crate) fn on_hard(&mut self, node: NodeId, before: Term, hard: HardRecord) -> Check {
         self.checks += 1;
         if hard.term < before {
@@ -127,7 +131,7 @@ impl Monotone {
     }
 }
 
-/// applied <= commit <= last.
+/// Checks that the applied index does not exceed the commit index.
 fn ordered(node: NodeId, view: &NodeView) -> Check {
     if view.applied > view.commit {
         return broken(

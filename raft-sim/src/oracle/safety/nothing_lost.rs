@@ -1,18 +1,20 @@
-//! No acknowledged write is lost, none is half applied, none is applied after a definite refusal.
+//! Checks that no acknowledged write is lost, no write is applied twice or inconsistently, and no
+//! definitely rejected write is applied.
 //!
-//! What a client was told for certain must be what the machines did: "done at `i`" means applied at
-//! `i`, there only, and still within reach of every member at the end; "no effect" means never
-//! applied. Thesis §6.3 (an answer is given after the command was applied).
+//! A write that was acknowledged at index `i` must be applied at `i` and nowhere else, and every
+//! member must have applied it by the end of the run. A write that was reported as having no effect
+//! must never be applied. Thesis §6.3: a client gets its response after the command has been
+//! applied.
 
 use raft_core::{LogIndex, NodeId};
 
 use crate::oracle::{Check, OracleId, broken, ops::Ops};
 
-/// The oracle.
+/// The `nothing-lost` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NothingLost {
     pub(crate) checks: u64,
-    /// Highest acknowledged write: its index and operation.
+    /// The index and operation of the acknowledged write with the highest index.
     highest: Option<(LogIndex, u64)>,
 }
 
@@ -20,7 +22,7 @@ fn lost(node: Option<NodeId>, how: String) -> Check {
     broken(OracleId::NothingLost, node, how)
 }
 
-/// `node` says that `op` has no effect, which was applied at `index`.
+/// Reports that `node` rejected `op` as having no effect, although it was applied at `index`.
 pub(crate) fn declined_yet_applied(node: NodeId, op: u64, index: LogIndex) -> Check {
     lost(
         Some(node),
@@ -29,11 +31,13 @@ pub(crate) fn declined_yet_applied(node: NodeId, op: u64, index: LogIndex) -> Ch
 }
 
 impl NothingLost {
-    /// `op` was applied at `index`; the register does not know of it yet.
+    /// Checks that `op` may be applied at `index`. Must be called before the application is
+    /// recorded in `ops`.
     pub(crate) fn on_applied(&mut self, ops: &mut Ops, op: u64, index: LogIndex) -> Check {
         self.checks += 1;
         match ops.at(index) {
-            // The usual case: another node, or a later boot, applies what is known.
+            // In the common case, another node or a later boot applies an operation that is already
+            // recorded.
             Some(known) if known == op => return Ok(()),
             Some(known) => {
                 return lost(
@@ -86,7 +90,8 @@ impl NothingLost {
         }
     }
 
-    /// The client of the write `op` was told that it is done at `index`.
+    /// Checks that the write `op`, which was acknowledged to its client at `index`, was applied at
+    /// that index.
     pub(crate) fn on_returned(&mut self, ops: &mut Ops, op: u64, index: LogIndex) -> Check {
         self.checks += 1;
         let applied = ops.fate(op).applied;
@@ -106,7 +111,8 @@ impl NothingLost {
         Ok(())
     }
 
-    /// The client of `op` was told that it has no effect.
+    /// Checks that `op`, which was reported to its client as having no effect, has not been
+    /// applied.
     pub(crate) fn on_refused(&mut self, ops: &mut Ops, op: u64) -> Check {
         self.checks += 1;
         match ops.fate(op).applied {
@@ -121,7 +127,8 @@ impl NothingLost {
         }
     }
 
-    /// A new epoch begins, in which the operations up to `kept` are those that were applied.
+    /// Records an unsafe recovery, after which only the acknowledged writes up to index `kept` must
+    /// survive.
     pub(crate) fn begin_epoch(&mut self, ops: &Ops, kept: LogIndex) {
         let told = |index: u64| {
             let op = ops.at(LogIndex(index))?;
@@ -130,7 +137,7 @@ impl NothingLost {
         self.highest = (1..=kept.0).rev().find_map(told);
     }
 
-    /// A member ends with everything up to `applied` applied.
+    /// Checks that a member has applied every acknowledged write at the end of the run.
     pub(crate) fn on_final(
         &mut self,
         node: NodeId,

@@ -1,13 +1,13 @@
-//! Only voters count: what a leader was told by the right voters is enough for what it did.
+//! Checks that every election and commit is backed by replies from a quorum of the leader's voters.
 //!
-//! The oracle keeps a count of its own, from what reached each node: who granted it its vote in
-//! this term, and how far each peer says its disk agrees. Learners, removed nodes, answers of other
-//! terms and of earlier boots are in it as well; a quorum of the configuration in force is asked
-//! for, in both halves while it is joint, and nobody else can fill a gap. So a system that counts
-//! somebody who does not count has counted more than it was told. In force is the newest
-//! configuration of the node's own log, read from the entries as they are written. Mistakes seen
-//! elsewhere: too few counted; in force only when applied; an answer of a disk that is gone. Thesis
-//! §4.1, §4.2.1, §4.3.
+//! The oracle counts for itself, from the messages that each node received, which peers granted
+//! their vote and how far each peer's log matches. It requires a quorum of the effective
+//! configuration, in both voter sets if that is joint. Replies from learners, removed nodes, other
+//! terms and earlier boots cannot make up for a missing voter. The effective configuration is the
+//! newest one in the node's own log, which the oracle decodes from the node's writes.
+//!
+//! Known bugs in other implementations include counting too few replies, using a configuration only
+//! once it is applied, and counting a reply from a lost disk. Thesis §4.1, §4.2.1, §4.3.
 
 use raft_core::{LogIndex, Role, Term};
 
@@ -19,13 +19,14 @@ use crate::{
     process::{Claim, EntryId, MessageLabel, NodeView},
 };
 
-/// What one node was told in its present term and boot.
+/// The replies that one node has received in its current term and boot.
 #[derive(Clone, Debug)]
 struct Replies {
     term: Term,
-    /// Who granted its vote, bits by slot.
+    /// The nodes that granted their vote, as a bit set of node indexes.
     granted: u64,
-    /// By slot: up to where that peer's disk agrees, and in which of its lives.
+    /// For each peer, its incarnation (the number that identifies its disk) and the highest index
+    /// that it has acknowledged.
     matched: Vec<(u64, LogIndex)>,
 }
 
@@ -46,19 +47,20 @@ impl Replies {
     }
 }
 
-/// The oracle.
+/// The `only-voters-count` oracle.
 #[derive(Clone, Debug)]
 pub(crate) struct OnlyVoters {
     pub(crate) checks: u64,
-    /// A step may take in several messages, of one term and then of the next.
+    /// Whether one step may process several messages, first of one term and then of the next.
     pub(crate) in_batches: bool,
-    /// By slot.
+    /// The vote and append replies that each node has received.
     told: Vec<Replies>,
-    /// By slot, the same of the term before; empty unless `in_batches`.
+    /// The replies that each node received in its previous term. Empty unless messages are
+    /// processed in batches.
     earlier: Vec<Replies>,
-    /// The highest index a leader committed on what it was told.
+    /// The highest index that any leader has committed on the basis of replies.
     backed: LogIndex,
-    /// Configurations of any log, ascending by index.
+    /// All configuration entries of all logs, in ascending order of index.
     configurations: Vec<(EntryId, Quorum)>,
 }
 
@@ -76,17 +78,17 @@ impl Default for OnlyVoters {
 }
 
 impl OnlyVoters {
-    /// A new epoch begins, in which nothing above `kept` is committed.
+    /// Records an unsafe recovery, after which no entry after `kept` counts as committed.
     pub(crate) fn begin_epoch(&mut self, kept: LogIndex) {
         self.backed = self.backed.min(kept);
     }
 
-    /// A process started: what the one before was told is gone.
+    /// Forgets the replies that the node at `slot` received before its restart.
     pub(crate) fn on_boot(&mut self, slot: usize) {
         self.told[slot] = Replies::default();
     }
 
-    /// A configuration was written as `entry` somewhere.
+    /// Records that some node has written the configuration `entry` with the given quorum.
     pub(crate) fn on_configuration(&mut self, entry: EntryId, quorum: Quorum) {
         let index = entry.position.index;
         let at = self.configurations.partition_point(|(known, _)| known.position.index < index);
@@ -96,8 +98,8 @@ impl OnlyVoters {
         }
     }
 
-    /// Whether the node at `slot` decides by the newest configuration of its own log, committed or
-    /// not. One that is still to be handed out for writing is not known yet.
+    /// Checks that the node at `slot` uses the newest configuration in its log, whether or not it
+    /// is committed. A configuration that has not been emitted for writing yet cannot be checked.
     fn check_configuration(&self, mirrors: &Mirrors, slot: usize) -> Check {
         let node = &mirrors.nodes[slot];
         let in_log = |(entry, _): &&(EntryId, Quorum)| {
@@ -125,7 +127,8 @@ impl OnlyVoters {
         )
     }
 
-    /// A message of the node at `from` reached the node at `slot`.
+    /// Records that the node with index `slot` received a vote or acknowledgement from the node
+    /// with index `from`.
     pub(crate) fn on_delivered(
         &mut self,
         mirrors: &Mirrors,
@@ -134,11 +137,12 @@ impl OnlyVoters {
         label: &MessageLabel,
     ) {
         let node = &mirrors.nodes[slot];
-        // Of another term it is nothing to this one; what a later term means comes with it.
+        // A reply from an earlier term does not count.
         if label.term < node.term {
             return;
         }
-        // A leader may turn a deaf ear to a later term, and then is still told of its own.
+        // Only votes and acknowledgements may reset the record, because a leader may ignore another
+        // message of a later term and keep counting replies of its own term.
         if !matches!(label.claim, Claim::Vote(_) | Claim::Match(_)) {
             return;
         }
@@ -153,7 +157,7 @@ impl OnlyVoters {
             }
             Claim::Match(upto) => {
                 let (life, matched) = &mut self.told[slot].at(label.term).matched[from];
-                // What another life of the disk said is nothing to this one.
+                // Acknowledgements from another incarnation of the peer do not carry over.
                 let known = if *life == label.life { *matched } else { LogIndex::ZERO };
                 (*life, *matched) = (label.life, upto.max(known));
             }
@@ -161,7 +165,7 @@ impl OnlyVoters {
         }
     }
 
-    /// The node at `slot` became leader of `term`.
+    /// Checks that the new leader of `term` at `slot` has received votes from a quorum.
     pub(crate) fn on_elected(&mut self, mirrors: &Mirrors, slot: usize, term: Term) -> Check {
         self.checks += 1;
         self.check_configuration(mirrors, slot)?;
@@ -183,7 +187,8 @@ impl OnlyVoters {
         )
     }
 
-    /// The commit index of the node at `slot` rose; `first` if nobody had committed that much.
+    /// Checks that an increase of the commit index on the node at `slot` is backed by a quorum of
+    /// acknowledgements. `first` specifies whether no node had committed that far before.
     pub(crate) fn on_committed(
         &mut self,
         mirrors: &Mirrors,
@@ -220,8 +225,8 @@ impl OnlyVoters {
         let holders = (0..mirrors.nodes.len())
             .fold(0, |set, at| set | u64::from(if at == slot { own } else { says(at) }) << at);
         self.backed = self.backed.max(commit);
-        // A leader that decides and appends the next configuration in one step decided by the one
-        // before.
+        // A leader that commits and appends the next configuration in one step used the previous
+        // quorum.
         if node.quorum.is_in(holders) || node.quorum_before.is_in(holders) {
             return Ok(());
         }
@@ -238,7 +243,7 @@ impl OnlyVoters {
     }
 }
 
-/// Who spoke and does not count, for reasons.
+/// Formats the nodes in `set` that replied but are not voters of `quorum`, for violation messages.
 fn others(mirrors: &Mirrors, quorum: Quorum, set: u64) -> String {
     let outside = set & !quorum.all();
     if outside == 0 {

@@ -1,8 +1,8 @@
-//! A message leaves only when what it promises is durable.
+//! Checks that a message is sent only after the state that it relies on is durable.
 //!
-//! Whatever a message says about its sender's disk is compared with the disk as it would survive a
-//! crash at this moment: the longest complete prefix of the writes handed out. A write acknowledged
-//! above a hole promises nothing yet. Thesis §3.8.
+//! The term, vote or log position in a message is compared with what would survive a crash of the
+//! sender at that moment, which is the longest completed prefix of its writes. A write that is
+//! acknowledged while an earlier one is incomplete is not durable yet. Thesis §3.8.
 
 use raft_core::{LogIndex, LogPosition, NodeId};
 
@@ -11,16 +11,17 @@ use crate::{
     process::{Claim, MessageLabel},
 };
 
-/// The oracle.
+/// The `persist-before-send` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PersistBeforeSend {
     pub(crate) checks: u64,
-    /// Requests for votes may leave when their term is decided or over.
+    /// Whether the implementation may send a vote request after its term already has a leader or
+    /// has ended.
     pub(crate) late_votes: bool,
 }
 
 impl PersistBeforeSend {
-    /// The node at `slot` handed a message to the network.
+    /// Checks a message that the node at `slot` sends against that node's durable state.
     pub(crate) fn on_sent(
         &mut self,
         mirrors: &Mirrors,
@@ -40,7 +41,8 @@ impl PersistBeforeSend {
             Claim::Term => Ok(()),
             Claim::Candidacy(last) => self.on_candidacy(mirrors, slot, label, last),
             Claim::Vote(to) => {
-                // With a later term durable the node can never vote in this one again.
+                // Once a later term is durable, the node can never vote in this term again, so the
+                // vote itself need not be durable.
                 if node.hard.term > label.term
                     || mirrors.durable_votes(label.term, to) >> slot & 1 == 1
                 {
@@ -60,7 +62,8 @@ impl PersistBeforeSend {
         last: LogPosition,
     ) -> Check {
         let node = &mirrors.nodes[slot];
-        // Once the term is decided, or over for the candidate, it elects nobody by this.
+        // Once the term has a leader or the candidate has left it, this request cannot elect a
+        // leader.
         let over = node.hard.term > label.term || mirrors.newest_reign >= label.term;
         if self.late_votes && over {
             return Ok(());
@@ -93,7 +96,8 @@ impl PersistBeforeSend {
                 &format!("the log up to {upto} (durable: {})", node.disk.last()),
             );
         };
-        // Only a leader that still leads can be deceived; its log only grows while it does.
+        // Only a leader that still leads can be misled by an acknowledgement, and its log only
+        // grows while it leads.
         match mirrors.leading(label.term) {
             Some(leader) if leader.memory.at(upto) != Some(chain) => {
                 let first = node.disk.shares_with(&leader.memory).next();
@@ -221,7 +225,7 @@ mod tests {
             "acknowledges up to 3 to n1, leader of term 2, but its disk differs from the leader's \
              log there: it holds entry 3 of term 1, and the leader holds the entry of term 2",
         );
-        // Below the difference it may.
+        // An acknowledgement up to the index before the difference is valid.
         kit.send(2, 1, Claim::Match(LogIndex(2))).unwrap();
     }
 

@@ -1,28 +1,31 @@
-//! At the moment of its election a quorum holds the leader's vote durably.
+//! Checks that, when a node becomes leader, a quorum has persisted its vote for that node.
 //!
-//! A leader may be elected by any quorum, but each of its votes must be one that no crash can take
-//! back, or the same voters can elect somebody else in the same term. Thesis §3.4, §3.8.
+//! A vote that a crash can erase would let the same voters elect another leader in the same term.
+//! Thesis §3.4, §3.8.
 
 use raft_core::Term;
 
 use crate::oracle::{Check, OracleId, broken, mirrors::Mirrors};
 
-/// The oracle.
+/// The `leader-holds-durable-quorum` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct QuorumAtElection {
     pub(crate) checks: u64,
-    /// A vote may arrive that its sender was in a later term before it had written.
+    /// Whether a vote may count that its sender never persisted, because the sender persisted a
+    /// later term first.
     pub(crate) late_votes: bool,
 }
 
 impl QuorumAtElection {
-    /// `node` became leader of `term`.
+    /// Checks that a quorum has persisted its vote for the node at `slot`, which became leader of
+    /// `term`.
     pub(crate) fn judge(&mut self, mirrors: &Mirrors, slot: usize, term: Term) -> Check {
         self.checks += 1;
         let (node, quorum) = (mirrors.nodes[slot].id, mirrors.nodes[slot].quorum);
         let mut holders = mirrors.durable_votes(term, node);
         if self.late_votes {
-            // Nor can those give it to anybody else. Whether they gave it is for `only-voters-count`.
+            // A node with a later durable term cannot vote for another candidate either.
+            // `only-voters-count` checks that it actually granted its vote.
             holders |= mirrors.which(|other| other.hard.term > term);
         }
         if quorum.is_in(holders) {

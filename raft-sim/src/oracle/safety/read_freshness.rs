@@ -1,9 +1,12 @@
-//! A read sees everything that was acknowledged before it began.
+//! Checks that a read sees every operation that was acknowledged before the read began.
 //!
-//! Every answer a client gets belongs to a log index: a write to its entry, a read to the state it
-//! saw. The highest index any client knew of when a read began is that read's floor. A local read
-//! has no floor but the index its asker named, and the age it states must not be less than the time
-//! since its node was in touch with a working leader. Thesis §6.4 (read index).
+//! Every response to a client has a log index: that of a write's entry, or the applied index at
+//! which a read was served. A read must return at least the highest index that any client had seen
+//! when the read began.
+//!
+//! A local read only has to respect the minimum index that its client requested. However, the
+//! staleness that it reports must not be less than the time since the node's last contact with a
+//! leader or quorum. Thesis §6.4 (read index).
 
 use raft_core::{LogIndex, NodeId};
 
@@ -17,59 +20,61 @@ use crate::{
     workload::reads::Level,
 };
 
-/// What a node says of a read it lets be answered.
+/// A node's report that a read may be served.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ready {
     pub(crate) op: u64,
     pub(crate) level: Level,
     pub(crate) index: LogIndex,
-    /// The least index its asker named.
+    /// The minimum index that the client requested.
     pub(crate) least: LogIndex,
-    /// The greatest age it claims, by its own clock.
+    /// The maximum staleness that the node reports, measured by its own clock.
     pub(crate) staleness: Option<Ns>,
-    /// It is not answered: that is too old for its asker.
+    /// Whether the read is rejected because that staleness exceeds the client's limit.
     pub(crate) refused: bool,
 }
 
-/// The oracle.
+/// The `read-freshness` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReadFreshness {
     pub(crate) checks: u64,
-    /// Highest index any client knows of.
+    /// The highest index that any client has seen in a response.
     acknowledged: LogIndex,
-    /// Floors of open reads.
+    /// For each pending read, the minimum index that it must return.
     floors: FixedMap<u64, LogIndex>,
-    /// Each is confirmed by answers to what was said after it came.
+    /// Whether to check that each read is confirmed by replies to messages that were sent after it
+    /// arrived.
     pub(crate) confirmed: bool,
-    /// When a node took them first: a client may ask once more before it hears of the first time.
+    /// The time at which each node first accepted each read. A client may retry before it gets the
+    /// first response.
     accepted: FixedMap<(u64, NodeId), Ns>,
 }
 
 impl ReadFreshness {
-    /// A new epoch begins, in which there is nothing above `kept`. Reads that are open are told
-    /// of anew.
+    /// Records an unsafe recovery, after which no index after `kept` counts as acknowledged. The
+    /// caller must report pending reads as invoked again.
     pub(crate) fn begin_epoch(&mut self, kept: LogIndex) {
         self.acknowledged = self.acknowledged.min(kept);
     }
 
-    /// The read `op` began.
+    /// Records that the read `op` was invoked.
     pub(crate) fn on_read(&mut self, op: u64) {
         self.floors.insert(op, self.acknowledged);
     }
 
-    /// `node` has taken the read `op`.
+    /// Records that `node` accepted the read `op` at time `at`.
     pub(crate) fn on_accepted(&mut self, op: u64, node: NodeId, at: Ns) {
         self.accepted.entry((op, node)).or_insert(at);
     }
 
-    /// The read `op` ended without an answer.
+    /// Forgets the read `op`, which ended without a result.
     pub(crate) fn on_dropped(&mut self, op: u64) {
         self.floors.remove(&op);
     }
 
-    /// The leader `node` confirms the read `op`, and was last in touch with a quorum at `touched`:
-    /// what it had heard of when the read came says nothing of those who may have elected another
-    /// since (thesis §6.4).
+    /// Checks that the leader `node`, whose last quorum contact was at `touched`, has had contact
+    /// since it accepted the read `op`. Earlier contact does not rule out that another leader has
+    /// been elected since (thesis §6.4).
     pub(crate) fn on_confirmed(&mut self, node: NodeId, op: u64, touched: Ns) -> Check {
         let Some(accepted) = self.accepted.remove(&(op, node)).filter(|at| *at > touched) else {
             return Ok(());
@@ -83,8 +88,8 @@ impl ReadFreshness {
         )
     }
 
-    /// The node `node` says that the read `op` may be answered from `index` on. `age` is how long
-    /// ago at least it was in touch with a working leader, by true time; `None` if it never was.
+    /// Checks the index and staleness with which `node` reports a read as ready. `age` is the true
+    /// time since its last contact with a leader or quorum, or `None` if it never had any.
     pub(crate) fn on_ready(
         &mut self,
         contacts: &Contacts,
@@ -108,7 +113,7 @@ impl ReadFreshness {
             return Ok(());
         }
         if !refused {
-            // Its own bounds are all that is owed to it.
+            // A local read need not see acknowledged writes, so drop its minimum index.
             self.floors.remove(&op);
         }
         let Some(claimed) = staleness else { return Ok(()) };
@@ -135,7 +140,8 @@ impl ReadFreshness {
         )
     }
 
-    /// A client learnt the result of `op`, which belongs to `index`.
+    /// Records that a client received the result of `op` at `index`, and checks that a read is not
+    /// older than its minimum index.
     pub(crate) fn on_returned(&mut self, op: u64, read: bool, index: LogIndex) -> Check {
         if read && let Some(floor) = self.floors.remove(&op) {
             self.checks += 1;
@@ -213,7 +219,7 @@ mod tests {
         kit.see(Observation::OpUnknown { op: 4 }).unwrap();
     }
 
-    /// n1 leads alone and takes n2 in at 2 µs after its last word as the only voter.
+    /// Returns a cluster in which n1 led as the sole voter and has just added n2 as a second voter.
     fn joined_by_a_voter() -> Kit {
         let mut kit = Kit::new(2);
         let alone = |v: &mut NodeView| v.voters = vec![NodeId(1)];
@@ -236,7 +242,7 @@ mod tests {
     #[test]
     fn who_decided_alone_was_in_touch_until_another_voter_joined() {
         let mut kit = joined_by_a_voter();
-        // Each fact is 1 µs after the one before.
+        // Each observation happens 1 µs after the previous one.
         local(&mut kit, 1, 2_000).unwrap();
         kit.event += 10;
         let seen = local(&mut kit, 2, 2_000);
@@ -248,7 +254,8 @@ mod tests {
         );
     }
 
-    /// n1, leader of three, says something to n2 or hears its answer.
+    /// Makes the leader n1 send a heartbeat of `round` to n2 or, if `answers` is set, receive the
+    /// reply to it.
     fn round(kit: &mut Kit, round: u64, answers: bool) {
         let (node, peer) = (NodeId(1), NodeId(2));
         let kind = if answers { MessageKind::APPEND_REPLY } else { MessageKind::HEARTBEAT };

@@ -1,8 +1,9 @@
-//! A snapshot holds what the log up to it decided, at every node alike.
+//! Checks that a snapshot matches the committed log, and is the same on every node.
 //!
-//! Whoever captures or installs a snapshot of an index must stand in the state that the log leads
-//! to there, and say the same of it as everybody else: position, clock, membership, settings. The
-//! first to speak of an index writes it down. Thesis §5.1 (what a snapshot must include).
+//! A state machine that is captured or restored at an index must have the state that results from
+//! applying the log up to that index. All snapshots at an index must also have the same metadata:
+//! position, replicated time, configuration and settings. Thesis §5.1 lists what a snapshot must
+//! include.
 
 use raft_core::{LogIndex, NodeId, SnapshotMeta};
 
@@ -11,22 +12,23 @@ use crate::{
     oracle::{Check, OracleId, broken, mirrors::Mirrors},
 };
 
-/// The oracle.
+/// The `snapshot-agrees` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SnapshotAgrees {
     pub(crate) checks: u64,
-    /// What was first said of each index.
+    /// The metadata of the first snapshot that was taken at each index.
     said: FixedMap<LogIndex, SnapshotMeta>,
 }
 
 impl SnapshotAgrees {
-    /// A new epoch begins, in which there is nothing above `kept`.
+    /// Forgets the snapshots after index `kept`, because an unsafe recovery has discarded those
+    /// entries.
     pub(crate) fn begin_epoch(&mut self, kept: LogIndex) {
         self.said.retain(|index, _| *index <= kept);
     }
 
-    /// `node` captured its machine, which is in state `machine`, as `meta`; the log leads to
-    /// `state` there.
+    /// Checks a snapshot that `node` captured with metadata `meta` and state digest `machine`.
+    /// `state` is the expected digest at that index, if known.
     pub(crate) fn on_captured(
         &mut self,
         mirrors: &Mirrors,
@@ -72,7 +74,8 @@ impl SnapshotAgrees {
         }
     }
 
-    /// The machine of `node` became a snapshot of `index` in state `machine`.
+    /// Checks that the digest `machine` of a snapshot that `node` installed equals `state`, the
+    /// expected digest at `index`, if that is known.
     pub(crate) fn on_installed(
         &mut self,
         node: NodeId,

@@ -8,7 +8,8 @@ use crate::{
     units::Ns,
 };
 
-/// After so many of the shortest election timeouts without an answer, no leader counts on a voter.
+/// The number of minimum election timeouts without a reply after which no leader may count on a
+/// voter.
 const UNHEARD_FOR: u64 = 3;
 
 #[derive(Debug, Default)]

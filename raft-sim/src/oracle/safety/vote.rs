@@ -1,8 +1,8 @@
-//! One vote per term: a node supports at most one candidate in a term, also across restarts.
+//! Checks that a node votes for at most one candidate in each term, even across restarts.
 //!
-//! Three places can tell whom a node voted for: its view, its messages and its disk. What only ever
-//! was in memory dies with the boot; what was shown or stored binds the node for ever. Thesis §3.4,
-//! §3.8.
+//! A vote can be observed in the node's view, in its messages and on its disk. A vote that existed
+//! only in memory is forgotten at a restart, but one that was sent or persisted binds the node
+//! forever. Thesis §3.4, §3.8.
 
 use raft_core::{NodeId, Term};
 
@@ -12,25 +12,26 @@ use crate::{
     process::{Claim, HardRecord, Liberties, MessageLabel, NodeView},
 };
 
-/// A vote that binds: it was shown or stored.
+/// A binding vote, which is one that the node has sent or persisted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct CastVote {
     term: Term,
     vote: Option<NodeId>,
 }
 
-/// The oracle.
+/// The `one-vote-per-term` oracle.
 #[derive(Clone, Debug)]
 pub(crate) struct Vote {
     pub(crate) checks: u64,
-    /// By slot, the newest binding vote.
+    /// The latest binding vote of each node, indexed by slot.
     newest: Vec<CastVote>,
-    /// Binding votes of earlier terms.
+    /// The binding votes of earlier terms, keyed by the voter's node index and the term.
     older: FixedMap<(usize, Term), NodeId>,
     pub(crate) liberties: Liberties,
-    /// By slot, as bits: the vote on disk is still that of an earlier term.
+    /// The bit set of the nodes whose disk has a new term but still the vote of an earlier term.
     carried: u64,
-    /// Who leads which term, where a follower may record that as its vote.
+    /// The leader of each term. Tracked only if the implementation lets followers record the leader
+    /// as their vote.
     leaders: Vec<(Term, NodeId)>,
 }
 
@@ -48,20 +49,21 @@ impl Default for Vote {
 }
 
 impl Vote {
-    /// `node` leads `term`.
+    /// Records that `node` became leader of `term`.
     pub(crate) fn on_elected(&mut self, term: Term, node: NodeId) {
         if self.liberties.votes_for_leader {
             self.leaders.push((term, node));
         }
     }
 
-    /// Whether a vote for `node` in `term` can elect nobody any more but who leads already.
+    /// Returns whether `node` already leads `term`, so that a vote for it cannot elect a second
+    /// leader.
     fn is_obsolete(&self, term: Term, node: NodeId) -> bool {
         self.leaders.contains(&(term, node))
     }
 
-    /// Whether the node has recorded the leader of `term` as its vote: a request for votes that it still
-    /// had to send asks for nothing any more.
+    /// Returns whether the node at `slot` has recorded the leader of `term` as its vote, so that a
+    /// delayed vote request from it has no effect.
     fn is_overtaken(&self, slot: usize, term: Term) -> bool {
         let vote = self.bound(slot, term);
         self.liberties.late_votes && vote.is_some_and(|vote| self.is_obsolete(term, vote))
@@ -90,7 +92,8 @@ impl Vote {
         }
     }
 
-    /// `node` supports `vote` in `term`, seen in `place`; `binds` when it cannot be taken back.
+    /// Checks that the `vote` of `node` in `term`, observed in `place`, agrees with its binding
+    /// vote. If `binds` is set, the vote becomes binding.
     fn support(
         &mut self,
         slot: usize,
@@ -113,7 +116,7 @@ impl Vote {
         Ok(())
     }
 
-    /// A view changed within a boot (`before` given) or was taken at boot.
+    /// Checks the vote in a node's new view. `before` is the previous view, or `None` at boot.
     pub(crate) fn on_view(
         &mut self,
         slot: usize,
@@ -146,7 +149,8 @@ impl Vote {
         }
     }
 
-    /// A message was shown to others.
+    /// Checks the vote that a sent message expresses. A vote request counts as a vote for its
+    /// sender.
     pub(crate) fn on_sent(&mut self, slot: usize, node: NodeId, label: &MessageLabel) -> Check {
         let vote = match label.claim {
             Claim::Vote(vote) => vote,
@@ -157,8 +161,8 @@ impl Vote {
         self.support(slot, node, label.term, vote, label.kind.name(), true)
     }
 
-    /// Whether the vote in `hard` is still that of an earlier term, or takes the place of such a one
-    /// by saying that there is none.
+    /// Returns whether the vote in `hard` is left over from an earlier term, or `hard` clears such
+    /// a leftover vote.
     fn is_carried(&mut self, slot: usize, before: HardRecord, hard: HardRecord) -> bool {
         let bit = 1 << slot;
         if hard.vote == before.vote {
@@ -170,7 +174,7 @@ impl Vote {
         carried && hard.vote.is_none()
     }
 
-    /// The durable hard state of the node went from `before` to `hard`.
+    /// Checks the vote when the node's durable hard state changes from `before` to `hard`.
     pub(crate) fn on_durable(
         &mut self,
         slot: usize,
@@ -216,7 +220,8 @@ mod tests {
     use crate::oracle::testkit::{ALL, Kit, hard};
     use crate::{oracle::OracleId::OneVotePerTerm, process::Promises};
 
-    /// Nothing but votes is judged where a test shows votes that never were durable.
+    /// Returns a cluster without the `persist-before-send` oracle, for tests that send votes that
+    /// were never persisted.
     fn careless() -> Kit {
         Kit::with(3, Promises { persist_before_send: false, ..ALL }, &[])
     }
@@ -265,7 +270,7 @@ mod tests {
         );
     }
 
-    /// After PySyncObj #84, #202, NodeDB #161.
+    /// The scenario comes from PySyncObj #84 and #202, and NodeDB #161.
     #[test]
     fn a_vote_erased_or_changed_on_disk_is_seen() {
         let mut kit = Kit::new(3);
@@ -297,7 +302,7 @@ mod tests {
         kit.crash(1).unwrap();
         kit.boot(1).unwrap();
         kit.vote(1, 4, 3).unwrap();
-        // Showing the same vote again and again is fine.
+        // Sending the same vote repeatedly is valid.
         kit.send(1, 3, Claim::Vote(NodeId(3))).unwrap();
         kit.send(1, 3, Claim::Vote(NodeId(3))).unwrap();
         assert!(kit.checks(OneVotePerTerm) >= 2);

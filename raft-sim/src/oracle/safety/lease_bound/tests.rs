@@ -1,4 +1,5 @@
-//! Each way to break or overstretch a promise, and the ways that are fine.
+//! Tests the `lease-bound` check with valid behaviour, and with each way in which a voter can break
+//! its promise not to elect another leader or a leader can rely on that promise for too long.
 
 use raft_core::{LogIndex, LogPosition, NodeId, Role, Term};
 
@@ -12,15 +13,17 @@ use crate::{
     process::{Claim, HardRecord, MessageKind, MessageLabel},
 };
 
-/// What everybody promises here. Clocks may be off by 0.1 %.
+/// The time for which every voter in these tests promises not to elect another leader, in
+/// nanoseconds. Clocks may drift by 0.1 %.
 const PROMISE: u64 = 1_000_000;
-/// How long it surely lasts.
+/// The true time for which a promise certainly holds, given the clock drift.
 const SURE: u64 = PROMISE * 1_000 / 1_001;
 
 struct Story(Kit);
 
 impl Story {
-    /// n1 leads term 1 of five, and everybody has written the promise down.
+    /// Creates a five-node cluster in which n1 leads term 1 and every node has persisted its
+    /// promise duration.
     fn new() -> Self {
         let mut kit = Kit::new(5);
         kit.elect(1, 1, &[2, 3]).unwrap();
@@ -38,14 +41,15 @@ impl Story {
         self.0.oracles.observe(self.0.event, at, fact)
     }
 
-    /// n1 speaks a round to `to`.
+    /// Makes n1 send a heartbeat of `round` to node `to` at time `at`.
     fn speaks(&mut self, at: u64, to: u64, round: u64) {
         let label = MessageLabel { round, ..MessageLabel::plain(MessageKind::HEARTBEAT, Term(1)) };
         let sent = Observation::Sent { node: NodeId(1), to: NodeId(to), label: &label };
         self.at(at, sent).unwrap();
     }
 
-    /// `from` answers it and promises.
+    /// Makes node `from` reply to heartbeat `round` at time `at`, promising not to elect another
+    /// leader.
     fn promises(&mut self, at: u64, from: u64, round: u64) -> Result<(), Violation> {
         let plain = MessageLabel::plain(MessageKind::APPEND_REPLY, Term(1));
         let label = MessageLabel { round, promise: PROMISE, ..plain };
@@ -56,7 +60,7 @@ impl Story {
         self.at(at, Observation::LeaseRead { op: 1, node: NodeId(1) })
     }
 
-    /// `voter` votes for `candidate` in `term` at that time.
+    /// Makes `voter` vote for `candidate` in `term` at time `at`.
     fn votes(&mut self, at: u64, voter: u64, candidate: u64, term: u64) -> Result<(), Violation> {
         let before = self.0.node(voter).view.clone();
         let view = &mut self.0.node(voter).view;
@@ -75,7 +79,8 @@ impl Story {
         assert!(violation.reason.contains(reason), "{}", violation.reason);
     }
 
-    /// n1 spoke at 1,000 and n2 and n3 promised.
+    /// Creates a cluster in which n1 holds a lease: it sent heartbeats at 1,000 ns, and n2 and n3
+    /// promised not to elect another leader.
     fn leased() -> Self {
         let mut story = Self::new();
         for peer in [2, 3] {
@@ -100,7 +105,7 @@ fn it_is_counted_from_the_round_that_was_answered() {
     story.speaks(400_000, 2, 8);
     story.speaks(400_000, 3, 8);
     story.promises(900_000, 2, 8).unwrap();
-    // n3 answers the old round once more, late.
+    // n3 sends another, late reply to the old round.
     story.promises(900_000, 3, 7).unwrap();
     let seen = story.reads(1_000 + SURE + 20);
     Story::broke(seen, "only n1, n2 gave a promise");
@@ -123,7 +128,7 @@ fn a_vote_for_another_before_the_promise_is_over_is_seen() {
     let seen = story.votes(1_000 + SURE - 100, 2, 4, 2);
     Story::broke(seen, "n2 votes for n4 in term 2, 100 ns before its vote promise to n1");
     Story::leased().votes(1_000 + SURE, 2, 4, 2).unwrap();
-    // Who promised nothing is free, and so is a vote for the leader itself.
+    // A node that made no promise may vote freely, and any node may vote for the leader itself.
     Story::leased().votes(2_000, 5, 4, 2).unwrap();
     Story::leased().votes(2_000, 2, 1, 2).unwrap();
 }
@@ -178,20 +183,21 @@ fn a_transfer_frees_voters_for_its_target_in_the_next_term_alone() {
     story.votes(4_000, 2, 4, 2).unwrap();
     assert!(story.reads(4_500).is_err(), "a promise was given up");
 
-    // An ordinary campaign of the same node frees nobody.
+    // An ordinary campaign by the transfer target does not release voters from their promises.
     let mut story = Story::leased();
     asked(&mut story, 0);
     campaigns(&mut story, None).unwrap();
     Story::broke(story.votes(4_000, 2, 4, 2), "n2 votes for n4");
 
-    // Nor does one that says what is not so.
+    // A campaign that falsely claims to be authorised by a transfer is a violation.
     let mut story = Story::leased();
     Story::broke(campaigns(&mut story, Some(Term(1))), "never started a transfer to it");
 }
 
 #[test]
 fn a_leader_in_between_may_hand_over_in_its_turn() {
-    // n4 asks n5 to take over from term 2, and n5 asks n2, which promised n1 in term 1.
+    // n4 transfers the leadership of term 2 to n5. n5 then asks for the vote of n2, which made a
+    // promise to n1 in term 1.
     let passed_on = |led: bool| {
         let mut story = Story::leased();
         for voter in [4, 5] {
@@ -222,7 +228,8 @@ fn a_leader_in_between_may_hand_over_in_its_turn() {
         story.votes(5_000, 2, 5, 3)
     };
     passed_on(true).unwrap();
-    // Nobody led term 2: whoever speaks in the name of its leader frees nobody.
+    // If term 2 never had a leader, a transfer that claims to come from its leader releases no
+    // voter.
     Story::broke(passed_on(false), "n2 votes for n5 in term 3");
 }
 
@@ -246,7 +253,7 @@ fn a_lease_is_over_once_a_later_term_has_a_leader() {
     let mut story = Story::leased();
     story.0.event = 100;
     for voter in [3, 4, 5] {
-        // Only the reading is judged here.
+        // Vote after the promises have expired, so that only the read is a violation.
         story.votes(1_000 + SURE, voter, 4, 2).unwrap();
         story
             .0

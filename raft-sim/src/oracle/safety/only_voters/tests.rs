@@ -1,4 +1,5 @@
-//! Each way to count more than one was told, and the ways that are fine.
+//! Tests the `only-voters-count` oracle with each way of counting an invalid or missing reply, and
+//! with valid behaviour.
 
 use raft_core::{LogIndex, NodeId, Term};
 
@@ -11,7 +12,8 @@ use crate::{
     process::{Claim, MessageKind, MessageLabel},
 };
 
-/// Three nodes whose votes for n1 in term 1 are on disk, and nothing is told yet.
+/// Returns a cluster in which all three nodes have persisted a vote for n1 in term 1, but no vote
+/// has been delivered.
 fn voted() -> Kit {
     let mut kit = Kit::new(3);
     for voter in [1, 2, 3] {
@@ -20,7 +22,7 @@ fn voted() -> Kit {
     kit
 }
 
-/// n1 leads term 1 and all three have stored two entries.
+/// Returns a cluster in which n1 leads term 1 and all three nodes have stored two entries.
 fn stored() -> Kit {
     let mut kit = voted();
     kit.lead(1).unwrap();
@@ -87,7 +89,7 @@ fn while_joint_both_halves_must_have_spoken() {
         view.outgoing = vec![NodeId(1), NodeId(3)];
     })
     .unwrap();
-    // A step of its own: what decides is what is in force now.
+    // Run a separate step, so that the commit is checked only against the new configuration.
     kit.view(1, |view| view.applied = LogIndex(0)).unwrap();
     settle(&mut kit);
     kit.tell(2, 1, Claim::Match(LogIndex(2))).unwrap();
@@ -95,7 +97,7 @@ fn while_joint_both_halves_must_have_spoken() {
     kit.broke(seen, OnlyVotersCount, 1, "of 3 voters only n1, n2 acknowledged that index");
 }
 
-/// A step that changes nothing of the configuration.
+/// Reports a step of n1 that does not change its configuration.
 fn settle(kit: &mut Kit) {
     let view = kit.node(1).view.clone();
     let changed = crate::process::Changed::APPLIED;
@@ -135,7 +137,7 @@ fn a_follower_commits_what_a_leader_has() {
     let mut kit = stored();
     kit.commit(1, 2).unwrap();
     kit.commit_untold(2, 2).unwrap();
-    // A leader that steps down in the step in which it commits has counted as a leader.
+    // A leader that steps down in the same step in which it commits is still checked as a leader.
     let mut kit = stored();
     kit.tell(2, 1, Claim::Match(LogIndex(2))).unwrap();
     kit.view(1, |view| {
@@ -192,7 +194,7 @@ fn the_newest_configuration_of_the_own_log_decides() {
     let mut kit = stored();
     written(&mut kit, &[1, 2, 3]);
     kit.commit(1, 2).unwrap();
-    // What is appended and not handed out yet cannot be compared.
+    // A configuration that is appended but not yet emitted for writing cannot be compared.
     let mut kit = stored();
     written(&mut kit, &[1, 2]);
     kit.view(1, |view| view.configuration = LogIndex(3)).unwrap();
