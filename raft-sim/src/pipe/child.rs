@@ -1,4 +1,5 @@
-//! A child process that is asked one line at a time, and never waited for longer than [`LIMIT_S`].
+//! A child process that answers each request line with one response line, within [`LIMIT_S`]
+//! seconds.
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -12,17 +13,21 @@ use std::{
     time::Duration,
 };
 
-/// Seconds for one line; below what a whole step may take, see `fuzz/pool/watched.rs`.
+/// The timeout for one response, in seconds. It is below the ten seconds after which a step counts
+/// as a hang.
 const LIMIT_S: u32 = 5;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Children that live, for signals: each is a group of its own, and gets none from the terminal.
+/// All running children, so that a signal handler can kill them. Each has its own process group and
+/// therefore gets no signals from the terminal.
 static ALIVE: Mutex<Vec<Arc<ChildState>>> = Mutex::new(Vec::new());
 
 struct ChildState {
-    /// And whether it was ended: until then its number is nobody else's.
+    /// The child, and whether it has been killed. After it is reaped, its pid may be reused and
+    /// must not be signalled again.
     child: Mutex<(Child, bool)>,
-    /// Odd while an answer is waited for.
+    /// A counter that is odd while a response is awaited. The watchdog sets it to `u64::MAX` on a
+    /// timeout.
     sequence: AtomicU64,
 }
 
@@ -31,7 +36,7 @@ fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl ChildState {
-    /// Ends the process and those it started, and says how it ended.
+    /// Kills the child and its process group, and returns a description of its exit status.
     fn end(&self) -> String {
         let (child, ended) = &mut *lock(&self.child);
         if !core::mem::replace(ended, true) {
@@ -45,7 +50,7 @@ impl ChildState {
     }
 }
 
-/// Ends all children: this process is about to end.
+/// Kills all child processes. Called before this process exits.
 pub(crate) fn end_all() {
     lock(&ALIVE).iter().for_each(|state| drop(state.end()));
 }
@@ -59,7 +64,7 @@ pub(super) struct ChildProcess {
     state: Arc<ChildState>,
     to: ChildStdin,
     from: BufReader<ChildStdout>,
-    /// Its last words, once it has ended.
+    /// Receives the most informative line of the child's stderr once that stream is closed.
     stderr_tail: Receiver<String>,
 }
 
@@ -81,7 +86,8 @@ impl ChildProcess {
         spawn(move || {
             let mut why = String::new();
             for line in BufReader::new(errors).split(b'\n').map_while(Result::ok) {
-                // Python says why at the end, Go before it says where.
+                // Keep the last line, where Python prints its error, unless a line starts with
+                // `panic:`, which Go prints before its stack trace.
                 if !line.is_empty() && !why.starts_with("panic:") {
                     why = String::from_utf8_lossy(&line).into_owned();
                 }
@@ -107,13 +113,13 @@ impl ChildProcess {
         Ok(Self { state, to, from: BufReader::new(from), stderr_tail })
     }
 
-    /// Says `line`, and hears the answer.
+    /// Writes `line` to the child and returns its response line.
     pub(super) fn request(&mut self, line: &str) -> Result<Vec<u8>, String> {
         if !self.from.buffer().is_empty() {
             return Err("the process printed more than one line per request".to_owned());
         }
         self.state.sequence.fetch_add(1, SeqCst);
-        // Who has ended cannot be written to, and says so when it is read from.
+        // Ignore write errors. If the child has exited, the read below reports that.
         drop(self.to.write_all(line.as_bytes()));
         let mut answer = Vec::new();
         drop((&mut self.from).take(1 << 28).read_until(b'\n', &mut answer));
@@ -123,7 +129,8 @@ impl ChildProcess {
         if answer.pop() == Some(b'\n') {
             return Ok(answer);
         }
-        // Its standard error ends when it does: whoever is killed later has ended by itself.
+        // Wait for stderr to close before killing the child, so that the status is that of its own
+        // exit.
         let why = self.stderr_tail.recv_timeout(POLL_INTERVAL * 10).unwrap_or_default();
         Err(format!("the process exited without responding ({}): {why}", self.state.end()))
     }

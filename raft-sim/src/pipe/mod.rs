@@ -1,7 +1,8 @@
-//! A Raft in any language: a child process that is told what happens and says what is to be done.
+//! Runs a Raft implementation written in any language as a child process.
 //!
-//! One process serves all nodes of a run, by JSON lines over its standard input and output. It is one
-//! more core behind the simulator's host. docs/YOUR-OWN-RAFT.md has the protocol.
+//! One process serves all nodes of a run, and exchanges JSON lines with the simulator over stdin
+//! and stdout. The simulator's host drives it like any other core. `docs/YOUR-OWN-RAFT.md`
+//! specifies the protocol.
 
 mod child;
 mod frozen;
@@ -23,10 +24,14 @@ use self::{
 pub(crate) use self::{child::end_all, frozen::frozen_wording};
 use crate::{host::*, process::Kind, system::System};
 
-/// The system that `command` runs. It is split into words as a shell would, and no shell is run.
+/// Returns the system that runs `command` as a child process. The command is split into words by
+/// shell rules, but no shell is started.
+///
+/// This starts the process once to read its name, guarantees and deviations.
 ///
 /// # Errors
-/// In words, if it cannot be started or its first line is not of this protocol.
+/// Returns a message if the command cannot be parsed or started, or if its first line is not a
+/// valid greeting.
 pub fn system(command: &str) -> Result<System, String> {
     let words = shlex::split(command).ok_or("the command has an unclosed quotation mark")?;
     let line = ChildProcess::start(&words)?.request("")?;
@@ -43,15 +48,17 @@ fn parse_response<T>(line: &[u8], read: impl FnOnce(&mut Fields) -> Parsed<T>) -
 }
 
 thread_local! {
-    /// The process of this thread's run, the nodes started in it, and whether it failed one: that one
-    /// tells, and the others are silent. It ends with the last that lives.
+    /// The child process of this thread's current run, the number of nodes started in it, and
+    /// whether it has failed. Only the first node to see a failure reports it. The process is
+    /// killed when its last node is dropped.
     static RUN: RefCell<Weak<RefCell<(ChildProcess, u64, bool)>>> = const { RefCell::new(Weak::new()) };
 }
 
-/// One node.
+/// One node that runs inside the child process.
 struct PipeNode {
     run: Rc<RefCell<(ChildProcess, u64, bool)>>,
-    /// By which the process knows it: a node may live twice, to see whether both do the same.
+    /// The instance number that identifies this node in the protocol. It differs from the node id
+    /// because a node may restart, or run twice for the determinism check.
     core: u64,
     work: Vec<Work>,
     status: Status,
@@ -74,7 +81,8 @@ impl PipeNode {
         Ok(new)
     }
 
-    /// Tells the process `what` and takes in what it says; its answer of this `name` is returned.
+    /// Sends the request `what`, stores the work and status from the response, and returns the
+    /// response's field `name`.
     fn request<T>(
         &mut self,
         mut what: Value,

@@ -1,4 +1,4 @@
-//! What a process says, read from JSON. docs/YOUR-OWN-RAFT.md is the reference.
+//! Parses the JSON responses of a child process. `docs/YOUR-OWN-RAFT.md` specifies the format.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value};
@@ -7,10 +7,11 @@ use crate::host::{MessageKind as Kind, MessageLabel as Label, *};
 
 pub(super) type Parsed<T> = Result<T, String>;
 
-/// An object whose fields are taken out one by one; what is left was a slip of the pen.
+/// A JSON object whose fields are removed as they are parsed, so that unknown fields can be
+/// reported.
 pub(super) struct Fields(Map<String, Value>);
 
-/// Reads an object with `read`.
+/// Parses a JSON object with `read`. Fails if `read` leaves any field unconsumed.
 pub(super) fn object<T>(value: Value, read: impl FnOnce(&mut Fields) -> Parsed<T>) -> Parsed<T> {
     let Value::Object(fields) = value else { return Err(format!("{value} is not an object")) };
     let mut fields = Fields(fields);
@@ -33,7 +34,8 @@ impl Fields {
     }
 }
 
-/// A number of 64 bits, which not every language can write as one.
+/// Parses a 64-bit integer from a number or a string, because some languages cannot represent it as
+/// a JSON number.
 fn uint64(value: Value) -> Parsed<u64> {
     let number = value.as_u64().or_else(|| value.as_str()?.parse().ok());
     number.ok_or_else(|| format!("{value} is not an unsigned integer"))
@@ -56,7 +58,7 @@ fn nodes(value: Value) -> Parsed<Vec<NodeId>> {
     list(value, |node| uint64(node).map(NodeId))
 }
 
-/// A node, or 0 for none.
+/// Parses a node id, where 0 means none.
 fn node(value: Value) -> Parsed<Option<NodeId>> {
     uint64(value).map(|node| (node != 0).then_some(NodeId(node)))
 }
@@ -152,12 +154,13 @@ pub(super) fn status(of: &mut Fields) -> Parsed<Status> {
     })
 }
 
-/// What becomes of a read: "taken", or the index that a state must have reached.
+/// Parses the response to a read: either `"taken"`, or the index at which the host should confirm
+/// it.
 pub(super) fn read(value: Value) -> Parsed<Read> {
     if value == "taken" { Ok(Read::Taken) } else { index(value).map(Read::Confirm) }
 }
 
-/// The first line: name and version of the system, what it promises, and its liberties.
+/// Parses the greeting line into the system's name, version, guarantees and declared deviations.
 pub(super) fn handshake(of: &mut Fields) -> Parsed<(String, String, Promises, Liberties)> {
     let version = of.get("raft_sim", uint64)?;
     if version != 1 {
