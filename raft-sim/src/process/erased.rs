@@ -1,7 +1,7 @@
-//! Any process without its types.
+//! Type erasure for processes.
 //!
-//! The world is much code. It asks processes through pointers, so it is compiled once, here, and
-//! whoever brings a system of their own compiles only that.
+//! The simulation engine is large. It calls processes through trait objects so that it is compiled
+//! only once, in this crate. A crate that adds its own system then compiles only that system.
 
 mod convert;
 mod message;
@@ -19,13 +19,14 @@ use super::{
 };
 use crate::digest::Digest;
 
-/// A process that has started.
+/// A running process of any type.
 pub(crate) type Running = Box<dyn AnyProcess>;
 
-/// The hard state of a fork, and the entry that it appends.
+/// The hard state of a forked disk, and the entry to append to it.
 type ForkedState = (HardRecord, Entry);
 
-/// What a type of process does before there is one; each as in [`Process`].
+/// Function pointers to the associated functions of a [`Process`] type, which need no running
+/// instance.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Family {
     pub(crate) boot: fn(&Start<'_>) -> Result<Running, BootRefused>,
@@ -64,10 +65,11 @@ impl<P: Process> fmt::Debug for TypedProcess<P> {
     }
 }
 
-/// Declares [`UntypedProcess`], with these methods of [`Process`] as they are.
+/// Declares the [`UntypedProcess`] trait with the given methods, and forwards each to the
+/// [`Process`] method of the same name.
 macro_rules! forward_methods {
     ($(fn $name:ident($($self:ident)+ $(, $arg:ident: $of:ty)*) $(-> $to:ty)?;)*) => {
-        /// What names no type of a process's own, as in [`Process`].
+        /// The methods of [`Process`] whose signatures do not use its associated types.
         pub(crate) trait UntypedProcess {
             $(fn $name(&$($self)+ $(, $arg: $of)*) $(-> $to)?;)*
         }
@@ -100,11 +102,11 @@ forward_methods! {
     fn log_from(self, from: LogIndex, out: &mut Vec<EntryId>);
 }
 
-/// A [`Process`] whose writes have numbers, and whose messages are in boxes.
+/// An object-safe [`Process`], with numbered writes and boxed messages.
 pub(crate) trait AnyProcess: UntypedProcess + Any + fmt::Debug {
     fn step(&mut self, now: Ns, input: Input<Erased>) -> Stepped;
 
-    /// Adds its work to `effects`, until there is no more or they are `most`.
+    /// Polls the process into `effects` until it has no more work or `effects` has `most` elements.
     fn poll_into(&mut self, effects: &mut Vec<Effect<Erased>>, most: usize);
 
     fn poll(&mut self) -> Option<Effect<Erased>> {
@@ -115,7 +117,7 @@ pub(crate) trait AnyProcess: UntypedProcess + Any + fmt::Debug {
 
     fn words(&mut self, ack: u64) -> Option<Bytes>;
 
-    /// Whether `twin` has the same names for the writes that are open.
+    /// Returns whether the other process has the same acknowledgement ids for its pending writes.
     fn names_writes_as(&self, twin: &dyn AnyProcess) -> bool;
 }
 
@@ -143,7 +145,8 @@ impl<P: Process> AnyProcess for TypedProcess<P> {
     }
 }
 
-/// Names the types of [`Input`] and [`Effect`] for any process. There is no value of it.
+/// An uninhabited process type, used as the type parameter of type-erased [`Input`] and [`Effect`]
+/// values.
 #[derive(Clone, Debug)]
 pub(crate) enum Erased {}
 

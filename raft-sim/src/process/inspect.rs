@@ -1,5 +1,5 @@
-//! How a process stands when nothing is wrong any more: what it says of itself, and what of that
-//! must be the same after a restart.
+//! The status that a process reports about itself, which the oracles check after all faults have
+//! healed.
 //!
 //! # Inspection hooks
 //!
@@ -25,68 +25,75 @@ use crate::{
     units::Ns,
 };
 
-/// What a driver tells at a start besides what its disk holds; the default for most.
+/// The information that a driver passes at a start in addition to the disk contents. Most starts
+/// use the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Told<'a> {
-    /// The machine is on disk as well and holds the effects up to this index, these entries
-    /// skipped.
+    /// For a durable state machine: the index up to which it has applied entries, and the indexes
+    /// of the entries that it skipped.
     pub machine: Option<(LogIndex, &'a [LogIndex])>,
-    /// The label of the last entry was not looked up.
+    /// Whether the node is started without being given the label (the number attached by the
+    /// proposer) of its last log entry.
     pub no_label: bool,
-    /// The entries on which the process itself acts were not looked up.
+    /// Whether the driver omits the entries that the node interprets itself (configuration,
+    /// settings and skip entries).
     pub no_marks: bool,
-    /// The process has limits of its own for the bytes of its log.
+    /// This node's own byte limits for its log, if any.
     pub log_bytes: Option<LogBytes>,
-    /// Options of its own.
+    /// This node's option overrides.
     pub tuning: Tuning,
-    /// What the process gave with its newest durable hard state ([`Process::words`]).
+    /// The opaque bytes that the process stored with its newest durable hard state (see
+    /// [`Process::words`]).
     ///
     /// [`Process::words`]: super::Process::words
     pub words: Option<&'a Bytes>,
-    /// The disk was emptied, and whoever did so knows that the group goes on: it starts as one that
-    /// is yet to join.
+    /// Whether the disk was wiped by an operator who knows that the group still exists. The node
+    /// then starts without a configuration and waits to join.
     pub emptied: bool,
-    /// The plan of the whole group, where this process has another.
+    /// The plan of the whole group, if this node runs with a different one.
     pub group: Option<&'a Plan>,
 }
 
-/// What a process says of itself at rest.
+/// The detailed status that an idle process reports for the strict checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Standing {
-    /// Its part in the group, as it knows it.
+    /// The node's membership in the group, as far as it knows.
     pub membership: Membership,
-    /// It takes part.
+    /// Whether the node takes part in the protocol, rather than being disabled or halted.
     pub running: bool,
-    /// It is of use to clients, in its own words.
+    /// Whether the node reports itself as able to serve clients.
     pub live: bool,
-    /// It calls itself behind.
+    /// Whether the node reports itself as lagging.
     pub lagging: bool,
-    /// The group's settings as it knows them.
+    /// The replicated settings of the group, as far as the node knows.
     pub settings: Settings,
-    /// They are those that the group was founded with: nobody has changed any.
+    /// Whether the settings are unchanged since the group was bootstrapped.
     pub as_founded: bool,
-    /// It leads, leases are on, and it has had none for a reason that does not go away by itself.
+    /// The reason why this node has no lease although it is the leader and leases are enabled.
     pub no_lease: Option<String>,
-    /// Requests accepted and not ended.
+    /// The number of accepted requests that are still pending.
     pub open: u64,
-    /// The longest election timeout of those settings.
+    /// The maximum election timeout in the current settings, in nanoseconds.
     pub election_ns: Ns,
-    /// For how long it promises a leader to elect no other.
+    /// The duration of the node's vote promise: how long it rejects other candidates after a
+    /// message from its leader, in nanoseconds.
     pub promise_ns: Ns,
-    /// The highest index that it has heard to be committed.
+    /// The highest index that the node knows to be committed.
     pub known_commit: LogIndex,
-    /// It leads, and is handing that over.
+    /// Whether the node is the leader and a leadership transfer is in progress.
     pub hands_over: bool,
-    /// It has no lease since the target of a transfer that is over might still win.
+    /// Whether the node has no lease because the target of an aborted leadership transfer might
+    /// still win an election.
     pub fears_a_target: bool,
-    /// Its machine has failed, and is given nothing more.
+    /// Whether the state machine has failed and receives no further entries.
     pub machine_failed: bool,
-    /// A joint configuration waits for an explicit request to leave it.
+    /// Whether the configuration is joint and waits for an explicit request to leave the joint
+    /// state.
     pub waits_to_leave: bool,
 }
 
-/// How our node stands.
+/// Returns the detailed status of a `raft-core` node.
 pub(super) fn standing_of(node: &Node) -> Standing {
     let status = node.status();
     let Queues { reads, proposals, buffered, deferred, operations, .. } = status.queues;
@@ -116,7 +123,7 @@ pub(super) fn standing_of(node: &Node) -> Standing {
     }
 }
 
-/// What of our node follows from its disk alone.
+/// Returns the named values of a `raft-core` node that depend only on its disk.
 pub(super) fn lasting_of(node: &Node) -> Vec<(&'static str, String)> {
     let status = node.status();
     let parts = status.configuration.parts();

@@ -1,54 +1,57 @@
-//! What the simulator may know about a message: its kind and what it promises.
+//! Message labels, which describe a message to the oracles.
 //!
-//! Oracles judge promises, not formats. Each system says of its own messages which promise they
-//! carry, in words that every Raft shares; what travels stays its own business. Thesis Fig. 3.1 for
-//! the kinds, §3.8 and §6.4.1 for what they promise.
+//! The simulator never parses a system's messages. Instead, the system labels each message with its
+//! kind and with what it asserts about the sender's durable state, in terms that all Raft
+//! implementations share. The kinds follow Figure 3.1 of the Raft thesis, and the assertions follow
+//! §3.8 and §6.4.1.
 
 use raft_core::{LogIndex, LogPosition, NodeId, Term};
 
 use super::Ns;
 
-/// Kinds of messages, an open enumeration: numbers are frozen, unknown ones are kept.
+/// The kind of a message. This is an open enumeration: assigned numbers never change, and unknown
+/// numbers are preserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MessageKind(pub u8);
 
 impl MessageKind {
-    /// Would you vote for me? (thesis §9.6)
+    /// A Pre-Vote request (thesis §9.6).
     pub const PRE_VOTE: Self = Self(1);
-    /// The answer.
+    /// The response to a Pre-Vote request.
     pub const PRE_VOTE_REPLY: Self = Self(2);
-    /// Vote for me (§3.4).
+    /// A request for a vote (thesis §3.4).
     pub const REQUEST_VOTE: Self = Self(3);
-    /// The answer.
+    /// The response to a request for a vote.
     pub const VOTE_REPLY: Self = Self(4);
-    /// Entries (§3.5).
+    /// An append that carries entries (thesis §3.5).
     pub const APPEND: Self = Self(5);
-    /// An append without entries.
+    /// A heartbeat: an append without entries.
     pub const HEARTBEAT: Self = Self(6);
-    /// The answer to both.
+    /// The response to an append or a heartbeat.
     pub const APPEND_REPLY: Self = Self(7);
-    /// Campaign now (§3.10).
+    /// A request to start an election immediately, for a leadership transfer (thesis §3.10).
     pub const TIMEOUT_NOW: Self = Self(8);
-    /// The target of a transfer will not.
+    /// The target's rejection of a leadership transfer.
     pub const TRANSFER_REFUSED: Self = Self(9);
-    /// A snapshot on its way, whole (§5.3).
+    /// A complete snapshot in one message (thesis §5.3).
     pub const SNAPSHOT: Self = Self(10);
-    /// A snapshot without data.
+    /// Snapshot metadata without the snapshot data.
     pub const INSTALL_META: Self = Self(11);
-    /// Which index must a read wait for?
+    /// A request for the index that a linearizable read must wait for.
     pub const READ_INDEX: Self = Self(12);
-    /// The answer.
+    /// The response to a read index request.
     pub const READ_INDEX_REPLY: Self = Self(13);
-    /// The receiver is no member.
+    /// A notification that the receiver is not a member of the group.
     pub const NOT_MEMBER: Self = Self(14);
-    /// What clients and servers of the layer above say to each other.
+    /// A message between clients and servers of the state machine layer.
     pub const TALK: Self = Self(15);
-    /// A request that may happen twice, so that it travels on a connection: it is never doubled.
+    /// A client request that is not deduplicated. It is modelled as sent over a connection, so the
+    /// network never duplicates it.
     pub const CALL: Self = Self(16);
-    /// A snapshot in chunks: any message of such a transfer.
+    /// Any message of a chunked snapshot transfer.
     pub const CHUNK: Self = Self(17);
 
-    /// Name for people.
+    /// Returns a human-readable name, or `other` for an unknown kind.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self.0 {
@@ -74,45 +77,58 @@ impl MessageKind {
     }
 }
 
-/// What a message promises about its sender's disk.
+/// The assertion that a message makes about its sender's durable state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// Only that the term is durable.
+    /// Only that the sender's term is durable.
     Term,
-    /// (term, vote = sender) and the log up to this position are durable.
+    /// The sender's term, its vote for itself, and its log up to this position are durable.
     Candidacy(LogPosition),
-    /// (term, vote = this node) is durable.
+    /// The sender's term and its vote for this node are durable.
     Vote(NodeId),
-    /// The log is durable up to this index and equals the leader's.
+    /// The sender's log is durable and matches the leader's up to this index.
     Match(LogIndex),
 }
 
-/// What the simulator may know about a message.
+/// A description of a message in Raft terms, which the oracles use to check votes and
+/// acknowledgements.
+///
+/// # Examples
+///
+/// ```
+/// use raft_sim::host::{Claim, LogIndex, MessageLabel, Term};
+///
+/// // A follower in term 3 acknowledges the leader's entries up to index 7.
+/// let label = MessageLabel::append_reply(Term(3), Some(LogIndex(7)));
+/// assert!(matches!(label.claim, Claim::Match(LogIndex(7))));
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MessageLabel {
-    /// Kind.
+    /// The kind of message.
     pub kind: MessageKind,
-    /// Sender's term.
+    /// The sender's current term.
     pub term: Term,
-    /// First log index it is about, 0 for none.
+    /// The first log index that the message refers to, or 0 for none.
     pub first: LogIndex,
-    /// Last log index it is about, 0 for none.
+    /// The last log index that the message refers to, or 0 for none.
     pub last: LogIndex,
-    /// What it promises.
+    /// The assertion that the message makes about the sender's durable state.
     pub claim: Claim,
-    /// An append: the round it belongs to; an answer: the newest round heard. 0 for none.
+    /// In an append, its heartbeat round. In a response, the newest round that the sender has
+    /// received. 0 for none.
     pub round: u64,
-    /// An answer: for how long, by its sender's clock, from hearing that round the sender elects
-    /// nobody else; 0 for no promise.
+    /// In a response, the duration of the sender's vote promise, or 0 for none. The sender votes
+    /// for no other candidate for this many nanoseconds of its own clock after it received the
+    /// round.
     pub promise: Ns,
-    /// The life of its sender's disk; 0 where the system has none.
+    /// The incarnation of the sender's disk, or 0 if the system has no incarnations.
     pub life: u64,
-    /// A request for votes: the leader of this term asked for it.
+    /// In a vote request caused by a leadership transfer, the term of the leader that requested it.
     pub authority: Option<Term>,
 }
 
 impl MessageLabel {
-    /// A message of this kind and term that says no more than that.
+    /// Creates a message summary that has only a kind and a term.
     #[must_use]
     pub const fn plain(kind: MessageKind, term: Term) -> Self {
         Self {
@@ -130,14 +146,15 @@ impl MessageLabel {
 }
 
 impl MessageLabel {
-    /// A request for votes by a candidate whose log ends at `last`.
+    /// Creates the summary of a vote request from a candidate whose log ends at `last`.
     #[must_use]
     pub const fn request_vote(term: Term, last: LogPosition) -> Self {
         let claim = Claim::Candidacy(last);
         Self { last: last.index, claim, ..Self::plain(MessageKind::REQUEST_VOTE, term) }
     }
 
-    /// The answer: a vote for `candidate`, or a refusal.
+    /// Creates the summary of a vote response: a vote for `candidate`, or a rejection if it is
+    /// `None`.
     #[must_use]
     pub const fn vote_reply(term: Term, candidate: Option<NodeId>) -> Self {
         let claim = match candidate {
@@ -147,7 +164,8 @@ impl MessageLabel {
         Self { claim, ..Self::plain(MessageKind::VOTE_REPLY, term) }
     }
 
-    /// The entries above `previous` up to `last`; a heartbeat if there are none.
+    /// Creates the summary of an append message with the entries after `previous` up to `last`. If
+    /// that range is empty, the summary describes a heartbeat.
     #[must_use]
     pub const fn append(term: Term, previous: LogIndex, last: LogIndex) -> Self {
         if last.0 <= previous.0 {
@@ -156,7 +174,8 @@ impl MessageLabel {
         Self { first: previous.next(), last, ..Self::plain(MessageKind::APPEND, term) }
     }
 
-    /// The answer: the sender's log equals the leader's up to `matched`, or a refusal.
+    /// Creates the label of an append response. `matched` is the index up to which the sender's log
+    /// matches the leader's, or `None` if the response asserts no match.
     #[must_use]
     pub const fn append_reply(term: Term, matched: Option<LogIndex>) -> Self {
         let plain = Self::plain(MessageKind::APPEND_REPLY, term);

@@ -1,15 +1,18 @@
-//! Where a system rightly differs from ours: duties that it does not have.
+//! Declared deviations: legal ways in which a system differs from `raft-core`.
 //!
-//! [`Promises`] say what is owed at all. Below that, the protocol leaves choices: a
-//! vote may be written after its term, a peer's next index may be a guess. Oracles hold everybody to
-//! the strictest choice unless a system says once that it took another; what is unsafe under any
-//! choice stays a finding.
+//! [`Promises`] selects which guarantees are checked. Within those, Raft leaves implementations
+//! some choices. For example, a node may persist its vote after its term, and a leader's next index
+//! for a peer may be only a guess. The oracles assume the strictest choice unless the system
+//! declares another. Behaviour that is unsafe under every choice is always reported.
 
 use core::any::Any;
 
 use super::{Process, Promises};
 
-/// The liberties a system takes; by default none, which is what `raft-core` is held to.
+/// The legal deviations that a system declares, each of which relaxes a check.
+///
+/// The default declares none, and is what `raft-core` is tested with. Set a field only after you
+/// have seen the corresponding false alarm, because relaxing a check can hide real bugs.
 ///
 /// ```
 /// # use raft_sim::process::Liberties;
@@ -19,52 +22,53 @@ use super::{Process, Promises};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Liberties {
-    /// Who asks for a read by lease gets an ordinary linearizable one: nobody promises a leader
-    /// anything.
+    /// The system has no leader leases. It serves a lease read as an ordinary linearizable read.
     pub no_leases: bool,
-    /// The index that a leader sends next to a peer is a guess, and may fall below what is known to
-    /// match there. The match itself never falls.
+    /// A leader's next index for a peer may drop to or below the peer's match index. The match
+    /// index itself must still never decrease.
     pub next_is_a_guess: bool,
-    /// A follower records the leader of its term as its vote, whomever it had voted for: the term is
-    /// decided.
+    /// A follower may overwrite its vote with the leader of the current term. This is safe because
+    /// that term's election is already decided.
     pub votes_for_leader: bool,
-    /// A new term is written first and the vote in it later: in between the disk holds the vote of
-    /// the term before.
+    /// The system persists a new term and its vote in two writes. Between them, the disk still
+    /// holds the previous term's vote.
     pub two_hard_writes: bool,
-    /// A vote, or a request for votes, leaves although its term was decided meanwhile or is over for its
-    /// sender, as if the network had been slow: it waited for a write, or what several inputs led to
-    /// was merged.
+    /// A vote or vote request may be sent after its election was decided or its sender has moved to
+    /// a later term. This happens if the message waited for a write or if the outputs of several
+    /// inputs were merged. It is equivalent to network delay.
     pub late_votes: bool,
-    /// One write at a time, and whatever comes meanwhile waits in a queue: a message counts from when
-    /// it is taken out, which [`Process::heard`] tells.
+    /// The system has one write in flight at a time and queues inputs meanwhile. A message counts
+    /// as received only when the system dequeues it, which it reports through [`Process::heard`].
     pub waits_for_disk: bool,
-    /// Snapshots travel in messages of its own: a write that publishes one from elsewhere names it by
-    /// the digest that its data had when it was taken.
+    /// The system transfers snapshots inside its own messages. A write that installs a received
+    /// snapshot identifies it by the digest that its data had when it was taken.
     pub carries_snapshots: bool,
-    /// Of all that operators ask for it offers one thing: other voters.
+    /// The only operator request that the system supports is a change of voters.
     pub members_only: bool,
-    /// An append carries the log up to its end, however long: with the first answer to a leader the
-    /// first entry of its own term is held as well.
+    /// An append always carries all entries up to the end of the leader's log. A follower's first
+    /// acknowledgement therefore also covers the leader's first entry of its term.
     pub whole_appends: bool,
-    /// The view does not say how far a leader's peers are.
+    /// The system does not expose a leader's replication progress for its peers.
     pub hides_progress: bool,
 }
 
-/// One of the systems that a process type stands for.
+/// A description of one of the systems that a process type implements.
 #[derive(Clone, Copy, Debug)]
 pub struct Kind {
-    /// What [`Start::variant`](super::Start::variant) says.
+    /// The variant number, which the process receives as [`Start::variant`](super::Start::variant).
     pub variant: u8,
-    /// What it promises.
+    /// The guarantees that the oracles check for this system.
     pub promises: Promises,
-    /// What it is free to do.
+    /// The legal deviations that this system declares.
     pub liberties: Liberties,
-    /// What its process type needs besides to start one.
+    /// Additional data that the process type needs to start a node, such as a factory for hosted
+    /// cores.
     pub maker: Option<&'static (dyn Any + Send + Sync)>,
 }
 
 impl Kind {
-    /// The kind of `P` that has no more to it than its number.
+    /// Returns the description of `variant` with the guarantees of `P`, no deviations and no
+    /// factory.
     #[must_use]
     pub fn of<P: Process>(variant: u8) -> Self {
         let (promises, liberties) = (P::promises(), Liberties::default());

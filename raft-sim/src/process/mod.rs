@@ -1,8 +1,12 @@
-//! The process under test: one trait that any sans-IO Raft can stand behind.
+//! The interface between the simulator and a sans-IO Raft implementation.
 //!
-//! The simulator owns clock, network, disk and clients. A process is a value that
-//! takes one input at a time and hands out work; everything it can observe of the world comes in
-//! through [`Process::step`], so a run is a function of what the simulator feeds it.
+//! The simulator owns the clock, the network, the disks and the clients. A [`Process`] is one node.
+//! It receives one [`Input`] at a time through [`Process::step`] and emits [`Effect`]s through
+//! [`Process::poll`]. It observes nothing else, so a run depends only on the inputs that the
+//! simulator supplies.
+//!
+//! For a core that waits for each disk write, the [`host::Raft`](crate::host::Raft) trait is
+//! simpler to implement.
 
 pub mod core;
 pub(crate) mod erased;
@@ -42,32 +46,35 @@ pub use self::{
 pub use crate::naive;
 pub use crate::units::Ns;
 
-/// What a system says of itself. Oracles and faults follow: nothing is demanded that was not
-/// promised, and nothing promised goes unchecked.
+/// The guarantees and capabilities that a system declares. The simulator checks every declared
+/// guarantee and no others, and chooses faults accordingly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Promises {
-    /// Votes, acknowledgements and requests leave only when what they state is durable.
+    /// Votes, acknowledgements and requests are sent only after the state that they assert is
+    /// durable.
     pub persist_before_send: bool,
-    /// Reads handed out as ready are linearizable.
+    /// Reads that the system reports as ready are linearizable.
     pub linearizable_reads: bool,
-    /// Pre-Vote and check-quorum: progress under partial partitions.
+    /// The system makes progress under partial partitions, which requires Pre-Vote and
+    /// check-quorum.
     pub partial_partition_progress: bool,
-    /// Queues and windows stay within the limits the view states.
+    /// Queues and windows stay within the limits reported in the node's view.
     pub bounded: bool,
-    /// Same inputs, same outputs.
+    /// The system is deterministic: the same inputs produce the same outputs.
     pub pure: bool,
-    /// Old entries leave memory and are read back from disk. Nothing is judged by it; campaigns
-    /// demand that it was seen.
+    /// The system evicts old entries from memory and reads them back from disk. No oracle depends
+    /// on this, but a fuzz campaign must observe it to pass.
     pub reads_log_back: bool,
-    /// Membership changes, snapshots, transfers: what operators ask for. Nothing is judged by it.
+    /// The system supports operator requests such as membership changes, snapshots and leadership
+    /// transfers. No oracle depends on this.
     pub operable: bool,
-    /// A leader commits on its peers' disks while its own is still writing. Nothing is judged by
-    /// it; campaigns demand that it was seen.
+    /// A leader can commit an entry that a majority of followers has persisted while its own write
+    /// is still in flight. No oracle depends on this, but a fuzz campaign must observe it to pass.
     pub commits_ahead_of_disk: bool,
 }
 
 impl Promises {
-    /// Everything; what `raft-core` promises.
+    /// All guarantees and capabilities, as declared by `raft-core`.
     pub const ALL: Self = Self {
         persist_before_send: true,
         linearizable_reads: true,
@@ -80,324 +87,353 @@ impl Promises {
     };
 }
 
-/// Everything a process is given when it starts.
+/// The identity, configuration and disk contents with which a process starts.
 #[derive(Clone, Debug)]
 pub struct Start<'a> {
-    /// Its own id, from 1.
+    /// The id of this node. Ids start at 1.
     pub node: NodeId,
-    /// The first voters, ascending; a node that is not among them starts without a configuration.
+    /// The initial voters, in ascending order. A node that is not among them starts without a
+    /// configuration.
     pub voters: &'a [NodeId],
-    /// The disk's life.
+    /// The incarnation of the node's disk, which changes when the disk is wiped.
     pub incarnation: Incarnation,
-    /// Which start of this node in the run, from 1.
+    /// The number of this start of the node within the run, counting from 1.
     pub boot: u64,
-    /// Seed of its private randomness: a keyed draw of (node, boot).
+    /// The seed for the process's own randomness, derived from the run key, the node id and the
+    /// boot number.
     pub seed: u64,
-    /// Local time.
+    /// The node's local time, in nanoseconds.
     pub now: Ns,
-    /// The plan of the run, for its tunables.
+    /// The plan of the run, which contains the settings to use.
     pub plan: &'a crate::schedule::plan::Plan,
-    /// Largest command that will be proposed, in bytes.
+    /// The size of the largest command that will be proposed, in bytes.
     pub command_bytes_max: u64,
-    /// The protocol level it is of, in a cluster of mixed versions: what nodes say then travels
-    /// as bytes. `None` where all are of the newest.
+    /// The protocol version that the node runs in a mixed-version run, in which messages are
+    /// encoded as bytes. `None` if all nodes run the newest version.
     pub level: Option<u8>,
-    /// Which of a family of systems this is ([`crate::system::System::variant`]).
+    /// The variant to run, for a type that implements several systems (see
+    /// [`crate::system::System::variant`]).
     pub variant: u8,
-    /// What the disk holds.
+    /// The durable contents of the node's disk.
     pub image: &'a DiskImage,
 }
 
-/// Why a process refused to start. From a disk the simulated store considers intact this is a bug.
+/// The error returned when a process cannot start. The simulator reports it as a bug if the disk is
+/// intact.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BootRefused(pub String);
 
-/// A fact told to a process.
+/// An event that the simulator passes to a process.
 #[derive(Clone, Debug)]
 pub enum Input<P: Process> {
-    /// Time has passed; sent at [`Process::deadline`] at the latest.
+    /// Time has passed. A tick arrives no later than [`Process::deadline`].
     Tick,
-    /// A message arrived.
+    /// A message has arrived from a peer.
     Receive {
-        /// Who sent it, as the network knows.
+        /// The sender, according to the network.
         from: NodeId,
-        /// What it says.
+        /// The message.
         message: P::Message,
     },
-    /// A client's command.
+    /// A client proposes a command.
     Propose(Bytes),
-    /// A client's command, and how it is to be treated.
+    /// A client proposes a command with admission options, such as a priority.
     ProposeWith(Bytes, Offered),
-    /// A client's linearizable read.
+    /// A client requests a linearizable read.
     Read,
-    /// A client's read at a chosen level.
+    /// A client requests a read at a given consistency level.
     ReadWith(Wanted),
-    /// A write is durable.
+    /// The write with this acknowledgement id is durable.
     Persisted(P::Ack),
-    /// A write failed for good.
+    /// The write with this acknowledgement id has failed permanently.
     PersistFailed(P::Ack),
-    /// The machine has applied everything up to and including this index.
+    /// The state machine has applied all entries up to and including this index.
     Applied(LogIndex),
-    /// The machine failed at this entry; everything before it is applied.
+    /// The state machine failed to apply the entry at this index. All earlier entries have been
+    /// applied.
     ApplyFailed(LogIndex),
-    /// Entries asked for with [`Effect::ReadEntries`].
+    /// The result of an [`Effect::ReadEntries`] request.
     EntriesRead {
-        /// The request's id.
+        /// The id of the request.
         id: u64,
-        /// A non-empty prefix of what was asked for.
+        /// A non-empty prefix of the requested entries.
         entries: Vec<Entry>,
     },
-    /// The read could not be done now; ask again later.
+    /// An [`Effect::ReadEntries`] request failed temporarily and should be retried.
     EntriesReadBusy {
-        /// The request's id.
+        /// The id of the request.
         id: u64,
     },
-    /// An operator asks a leader to step down.
+    /// An operator asks the leader to step down.
     StepDown,
-    /// An operator's request of another kind.
+    /// An operator makes a request, such as a membership change or a leadership transfer.
     Operate(Operation),
-    /// An operator founds a group on this empty disk.
+    /// An operator bootstraps a group on this node's empty disk.
     Found {
-        /// Its members.
+        /// The initial voters of the group.
         voters: Vec<NodeId>,
-        /// The position behind which its log begins.
+        /// The position after which the group's log starts.
         after: LogPosition,
     },
-    /// An operator's plan to go on without a majority: to be carried out by the node that it
-    /// keeps, and accepted by the other survivors.
+    /// An operator submits a plan to recover from the loss of a majority. The node that the plan
+    /// keeps executes it, and the other survivors accept it.
     Recover(Box<RecoveryPlan>),
-    /// The snapshot asked for with [`Effect::TakeSnapshot`] is durable.
+    /// The snapshot requested with [`Effect::TakeSnapshot`] is durable.
     SnapshotTaken {
-        /// The request's id.
+        /// The id of the request.
         id: u64,
-        /// Digest of the machine.
+        /// The digest of the captured state.
         digest: u64,
-        /// Its size.
+        /// The size of the snapshot, in bytes.
         size_bytes: u64,
     },
-    /// It could not be taken.
+    /// The snapshot requested with [`Effect::TakeSnapshot`] could not be taken.
     SnapshotFailed {
-        /// The request's id.
+        /// The id of the request.
         id: u64,
     },
-    /// The snapshot asked for with [`Effect::SendSnapshot`] has arrived.
+    /// The transfer requested with [`Effect::SendSnapshot`] has reached the peer.
     SnapshotSent {
-        /// The request's id.
+        /// The id of the request.
         id: u64,
     },
-    /// It has not.
+    /// The transfer requested with [`Effect::SendSnapshot`] has failed.
     SnapshotSendFailed {
-        /// The request's id.
+        /// The id of the request.
         id: u64,
-        /// Because the receiver has too much to do.
+        /// Whether the transfer failed because the receiver is overloaded.
         overloaded: bool,
     },
-    /// A snapshot is staged here, whole and durable.
+    /// A complete snapshot from a peer is durable in this node's staging area.
     SnapshotReceived {
-        /// Its place in the staging area.
+        /// The id under which the received snapshot is stored until it is installed or discarded.
         stage: u64,
-        /// What it stands for.
+        /// The snapshot metadata.
         meta: Box<SnapshotMeta>,
-        /// Who sent it.
+        /// The node that sent the snapshot.
         from: NodeId,
-        /// In which term.
+        /// The term in which the snapshot was sent.
         term: Term,
-        /// Of which cluster and epoch the sender was.
+        /// The sender's cluster, group and number of unsafe recoveries, which the receiver checks
+        /// against its own.
         origin: Origin,
     },
 }
 
-/// What one step did.
+/// The result of passing one input to a process.
 #[derive(Clone, Debug, Default)]
 pub struct Stepped {
-    /// Which parts of the view may have changed.
+    /// The parts of the node's view that may have changed.
     pub changed: Changed,
     /// The lowest log index that was removed or written, if the log changed.
     pub log_from: Option<LogIndex>,
-    /// Answer to `Propose` and `Read`.
+    /// The immediate response, if the input was a proposal, a read or an operator request.
     pub answer: Option<Answer>,
 }
 
-/// The immediate answer to a proposal or a read.
+/// A process's immediate response to a proposal, a read or an operator request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// Accepted; it will end exactly once under this ticket (proposals and reads count apart).
+    /// The request was accepted with this id (its ticket), and exactly one result will be reported
+    /// for it. Proposals and reads are numbered separately.
     Accepted(u64),
-    /// Refused for certain: no effect now or later.
+    /// The request was rejected and will never take effect.
     Refused {
-        /// Why, as a stable short name (`not-leader`, `queue-full`, …).
+        /// The reason, as a short stable name such as `not-leader` or `queue-full`.
         why: &'static str,
-        /// Who leads, as this node believes.
+        /// The current leader, if this node knows it.
         hint: Option<NodeId>,
     },
 }
 
-/// How an accepted proposal ended other than by being applied.
+/// The outcome of an accepted proposal that was not applied on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// Another entry was committed at its index: it has no effect, ever.
+    /// A different entry was committed at the proposal's index, so the proposal will never take
+    /// effect.
     Superseded,
-    /// It may have taken effect or may still.
+    /// The proposal may have taken effect, or may still do so. The string names the reason.
     Unknown(&'static str),
-    /// It was never appended and never will be; why, as a stable short name.
+    /// The proposal was never appended and never will be. The string is a short stable name for the
+    /// reason.
     Refused(&'static str),
 }
 
-/// Work a process asks for.
+/// Work that a process asks the simulator to perform.
+///
+/// Writes go through the write queue, and state machine work goes through the apply queue. Each
+/// queue preserves the order in which its effects were emitted.
 #[derive(Clone, Debug)]
 pub enum Effect<P: Process> {
-    /// Lane W: make durable, all or nothing, in the order handed out.
+    /// Persist the given changes atomically. Writes take effect in the order in which they are
+    /// emitted.
     Persist {
-        /// Comes back in `Persisted`.
+        /// The id that is passed back in [`Input::Persisted`].
         ack: P::Ack,
-        /// New hard state, if it changed.
+        /// Returns the hard state that replaces the stored one, or `None` if it is unchanged.
         hard: Option<HardRecord>,
-        /// Remove this index and everything after it first.
+        /// The first index to remove. The log is truncated before `entries` are appended.
         truncate_from: Option<LogIndex>,
-        /// Then append these.
+        /// The entries to append.
         entries: Vec<Entry>,
-        /// Publish this snapshot with it, before the log's part.
+        /// A snapshot to make current in the same write, before the log changes take effect.
         snapshot: Option<Box<Publish>>,
     },
-    /// Send to a peer; may be lost.
+    /// Send a message to a peer. Delivery is not guaranteed.
     Send {
-        /// Destination.
+        /// The destination node.
         to: NodeId,
-        /// What to say.
+        /// The message to send.
         message: P::Message,
     },
-    /// Lane A: apply, in order, one at a time.
+    /// Apply committed entries to the state machine, one at a time. This effect is ordered in the
+    /// apply queue.
     Apply {
-        /// Contiguous from the last handed out.
+        /// The entries, which directly follow those of the previous apply.
         entries: Vec<Entry>,
-        /// Ticket of the first entry if these were proposed here; the rest count up from it.
+        /// The request id of the proposal that created the first entry, if the entries were
+        /// proposed on this node. The other entries have consecutive ids.
         first_ticket: Option<u64>,
-        /// The cluster has agreed that no machine sees this one entry.
+        /// Whether this is a single entry that the cluster has agreed to skip, so that no state
+        /// machine executes it.
         skipped: bool,
     },
-    /// A read may be evaluated on any state at or above `index`.
+    /// Serve a pending read from any state at or after `index`.
     ReadReady {
-        /// The read's ticket.
+        /// The id that the read was given in [`Answer::Accepted`].
         ticket: u64,
-        /// Lowest state that may answer it.
+        /// The minimum applied index at which the read may be served.
         index: LogIndex,
-        /// How long ago, by the node's own clock, it surely was in touch with a working leader.
+        /// An upper bound on the time since the node was in contact with a working leader, in
+        /// nanoseconds of its local clock.
         staleness: Option<Ns>,
     },
-    /// A read ended without an answer; reads have no effect.
+    /// Fail a pending read.
     ReadFailed {
-        /// The read's ticket.
+        /// The id that the read was given in [`Answer::Accepted`].
         ticket: u64,
     },
-    /// `count` proposals from `first_ticket` ended without being applied here.
+    /// Report that `count` proposals with consecutive request ids ended without being applied on
+    /// this node.
     Ended {
-        /// First ticket.
+        /// The request id of the first proposal.
         first_ticket: u64,
-        /// How many.
+        /// The number of proposals.
         count: u64,
-        /// How.
+        /// The outcome of the proposals.
         how: Ending,
     },
-    /// Give back entries of the durable log.
+    /// Read entries from the durable log.
     ReadEntries {
-        /// Comes back in `EntriesRead`.
+        /// The id that is passed back in [`Input::EntriesRead`].
         id: u64,
-        /// First index wanted.
+        /// The first index to read.
         first: LogIndex,
-        /// Last index wanted.
+        /// The last index to read, inclusive.
         last: LogIndex,
-        /// Stop after this many payload bytes (at least one entry).
+        /// The limit on payload bytes. At least one entry is returned regardless.
         bytes_max: u64,
     },
-    /// Lane A: the role is now this one.
+    /// Notify the state machine that the node's role has changed. This effect is ordered in the
+    /// apply queue.
     RoleChanged {
         /// The new role.
         role: Role,
-        /// Its term.
+        /// The term in which the node took that role.
         term: Term,
     },
-    /// Lane A: capture the machine, make it durable, then `SnapshotTaken`.
+    /// Capture the state machine, persist the snapshot, and respond with [`Input::SnapshotTaken`].
+    /// The capture is ordered in the apply queue.
     TakeSnapshot {
-        /// Comes back with the result.
+        /// The id that is passed back with the result.
         id: u64,
-        /// What it stands for.
+        /// The metadata of the snapshot to take.
         meta: Box<SnapshotMeta>,
     },
-    /// Bring the newest snapshot to a peer.
+    /// Transfer the newest snapshot to a peer.
     SendSnapshot {
-        /// Comes back with the result.
+        /// The id that is passed back with the result.
         id: u64,
-        /// To whom.
+        /// The destination node.
         to: NodeId,
-        /// The term it is sent in.
+        /// The sender's current term.
         term: Term,
-        /// Of which cluster and epoch the sender is.
+        /// The sender's cluster, group and number of unsafe recoveries, which the receiver checks
+        /// against its own.
         origin: Origin,
-        /// Which snapshot.
+        /// The metadata of the snapshot to send.
         meta: Box<SnapshotMeta>,
     },
-    /// Lane A: the machine becomes the published snapshot; then `Applied`.
+    /// Restore the state machine from a persisted snapshot, and respond with [`Input::Applied`].
+    /// This effect is ordered in the apply queue.
     InstallSnapshot {
-        /// Which.
+        /// The metadata of the snapshot to restore.
         meta: Box<SnapshotMeta>,
     },
-    /// A staged snapshot is not wanted.
+    /// Delete a received snapshot that will not be installed.
     DiscardSnapshot {
-        /// Its place.
+        /// The id under which the received snapshot is stored.
         stage: u64,
     },
-    /// Nothing up to this index is needed any more.
+    /// Allow the log to be compacted up to and including this index.
     CompactTo(LogIndex),
-    /// A deferred proposal has this ticket from now on.
+    /// Report that a proposal that had to wait has now been admitted to the log, under a new
+    /// request id.
     Admitted {
-        /// What it was accepted under.
+        /// The request id under which the proposal was first accepted.
         deferred: u64,
-        /// What it will end under.
+        /// The request id under which the proposal's outcome will be reported.
         ticket: u64,
     },
-    /// A change or transfer ended.
+    /// Report the end of an operator request, such as a membership change or a leadership transfer.
     OperationEnded {
-        /// Its ticket.
+        /// The id that the request was given in [`Answer::Accepted`].
         ticket: u64,
-        /// Whether in success.
+        /// Whether the request succeeded.
         done: bool,
     },
-    /// Fail-stop for this boot; the host restarts it from disk later.
+    /// Report that the process has stopped after a fatal error. The simulator later restarts it
+    /// from its disk.
     Halted(String),
-    /// The machine that failed is to be made anew, and the process started again.
+    /// Rebuild the failed state machine and restart the process.
     Rebuild,
-    /// What the layer above the protocol tells, in a system that has one.
+    /// Report an event from the state machine layer, in a system that has one.
     Told(Box<News>),
 }
 
-/// A process under test, between one boot and the next crash.
+/// One node of a system under test, from a start until the next crash.
+///
+/// The simulator creates the node with [`boot`](Self::boot). For each event it calls
+/// [`step`](Self::step), and then [`poll`](Self::poll) to collect the resulting work. The oracles
+/// inspect the node through [`view`](Self::view) and [`log_from`](Self::log_from). Methods with a
+/// default implementation are optional.
 pub trait Process: Clone + fmt::Debug + Sized + 'static {
-    /// What travels.
+    /// The type of the messages between nodes.
     type Message: Clone + fmt::Debug;
-    /// Names a write.
+    /// The identifier by which a write is acknowledged.
     type Ack: Copy + PartialEq + fmt::Debug;
 
-    /// Name for `--system` and traces.
+    /// The name of the system, used by `--system` and in traces.
     const NAME: &'static str;
-    /// Version for traces.
+    /// The version of the system, recorded in traces.
     const VERSION: &'static str;
-    /// The profile of its plans where none is named. `harsh` is for a process that tells its
-    /// [`standing`](Self::standing) and does all that operators ask.
+    /// The profile from which plans are generated when the user names none. Use `harsh` only for a
+    /// process that implements [`standing`](Self::standing) and supports every operator request.
     const PROFILE: &'static str = "default";
 
-    /// What it promises.
+    /// Returns the guarantees that the oracles should check.
     fn promises() -> Promises;
 
-    /// Starts from a disk.
+    /// Starts a node from the contents of its disk.
     ///
     /// # Errors
-    /// When the durable state is impossible.
+    /// Fails if the durable state is invalid.
     fn boot(start: &Start<'_>) -> Result<Self, BootRefused>;
 
-    /// Looks at the disks of those who are left and plans how to go on without the others.
+    /// Inspects the disks of the surviving nodes and plans a recovery without the lost ones.
     ///
     /// # Errors
-    /// Why there is no plan.
+    /// Returns the reason if no plan is possible. The default implementation always fails.
     fn plan_recovery(survivors: &[Start<'_>], plan_id: u64) -> Result<RecoveryPlan, String> {
         let _ = plan_id;
         Err(format!(
@@ -408,19 +444,19 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
         ))
     }
 
-    /// Whether this variant has a machine of its own, and answers clients by [`Effect::Told`]. It is
-    /// given reads as commands, then.
+    /// Returns whether `variant` has its own state machine and responds to clients through
+    /// [`Effect::Told`]. Such a variant receives reads as commands.
     #[must_use]
     fn answers_itself(variant: u8) -> bool {
         let _ = variant;
         false
     }
 
-    /// Makes a disk that of a new group, with this node as its only member and the next life: the
-    /// hard state that takes the place of the old one, and the entry to append.
+    /// Forks a disk into a new group that has this node, in its next incarnation, as the only
+    /// member. Returns the replacement hard state and the entry to append.
     ///
     /// # Errors
-    /// Why it cannot be.
+    /// Returns the reason if the disk cannot be forked. The default implementation always fails.
     fn fork(start: &Start<'_>, plan_id: u64) -> Result<(HardRecord, Entry), String> {
         let _ = plan_id;
         Err(format!(
@@ -431,10 +467,11 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
         ))
     }
 
-    /// Starts from a disk of which its driver tells something else than most.
+    /// Starts a node with the additional or non-default boot information in `told`.
     ///
     /// # Errors
-    /// When the durable state is impossible, or less than enough was told.
+    /// Fails if the durable state is invalid or the information is insufficient. The default
+    /// implementation fails for any non-default `told`.
     fn boot_told(start: &Start<'_>, told: &Told<'_>) -> Result<Self, BootRefused> {
         if *told == Told::default() {
             return Self::boot(start);
@@ -446,104 +483,114 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
         )))
     }
 
-    /// Starts as one of the systems that this type stands for.
+    /// Starts a node of the system that `kind` describes, for a type that implements several
+    /// systems.
     ///
     /// # Errors
-    /// When the durable state is impossible, or less than enough was told.
+    /// Fails if the durable state is invalid or the boot information is insufficient.
     fn boot_as(kind: &Kind, start: &Start<'_>, told: &Told<'_>) -> Result<Self, BootRefused> {
         let _ = kind;
         Self::boot_told(start, told)
     }
 
-    /// A message that was taken in since the last call, and from whom; only asked of systems that
-    /// queue what arrives ([`Liberties::waits_for_disk`]).
+    /// Returns the sender and a summary of the next message that the node has taken from its input
+    /// queue and not yet reported. Called only for systems that set [`Liberties::waits_for_disk`].
     fn heard(&mut self) -> Option<(NodeId, MessageLabel)> {
         None
     }
 
-    /// What the system itself wants back with the hard state of the write `ack`, in its own words.
-    /// Asked for once, right after the write was handed out; comes back in [`Told::words`].
+    /// Returns opaque bytes to store with the hard state of write `ack`.
+    ///
+    /// The simulator calls this once, right after the write is emitted, and passes the bytes back
+    /// in [`Told::words`] at the next start.
     fn words(&mut self, ack: Self::Ack) -> Option<Bytes> {
         let _ = ack;
         None
     }
 
-    /// The data of the snapshot asked for under `id`, of a system with a machine of its own: its state
-    /// right after the last entry that the snapshot stands for.
+    /// Returns the data of snapshot request `id`, for a system with its own state machine. The data
+    /// must be the state immediately after the last entry that the snapshot covers.
     fn image(&mut self, id: u64) -> Bytes {
         let _ = id;
         Bytes::new()
     }
 
-    /// The machine becomes the snapshot of `index`, which has this data.
+    /// Restores the system's own state machine from `image`, the data of the snapshot at `index`.
     fn install(&mut self, index: LogIndex, image: Bytes) {
         let _ = (index, image);
     }
 
-    /// Takes one input at local time `now`.
+    /// Processes one input at local time `now`.
     fn step(&mut self, now: Ns, input: Input<Self>) -> Stepped;
 
-    /// Hands out one piece of work. On an empty outbox it first builds all work due.
+    /// Returns the next effect, or `None` if there is no more work. If no effect is queued, the
+    /// process first builds all work that is due.
     fn poll(&mut self) -> Option<Effect<Self>>;
 
-    /// What building the work has changed since the last step; asked for when all work is handed
-    /// out.
+    /// Returns the changes that polling has caused since the last step. Called after all effects
+    /// have been polled.
     fn settled(&mut self) -> Stepped {
         Stepped::default()
     }
 
-    /// When `Tick` is due at the latest, in local time.
+    /// Returns the local time by which the process needs an [`Input::Tick`], if any.
     fn deadline(&self) -> Option<Ns>;
 
-    /// Writes the visible state into `view`, reusing its buffers.
+    /// Writes the node's observable state into `view`, reusing its buffers.
     fn view(&self, view: &mut NodeView);
 
-    /// Appends to `out` the ids of the entries held in memory from `from` on. Entries that are not
-    /// yet durable must all be there; older ones may have left memory and are skipped.
+    /// Appends the ids of the in-memory entries from index `from` onwards to `out`. Every entry
+    /// that is not yet durable must be included. Older entries that were evicted from memory are
+    /// skipped.
     fn log_from(&self, from: LogIndex, out: &mut Vec<EntryId>);
 
-    /// Whether two messages say the same. Text covers every field, whatever the system; one whose
-    /// messages can be compared is simulated faster if it does that.
+    /// Returns whether two messages are equal. The default compares their `Debug` output. Override
+    /// it with a direct comparison to speed up the simulation.
     fn is_same_message(a: &Self::Message, b: &Self::Message) -> bool {
         format!("{a:?}") == format!("{b:?}")
     }
 
-    /// Describes a message.
+    /// Returns a summary of `message` (kind, term, indexes) for the simulator's invariant checks.
     fn label(message: &Self::Message) -> MessageLabel;
 
-    /// How a message is said; `None` where all nodes speak alike.
+    /// Returns how `message` is encoded in a mixed-version run, or `None` if all nodes have the
+    /// same version.
     fn wording(message: &Self::Message) -> Option<Wording> {
         let _ = message;
         None
     }
 
-    /// Folds everything a message says into `digest`.
+    /// Adds the entire contents of `message` to `digest`.
     fn digest_message(message: &Self::Message, digest: &mut Digest);
 
-    // The remaining methods are the inspection hooks, which only `Core` implements.
+    // The remaining methods expose a node's internals for extra checks. Only the `raft-core`
+    // adapter implements them.
 
-    /// How it stands, for a process that is held to everything it promises.
+    /// Returns the node's own report of its membership, settings and health, if it provides one.
     ///
     /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
     fn standing(&self) -> Option<Standing> {
         None
     }
 
-    /// What of such a process follows from its disk alone, by name.
+    /// Returns the named values that depend only on the node's disk, and must therefore be equal
+    /// after a restart.
     ///
     /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
     fn lasting(&self) -> Vec<(&'static str, String)> {
         Vec::new()
     }
 
-    /// What it knows of its peers, if it leads.
+    /// Returns the replication status of each peer if this node is the leader, and otherwise
+    /// nothing.
     ///
     /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
     fn peers(&self) -> Vec<PeerStatus> {
         Vec::new()
     }
 
-    /// Whether it leads, and takes `peer` to be too far behind for a vote or the lead.
+    /// Returns whether this node is the leader and considers `peer` too far behind to be promoted
+    /// or to take over leadership.
     ///
     /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
     fn calls_lagging(&self, peer: NodeId) -> bool {
@@ -551,29 +598,32 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
         false
     }
 
-    /// Whether it could give a vote; some cores deny that to a disk that has just joined.
+    /// Returns whether this node can vote. A node that has just joined may not vote until it has
+    /// caught up.
     ///
     /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
     fn can_vote(&self) -> bool {
         true
     }
 
-    /// What a snapshot must be above to be of use to it, if that is not its commit index.
+    /// Returns the index that a snapshot must exceed to be useful to this node, if that is not its
+    /// commit index.
     ///
     /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
     fn snapshot_above(&self) -> Option<LogIndex> {
         None
     }
 
-    /// Of which cluster, group and epoch it is; only of systems whose drivers can send snapshots in
-    /// chunks.
+    /// Returns the node's cluster, group and epoch, if the system supports chunked snapshot
+    /// transfers.
     ///
     /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
     fn origin(&self) -> Option<Origin> {
         None
     }
 
-    /// What such a system itself calls the snapshot that it wants sent under `id`.
+    /// Returns the system's own identifier for the snapshot transfer that the simulator knows as
+    /// `id`.
     ///
     /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
     fn snapshot_id(&self, id: u64) -> Option<SnapshotId> {

@@ -1,4 +1,4 @@
-//! What a disk holds, as the simulator sees it: entries, the hard state, snapshots.
+//! The simulator's representation of disk contents: log entries, the hard state and snapshots.
 
 use std::{cell::RefCell, sync::Arc};
 
@@ -10,35 +10,38 @@ use raft_core::{
 
 use crate::{digest::Digest, units::Ns, workload::kv::Machine};
 
-/// One log entry as the simulator sees it. Clones share the payload.
+/// A log entry, in the form that the simulator uses for every system. Clones share the payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Term and index.
+    /// The term and index of the entry.
     pub position: LogPosition,
-    /// The system's own kind number; [`Entry::COMMAND`] carries a client command.
+    /// The system's own number for the kind of entry. [`Entry::COMMAND`] denotes a client command.
     pub kind: u8,
-    /// Replicated nanoseconds written by the leader, 0 where the system has none.
+    /// The replicated timestamp that the leader assigned, in nanoseconds, or 0 if the system has
+    /// none.
     pub stamp: u64,
-    /// The leader's label, 0 where the system has none.
+    /// An application-defined number that is attached to the entry when it is proposed, or 0 if the
+    /// system does not support such labels.
     pub label: u64,
-    /// The command, opaque.
+    /// The opaque contents of the entry, such as a client command.
     pub payload: Bytes,
 }
 
 impl Entry {
-    /// The kind of an entry written at the start of a term.
+    /// The kind of the no-op entry that a leader appends at the start of its term.
     pub const NOOP: u8 = 0;
     /// The kind of an entry that carries a client command.
     pub const COMMAND: u8 = 1;
 
-    /// What oracles compare: a hash over everything but the index.
+    /// Returns the identity by which the oracles compare entries: the position, and a hash of
+    /// everything except the index.
     #[must_use]
     pub fn id(&self) -> EntryId {
         id_of(self.position, EntryKind(self.kind), (self.stamp, self.label), &self.payload)
     }
 }
 
-/// [`Entry::id`] of the entry with these parts.
+/// Computes [`Entry::id`] from the parts of an entry.
 pub(super) fn id_of(
     position: LogPosition,
     kind: EntryKind,
@@ -50,7 +53,8 @@ pub(super) fn id_of(
     d.word(u64::from(kind.base().0));
     d.word(stamp);
     d.word(label);
-    // A stub is the same entry: its payload is the digest of what it stands for.
+    // A witness (a voter that keeps no commands) stores only the digest of a payload. Its reduced
+    // entry must get the same id as the full entry.
     match <[u8; 8]>::try_from(&**payload) {
         Ok(digest) if kind.is_stub() => d.word(u64::from_le_bytes(digest)),
         _ if payload.len() < LONG_BYTES => d.word(payload_digest(payload)),
@@ -59,7 +63,8 @@ pub(super) fn id_of(
     EntryId { position, hash: d.value() }
 }
 
-/// Each node writes, holds and applies the same payloads, and comparing is quicker than a digest.
+/// Returns the digest of a long payload, using a cache. All nodes handle the same payloads, and
+/// comparing bytes is faster than hashing them.
 fn long_digest(index: LogIndex, payload: &Bytes) -> u64 {
     LONG.with_borrow_mut(|known| {
         let (known, digest) = &mut known[index.0 as usize % LONG_KEPT];
@@ -70,7 +75,8 @@ fn long_digest(index: LogIndex, payload: &Bytes) -> u64 {
     })
 }
 
-/// The digests of payloads from this length on are remembered, of so many.
+/// The payload length from which digests are cached. The next constant is the number of cache
+/// slots.
 const LONG_BYTES: usize = 128;
 const LONG_KEPT: usize = 128;
 
@@ -79,90 +85,95 @@ thread_local! {
         const { RefCell::new([const { (Bytes::new(), 0) }; LONG_KEPT]) };
 }
 
-/// An entry reduced to its position and a hash of its content.
+/// The identity of a log entry: its position and a hash of its contents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryId {
-    /// Term and index.
+    /// The term and index of the entry.
     pub position: LogPosition,
-    /// Hash of term, kind, stamp, label and payload.
+    /// A hash of the term, kind, timestamp, label and payload.
     pub hash: u64,
 }
 
-/// The part of the durable state that is replaced as a whole. What a system does not have stays
-/// at its default.
+/// A node's hard state, which each write replaces as a whole. Fields that a system does not use
+/// keep their defaults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardRecord {
-    /// Current term.
+    /// The new current term.
     pub term: Term,
-    /// Whom this node voted for in `term`.
+    /// The candidate that this node voted for in `term`.
     pub vote: Option<NodeId>,
-    /// Longest promise to a leader, in local nanoseconds; 0 for none.
+    /// The longest time for which the node has promised a leader not to elect another, in
+    /// nanoseconds of its local clock, or 0 for none.
     pub promise: Ns,
-    /// The cluster it belongs to; 0 where the system has none yet.
+    /// The id of the node's cluster, or 0 if it has none yet.
     pub cluster: ClusterId,
-    /// The recovery epoch.
+    /// The number of times that the group has been forcibly recovered after losing its majority.
     pub epoch: RecoveryEpoch,
-    /// Why the node is out of service, if it is.
+    /// The reason why the node is disabled, if it is.
     pub disabled: Option<DisableReason>,
-    /// A position the log is known to hold.
+    /// A position that the log is known to contain durably, used to detect a lost log suffix.
     pub mark: LogPosition,
-    /// A leader gave this disk its first configuration.
+    /// Whether the node received its first configuration from a leader rather than by bootstrap.
     pub joined: bool,
 }
 
-/// A snapshot as the simulator keeps it: the machine itself, and the identity of every entry it
-/// stands for, so that oracles see a log without a hole.
+/// A snapshot as the simulator stores it.
+///
+/// In addition to the state machine, it keeps the id of every entry that it covers, so that the
+/// oracles can compare complete logs after compaction.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    /// What the system says of it.
+    /// The snapshot metadata that the system provided.
     pub meta: SnapshotMeta,
-    /// The machine at that index.
+    /// The state machine as of the snapshot's index.
     pub machine: Arc<Machine>,
-    /// The entries it stands for, entry `i` at index `i + 1`.
+    /// The ids of the covered entries. Element `i` belongs to log index `i + 1`.
     pub ids: Arc<Vec<EntryId>>,
 }
 
 impl Snapshot {
-    /// Index of the last entry it stands for.
+    /// Returns the index of the last entry that the snapshot covers.
     #[must_use]
     pub const fn index(&self) -> LogIndex {
         self.meta.index()
     }
 }
 
-/// The part of a write that publishes a snapshot.
+/// The part of a write that makes a received snapshot the node's current one.
 #[derive(Clone, Debug)]
 pub struct Publish {
-    /// Which staged snapshot; `None` if there is no data to it.
+    /// The id under which the received snapshot data is stored, or `None` if no data was stored.
     pub stage: Option<u64>,
-    /// What it stands for.
+    /// The snapshot metadata.
     pub meta: SnapshotMeta,
-    /// Whether the log above it stays.
+    /// Whether the log entries after the snapshot are kept.
     pub keep_log: bool,
 }
 
-/// What a disk holds when a process starts from it.
+/// The durable contents of a disk, from which a process starts.
 #[derive(Clone, Debug, Default)]
 pub struct DiskImage {
-    /// Hard state; the default before the first write.
+    /// The hard state, which has its default value before the first write.
     pub hard: HardRecord,
-    /// The newest snapshot.
+    /// The newest snapshot, if any.
     pub snapshot: Option<Snapshot>,
-    /// How many entries at the start of the log are gone: entry `i` has index `gone + i + 1`.
+    /// The number of entries that have been compacted. `entries[i]` has log index `gone + i + 1`.
     pub gone: u64,
-    /// What is left of the log.
+    /// The log entries that have not been compacted.
     pub entries: Vec<Entry>,
 }
 
 impl DiskImage {
-    /// The machine as a start finds it: its newest snapshot, or empty.
+    /// Returns the state machine with which a node starts: that of the newest snapshot, or an empty
+    /// one.
     #[must_use]
     pub fn machine(&self) -> Machine {
         self.snapshot.as_ref().map_or_else(Machine::new, |snapshot| (*snapshot.machine).clone())
     }
 
-    /// Whether some of the log stands on a snapshot without data, or is there without its commands: a
-    /// witness wrote it.
+    /// Returns whether the disk lacks application data because it was written by a witness, a voter
+    /// that keeps no commands. Either the snapshot has no data, or a later entry holds only the
+    /// digest of its command.
     #[must_use]
     pub fn is_hollow(&self) -> bool {
         let Some(from) = self.snapshot.as_ref().map_or(Some(LogIndex::ZERO), |snapshot| {
@@ -174,13 +185,13 @@ impl DiskImage {
         self.entries.iter().any(|entry| entry.position.index > from && is_stub(entry))
     }
 
-    /// Index of the first entry left.
+    /// Returns the index of the first entry that has not been compacted.
     #[must_use]
     pub const fn first(&self) -> LogIndex {
         LogIndex(self.gone + 1)
     }
 
-    /// Index of the last entry.
+    /// Returns the index of the last entry, or of the last compacted entry if none remain.
     #[must_use]
     pub fn last(&self) -> LogIndex {
         LogIndex(self.gone + self.entries.len() as u64)

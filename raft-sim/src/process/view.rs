@@ -1,159 +1,165 @@
-//! What a process shows of itself: the only state oracles may look at.
+//! The state that a process exposes to the oracles.
 //!
-//! Oracles compare facts that every Raft has. A system fills one flat value; the
-//! changed bits say which parts are worth comparing again.
+//! A system fills in one flat [`NodeView`] with facts that every Raft implementation has. The
+//! [`Changed`] bits indicate which parts need to be checked again after a step.
 
 use raft_core::{Incarnation, LogIndex, LogPosition, NodeId, Role, Term};
 
-/// Which parts of a [`NodeView`] may have changed.
+/// A bit set of the parts of a [`NodeView`] that may have changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Changed(pub u16);
 
 impl Changed {
-    /// Term.
+    /// The new current term.
     pub const TERM: Self = Self(1);
-    /// Vote.
+    /// The vote.
     pub const VOTE: Self = Self(1 << 1);
-    /// Role or leader.
+    /// The role or the known leader.
     pub const ROLE: Self = Self(1 << 2);
-    /// Log content.
+    /// The contents of the log.
     pub const LOG: Self = Self(1 << 3);
-    /// Durable index.
+    /// The durable index.
     pub const DURABLE: Self = Self(1 << 4);
-    /// Commit index.
+    /// The commit index.
     pub const COMMIT: Self = Self(1 << 5);
-    /// Applied index.
+    /// The applied index.
     pub const APPLIED: Self = Self(1 << 6);
-    /// Progress of peers.
+    /// The replication progress of the peers.
     pub const PEERS: Self = Self(1 << 7);
-    /// Lifecycle.
+    /// The lifecycle state, such as running or halted.
     pub const LIFECYCLE: Self = Self(1 << 8);
-    /// Queue sizes.
+    /// The queue sizes.
     pub const LOADS: Self = Self(1 << 9);
-    /// The configuration in force.
+    /// The active configuration.
     pub const CONFIGURATION: Self = Self(1 << 10);
-    /// Where the log in memory begins.
+    /// The base position, after which the log starts.
     pub const BASE: Self = Self(1 << 11);
-    /// Everything.
+    /// Every part of the view.
     pub const ALL: Self = Self(u16::MAX);
 
-    /// Whether any of `other`'s bits are set.
+    /// Returns whether `self` and `other` have a bit in common.
     #[must_use]
     pub const fn any(self, other: Self) -> bool {
         self.0 & other.0 != 0
     }
 
-    /// Both.
+    /// Returns the union of `self` and `other`.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 }
 
-/// Progress of one peer as a leader sees it.
+/// A leader's view of the replication progress of one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerView {
-    /// Whose.
+    /// The id of the peer.
     pub peer: NodeId,
-    /// Highest index known to be durable there.
+    /// The highest index known to be durably replicated on the peer.
     pub matched: LogIndex,
-    /// Next index to send.
+    /// The index of the next entry to send to the peer.
     pub next: LogIndex,
-    /// Appends on their way.
+    /// The number of appends in flight to the peer.
     pub inflight: u64,
-    /// Payload bytes on their way.
+    /// The payload bytes in flight to the peer.
     pub inflight_bytes: u64,
 }
 
 impl PeerView {
-    /// Progress without anything known of what is on its way.
+    /// Creates a peer's progress with the in-flight counters set to zero.
     #[must_use]
     pub const fn new(peer: NodeId, matched: LogIndex, next: LogIndex) -> Self {
         Self { peer, matched, next, inflight: 0, inflight_bytes: 0 }
     }
 }
 
-/// The sizes a process promises to bound, each with its limit; checked by `bounded`.
+/// The queue sizes that a process guarantees to bound, each as a pair `(current, limit)`. The
+/// `bounded` oracle checks them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Loads {
-    /// Entries held in memory, and the most allowed.
+    /// The number of entries held in memory, and its limit.
     pub tail_entries: (u64, u64),
-    /// Payload bytes held in memory, and the most allowed.
+    /// The payload bytes held in memory, and their limit.
     pub tail_bytes: (u64, u64),
-    /// Writes handed out and not yet acknowledged, and the most allowed.
+    /// The number of writes in flight, and its limit.
     pub persists: (u64, u64),
-    /// Open reads, and the most allowed.
+    /// The number of pending reads, and its limit.
     pub reads: (u64, u64),
-    /// Entries handed to apply and not yet applied, and the most allowed.
+    /// The number of entries passed to the state machine but not yet applied, and its limit.
     pub applying: (u64, u64),
-    /// Appends on their way to any one peer (the largest), and the most allowed.
+    /// The largest number of appends in flight to any one peer, and its limit.
     pub inflight: (u64, u64),
-    /// Outputs waiting to be polled, and the most allowed.
+    /// The number of outputs waiting to be polled, and its limit.
     pub outbox: (u64, u64),
-    /// Proposals accepted and not ended, and the most allowed.
+    /// The number of pending proposals, and its limit.
     pub proposals: (u64, u64),
-    /// Proposals that wait to be appended (the longer of two queues), and the most allowed.
+    /// The length of the longer of the two queues of proposals that wait to be appended, and its
+    /// limit. One queue is for low-priority proposals, and the other for proposals buffered by a
+    /// candidate.
     pub deferred: (u64, u64),
-    /// Payload bytes of those in both queues, and the most allowed.
+    /// The total payload bytes of the proposals that wait to be appended, and their limit.
     pub deferred_bytes: (u64, u64),
-    /// Operations begun and not ended, and the most allowed.
+    /// The number of pending operator requests, and its limit.
     pub operations: (u64, u64),
 }
 
-/// The visible state of one process.
+/// The state of one process that the oracles can observe.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeView {
-    /// Role.
+    /// The node's current role.
     pub role: Role,
-    /// Current term.
+    /// The node's current term.
     pub term: Term,
-    /// Vote in `term`.
+    /// The candidate that the node voted for in `term`.
     pub vote: Option<NodeId>,
-    /// Who leads, as this node believes.
+    /// The current leader, if the node knows it.
     pub leader: Option<NodeId>,
-    /// Last log position, durable or not.
+    /// The position of the last log entry, whether or not it is durable.
     pub last: LogPosition,
-    /// Highest index durable here as the process knows.
+    /// The highest index that the process knows to be durable on its own disk.
     pub durable: LogIndex,
-    /// Commit index.
+    /// The commit index.
     pub commit: LogIndex,
-    /// Highest index the host reported as applied.
+    /// The highest index that the driver has reported as applied.
     pub applied: LogIndex,
-    /// Halted for this boot.
+    /// Whether the process has stopped after a fatal error and needs a restart.
     pub halted: bool,
-    /// The position before the first entry the process knows: 0/0, or where a snapshot stands.
+    /// The position before the first entry of the log: the position of a snapshot, or term 0 and
+    /// index 0.
     pub base: LogPosition,
-    /// Index of the entry that put the configuration in force; 0 where it came with the disk.
+    /// The index of the entry that holds the active configuration, or 0 for the initial
+    /// configuration.
     pub configuration: LogIndex,
-    /// The voters of the configuration in force (while joint, of the new half), ascending; none
-    /// where the first voters never change, or none is known yet.
+    /// The voters of the active configuration in ascending order, or the new voters if it is joint.
+    /// Empty if the system has a fixed membership or the node has no configuration yet.
     pub voters: Vec<NodeId>,
-    /// While joint, the voters of the old half.
+    /// The old voters while the configuration is joint, and otherwise empty.
     pub outgoing: Vec<NodeId>,
-    /// Which life of a member's disk the configuration means, where it says so; else the first.
+    /// The incarnations that the configuration lists for its members. A member that is not listed
+    /// is taken to be in its first incarnation.
     pub lives: Vec<(NodeId, Incarnation)>,
-    /// All members that hold data, ascending.
+    /// All members that store data (that is, all but witnesses), in ascending order.
     pub members: Vec<NodeId>,
-    /// Progress, while leading; else empty. Ascending by peer.
+    /// The replication progress of each peer, sorted by id. Empty unless the node is the leader.
     pub peers: Vec<PeerView>,
-    /// Sizes and limits.
+    /// The current queue sizes and their limits.
     pub loads: Loads,
 }
 
 impl NodeView {
-    /// Whether `node` votes and holds no data.
+    /// Returns whether `node` is a witness: a voter that stores no data.
     pub(crate) fn is_witness(&self, node: NodeId) -> bool {
         self.voters.contains(&node) && !self.members.contains(&node)
     }
 }
 
-/// Whether two lists of a view are equal. They are so short that a call of `memcmp` would take longest.
+/// Compares two short slices with a plain loop, which is faster here than a call to `memcmp`.
 #[inline]
 pub(crate) fn same<T: PartialEq>(one: &[T], other: &[T]) -> bool {
     one.len() == other.len() && (0..one.len()).all(|at| one[at] == other[at])
 }
 
-/// Makes a list of a view equal to `wanted`, which it nearly always is.
+/// Copies `wanted` into `list` unless they are already equal, which is the usual case.
 #[inline]
 pub(super) fn fill<T: Copy + PartialEq>(list: &mut Vec<T>, wanted: &[T]) {
     if !same(list, wanted) {

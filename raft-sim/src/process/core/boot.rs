@@ -1,8 +1,9 @@
-//! A simulated disk in the core's words: what its node boots from, and what an operator inspects.
+//! Converts a simulated disk into the `raft-core` boot state, for starting a node or for inspection
+//! by an operator.
 //!
-//! The simulator keeps logs and hard states of any system in one form. Before a
-//! start they are told as a driver tells what its store holds; where nodes are of mixed versions
-//! they are written as records and read again on the way.
+//! The simulator stores the logs and hard states of all systems in one common form. This module
+//! presents that form as a driver would present its store. In mixed-version runs, the records are
+//! also encoded and decoded on the way.
 
 use raft_core::{
     Boot, BootId, ClusterId, Configuration, EntryKind, GroupId, HardState, Incarnation, LogIndex,
@@ -15,15 +16,16 @@ use super::{
 };
 use crate::process::{BootRefused, Start};
 
-/// What a process is started from.
+/// Builds the boot state of a node from its simulated disk.
 ///
 /// # Errors
-/// When the disk cannot be read as the core's.
+/// Fails if the initial voters are invalid or a stored record cannot be decoded.
 pub(super) fn boot_of(start: &Start<'_>) -> Result<Boot, BootRefused> {
     let refused = |why: &dyn std::fmt::Display| BootRefused(why.to_string());
     let voters =
         Configuration::new(start.voters.iter().copied()).map_err(|error| refused(&error))?;
-    // Only the first life of a first voter begins with a configuration, if anybody does.
+    // Only the first incarnation of an initial voter starts with a configuration, and only if the
+    // plan does not bootstrap the group explicitly.
     let founded = start.plan.founding.begins_after().is_none();
     let first = start.voters.contains(&start.node) && start.incarnation == Incarnation(1);
     let born = first && founded;
@@ -81,7 +83,8 @@ pub(super) fn boot_of(start: &Start<'_>) -> Result<Boot, BootRefused> {
         .with_log(terms, last, tip.map_or(stamp, |entry| entry.stamp))
         .with_marks(marks)
         .with_stubs(stubs);
-    // Without entries it is the snapshot's.
+    // If the log is empty, keep the snapshot's value for the last label (the number that a proposer
+    // attaches to an entry).
     boot.last_label = tip.map(|entry| entry.label).or(boot.last_label);
     Ok(boot)
 }

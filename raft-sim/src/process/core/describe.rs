@@ -1,4 +1,5 @@
-//! What the core's messages say, in words that oracles and digests share with other systems.
+//! Computes hashes of `raft-core` messages, and the summaries of them (labels) that the invariant
+//! checks read.
 
 use raft_core::{AppendResult, Envelope, LogPosition, Message};
 
@@ -13,7 +14,7 @@ impl From<&Envelope> for MessageLabel {
     }
 }
 
-/// What oracles are told of `message`.
+/// Returns a summary of `message` (kind, term, indexes) for the simulator's invariant checks.
 pub(super) fn label_of(message: &Envelope) -> MessageLabel {
     let mut label = MessageLabel::plain(MessageKind::PRE_VOTE, message.term);
     label.life = message.from_incarnation.0;
@@ -78,7 +79,7 @@ pub(super) fn label_of(message: &Envelope) -> MessageLabel {
     label
 }
 
-/// Folds in all that `message` says.
+/// Adds the contents of `message` to the digest.
 pub(super) fn fold(message: &Envelope, d: &mut Digest) {
     d.word(message.from.0 << 32 ^ message.to.0);
     d.word(message.term.0);
@@ -138,7 +139,8 @@ pub(super) fn fold(message: &Envelope, d: &mut Digest) {
                 AppendResult::NeedSnapshot => d.word(4),
             }
         }
-        // An open enumeration: every field of the rarer kinds reaches the digest as text.
+        // The enum is non-exhaustive, so hash the remaining, rarer kinds through their `Debug`
+        // output.
         other => d.bytes(format!("{other:?}").as_bytes()),
     }
 }

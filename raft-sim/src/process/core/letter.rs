@@ -1,8 +1,9 @@
-//! Letters: envelopes of the core, and in clusters of mixed versions their bytes.
+//! The simulator's message type for `raft-core`: an envelope and, in mixed-version runs, its
+//! encoded frame.
 //!
-//! Where all nodes are of one version an envelope travels as it is. Where they are
-//! not, what travels is the frame that a driver would have written for that peer: what an older
-//! version lacks is really gone, and what it cannot say is not said.
+//! When all nodes have the same version, the envelope is delivered directly. Otherwise it is
+//! encoded as a driver would encode it for that peer. Fields that the older version lacks are then
+//! really lost, and a message that it cannot represent is not sent.
 
 use bytes::Bytes;
 use raft_core::{
@@ -17,37 +18,40 @@ use crate::{
     process::{MessageKind, MessageLabel},
 };
 
-/// How a message is said in a cluster of mixed versions.
+/// How a message is encoded in a mixed-version run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wording {
-    /// The version that sender and receiver share, as the sender knows.
+    /// The wire version that the sender chose for this receiver.
     pub version: u8,
-    /// Whether the version has words for it; if not, it is not sent.
+    /// Whether that version can represent the message. If not, the message is not sent.
     pub sayable: bool,
 }
 
-/// An envelope, and how it is said.
+/// A `raft-core` message in transit: the envelope and its optional encoded form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Letter {
-    /// What the sender means.
+    /// The message as the sender emitted it.
     pub envelope: Envelope,
-    /// What it says; `None` where all speak alike.
+    /// The encoded frame or application-level payload, or `None` if the envelope is delivered
+    /// directly.
     pub said: Option<Box<Said>>,
 }
 
-/// What travels.
+/// The payload that is transmitted in place of an envelope: an encoded frame, or a message of the
+/// state machine layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Said(Content);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Content {
-    /// A frame in this version; `None` if the version has no words for it.
+    /// A frame in the given wire version. `frame` is `None` if that version cannot represent the
+    /// message.
     Frame { version: u8, frame: Option<Bytes> },
-    /// Talk of the layer above, between clients and servers. Its envelope is [`BLANK`].
+    /// A message between clients and servers of the state machine layer. Its envelope is [`BLANK`].
     Talk(Talk),
 }
 
-/// An envelope from nobody to nobody.
+/// A placeholder envelope with no sender and no receiver.
 const BLANK: Envelope = Envelope {
     cluster: ClusterId(0),
     group: GroupId(0),
@@ -61,18 +65,20 @@ const BLANK: Envelope = Envelope {
 };
 
 impl Said {
-    /// `envelope` as a node says it that speaks to its peers as `peers` knows them.
+    /// Encodes `envelope` in the version that `peers` selects for its receiver.
     fn of(envelope: &Envelope, peers: &mut wire::Peers) -> Box<Self> {
         let mut version = peers.versions(envelope.to).speak();
         let mut bytes = Vec::with_capacity(256);
         let frame = match peers.encode(envelope, &mut bytes) {
             Ok(()) => {
-                // The fifth byte of a frame: an older one if the peer has long been silent.
+                // The fifth byte of the frame is the version actually used, which is older if the
+                // peer has been silent for long.
                 version = bytes.get(4).copied().unwrap_or(version);
                 Some(Bytes::from(bytes))
             }
             Err(wire::EncodeError::NotInVersion(_)) => None,
-            // Sizes are the simulator's own: nothing it sends comes near a frame's limit.
+            // The simulator's messages are far below the frame size limit, so no other error is
+            // expected.
             Err(error) => panic!("cannot encode a message of the core: {error}"),
         };
         Box::new(Self(Content::Frame { version, frame }))
@@ -80,7 +86,7 @@ impl Said {
 }
 
 impl Letter {
-    /// A letter said by a node that speaks to its peers as `peers` knows them.
+    /// Wraps `envelope` for sending, and encodes it if `peers` is given.
     #[inline]
     pub(super) fn new(envelope: Envelope, peers: Option<&mut wire::Peers>) -> Self {
         Self { said: peers.map(|peers| Said::of(&envelope, peers)), envelope }
@@ -90,8 +96,8 @@ impl Letter {
         Self { envelope: BLANK, said: Some(Box::new(Said(Content::Talk(talk)))) }
     }
 
-    /// What arrives: the envelope, or what the receiver reads in the frame; `None` if it refuses
-    /// the frame, or this is talk.
+    /// Returns the envelope as the receiver sees it, decoding the frame if there is one. Returns
+    /// `None` if the receiver rejects the frame or the message belongs to the state machine layer.
     #[inline]
     pub(super) fn read(self, peers: Option<&mut wire::Peers>) -> Option<Envelope> {
         match (self.said.map(|said| said.0), peers) {
@@ -117,13 +123,13 @@ impl Letter {
         MessageLabel::plain(kind, Term::ZERO)
     }
 
-    /// How it is said.
+    /// Returns the wire version of the frame, or `None` if the message has no frame.
     pub(super) fn wording(&self) -> Option<Wording> {
         let Content::Frame { version, frame } = &self.said.as_ref()?.0 else { return None };
         Some(Wording { version: *version, sayable: frame.is_some() })
     }
 
-    /// Folds the bytes that travel, and what they mean.
+    /// Adds the transmitted bytes and the envelope to `digest`.
     pub(super) fn digest(&self, digest: &mut Digest) {
         match self.said.as_ref().map(|said| &said.0) {
             Some(Content::Talk(talk)) => return digest.bytes(format!("{talk:?}").as_bytes()),
@@ -137,26 +143,26 @@ impl Letter {
     }
 }
 
-/// A hard state as a store gives it back.
+/// Encodes and decodes a hard state, as a store would.
 ///
 /// # Errors
-/// In words, when the record cannot be read.
+/// Returns a message if the record cannot be decoded.
 pub(super) fn round_trip_hard_state(hard: &HardState) -> Result<HardState, String> {
     HardState::decode(hard.encode()).map_err(|error| format!("hard state: {error}"))
 }
 
-/// A snapshot's description as a store gives it back.
+/// Encodes and decodes snapshot metadata, as a store would.
 ///
 /// # Errors
-/// In words, when the record cannot be read.
+/// Returns a message if the record cannot be decoded.
 pub(super) fn round_trip_snapshot_meta(meta: &SnapshotMeta) -> Result<SnapshotMeta, String> {
     SnapshotMeta::decode(meta.encode()).map_err(|error| format!("snapshot: {error}"))
 }
 
-/// An entry as a store gives it back.
+/// Encodes and decodes an entry, as a store would.
 ///
 /// # Errors
-/// In words, when the record cannot be read.
+/// Returns a message if the record cannot be decoded.
 pub(super) fn round_trip_entry(
     position: LogPosition,
     entry: &Entry,
@@ -206,7 +212,7 @@ mod tests {
         assert_eq!(letter.wording(), Some(Wording { version: 0, sayable: true }));
         assert_eq!(promised(&letter.clone().read(Some(&mut old)).unwrap()), 0);
         assert_eq!(promised(&letter.envelope), 99, "the sender meant it");
-        // Among equals of the newest version nothing is lost.
+        // Nothing is lost between two nodes of the newest version.
         let mut peer = wire::Peers::new(1);
         new.learn(NodeId(2), 1);
         let letter = Letter::new(envelope(promise()), Some(&mut new));

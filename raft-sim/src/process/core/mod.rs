@@ -1,8 +1,7 @@
-//! Our node behind the process trait.
+//! The adapter that runs a `raft-core` node as a simulator process.
 //!
-//! A thin translation: the node's inputs and outputs are the simulator's, with
-//! names changed. Nothing of the protocol happens here, and the simulator sees only what any
-//! driver sees.
+//! The adapter only translates between the node's inputs and outputs and the simulator's. It
+//! contains no protocol logic, and the simulator sees only what any driver could see.
 
 mod boot;
 mod describe;
@@ -45,24 +44,28 @@ use crate::{
     },
 };
 
-/// Our node; as variant [`Core::LAYER`] with the layer that applications use on it.
+/// A `raft-core` node as a system under test. The variant [`Core::LAYER`] adds the replicated state
+/// machine layer that applications use.
 #[derive(Clone, Debug)]
 pub struct Core {
     node: NodeHolder,
-    /// Open reads of entries, by number: the simulator's ids are plain numbers.
+    /// The pending log reads. The simulator identifies them by plain numbers, which are mapped back
+    /// to these ids.
     fetches: Vec<FetchId>,
-    /// Open requests about snapshots, likewise.
+    /// The pending snapshot requests, which the simulator also identifies by plain numbers.
     snapshots: Vec<SnapshotId>,
-    /// Hard states handed out and not yet asked for: the simulator's record has less.
+    /// The encoded hard states of writes, until the simulator fetches them. The simulator's own
+    /// record omits some fields.
     words: Vec<(PersistAck, Bytes)>,
-    /// In a cluster of mixed versions: what each peer speaks.
+    /// The protocol version of each peer. Present only in mixed-version runs.
     peers: Option<wire::Peers>,
-    /// Most entries and payload bytes that low-priority proposals may hold beside the limits of
-    /// all others; 0 where there are none of low priority.
+    /// The entries and payload bytes that low-priority proposals may occupy in addition to the
+    /// normal limits. Zero if the plan has no such proposals.
     spared: (u64, u64),
-    /// The group's settings as the plan has them.
+    /// The group settings that the plan specifies.
     planned: Settings,
-    /// Proposals of low priority get labels too.
+    /// Whether low-priority proposals also get a label, which is a sequence number attached to the
+    /// entry.
     labels_all: bool,
 }
 
@@ -108,7 +111,7 @@ fn content_of(entry: Entry) -> raft_core::Entry {
 
 fn core_entries_of(entries: Vec<Entry>) -> Entries {
     let core = entries.into_iter().map(|entry| (entry.position, content_of(entry)));
-    // A store that gives back a log with a hole gives back nothing: the node halts on it.
+    // If the entries have a gap, pass none, which makes the node halt.
     Entries::collect(core).unwrap_or_default()
 }
 
@@ -142,7 +145,8 @@ fn changed_of(changed: raft_core::Changed) -> Changed {
 }
 
 impl Core {
-    /// The variant of [`System::variant`](crate::system::System::variant) that has the layer on it.
+    /// The value of [`System::variant`](crate::system::System::variant) that runs the replicated
+    /// state machine layer on top of the node.
     pub const LAYER: u8 = 1;
 
     fn boot_with(start: &Start<'_>, boot: Boot, told: &Told<'_>) -> Result<Self, BootRefused> {
@@ -167,7 +171,7 @@ impl Core {
         let peers = start.level.map(wire::Peers::new);
         let spared = match node.options() {
             _ if start.plan.admission == AdmissionPlan::default() => (0, 0),
-            // One of any size is taken into an empty queue.
+            // An empty queue accepts one proposal of any size.
             o => (u64::from(o.deferred_max), o.deferred_bytes_max.max(o.entry_bytes_max)),
         };
         let (fetches, snapshots, words) = (Vec::new(), Vec::new(), Vec::new());
@@ -183,7 +187,8 @@ impl Core {
         })
     }
 
-    /// The label after the last one, where it is certain that the entry comes next.
+    /// Returns the label (a sequence number) to attach to a proposal: the last entry's label plus 1
+    /// if the proposal is certain to be the next entry, and otherwise 0 for no label.
     fn label_for(&self, offered: Offered) -> u64 {
         let next = offered.labelled
             && (self.labels_all || !offered.low)
@@ -381,7 +386,8 @@ impl Core {
                 debug_assert_eq!(self.node.check(), Ok(()), "an invariant of the node is violated");
                 let mut stepped = self.stepped(&accepted);
                 if operated {
-                    // Accepted even where nothing is left to end.
+                    // Report the operation as accepted even if it finished immediately and got no
+                    // request id.
                     stepped.answer = stepped.answer.or(Some(Answer::Accepted(0)));
                 }
                 stepped
@@ -598,7 +604,8 @@ impl Process for Core {
         let (entries, bytes) = self.spared;
         let inflight = view.peers.iter().map(|peer| peer.inflight).max().unwrap_or(0);
         view.loads = Loads {
-            // An opening entry is always taken in, so the log may exceed its limits by that one.
+            // A leader always appends its first entry of the term, so the log may exceed its limits
+            // by that entry.
             tail_entries: (
                 queues.tail_entries,
                 options.tail_entries_max.saturating_add(entries + 1),
@@ -614,7 +621,7 @@ impl Process for Core {
             outbox: (queues.outbox, OUTBOX_MAX),
             proposals: (queues.proposals, options.proposals_max.saturating_add(entries)),
             deferred: (queues.buffered.max(queues.deferred), u64::from(options.deferred_max)),
-            // One of any size is taken into each empty queue.
+            // Each of the two queues accepts one proposal of any size when it is empty.
             deferred_bytes: (
                 queues.deferred_bytes,
                 options.deferred_bytes_max.max(options.entry_bytes_max).saturating_mul(2),
@@ -649,9 +656,9 @@ impl Process for Core {
     }
 }
 
-/// Operations that a node keeps open at once.
+/// The maximum number of operator requests that a node has pending at once.
 const OPERATIONS_MAX: u64 = 16;
 
-/// The most one settle can leave in the outbox: a window of appends to each of eight peers, every
-/// open read, and a handful of single outputs.
+/// An upper bound on the outputs that a node builds at once: a window of appends for each of eight
+/// peers, one output per pending read, and a few others.
 const OUTBOX_MAX: u64 = 8 * 1_024 + 5_000 + 64;

@@ -1,7 +1,7 @@
-//! Operators' requests in the core's words.
+//! Translates the operator requests of a schedule into `raft-core` inputs.
 //!
-//! A schedule names members by number and timeouts in percent, so that it can be
-//! written by hand; the core wants its own types. One table translates.
+//! A schedule refers to members by number and gives timeouts as percentages, so that it is easy to
+//! write by hand.
 
 use raft_core::{
     Capacity, ConfigAction, ConfigChange, ConfigExpect, DisableReason, Incarnation, Input, Node,
@@ -10,8 +10,8 @@ use raft_core::{
 
 use crate::schedule::{Expectation, Operation};
 
-/// The core's input for `operation` at `node`, whose plan has the settings `planned`; `None` if there
-/// is none.
+/// Returns the input that performs `operation` on `node`, or `None` if no input corresponds to it.
+/// `planned` holds the settings from the run's plan.
 pub(super) fn operation_of(
     operation: &Operation,
     node: &Node,
@@ -48,8 +48,8 @@ pub(super) fn operation_of(
         Operation::Settings { election_percent, lease } => {
             let mut settings = node.options().settings();
             let scale = |ns: u64| (ns / 100).saturating_mul(u64::from(election_percent)).max(1);
-            // Of the plan's and not of those in force: a few changes would make timeouts that
-            // outlast the run.
+            // Scale the planned settings rather than the current ones, because repeated changes
+            // would compound into timeouts longer than the run.
             settings.election_min_ns = scale(planned.election_min_ns);
             settings.election_max_ns = scale(planned.election_max_ns);
             settings.heartbeat_ns = scale(planned.heartbeat_ns);
@@ -97,7 +97,7 @@ pub(super) fn operation_of(
         Operation::Disable { off: true } => Some(Input::Disable(DisableReason::Operator(1))),
         Operation::Disable { off: false } => Some(Input::Enable),
         Operation::Shutdown => Some(Input::Shutdown),
-        // A matter of the store alone.
+        // This affects only the simulated disk, not the node.
         Operation::FailWrite => None,
     }
 }

@@ -1,7 +1,7 @@
-//! The tunables of a plan as our node's options.
+//! Translates the settings of a plan into `raft-core` options.
 //!
-//! A plan speaks of every Raft; what our node calls each of its knobs is said here
-//! and nowhere else.
+//! A plan is independent of any Raft implementation. This module is the only place that maps its
+//! settings to the options of `raft-core`.
 
 use raft_core::Options;
 
@@ -10,7 +10,8 @@ use crate::schedule::{
     strike::{LogBytes, Tuning},
 };
 
-/// The tunables of a plan as the node's options.
+/// Returns the node options that correspond to `plan`. `command_bytes_max` is the size of the
+/// largest command that will be proposed.
 #[must_use]
 pub fn options(plan: &Plan, command_bytes_max: u64) -> Options {
     let Plan { knobs, snapshots, admission, policy, conditions, .. } = plan;
@@ -27,7 +28,7 @@ pub fn options(plan: &Plan, command_bytes_max: u64) -> Options {
     options.append_bytes_max = knobs.append_bytes;
     options.persist_inflight_max = knobs.persist_inflight;
     options.apply_inflight_entries_max = u64::from(knobs.apply_inflight);
-    // The largest command of any plan must fit, or its client would try for ever.
+    // The largest command must fit, or its client would retry forever.
     options.entry_bytes_max = command_bytes_max;
     options.tail_bytes_max = knobs.tail_bytes.max(command_bytes_max);
     options.tail_entries_max = options.tail_entries_max.max(options.append_entries_max);
@@ -55,14 +56,14 @@ pub fn options(plan: &Plan, command_bytes_max: u64) -> Options {
     options
 }
 
-/// A member's own limits of its log in bytes.
+/// Applies one member's own byte limits for its log.
 pub(super) fn limit_log(options: &mut Options, limits: LogBytes) {
     options.snapshot_keep_bytes = limits.keep;
     options.retained_bytes_max = limits.retained;
     options.snapshot_growth = options.snapshot_growth.max(limits.growth);
 }
 
-/// Gives a member the options of its own.
+/// Applies one member's option overrides. Fields of `tuning` that are zero are ignored.
 pub(super) fn tune(options: &mut Options, tuning: Tuning) {
     let given = [
         (&mut options.retained_entries_max, tuning.retained_entries),
@@ -80,7 +81,7 @@ pub(super) fn tune(options: &mut Options, tuning: Tuning) {
     }
 }
 
-/// Limits of the plan in place of the node's own.
+/// Replaces the default admission limits with those of the plan.
 fn admit(options: &mut Options, admission: &AdmissionPlan) {
     options.proposals_max = u64::from(admission.proposals).max(1);
     options.deferred_max = admission.deferred.max(1);

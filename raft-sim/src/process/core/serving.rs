@@ -1,4 +1,4 @@
-//! A node alone, or with the layer that applications use on it.
+//! Runs a `raft-core` node either alone or under the replicated state machine layer.
 
 use core::{fmt, ops::Deref};
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use crate::{
     process::{Answer, Changed, Effect, Input, Ns, Stepped},
 };
 
-/// The node of a process.
+/// The node inside a process: either bare, or wrapped in a server of the state machine layer.
 #[derive(Clone)]
 #[expect(clippy::large_enum_variant, reason = "nearly all are nodes alone, and read all the time")]
 pub(super) enum NodeHolder {
     Alone(Node),
-    /// Shared only with clones, which can be looked at and do nothing more.
+    /// A server. It is shared only with clones of the process, which are used only for inspection.
     Serving(Arc<Server>),
 }
 
@@ -51,7 +51,7 @@ impl NodeHolder {
 }
 
 impl Core {
-    /// Takes one input of a node with the layer on it.
+    /// Passes one input to a node that runs under the state machine layer.
     pub(super) fn step_served(&mut self, now: Ns, input: Input<Self>) -> Stepped {
         let at = Instant(now);
         let Some(server) = self.node.server() else { return Stepped::default() };
@@ -67,11 +67,12 @@ impl Core {
             Input::ApplyFailed(index) => server.fail(at, index),
             input => stepped = self.step_node(now, input),
         }
-        // What its halves did to each other shows in the view alone.
+        // The server also steps the node internally without reporting changes, so treat the whole
+        // view as changed.
         Stepped { changed: Changed::ALL, ..stepped }
     }
 
-    /// The next effect of a node with the layer on it.
+    /// Returns the next effect of a node that runs under the state machine layer.
     pub(super) fn poll_served(&mut self) -> Option<Effect<Self>> {
         loop {
             match self.node.server()?.poll()? {

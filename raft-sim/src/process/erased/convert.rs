@@ -1,11 +1,11 @@
-//! Inputs and effects between a process's own types and those that stand for all.
+//! Converts inputs and effects between a process's own types and the type-erased ones.
 
 use std::collections::VecDeque;
 
 use super::{AnyMessage, Erased};
 use crate::process::{Effect, Input, Process};
 
-/// The writes of one process that have not ended, under numbers that count up.
+/// The acknowledgement ids of a process's pending writes, keyed by increasing numbers.
 #[derive(Debug)]
 pub(super) struct Acks<P: Process> {
     pub(super) open: VecDeque<(u64, P::Ack)>,
@@ -33,7 +33,8 @@ impl<P: Process> Acks<P> {
     }
 }
 
-/// `input` as `P` takes it, unless it is of a message or a write that is not its own.
+/// Converts `input` to the types of `P`. Returns `None` for a message of another process type or an
+/// unknown write.
 #[inline]
 pub(super) fn input_of<P: Process>(input: Input<Erased>, acks: &mut Acks<P>) -> Option<Input<P>> {
     Some(match input {
@@ -67,7 +68,7 @@ pub(super) fn input_of<P: Process>(input: Input<Erased>, acks: &mut Acks<P>) -> 
     })
 }
 
-/// `effect` without its types.
+/// Erases the types of `effect`, assigning a number to a write and boxing a message.
 #[inline]
 pub(super) fn effect_of<P: Process>(effect: Effect<P>, acks: &mut Acks<P>) -> Effect<Erased> {
     match effect {

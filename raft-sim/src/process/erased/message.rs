@@ -1,4 +1,4 @@
-//! A message of any type of process.
+//! Type-erased messages.
 
 use core::{any::Any, fmt};
 
@@ -7,7 +7,7 @@ use crate::{
     process::{MessageLabel, Process, Wording},
 };
 
-/// What [`Process`] says of its messages.
+/// The object-safe form of the message functions of [`Process`].
 trait DynMessage: Any + fmt::Debug {
     fn copy(&self) -> AnyMessage;
     fn label(&self) -> MessageLabel;
@@ -46,7 +46,7 @@ impl<P: Process> DynMessage for MessageOf<P> {
     }
 }
 
-/// One message.
+/// A boxed message of any process type.
 pub(crate) struct AnyMessage(Box<dyn DynMessage>);
 
 impl AnyMessage {
@@ -55,7 +55,7 @@ impl AnyMessage {
         Self(Box::new(MessageOf::<P>(message)))
     }
 
-    /// The message, if it is one of `P`.
+    /// Returns the concrete message, or `None` if it does not belong to process type `P`.
     #[inline]
     pub(super) fn open<P: Process>(self) -> Option<P::Message> {
         let any: Box<dyn Any> = self.0;
