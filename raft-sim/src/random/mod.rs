@@ -1,9 +1,15 @@
-//! Chance: every random decision of the simulator, keyed or streamed, always in integers.
+//! Deterministic randomness for the simulator, computed in integer arithmetic only.
 //!
-//! What happens *during* a run is keyed: a fate is a function of the run key and of the thing's
-//! identity, so removing one thing moves nothing else. What is decided *before* a run (plan,
-//! faults, clients) comes from streams, one per purpose, so that one purpose drawing more or less
-//! never moves another. SipHash (Aumasson, Bernstein 2012) and ChaCha (Bernstein 2008).
+//! There are two sources:
+//!
+//! - Decisions *during* a run, such as whether a message is dropped, use a keyed hash of the
+//!   identity of the message or operation ([`prf`]). Removing one message therefore changes no
+//!   other decision.
+//! - Decisions *before* a run (the plan, the faults and the client operations) use sequential
+//!   generators, one per purpose ([`stream`]). Consuming more or fewer values for one purpose
+//!   therefore never affects another.
+//!
+//! The algorithms are SipHash (Aumasson and Bernstein, 2012) and ChaCha (Bernstein, 2008).
 
 pub(crate) mod nth;
 pub mod prf;

@@ -1,19 +1,21 @@
-//! Counting things of the same kind, so that each has an identity of its own.
+//! Occurrence counters that give similar messages or disk operations distinct identities.
 //!
-//! Fates are keyed by what a thing is about, not by how many draws came before. Two
-//! things about the same are told apart by a count that starts anew with each boot or role.
+//! Injected outcomes depend on what a message or operation contains, not on its position in the
+//! run. Two with the same contents are distinguished by a counter that resets when the node
+//! restarts or changes role.
 
 use crate::collections::FixedMap;
 
-/// Counts occurrences of each identity.
+/// A counter of how often each identity has occurred.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Nth {
-    /// By a tuple: it is hashed word by word, an array byte by byte.
+    /// The key is a tuple because a tuple is hashed word by word, whereas an array is hashed as
+    /// bytes.
     seen: FixedMap<(u64, u64, u64), u64>,
 }
 
 impl Nth {
-    /// How often `identity` was seen before; counts this one.
+    /// Returns how often `identity` has occurred before, and counts this occurrence.
     pub(crate) fn next(&mut self, [a, b, c]: [u64; 3]) -> u64 {
         let count = self.seen.entry((a, b, c)).or_insert(0);
         let nth = *count;
@@ -21,7 +23,7 @@ impl Nth {
         nth
     }
 
-    /// Starts anew.
+    /// Resets all counts.
     pub(crate) fn clear(&mut self) {
         self.seen.clear();
     }

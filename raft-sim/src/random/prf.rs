@@ -1,44 +1,49 @@
-//! The keyed hash behind every fate: SipHash-1-3 over whole 64-bit words.
+//! The keyed hash behind all random decisions during a run: SipHash-1-3 over 64-bit words.
 //!
-//! `hash(key, identity)` is as good as a fresh random number for each identity, and the same number
-//! whenever the same identity is asked for. A long identity is hashed once; its several draws are
-//! then hashes of (that hash, which draw), two words each. SipHash (Aumasson, Bernstein 2012) with
-//! 1 compression and 3 finalisation rounds.
+//! `hash(key, identity)` behaves like an independent random number for each identity, and is always
+//! equal for equal identities. A long identity is hashed once. Each random value needed for it is
+//! then the two-word hash of that result and the value's number. SipHash (Aumasson and
+//! Bernstein, 2012) is used with 1 compression round and 3 finalization rounds.
 
 use core::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// What a hash is about: part of its first word, so that equal numbers of different meaning never
-/// meet. Frozen numbers; new ones are added at the end.
+/// A domain separator, which is mixed into the first word of a hash so that equal numbers with
+/// different meanings give independent results.
+///
+/// Existing values must never change. Add new ones at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Domain(pub u64);
 
 impl Domain {
-    /// Identity of a message.
+    /// The domain of message identities.
     pub const MESSAGE: Self = Self(1);
-    /// Bursts of loss on a link.
+    /// The domain of loss bursts on a link.
     pub const LOSS_BURST: Self = Self(2);
-    /// Identity of a disk operation.
+    /// The domain of disk operation identities.
     pub const DISK: Self = Self(3);
-    /// What power loss leaves.
+    /// The domain that decides which writes survive a power loss.
     pub const POWER_LOSS: Self = Self(4);
-    /// Order among simultaneous events.
+    /// The domain that orders simultaneous events.
     pub const TIE: Self = Self(5);
-    /// Targets the world must choose.
+    /// The domain of the targets that the simulator chooses during a run.
     pub const TARGET: Self = Self(6);
-    /// Private randomness of a process.
+    /// The domain of the seeds for each process's own randomness.
     pub const BOOT: Self = Self(7);
-    /// Which instances are shadowed and other self-checks.
+    /// The domain of random values for the simulator's self-checks, such as choosing the nodes that
+    /// are run twice in parallel to check determinism.
     pub const CHECK: Self = Self(8);
 }
 
-/// The 128-bit key of a run. As text: 32 hex digits, `k0` then `k1`, most significant digit first.
+/// The 128-bit key of a run. Its text form is 32 hex digits: `k0` and then `k1`, each with the most
+/// significant digit first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct RunKey {
-    /// First half: the little-endian first eight bytes in the SipHash paper's terms.
+    /// The first half of the key, which the SipHash paper defines as the first eight bytes in
+    /// little-endian order.
     pub k0: u64,
-    /// Second half.
+    /// The second half of the key.
     pub k1: u64,
 }
 
@@ -48,7 +53,7 @@ impl fmt::Display for RunKey {
     }
 }
 
-/// A run key's text was not 32 hex digits.
+/// The error returned when a run key is not 32 lowercase hex digits. It contains the rejected text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadRunKey(pub String);
 
@@ -94,14 +99,14 @@ impl<'de> Deserialize<'de> for RunKey {
     }
 }
 
-/// The keyed hash of one run, ready to use.
+/// The pseudorandom function of one run: SipHash-1-3 initialized with the run key.
 #[derive(Clone, Copy, Debug)]
 pub struct Prf {
     start: [u64; 4],
 }
 
 impl Prf {
-    /// The hash under `key`.
+    /// Creates the hash function for `key`.
     #[must_use]
     pub const fn new(key: RunKey) -> Self {
         Self {
@@ -114,7 +119,7 @@ impl Prf {
         }
     }
 
-    /// The hash of `words`.
+    /// Returns the keyed hash of `words`.
     #[must_use]
     #[inline]
     pub const fn hash<const N: usize>(&self, words: [u64; N]) -> u64 {
@@ -126,7 +131,7 @@ impl Prf {
             v[0] ^= words[at];
             at += 1;
         }
-        // SipHash's last block: the length in bytes, modulo 256, in the top byte.
+        // SipHash's final block has the length in bytes, modulo 256, in its top byte.
         let last = (8 * N as u64) << 56;
         v[3] ^= last;
         v = round(v);
@@ -136,7 +141,8 @@ impl Prf {
         v[0] ^ v[1] ^ v[2] ^ v[3]
     }
 
-    /// Draw number `which` of the thing whose identity hashed to `identity`.
+    /// Returns random value number `which` for the message or operation whose identity hash is
+    /// `identity`.
     #[must_use]
     #[inline]
     pub const fn draw(&self, identity: u64, which: u64) -> u64 {
@@ -166,7 +172,8 @@ mod tests {
 
     use super::*;
 
-    /// SipHash-c-d byte by byte, as the paper tells it: a slow twin that shares no code.
+    /// A byte-wise reference implementation of SipHash-c-d that follows the paper and shares no
+    /// code with the fast one.
     fn sip_slow(compressions: u32, finals: u32, key: [u8; 16], message: &[u8]) -> u64 {
         fn sip_round(v: &mut [u64; 4]) {
             v[0] = v[0].wrapping_add(v[1]);
@@ -191,7 +198,7 @@ mod tests {
         let text = *b"somepseudorandomlygeneratedbytes";
         let mut v = [k0, k1, k0, k1];
         for (i, word) in v.iter_mut().enumerate() {
-            // The paper writes its constants as big-endian text.
+            // The paper gives its constants as big-endian ASCII text.
             *word ^= text[8 * i..8 * i + 8].iter().fold(0, |w, byte| w << 8 | u64::from(*byte));
         }
         let mut padded = message.to_vec();
@@ -216,7 +223,7 @@ mod tests {
 
     #[test]
     fn slow_twin_is_siphash() {
-        // The vector printed in the paper's appendix is for SipHash-2-4.
+        // The test vector in the paper's appendix is for SipHash-2-4.
         let key = core::array::from_fn(|i| i as u8);
         let message: Vec<u8> = (0..15).collect();
         assert_eq!(sip_slow(2, 4, key, &message), 0xa129_ca61_49be_45e5);
@@ -224,7 +231,8 @@ mod tests {
 
     #[test]
     fn twin_agrees_with_the_standard_library() {
-        // `SipHasher13` is what std's default hasher is made of today; only this test leans on it.
+        // The standard library exposes only keyed SipHash-2-4, so compare the reference
+        // implementation with those round counts.
         #[expect(deprecated, reason = "the only keyed SipHash std offers is 2-4")]
         let mut std_hash = std::hash::SipHasher::new_with_keys(1, 2);
         std::hash::Hasher::write(&mut std_hash, b"raft");

@@ -1,21 +1,22 @@
-//! From uniform words to the distributions the simulator needs, in integers only.
+//! Converts uniform 64-bit words into samples of other distributions, using only integer
+//! arithmetic.
 //!
-//! The same word gives the same sample on every machine, compiler and optimisation
-//! level, because nothing here is floating point: logarithms and powers come from tables.
+//! Logarithms and powers come from lookup tables instead of floating point. A given word therefore
+//! produces the same sample on every platform, compiler and optimization level.
 
 use crate::{
     random::tables::{EXP2, NEG_LN},
     units::Chance,
 };
 
-/// Uniform below `n`; 0 for `n` 0. Off from uniform by at most `n` parts in 2^64.
+/// Maps `word` to a uniform sample in `0..n`, or to 0 if `n` is 0. The bias is at most `n / 2^64`.
 #[must_use]
 #[inline]
 pub const fn below(word: u64, n: u64) -> u64 {
     ((word as u128 * n as u128) >> 64) as u64
 }
 
-/// Uniform in `[low, high]`; `low` if `high < low`.
+/// Maps `word` to a uniform sample in `low..=high`. Returns `low` if `high < low`.
 #[must_use]
 pub const fn between(word: u64, low: u64, high: u64) -> u64 {
     match high.saturating_sub(low).checked_add(1) {
@@ -24,20 +25,21 @@ pub const fn between(word: u64, low: u64, high: u64) -> u64 {
     }
 }
 
-/// Whether a chance comes true for this half word.
+/// Returns `true` with probability `chance`, given a uniform 32-bit `word`.
 #[must_use]
 #[inline]
 pub const fn comes_true(word: u32, chance: Chance) -> bool {
     word < chance.0
 }
 
-/// Exponential with mean `mean` (same unit as the result). At most 39 means.
+/// Maps `word` to an exponentially distributed sample with the given `mean`. The result has the
+/// unit of `mean` and is below 45 times `mean`.
 #[must_use]
 #[inline]
 pub const fn exponential(word: u64, mean: u64) -> u64 {
     let mut rest = word;
     let mut q32 = 0_u64;
-    // Seven times at most: afterwards fewer than 8 bits would be left to interpolate with.
+    // Iterate at most seven times, because after that fewer than 8 bits would be left.
     let mut cells = 0;
     while rest >> 56 == 255 && cells < 7 {
         q32 += NEG_LN[255];
@@ -55,8 +57,8 @@ pub const fn exponential(word: u64, mean: u64) -> u64 {
     if product > u64::MAX as u128 { u64::MAX } else { product as u64 }
 }
 
-/// Log-uniform in `[low, high]`: every doubling is equally likely. 0 counts as 1; `low` if
-/// `high <= low`.
+/// Maps `word` to a log-uniform sample in `low..=high`, so that every doubling is equally likely. A
+/// `low` of 0 is treated as 1. Returns `low` if `high <= low`.
 #[must_use]
 pub const fn log_uniform(word: u64, low: u64, high: u64) -> u64 {
     let low = if low == 0 { 1 } else { low };
@@ -75,7 +77,8 @@ pub const fn log_uniform(word: u64, low: u64, high: u64) -> u64 {
     }
 }
 
-/// Index into `weights`, each as likely as its weight; 0 if they sum to 0.
+/// Maps `word` to an index into `weights`, with a probability proportional to the weight. Returns 0
+/// if all weights are 0.
 #[must_use]
 pub fn weighted(word: u64, weights: &[u32]) -> usize {
     let sum = weights.iter().map(|weight| u64::from(*weight)).sum();
@@ -89,10 +92,11 @@ pub fn weighted(word: u64, weights: &[u32]) -> usize {
     0
 }
 
-/// Binary logarithm of `n` (at least 1) in Q32, rounded down: bit by bit by squaring.
+/// Returns the base-2 logarithm of `n >= 1` in Q32 fixed point, rounded down. Each squaring yields
+/// one fractional bit.
 const fn log2_q32(n: u64) -> u64 {
     let whole = n.ilog2();
-    // The mantissa in Q63, from 1 up to below 2.
+    // The mantissa in Q63 fixed point, in the range [1, 2).
     let mut mantissa = n << (63 - whole);
     let mut result = whole as u64;
     let mut bit = 0;
@@ -110,7 +114,8 @@ const fn log2_q32(n: u64) -> u64 {
     result
 }
 
-/// 2 to the power of `q32` (below 64 in Q32), rounded to nearest.
+/// Returns 2 to the power of `q32`, rounded to the nearest integer. `q32` is a Q32 fixed-point
+/// value below 64.
 const fn exp2_q32(q32: u64) -> u64 {
     let whole = (q32 >> 32) as u32;
     let cell = ((q32 >> 24) & 0xff) as usize;
@@ -164,7 +169,7 @@ mod tests {
         let all: Vec<u64> = words().map(|word| exponential(word, mean)).collect();
         let average = all.iter().sum::<u64>() / all.len() as u64;
         assert!((990_000..1_010_000).contains(&average), "{average}");
-        // Beyond ln 256 means lies one in 256.
+        // One sample in 256 exceeds `ln(256)` times the mean.
         let far = all.iter().filter(|x| **x >= 5_545_177).count();
         assert!((330..450).contains(&far), "{far}");
         assert_eq!(exponential(0, mean), 0);

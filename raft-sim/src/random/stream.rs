@@ -1,9 +1,8 @@
-//! Streams: the randomness of everything decided before a run, one stream per purpose.
+//! Sequential random generators for everything that is decided before a run.
 //!
-//! A stream is drawn from in order, so it must not be shared: if two purposes drew from one stream,
-//! a longer client script would move every partition. Each purpose has its own. ChaCha with 12
-//! rounds (Bernstein 2008): equal values on every release and machine, which golden vectors hold it
-//! to.
+//! Each purpose has its own stream. If two purposes shared one, adding a client operation would,
+//! for example, move every partition. The generator is ChaCha with 12 rounds (Bernstein, 2008). It
+//! produces the same values in every release and on every platform, which golden vectors verify.
 
 use rand_chacha::{
     ChaCha12Rng,
@@ -15,92 +14,107 @@ use crate::{
     units::Chance,
 };
 
-/// What a stream is for. Frozen numbers; new ones are added at the end.
+/// The purpose of a [`Stream`], which selects an independent sequence for the same seed.
+///
+/// Existing values must never change. Add new ones at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Purpose(pub u64);
 
 impl Purpose {
-    /// The key of keyed draws.
+    /// The run key, which determines all random decisions during the run.
     pub const KEY: Self = Self(1);
-    /// Stratum, axes, sizes, intensities, tunables.
+    /// The parameters of the run: which kinds of fault are enabled and how they are chosen, sizes,
+    /// fault rates and Raft settings.
     pub const PLAN: Self = Self(2);
-    /// Client operations.
+    /// The client operations.
     pub const WORKLOAD: Self = Self(3);
-    /// Partitions.
+    /// Network partitions.
     pub const PARTITION: Self = Self(4);
-    /// Crashes.
+    /// Crashes of individual nodes.
     pub const CRASH: Self = Self(5);
     /// Power losses of the whole cluster.
     pub const CLUSTER_POWER: Self = Self(6);
-    /// Clogs.
+    /// Clogs, during which a link holds its messages back.
     pub const CLOG: Self = Self(7);
-    /// Pauses.
+    /// Process pauses.
     pub const PAUSE: Self = Self(8);
-    /// Clock rates.
+    /// Clock drift rates.
     pub const DRIFT: Self = Self(9);
-    /// The healed core.
+    /// The choice of nodes that are healed when the faults end.
     pub const HEAL: Self = Self(10);
     /// Changes of membership and settings.
     pub const CHANGE: Self = Self(11);
-    /// Requests about leadership.
+    /// Operator requests about leadership, such as transfers.
     pub const LEADERSHIP: Self = Self(12);
-    /// Which rare axes are on, and how much of each.
+    /// Which of the rarely used kinds of fault are enabled, and their rates.
     pub const RARE: Self = Self(13);
-    /// Changes of protocol level.
+    /// Upgrades and downgrades of a node's protocol version.
     pub const VERSIONS: Self = Self(14);
-    /// Commands that no machine can apply.
+    /// Poison commands, which no state machine can apply.
     pub const POISON: Self = Self(15);
-    /// How clients read, and leases.
+    /// The consistency levels of client reads, and leases.
     pub const READS: Self = Self(16);
-    /// Lost disks.
+    /// Lost disks and the replacement of their nodes.
     pub const REPLACE: Self = Self(17);
-    /// The lost majority.
+    /// The loss of a majority and the recovery from it.
     pub const RECOVERY: Self = Self(18);
-    /// Which of the rare axes from `admission` on are on, and how much of each.
+    /// Which of the rarely used kinds of fault are enabled, and their rates, for `Axis::Admission`
+    /// and the variants after it.
     pub const AMOUNTS: Self = Self(19);
-    /// What requests say besides their command.
+    /// The priorities and deadlines of client requests, and whether writes carry a sequence number
+    /// (a label).
     pub const TERMS: Self = Self(20);
-    /// Full stores.
+    /// Periods in which a node's store is full.
     pub const PRESSURE: Self = Self(21);
-    /// Reports of transports.
+    /// Reports from the transport that a peer is unreachable.
     pub const UNREACHABLE: Self = Self(22);
-    /// Nodes out of service.
+    /// Periods in which an operator disables a node.
     pub const DISABLE: Self = Self(23);
-    /// Requests for snapshots.
+    /// Operator requests to take a snapshot.
     pub const POLICY: Self = Self(24);
-    /// Changes with conditions.
+    /// Conditional membership changes.
     pub const CONDITIONS: Self = Self(25);
-    /// What only the harsh profile has.
+    /// The settings that only the `harsh` profile has.
     pub const HARSH: Self = Self(26);
-    /// What strikes at which moment.
+    /// Faults that are triggered by protocol events rather than by time.
     pub const MOMENTS: Self = Self(27);
-    /// Operators' work when all is mended.
+    /// The operator requests that follow after all faults are healed.
     pub const UPKEEP: Self = Self(28);
-    /// Limits of the log in bytes.
+    /// Byte limits on the log.
     pub const LOG_BYTES: Self = Self(29);
-    /// Snapshots in chunks.
+    /// Chunked snapshot transfers.
     pub const CHUNKS: Self = Self(30);
-    /// What a harsh run leans to.
+    /// The biases of a `harsh` run towards certain faults and settings.
     pub const LEANINGS: Self = Self(31);
-    /// The limits of its members that no plan has a word for.
+    /// Per-node option overrides that a plan cannot express.
     pub const TUNING: Self = Self(32);
-    /// What a harsh run is about, if it is about one matter.
+    /// The single scenario, if any, on which a `harsh` run focuses.
     pub const FOCUS: Self = Self(33);
-    /// The faults of that matter.
+    /// The faults of the scenario on which a `harsh` run focuses.
     pub const EPISODES: Self = Self(34);
-    /// Installs that fail.
+    /// Failures of snapshot installation.
     pub const INSTALLS: Self = Self(35);
 }
 
-/// One stream.
+/// A deterministic random generator for one seed and one [`Purpose`].
+///
+/// # Examples
+///
+/// ```
+/// use raft_sim::random::stream::{Purpose, Stream};
+///
+/// let mut first = Stream::new(7, Purpose::PLAN);
+/// let mut second = Stream::new(7, Purpose::PLAN);
+/// assert_eq!(first.between(1, 6), second.between(1, 6));
+/// ```
 #[derive(Clone, Debug)]
 pub struct Stream(ChaCha12Rng);
 
 impl Stream {
-    /// The stream of `purpose` under `seed`.
+    /// Creates the stream for `purpose` under `seed`.
     ///
-    /// Its ChaCha key is the seed and the purpose, little-endian, then the 16 bytes
-    /// `raft-sim rs1 key`.
+    /// The ChaCha key consists of the seed and the purpose, both little-endian, followed by the 16
+    /// bytes `raft-sim rs1 key`.
     #[must_use]
     pub fn new(seed: u64, purpose: Purpose) -> Self {
         let mut key = *b"................raft-sim rs1 key";
@@ -109,56 +123,56 @@ impl Stream {
         Self(ChaCha12Rng::from_seed(key))
     }
 
-    /// The next word.
+    /// Returns the next uniformly distributed 64-bit word.
     pub fn word(&mut self) -> u64 {
         self.0.next_u64()
     }
 
-    /// A run key: the next two words.
+    /// Returns a run key built from the next two words.
     pub fn run_key(&mut self) -> RunKey {
         let k0 = self.word();
         RunKey { k0, k1: self.word() }
     }
 
-    /// Uniform below `n`; 0 for 0.
+    /// Returns a uniform sample in `0..n`, or 0 if `n` is 0.
     pub fn below(&mut self, n: u64) -> u64 {
         sample::below(self.word(), n)
     }
 
-    /// Uniform in `[low, high]`.
+    /// Returns a uniform sample in `low..=high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         sample::between(self.word(), low, high)
     }
 
-    /// True `times` in `of`.
+    /// Returns `true` with probability `times / of`.
     pub fn one_in(&mut self, times: u64, of: u64) -> bool {
         self.below(of) < times
     }
 
-    /// Exponential with this mean.
+    /// Returns an exponentially distributed sample with the given mean.
     pub fn exponential(&mut self, mean: u64) -> u64 {
         sample::exponential(self.word(), mean)
     }
 
-    /// Log-uniform in `[low, high]`.
+    /// Returns a log-uniform sample in `low..=high`.
     pub fn log_uniform(&mut self, low: u64, high: u64) -> u64 {
         sample::log_uniform(self.word(), low, high)
     }
 
-    /// A log-uniform chance between `low` and `high` parts per million.
+    /// Returns a probability sampled log-uniformly between `low` and `high` parts per million.
     pub fn chance_ppm(&mut self, low: u64, high: u64) -> Chance {
         let parts = self.log_uniform(low << 12, high << 12);
-        // Parts per (2^12 million), scaled to parts per 2^32.
+        // Convert from parts per (2^12 million) to parts per 2^32.
         let scaled = (u128::from(parts) << 20) / 1_000_000;
         Chance(u32::try_from(scaled).unwrap_or(u32::MAX))
     }
 
-    /// Index into `weights`.
+    /// Returns a random index into `weights`, with a probability proportional to the weight.
     pub fn weighted(&mut self, weights: &[u32]) -> usize {
         sample::weighted(self.word(), weights)
     }
 
-    /// Puts `items` into a random order.
+    /// Shuffles `items` into a uniformly random order.
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             items.swap(last, self.below(last as u64 + 1) as usize);
@@ -205,7 +219,7 @@ mod tests {
     fn chances_lie_in_their_range() {
         let mut stream = Stream::new(1, Purpose::PLAN);
         for _ in 0..10_000 {
-            // 0.1 % to 30 % of 2^32, give or take rounding.
+            // The bounds are 0.1% and 30% of 2^32, with a margin for rounding.
             assert!((4_294_900..=1_288_490_300).contains(&stream.chance_ppm(1_000, 300_000).0));
         }
     }

@@ -1,7 +1,8 @@
-//! Constants of the samplers: two functions at 256 points each, in Q32 (units of 2^-32).
+//! Lookup tables for the samplers: two functions at 256 points each, in Q32 fixed point (units of
+//! 2^-32).
 //!
-//! Floating point functions differ between libraries; constants do not. Between
-//! two points the samplers draw a straight line, which is off by less than one part in 250,000.
+//! Tables are used because floating-point functions differ between math libraries. The samplers
+//! interpolate linearly between points.
 
 /// `-ln(1 - i/256)` in Q32, rounded to nearest.
 pub(super) const NEG_LN: [u64; 256] = [

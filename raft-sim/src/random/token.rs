@@ -1,8 +1,9 @@
-//! Seed tokens: `rs1:default:00c0ffee`, the short name of a run.
+//! Seed tokens such as `rs1:default:00c0ffee`, which name a run by generator version, profile and
+//! seed.
 //!
-//! A bare number means another run as soon as the generator changes. The token says
-//! which generator it was made for, so an old one is refused instead of quietly meaning something
-//! else; the schedule, which is data, replays on.
+//! A seed produces a different run whenever the code that generates plans and schedules changes. A
+//! token of another generator version is therefore rejected. Only a saved schedule is sure to
+//! describe the same run in later versions.
 
 use core::fmt;
 
@@ -12,12 +13,13 @@ use core::fmt;
 /// into a new profile, or into a new generator that exists in addition to this one.
 pub const GENERATOR: u32 = 1;
 
-/// A seed under a profile of the current generator.
+/// A seed and a profile (a preset for run sizes and faults), from which this version of the
+/// generator reproduces a run.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SeedToken {
-    /// Profile name.
+    /// The name of the profile.
     pub profile: String,
-    /// Seed.
+    /// The seed that was run.
     pub seed: u64,
 }
 
@@ -27,39 +29,40 @@ impl fmt::Display for SeedToken {
     }
 }
 
-/// What was given as a seed.
+/// A parsed seed argument.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SeedArgument {
-    /// A number: decimal, `0x` hex, or a git hash reduced to one.
+    /// A plain number, given in decimal, in hex with a `0x` prefix, or as a git commit hash.
     Number(u64),
-    /// A token: it brings its profile along.
+    /// A seed token, which also specifies the profile.
     Token(SeedToken),
 }
 
-/// Why a seed was refused.
+/// The error returned when a seed argument is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SeedError {
-    /// None of the accepted forms.
+    /// The text has none of the accepted forms.
     Form {
-        /// As given.
+        /// The rejected text.
         text: String,
     },
-    /// A number beyond 64 bits.
+    /// The number does not fit in 64 bits.
     TooLarge {
-        /// As given.
+        /// The rejected text.
         text: String,
     },
-    /// A token of another generator.
+    /// The token is for a different generator version.
     Generator {
-        /// As given.
+        /// The rejected text.
         text: String,
-        /// The version it names.
+        /// The generator version in the token.
         version: String,
     },
-    /// A token whose profile part is not a name.
+    /// The token's profile is empty or contains characters other than lowercase letters, digits and
+    /// hyphens.
     Profile {
-        /// As given.
+        /// The rejected text.
         text: String,
     },
 }
@@ -96,12 +99,14 @@ impl fmt::Display for SeedError {
 
 impl core::error::Error for SeedError {}
 
-/// Reads a seed as people give it.
+/// Parses a seed: a decimal number, a hex number with a `0x` prefix, a seed token, or a git commit
+/// hash.
 ///
-/// A git hash (40 hex digits) stands for its first 16 digits.
+/// For a git hash (40 hex digits), the first 16 digits are the seed.
 ///
 /// # Errors
-/// Says which form was expected; a token of an unknown generator is refused with what to do.
+/// Returns a [`SeedError`] if the text has none of these forms, the number exceeds 64 bits, or a
+/// token has an invalid profile or another generator version.
 pub fn parse(text: &str) -> Result<SeedArgument, SeedError> {
     let given = || text.to_owned();
     if let Some(rest) = text.strip_prefix("rs")
