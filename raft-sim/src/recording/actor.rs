@@ -1,4 +1,4 @@
-//! One node as its recording says: the node itself, replayed, and what its disk and its machine did.
+//! Replays the recording of one node, and models its disk and state machine.
 
 use std::collections::VecDeque;
 
@@ -24,18 +24,19 @@ use crate::{
     units::Ns,
 };
 
-/// What comes next in a recording.
+/// The next item in a recording.
 #[derive(Debug)]
 pub(super) enum NextStep {
-    /// The node is told something, if anything, and then polled so often.
+    /// At the given local time, the node receives an optional input and is then polled the given
+    /// number of times.
     Turn(Instant, Option<Input>, u64),
-    /// The process has ended, and this is how it will begin the next time.
+    /// The process has ended. The checkpoint is the state of its next start.
     End(Box<Checkpoint>),
-    /// It begins.
+    /// The process starts from this checkpoint.
     Start(Box<Checkpoint>),
 }
 
-/// A write under way.
+/// A disk write that is in flight.
 #[derive(Debug)]
 pub(super) struct Write {
     pub(super) ack: PersistAck,
@@ -44,27 +45,29 @@ pub(super) struct Write {
     pub(super) hard: Option<HardRecord>,
     pub(super) cut: Option<LogIndex>,
     pub(super) ids: Vec<EntryId>,
-    /// Index, what it stands for, and whether the log above it stays.
+    /// For a snapshot write: its index, the ids of the entries that it covers, and whether later
+    /// entries are kept.
     pub(super) snapshot: Option<(LogIndex, Vec<EntryId>, bool)>,
 }
 
-/// Work of the machine.
+/// Pending work of the state machine: an entry to apply or a snapshot to install.
 #[derive(Debug)]
 pub(super) enum Work {
     Entry(EntryId),
     Install(LogIndex),
 }
 
-/// What a disk holds for certain.
+/// The contents of a disk that are known to be durable.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Disk {
     pub(super) hard: HardRecord,
-    /// Entry `i` at index `i + 1`.
+    /// The entry ids. Element `i` belongs to log index `i + 1`.
     pub(super) ids: Vec<EntryId>,
 }
 
 impl Disk {
-    /// What `log` holds behind entries that stand for what a snapshot covers.
+    /// Builds the disk contents from `log`. `ids` are the ids of the compacted entries that precede
+    /// it.
     pub(super) fn of(log: &MemoryLog, mut ids: Vec<EntryId>) -> Self {
         let entries = log.runs().flat_map(|run| run.iter());
         ids.extend(entries.map(|at| id_of(at.position, at.entry)));
@@ -75,7 +78,7 @@ impl Disk {
         self.ids.len() as u64
     }
 
-    /// A write is complete.
+    /// Applies a completed write.
     pub(super) fn take(&mut self, write: &Write) {
         if let Some((_, ids, keep_log)) = &write.snapshot
             && (!keep_log || ids.len() > self.ids.len())
@@ -94,12 +97,12 @@ impl Disk {
 pub(super) struct ReplayNode {
     pub(super) node: Node,
     recording: NodeRecording,
-    /// The part that is read, by its place.
+    /// The index of the recording part that is being read.
     at: usize,
     part: Part,
     read: VecDeque<Happened>,
     next: Option<NextStep>,
-    /// Time of day when the node's clock stood at 0.
+    /// The Unix time, in nanoseconds, at which the node's local clock was 0.
     clock: i128,
     latest: Instant,
     pub(super) replayed: Replayed,
@@ -111,7 +114,8 @@ pub(super) struct ReplayNode {
 }
 
 impl ReplayNode {
-    /// Begins with the newest part that begins before `from`, and goes on up to there.
+    /// Opens the newest part that starts at or before Unix time `from`, and replays the node up to
+    /// that time.
     pub(super) fn open(recording: NodeRecording, from: u64) -> Result<Self, CliError> {
         let later = recording.parts.partition_point(|part| part.unix_ns <= from);
         let at = later.saturating_sub(1);
@@ -146,7 +150,8 @@ impl ReplayNode {
                 Some(NextStep::Turn(now, input, polls)) => {
                     for output in actor.turn(now, input, polls).1 {
                         if let Output::Persist(write) = output {
-                            // Whether it was durable by then makes no difference later.
+                            // Treat the write as durable. Its exact completion time no longer
+                            // matters by the time the run starts.
                             let write = actor.write_of(&write, unknown);
                             actor.disk.take(&write);
                         }
@@ -166,7 +171,8 @@ impl ReplayNode {
         Ok(actor)
     }
 
-    /// Does a turn again. Returns the lowest index of the log that changed, if one did, and the work.
+    /// Replays one input and its polls. Returns the lowest log index that changed, if any, and the
+    /// outputs.
     pub(super) fn turn(
         &mut self,
         now: Instant,
@@ -185,7 +191,8 @@ impl ReplayNode {
         (([changed, settled].into_iter()).filter(|from| from.0 > 0).min(), outputs)
     }
 
-    /// A write that is handed out. `covered` are the entries up to an index that a snapshot stands for.
+    /// Converts a write that the node emitted. `covered` returns the ids of the entries up to a
+    /// snapshot's index.
     pub(super) fn write_of(
         &mut self,
         write: &Persist,
@@ -210,7 +217,7 @@ impl ReplayNode {
         self.recording.node
     }
 
-    /// What comes next, and at which time of day.
+    /// Returns the next item and its Unix time, without consuming it.
     pub(super) fn peek(&self) -> Option<(u64, &NextStep)> {
         let next = self.next.as_ref()?;
         let at = match next {
@@ -225,7 +232,7 @@ impl ReplayNode {
         u64::try_from(self.clock + i128::from(now.0)).unwrap_or(0)
     }
 
-    /// Takes it. What it means is then for the caller to do.
+    /// Consumes the next item and updates the clock. The caller must execute the item.
     pub(super) fn take(&mut self) -> Option<NextStep> {
         let next = self.next.take()?;
         match &next {
@@ -239,12 +246,13 @@ impl ReplayNode {
         Some(next)
     }
 
-    /// The process is over; this is how the next one begins.
+    /// Queues the start from `checkpoint` as the next item, after the process has ended.
     pub(super) fn await_start(&mut self, checkpoint: Box<Checkpoint>) {
         self.next = Some(NextStep::Start(checkpoint));
     }
 
-    /// Finds what comes next. Call it when what was taken is done: a digest is of the node as it is.
+    /// Reads ahead to the next item. Call this only after executing the previous one, because
+    /// recorded digests are compared with the node's current state.
     pub(super) fn advance(&mut self) -> Result<(), CliError> {
         while self.next.is_none() {
             match self.read.pop_front() {
@@ -268,7 +276,8 @@ impl ReplayNode {
         Ok(())
     }
 
-    /// Reads a record. Whether there was one.
+    /// Reads one more record, moving to the next part if necessary. Returns `false` at the end of
+    /// the recording.
     fn read_record(&mut self) -> Result<bool, CliError> {
         let path = &self.recording.parts[self.at].path;
         let record = self.part.next_record();
@@ -309,7 +318,7 @@ impl ReplayNode {
         }
     }
 
-    /// Entries of its log in memory from `from` on.
+    /// Returns the ids of the node's in-memory entries from index `from` onwards.
     pub(super) fn log_from(&self, from: LogIndex) -> Vec<EntryId> {
         self.node.entries_from(from).map(|(position, entry)| id_of(position, entry)).collect()
     }
@@ -319,7 +328,7 @@ pub(super) fn id_of(position: LogPosition, entry: &raft_core::Entry) -> EntryId 
     entry_of(position, entry).id()
 }
 
-/// What oracles may see of a node.
+/// Returns the state of `node` that the oracles can observe.
 pub(super) fn view_of(node: &Node) -> NodeView {
     let configuration = node.configuration_in_force_ref();
     let (voters, outgoing) = (configuration.voters(), configuration.outgoing());
@@ -357,7 +366,7 @@ pub(super) fn view_of(node: &Node) -> NodeView {
     }
 }
 
-/// Code and name of the event that an input is, as in the simulator's traces.
+/// Returns the event code and name that the simulator's traces use for `input`.
 pub(super) const fn event_of(input: Option<&Input>) -> (u64, &'static str) {
     match input {
         Some(Input::Receive(_)) => (1, "deliver"),
@@ -371,18 +380,19 @@ pub(super) const fn event_of(input: Option<&Input>) -> (u64, &'static str) {
     }
 }
 
-/// What an entry counts as that nobody has seen: all agree on it.
+/// Returns the placeholder id of an entry whose contents were not recorded. It is the same on all
+/// nodes.
 pub(super) fn unknown_at(index: LogIndex) -> EntryId {
     let position = LogPosition::new(Term(1), index);
     EntryId { position, hash: 0x7265_636f_7264_6564 ^ index.0 }
 }
 
-/// The same of all entries up to an index.
+/// Returns placeholder ids for all entries up to `upto`.
 pub(super) fn unknown(upto: LogIndex) -> Vec<EntryId> {
     (1..=upto.0).map(|index| unknown_at(LogIndex(index))).collect()
 }
 
-/// The time between two times of day.
+/// Returns the nanoseconds from Unix time `start` to `unix`, or 0 if `unix` is earlier.
 pub(super) const fn since(start: u64, unix: u64) -> Ns {
     unix.saturating_sub(start)
 }

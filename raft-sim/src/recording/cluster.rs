@@ -1,9 +1,9 @@
-//! All nodes in the order of time, told to the oracles and to the trace.
+//! Merges the recordings of all nodes in time order and feeds them to the oracles and the trace.
 //!
-//! Recordings share the time of day and nothing else. Clocks of hosts differ a little, so whoever hears
-//! a message waits until its sender has said it. The run begins when everybody is being recorded. What
-//! was committed before that is known to be so, and not what it was: it counts as what the group was
-//! founded with.
+//! Recordings share only the wall clock, which differs slightly between hosts. A received message
+//! is therefore held back until its sender has sent it. The run starts when all nodes are being
+//! recorded. The contents of entries committed before that are unknown, so they are treated as the
+//! state with which the group was bootstrapped.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,16 +34,16 @@ use crate::{
     world::observe::{Watch, differ},
 };
 
-/// So far apart the clocks of hosts may be.
+/// The maximum assumed clock skew between hosts, in nanoseconds.
 const CLOCK_SKEW_MAX_NS: Ns = 100_000_000;
-/// What cannot be judged of recordings that begin in the middle.
+/// The oracles that are disabled if the recordings start in the middle of the group's history.
 const NEED_FULL_HISTORY: [Rule; 4] = [
     Rule::LeaderHoldsDurableQuorum,
     Rule::OnlyVotersCount,
     Rule::LeaseBound,
     Rule::LeaderCompleteness,
 ];
-/// What cannot be judged if some voter was not recorded.
+/// The oracles that are disabled if some voter has no recording.
 const NEED_ALL_VOTERS: [Rule; 5] = [
     Rule::LeaderHoldsDurableQuorum,
     Rule::OnlyVotersCount,
@@ -53,26 +53,27 @@ const NEED_ALL_VOTERS: [Rule; 5] = [
     Rule::CommittedDurable,
 ];
 
-/// Sender, receiver, and what tells messages apart.
+/// The key of a message: its sender, its receiver, and its kind, term, index range and round.
 type MessageKey = (NodeId, NodeId, [u64; 5]);
 
 struct Cluster {
     actors: Vec<ReplayNode>,
     watch: Watch,
-    /// Time of day at which the run begins.
+    /// The Unix time at which the run starts, in nanoseconds.
     start: u64,
-    /// Everything up to here was committed before.
+    /// The index up to which entries were committed before the run started.
     before: LogIndex,
     /// The end of the last snapshot that covers entries which no recorded node had committed.
     unrecorded: LogIndex,
-    /// Messages that were sent and not heard.
+    /// The number of messages with each key that were sent but not yet received.
     in_flight: BTreeMap<MessageKey, u64>,
     kills: Vec<TimedFault>,
-    /// Voters without a recording.
+    /// The voters that have no recording.
     missing: BTreeSet<NodeId>,
 }
 
-/// Replays these recordings as one run. What a missing one would have to tell is not judged.
+/// Replays the recordings as one run. If a voter's recording is missing, replays again without the
+/// oracles that need all voters.
 pub(super) fn join(
     paths: &[PathBuf],
     without: RuleSet,
@@ -95,7 +96,8 @@ fn join_all(
     level: OracleLevel,
     unrecorded: LogIndex,
 ) -> Result<(Imported, LogIndex), CliError> {
-    // A node that begins with an empty disk has no past that could be missing.
+    // A node that starts with an empty disk has no unrecorded history, so it does not delay the
+    // start.
     let late = recordings.iter().map(|recording| &recording.parts[0]).filter(|part| !part.blank);
     let late = late.map(|part| part.unix_ns).max();
     let first = recordings.iter().map(|recording| recording.parts[0].unix_ns).min();
@@ -128,7 +130,8 @@ fn join_all(
 }
 
 impl Cluster {
-    /// With a past, everybody is there from the first moment on.
+    /// Replays all items in time order. If `has_past` is set, the nodes are already running when
+    /// the run starts.
     fn run(&mut self, has_past: bool) -> Result<(), CliError> {
         let mut waiting = vec![true; self.actors.len()];
         for n in (0..waiting.len()).filter(|_| has_past) {
@@ -159,7 +162,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The node to which something happens next, and when.
+    /// Returns the node whose item comes next, and the item's Unix time.
     fn next_node(&self) -> Option<(usize, u64)> {
         let times = self.actors.iter().enumerate();
         let mut times: Vec<(u64, usize)> =
@@ -169,7 +172,8 @@ impl Cluster {
         Some((ready.1, ready.0))
     }
 
-    /// Whether a node hears what its sender is still to say.
+    /// Returns whether node `n` is about to receive a message that its sender may not have sent
+    /// yet.
     fn is_early(&self, at: u64, n: usize) -> bool {
         let actor = &self.actors[n];
         let Some((_, NextStep::Turn(_, Some(Input::Receive(message)), _))) = actor.peek() else {
@@ -184,7 +188,8 @@ impl Cluster {
             })
     }
 
-    /// A process starts from its disk, or the run begins for one that is at work.
+    /// Reports the boot of node `n`, either for a real start or for a node that is already running
+    /// when the run starts.
     fn enter(&mut self, n: usize, unix: u64) {
         self.begin(n, unix, 7, "boot");
         let view = self.known(view_of(&self.actors[n].node));
@@ -204,7 +209,7 @@ impl Cluster {
         if !entries.is_empty() {
             self.watch.see(Observation::Log { node, from, entries: &entries, leading: false });
         }
-        // It may have handed out work that is not done yet.
+        // The node may already have emitted entries that are not applied yet.
         let applied = self.actors[n].view.applied.0;
         let index = LogIndex(applied + self.actors[n].node.queues().applying);
         if index.0 > applied {
@@ -214,7 +219,8 @@ impl Cluster {
         self.watch.end();
     }
 
-    /// A process has ended. What its disk kept is what the next one finds there.
+    /// Reports the end of a process as a crash. The disk contents at its next start show what
+    /// survived.
     fn end(&mut self, n: usize, next: Box<Checkpoint>) {
         let found = self.disk_of(&next.disk);
         let node = self.actors[n].id();
@@ -226,7 +232,8 @@ impl Cluster {
         self.watch.note(|| format!("{node} is down; 0 writes lost"));
         let (id, at_ns) = (self.kills.len() as u64, self.watch.now);
         self.kills.push(TimedFault { id, at_ns, fault });
-        // Others were told that this is on the disk.
+        // Losing state that was reported as durable is a violation, because other nodes may rely on
+        // it.
         if let Some(lost) = lost(&self.actors[n].disk, &found) {
             let how = format!("{node} {lost}");
             self.watch.note(|| how.clone());
@@ -245,7 +252,7 @@ impl Cluster {
         self.watch.begin(code, name, self.actors[n].id().0);
     }
 
-    /// Something is told to a node, which does what follows.
+    /// Replays one input on node `n`, and reports its effects.
     fn turn(
         &mut self,
         n: usize,
@@ -257,7 +264,7 @@ impl Cluster {
         if let Some(Input::Bootstrap(founding)) = &input
             && self.before == LogIndex::ZERO
         {
-            // All founders do so with the same result, one after the other.
+            // All initial members bootstrap with the same position, so report only the first.
             self.before = founding.position.index;
             self.watch.see(Observation::Founded { ids: &unknown(self.before), machine: 0 });
         }
@@ -320,7 +327,7 @@ impl Cluster {
         self.watch.see(Observation::Delivered { node, from, label });
     }
 
-    /// A write is durable; so are those that only waited for it.
+    /// Marks a write as complete, and reports every write that is now part of the durable prefix.
     fn publish(&mut self, n: usize, ack: raft_core::PersistAck) {
         let actor = &mut self.actors[n];
         let node = actor.id();
@@ -378,7 +385,7 @@ impl Cluster {
         }
     }
 
-    /// Tells what changed at a node.
+    /// Reports the changes to a node's log and view.
     fn report(&mut self, n: usize, view: NodeView, changed: Changed, from: Option<LogIndex>) {
         let (node, boot) = (self.actors[n].id(), self.actors[n].replayed.starts);
         let before = core::mem::replace(&mut self.actors[n].view, view);
@@ -463,7 +470,7 @@ impl Cluster {
         }
     }
 
-    /// What stands up to `index` in a log that agrees with what is committed.
+    /// Returns the ids of the committed entries up to `index`, with placeholders for unknown ones.
     fn ids_upto(&self, index: LogIndex) -> Vec<EntryId> {
         let mut ids = self.watch.oracles.committed_ids(index);
         let known = ids.len();
@@ -471,13 +478,14 @@ impl Cluster {
         ids
     }
 
-    /// A disk as it was found.
+    /// Converts the disk contents in a checkpoint.
     fn disk_of(&self, log: &MemoryLog) -> Disk {
         let Disk { hard, ids } = Disk::of(log, self.ids_upto(log.first().prev()));
         Disk { hard, ids: self.known_ids(ids) }
     }
 
-    /// What was committed before the run has no content, for anybody.
+    /// Replaces a position that was committed before the run with its placeholder, so that all
+    /// nodes agree on it.
     fn known_position(&self, position: LogPosition) -> LogPosition {
         let early = position.index.0 > 0 && position.index <= self.before;
         if early { unknown_at(position.index).position } else { position }
@@ -537,8 +545,9 @@ fn message_key(from: NodeId, to: NodeId, label: &MessageLabel) -> MessageKey {
     (from, to, [u64::from(kind.0), term.0, first.0, last.0, *round])
 }
 
-/// What a disk had said to hold and no longer does, in words. A log that ends early was not cut by its
-/// node: a cut comes with the entry that takes its place.
+/// Describes the entries, term or vote that were durable in `held` but are missing from `found`. A
+/// log that is a strict prefix of the old one has lost entries, because a node truncates only when
+/// it writes a replacement.
 fn lost(held: &Disk, found: &Disk) -> Option<String> {
     let (had, has) = (held.last(), found.last());
     if has < had && held.ids.starts_with(&found.ids) {
@@ -565,9 +574,10 @@ fn lost(held: &Disk, found: &Disk) -> Option<String> {
     })
 }
 
-/// A run that was not made from a schedule is told by one all the same: how many nodes, what befell them.
+/// Builds a placeholder schedule with the number of voters and the observed crashes, because traces
+/// and explanations need a schedule.
 fn schedule(voters: usize, election_ns: Ns, mut kills: Vec<TimedFault>) -> Schedule {
-    // Every release has this profile.
+    // The `calm` profile always exists.
     let mut plan = swarm::plan("calm", 0).unwrap_or_else(|error| unreachable!("{error}"));
     plan.voters = voters.clamp(1, 9) as u32;
     plan.knobs.election_ns = election_ns.max(1_000);

@@ -1,4 +1,4 @@
-//! Which parts belong to which node, and which of them are of use.
+//! Finds the files of recordings and groups the usable parts by node.
 
 use std::{
     collections::BTreeMap,
@@ -14,31 +14,31 @@ use raft_core::{
 
 use crate::error::CliError;
 
-/// One node's recording, without gaps.
+/// One node's recording, as a sequence of parts without gaps.
 #[derive(Debug)]
 pub(super) struct NodeRecording {
     pub(super) node: NodeId,
     pub(super) parts: Vec<PartHeader>,
 }
 
-/// How a part begins.
+/// The path and initial state of one part of a recording.
 #[derive(Debug)]
 pub(super) struct PartHeader {
     pub(super) path: PathBuf,
-    /// Time of day.
+    /// The Unix time at which the part starts, in nanoseconds.
     pub(super) unix_ns: u64,
-    /// The disk was empty.
+    /// Whether the node's disk was empty at that time.
     pub(super) blank: bool,
 }
 
-/// Node and number of a part: `n3-00000012.part`.
+/// Parses a file name such as `n3-00000012.part` into the node id and the part number.
 fn name(path: &Path) -> Option<(u64, u64)> {
     let name = path.file_name()?.to_str()?.strip_prefix('n')?.strip_suffix(".part")?;
     let (node, number) = name.split_once('-')?;
     Some((node.parse().ok()?, number.parse().ok()?))
 }
 
-/// All parts in these files and folders, by node.
+/// Finds all recording parts in the given files and directories, and groups them by node.
 pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<NodeRecording>, CliError> {
     let mut found: BTreeMap<u64, BTreeMap<u64, PathBuf>> = BTreeMap::new();
     for path in paths {
@@ -78,7 +78,8 @@ pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<NodeRecording>, CliError> {
         for path in files.into_values() {
             let Some((checkpoint, _)) = open(&path)? else { continue };
             if checkpoint.beginning == Beginning::Gap {
-                parts.clear(); // what was before does not lead here
+                // Parts before a gap cannot be replayed into this one, so they are dropped.
+                parts.clear();
             }
             let Checkpoint { unix_ns, disk, .. } = checkpoint;
             let blank = disk.last().index.0 == 0 && disk.hard_state().term.0 == 0;
@@ -91,7 +92,7 @@ pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<NodeRecording>, CliError> {
     Ok(recordings)
 }
 
-/// Reads a part. `None` if it was cut short before it began.
+/// Opens a part. Returns `None` if the file ends before its initial checkpoint is complete.
 pub(super) fn open(path: &Path) -> Result<Option<(Checkpoint, Part)>, CliError> {
     let bytes = fs::read(path).map_err(|error| unreadable(path, &error))?;
     Part::open(Bytes::from(bytes)).map_err(|error| malformed(path, &error))

@@ -1,15 +1,15 @@
-//! Recordings of real servers: what their nodes were told, replayed and judged here.
+//! Replays and checks recordings of real servers.
 //!
-//! A server writes down every input of its node ([`raft_core::driver::recording`]), and a node is
-//! decided by its inputs. So its run can be made again offline, to the same digest; and the runs of all
-//! nodes of a cluster, put together in time, are a run like one of the simulator's: the oracles judge
-//! it, and its story can be told.
+//! A server can record every input to its node (see [`raft_core::driver::recording`]). A node is
+//! deterministic, so replaying those inputs offline reproduces its digests. Merging the recordings
+//! of all nodes in time order gives a run like a simulated one, which the oracles can check and
+//! `explain` can describe.
 //!
-//! | file | job |
+//! | module | purpose |
 //! | --- | --- |
-//! | `files` | which parts belong to which node, and which of them are of use |
-//! | `actor` | one node, its disk and its machine, as its recording says |
-//! | `cluster` | all nodes in the order of time, told to the oracles and to the trace |
+//! | `files` | finds the usable parts of each node's recording |
+//! | `actor` | replays one node and models its disk and state machine |
+//! | `cluster` | merges all nodes in time order and feeds the oracles and the trace |
 
 mod actor;
 mod cluster;
@@ -28,20 +28,20 @@ use crate::{
     trace::record::{SystemName, Trace},
 };
 
-/// How the replay of one node went.
+/// The result of replaying one node's recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replayed {
-    /// Whose.
+    /// The id of the node.
     pub node: NodeId,
-    /// Inputs taken.
+    /// The number of inputs replayed.
     pub steps: u64,
-    /// Starts seen.
+    /// The number of starts replayed.
     pub starts: u64,
-    /// Digests that the recording states and that were met again.
+    /// The number of recorded digests that the replay reproduced.
     pub digests: u64,
-    /// The last of them.
+    /// The last digest that was reproduced.
     pub digest: u64,
-    /// Where the first one differed, in words.
+    /// A description of the first digest mismatch, if there was one.
     pub astray: Option<String>,
 }
 
@@ -57,25 +57,27 @@ impl fmt::Display for Replayed {
     }
 }
 
-/// Recordings, replayed together.
+/// The result of replaying recordings together as one cluster.
 #[derive(Debug)]
 pub struct Imported {
-    /// Each node, ascending.
+    /// The result for each node, sorted by id.
     pub nodes: Vec<Replayed>,
-    /// Voters without a recording: what only they could tell is not judged.
+    /// The voters that have no recording. If there are any, the oracles that need all voters were
+    /// disabled.
     pub missing: Vec<NodeId>,
-    /// Stands for the schedule that nobody made: how many nodes there are, and what befell them.
+    /// A placeholder schedule with the number of voters and the observed crashes.
     pub schedule: Schedule,
-    /// What the oracles say, and what happened.
+    /// The verdict of the oracles and the trace of the run.
     pub outcome: RunOutcome,
     without: RuleSet,
 }
 
-/// Replays the recordings in these files and folders as one cluster. With [`OracleLevel::None`] nobody
-/// judges it.
+/// Replays the recordings in the given files and directories as one cluster. With
+/// [`OracleLevel::None`], no invariants are checked.
 ///
 /// # Errors
-/// Names the file that cannot be read, and why.
+/// Fails if a file cannot be read or parsed, a path contains no recording, or there are more than
+/// 64 nodes.
 pub fn import(
     paths: &[PathBuf],
     without: &[OracleId],
@@ -98,7 +100,7 @@ pub fn import_without_rules(
 }
 
 impl Imported {
-    /// As a trace of scope `cluster`.
+    /// Returns the run as a trace of scope `cluster`.
     #[must_use]
     pub fn trace(&self) -> Trace {
         let options =
