@@ -1,4 +1,5 @@
-//! What is told of a campaign, whether it ran here or was joined from parts.
+//! The data from which reports are generated, for a fuzz campaign that ran in this process or was
+//! merged from shards.
 
 use serde::Serialize;
 
@@ -9,32 +10,33 @@ use crate::{
     random::token::GENERATOR,
 };
 
-/// What was tested, and how. Reports that agree in it can be parts of one campaign.
+/// The system and settings that a fuzz campaign tested. Reports can be merged only if these are
+/// equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Subject {
-    /// Version of the simulator.
+    /// The version of the simulator.
     pub simulator: String,
-    /// Version of the generator of plans.
+    /// The version of the plan generator.
     pub generator: u32,
-    /// The system under test.
+    /// The name of the system under test.
     pub system: String,
-    /// Its version.
+    /// The version of the system under test.
     pub system_version: String,
-    /// Profile of the plans.
+    /// The profile from which the plans were generated.
     pub profile: String,
-    /// Axes that alone were on.
+    /// The kinds of fault given with `--only`, which replace those that the seed would choose.
     pub only: Vec<String>,
-    /// Axes that were off.
+    /// The kinds of fault disabled with `--without`.
     pub without: Vec<String>,
-    /// Fields set by hand.
+    /// The plan overrides given with `--set`, each as `path=value`.
     pub set: Vec<String>,
-    /// Oracles that were off.
+    /// The oracles disabled with `--without-oracle`.
     pub without_oracle: Vec<String>,
 }
 
 impl Subject {
-    /// That of a campaign that runs here.
+    /// Describes the system and settings of `campaign`.
     #[must_use]
     pub fn of(campaign: &Campaign) -> Self {
         let recipe = &campaign.recipe;
@@ -59,7 +61,7 @@ impl Subject {
         }
     }
 
-    /// The arguments that make the run of `seed` again.
+    /// Returns the command-line arguments that repeat the run of `seed`.
     #[must_use]
     pub fn again(&self, seed: u64) -> String {
         let flags = recipe::flags(&[
@@ -73,7 +75,7 @@ impl Subject {
         format!("run --seed {seed} {flags}")
     }
 
-    /// Whether this oracle was off.
+    /// Returns whether `oracle` was disabled.
     #[must_use]
     pub fn is_off(&self, oracle: OracleId) -> bool {
         self.without_oracle.iter().any(|name| name == oracle.name())
@@ -85,7 +87,8 @@ impl Subject {
         rules.filter(|rule| !rule.is_oracle()).collect()
     }
 
-    /// The first thing in which two differ: its name, and what each says.
+    /// Returns the first setting that differs between `self` and `other`, as its name and both
+    /// values.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Option<(&'static str, String, String)> {
         let texts = |subject: &Self| {
@@ -110,31 +113,32 @@ impl Subject {
     }
 }
 
-/// The runs that were asked for.
+/// The runs that were requested for a fuzz campaign.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Asked {
-    /// All seeds of the campaign, whatever part this is.
+    /// The seeds of the whole fuzz campaign, even if this report covers only one shard.
     pub seeds: SeedSet,
-    /// First seed of a campaign that ends by time alone.
+    /// The first seed, if the fuzz campaign is limited only by time.
     pub open: Option<u64>,
-    /// Of how many parts these are some.
+    /// The shards that this report covers, if the fuzz campaign is sharded.
     pub parts: Option<Parts>,
-    /// Whether the whole is judged for what it reached.
+    /// Whether the coverage of the whole fuzz campaign is checked.
     pub gate: bool,
 }
 
-/// Some parts of a campaign.
+/// A subset of the shards of a fuzz campaign.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Parts {
-    /// Their numbers, ascending.
+    /// The shard numbers, in ascending order.
     pub numbers: Vec<u32>,
-    /// Of how many.
+    /// The total number of shards.
     pub of: u32,
 }
 
 impl Asked {
-    /// `count` seeds from `first` on, or as many as fit into the time; all of them, or a `shard`.
+    /// Describes a request for `count` seeds starting at `first`, or for an open-ended range if
+    /// `count` is `None`. `shard` is the part that this process runs.
     #[must_use]
     pub fn new(first: u64, count: Option<u64>, shard: Option<Shard>, gate: bool) -> Self {
         let mut seeds = SeedSet::default();
@@ -144,39 +148,39 @@ impl Asked {
     }
 }
 
-/// Everything that reports are made of.
+/// Everything needed to generate a report on a fuzz campaign.
 #[derive(Clone, Copy, Debug)]
 pub struct Account<'a> {
-    /// What was tested.
+    /// The system and settings that were tested.
     pub subject: &'a Subject,
-    /// The runs that were asked for.
+    /// The runs that were requested.
     pub asked: &'a Asked,
-    /// What came of them.
+    /// The results of the runs.
     pub result: &'a CampaignResult,
-    /// Parts that are not there, in words.
+    /// Descriptions of the shards or seeds that are missing.
     pub missing: &'a [String],
-    /// What a corpus came to.
+    /// The corpus statistics, if a corpus was used.
     pub corpus: Option<Score>,
-    /// Real time, of all parts together.
+    /// The wall-clock time in milliseconds, summed over all shards.
     pub wall_ms: u64,
-    /// How this program was called.
+    /// The name by which this program was invoked, for use in suggested commands.
     pub program: &'a str,
 }
 
 impl Account<'_> {
-    /// The exit code. A campaign of which a part is missing has not passed.
+    /// Returns the exit code. A fuzz campaign with a missing shard does not pass.
     #[must_use]
     pub fn exit(&self) -> Exit {
         let exit = self.result.exit();
         if self.missing.is_empty() { exit } else { exit.worse(Exit::Vacuous) }
     }
 
-    /// What it failed to show, a sentence each.
+    /// Returns one sentence for each coverage gap and each missing shard.
     pub fn lacks(&self) -> impl Iterator<Item = String> + '_ {
         self.result.shortfalls().chain(self.missing.iter().cloned())
     }
 
-    /// The last words of a summary, if the campaign ended early.
+    /// Returns the suffix of a summary that explains an early stop, or an empty string.
     #[must_use]
     pub fn ending(&self) -> &'static str {
         let hung = self.result.findings.list().iter().any(|finding| finding.cause.hangs());
@@ -190,7 +194,7 @@ impl Account<'_> {
     }
 }
 
-/// Tells a campaign that runs here and is no part of another.
+/// Calls `tell` with the report data of an unsharded fuzz campaign that ran in this process.
 pub(super) fn render_campaign<T>(
     campaign: &Campaign,
     result: &CampaignResult,

@@ -1,7 +1,7 @@
-//! A campaign in a few lines, for somebody who has never seen one.
+//! The short text summary of a fuzz campaign, written for first-time users.
 //!
-//! What went wrong comes first, with the command to go on with. What was tried follows in words;
-//! [`super::text`] has the tables behind them.
+//! Failures come first, each with the command that reproduces it. A description of what was tested
+//! follows. [`super::text`] prints the full tables.
 
 use core::fmt::Write;
 
@@ -16,12 +16,12 @@ use crate::{
     story::rules::describe,
 };
 
-/// Findings told here; the report has all.
+/// The maximum number of findings in the summary. The JSON report has all of them.
 const FINDINGS_SHOWN: usize = 3;
-/// Situations named here that no run met.
+/// The maximum number of unreached coverage points named in the summary.
 const MISSED_SHOWN: usize = 4;
 
-/// Appends a line. Writing to a string cannot fail, which the trait does not know.
+/// Appends a formatted line to a `String`, which cannot fail.
 macro_rules! line {
     ($text:expr) => { line!($text, "") };
     ($text:expr, $($part:tt)*) => {{
@@ -30,7 +30,7 @@ macro_rules! line {
     }};
 }
 
-/// What was broken, as the end of "In N clusters …".
+/// Returns the clause that describes `cause` after "in N clusters".
 fn broken(finding: &Finding) -> &'static str {
     match &finding.cause {
         Cause::Oracle(oracle) => describe(Rule::broken_by(*oracle, &finding.reason)).broken,
@@ -39,7 +39,7 @@ fn broken(finding: &Finding) -> &'static str {
     }
 }
 
-/// `1234567` as `1,234,567`.
+/// Formats a number with thousands separators, for example `1,234,567`.
 pub(super) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
@@ -52,13 +52,13 @@ pub(super) fn grouped(number: u64) -> String {
     text
 }
 
-/// The campaign in a few lines.
+/// Returns the short summary of an unsharded fuzz campaign that ran in this process.
 #[must_use]
 pub fn block(campaign: &Campaign, result: &CampaignResult, wall_ms: u64, program: &str) -> String {
     account::render_campaign(campaign, result, wall_ms, program, of)
 }
 
-/// What an account tells, in a few lines.
+/// Returns the short summary of `account`.
 #[must_use]
 pub fn of(account: &Account<'_>) -> String {
     let (exit, result) = (account.exit(), account.result);
@@ -75,7 +75,7 @@ pub fn of(account: &Account<'_>) -> String {
     text
 }
 
-/// How often one cause broke the rule that it is told by, and how often others.
+/// Formats how many runs of `group` violated its main invariant, and how many violated others.
 pub(super) fn headline(group: &Group<'_>, runs: u64) -> String {
     let broken = broken(group.first);
     let count = group.count_of_rule();
@@ -152,7 +152,7 @@ pub(crate) fn campaign_problems(account: &Account<'_>) -> String {
     text
 }
 
-/// Where findings lie: the folder above a finding's own.
+/// Returns the directory that contains the subdirectories of all findings.
 fn folder(finding: &Finding) -> String {
     let folder = finding.schedule_file.parent().and_then(std::path::Path::parent);
     folder.map_or_else(|| "findings".to_owned(), |folder| folder.display().to_string())
@@ -161,7 +161,8 @@ fn folder(finding: &Finding) -> String {
 /// A kind of fault, with its name in the singular and in the plural.
 type AxisLabel = (Axis, &'static str, &'static str);
 
-/// Axes under one heading, each with the words for its number.
+/// The rows of the fault summary. Each has a heading and its kinds of fault, with the words to
+/// print after their counts.
 const INJECTED: &[(&str, &[AxisLabel])] = &[
     (
         "Network",
@@ -192,7 +193,7 @@ const INJECTED: &[(&str, &[AxisLabel])] = &[
         ],
     ),
     (
-        // Not every system takes what its operators want.
+        // These count requests, because a system may reject or ignore them.
         "Requested",
         &[
             (Axis::Membership, "membership change", "membership changes"),
@@ -277,7 +278,7 @@ fn statistics(text: &mut String, account: &Account<'_>) {
     }
 }
 
-/// Rare situations: how many were met, and which were not.
+/// Appends the number of coverage points reached, and the names of those that were missed.
 fn coverage(text: &mut String, sums: &Summary) {
     let at = |list: &[u64], i: usize| list.get(i).copied().unwrap_or(0);
     let armed = |i: &usize| at(&sums.marks.armed, *i) > 0;

@@ -1,19 +1,20 @@
-//! What GitHub Actions shows of a campaign: annotations, and a summary of the step.
+//! GitHub Actions output for a fuzz campaign: annotations and a step summary.
 //!
-//! Reasons of findings are texts of the system under test. Wherever one is put, it is escaped for that
-//! place: a panic's message is never a command of the workflow, nor markup of the page.
+//! Failure messages come from the system under test, so they are escaped wherever they appear. A
+//! panic message can therefore never act as a workflow command or as markup.
 
 use core::fmt::Write;
 
 use super::{account::Account, brief};
 use crate::fuzz::{kin::Group, trial::Cause};
 
-/// Annotations of one kind that GitHub keeps of a step.
+/// The maximum number of annotations of one kind that GitHub shows for a step.
 const ANNOTATIONS_MAX: usize = 10;
-/// Characters shown of a text that somebody else wrote.
+/// The maximum number of characters shown from a message of the system under test.
 const TEXT_MAX: usize = 1_000;
 
-/// The commands that annotate the workflow's run, a line each; none if nothing is wrong.
+/// Returns the workflow commands that create error annotations, one per line. The result is empty
+/// if there is nothing to report.
 #[must_use]
 pub fn annotations(account: &Account<'_>) -> String {
     let result = account.result;
@@ -44,7 +45,7 @@ pub fn annotations(account: &Account<'_>) -> String {
 
 fn annotation(account: &Account<'_>, group: &Group<'_>) -> String {
     let finding = group.first;
-    // A panic is shown beside its line if the file is one of the repository.
+    // Attach a panic to its source line if the path is relative to the repository.
     let place = match &finding.cause {
         Cause::Panic(crash) if crash.line > 0 && crash.file.is_relative() => {
             format!("file={},line={},", escape_property(&crash.file.to_string_lossy()), crash.line)
@@ -70,18 +71,18 @@ fn error(place: &str, title: &str, message: &str) -> String {
     format!("::error {place}title=raft-sim%3A {}::{}", escape_property(title), escape_data(message))
 }
 
-/// Text behind the second `::` of a command.
+/// Escapes the message of a workflow command, which follows the second `::`.
 fn escape_data(text: &str) -> String {
     text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A")
 }
 
-/// Text of a command's property.
+/// Escapes a property value of a workflow command.
 fn escape_property(text: &str) -> String {
     escape_data(text).replace(':', "%3A").replace(',', "%2C")
 }
 
-/// `text` as it may stand in a log that is read for commands: they are no commands any more, and look
-/// the same.
+/// Inserts zero-width spaces into `text` so that GitHub Actions does not interpret any of it as a
+/// workflow command. The text looks unchanged.
 #[must_use]
 pub fn harmless(text: &str) -> String {
     let text = text.replace("##[", "##\u{200b}[");
@@ -91,11 +92,12 @@ pub fn harmless(text: &str) -> String {
         let guard = if rest.starts_with("::") { "\u{200b}" } else { "" };
         format!("{blank}{guard}{rest}")
     };
-    // A carriage return ends a line too.
+    // A carriage return also ends a line.
     text.split_inclusive(['\n', '\r']).map(line).collect()
 }
 
-/// The summary of the step, in Markdown. `text` is what people are told elsewhere.
+/// Returns the step summary in Markdown. `text` is the terminal summary, which is included in a
+/// collapsed section.
 #[must_use]
 pub fn summary(account: &Account<'_>, text: &str) -> String {
     let (result, subject) = (account.result, account.subject);
@@ -152,7 +154,8 @@ fn truncated(text: &str) -> String {
     }
 }
 
-/// Text in a paragraph or a cell: punctuation as references, which are never markup.
+/// Escapes `text` for a Markdown paragraph or table cell by replacing punctuation with character
+/// references.
 fn escape_markdown(text: &str) -> String {
     let mut page = String::with_capacity(text.len());
     for c in text.chars() {

@@ -1,7 +1,7 @@
-//! `report.json`: the campaign for tools.
+//! Generates `report.json`, the machine-readable report of a fuzz campaign.
 //!
-//! Every figure that anyone is asked for is a field here. Fields are only ever
-//! added; a reader ignores those it does not know.
+//! The report contains every statistic of the fuzz campaign. Fields are added but never removed, so
+//! readers should ignore fields that they do not know.
 
 use serde_json::{Value, json};
 
@@ -29,19 +29,19 @@ use crate::{
     report::rate::{per_second, seconds},
 };
 
-/// Version of the report's format. Readers refuse another.
+/// The version of the report format. Readers reject other versions.
 pub const VERSION: u32 = 1;
-/// What a report begins with.
+/// The value of a report's `format` field.
 pub(super) const FORMAT: &str = "raft-sim-report";
 pub(super) const NS_PER_S: u128 = 1_000_000_000;
 
-/// The report of a campaign that has taken `wall_ms` so far.
+/// Returns the JSON report of an unsharded fuzz campaign that has run for `wall_ms` milliseconds.
 #[must_use]
 pub fn report(campaign: &Campaign, result: &CampaignResult, wall_ms: u64, program: &str) -> Value {
     account::render_campaign(campaign, result, wall_ms, program, of)
 }
 
-/// The report of what an account tells.
+/// Returns the JSON report for `account`.
 #[must_use]
 pub fn of(account: &Account<'_>) -> Value {
     let Account { subject, asked, result, wall_ms, program, .. } = *account;
@@ -133,13 +133,14 @@ const fn stopped(stop: Stop) -> &'static str {
     }
 }
 
-/// A decimal number of seconds without going through a float; `Null` cannot happen.
+/// Converts decimal text such as `1.250` to a JSON number. Returns `Null` if the text is not valid
+/// JSON.
 #[must_use]
 pub fn decimal(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or(Value::Null)
 }
 
-/// The usual percentiles.
+/// Returns the 10th, 50th and 90th percentiles and the maximum as a JSON object.
 #[must_use]
 pub fn percentiles(h: &Histogram) -> Value {
     json!({
@@ -160,7 +161,8 @@ fn per_run(sums: &Summary) -> Value {
     named.into_iter().map(one).collect()
 }
 
-/// All that was counted, as `3 5*2 7`: reports are joined by it.
+/// Encodes the whole histogram so that reports can be merged. For example, `3 5*2 7` means that 5
+/// occurred twice, and 3 and 7 once each.
 fn counts(h: &Histogram) -> String {
     let one = |(value, times): (u64, u64)| {
         if times == 1 { value.to_string() } else { format!("{value}*{times}") }

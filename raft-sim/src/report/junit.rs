@@ -1,8 +1,7 @@
-//! The campaign as JUnit XML, which most CI services show: a test case for each rule, and one for each
-//! finding.
+//! Generates JUnit XML for a fuzz campaign, with one test case per invariant and one per finding.
 //!
-//! `quick-junit` would write the same over the same `quick-xml`. With it come `chrono`, `uuid` and others
-//! that nothing else here needs, and everybody who builds this for the first time would wait for them.
+//! This uses `quick-xml` directly, because `quick-junit` would add `chrono`, `uuid` and other
+//! otherwise unused dependencies to every clean build.
 
 use std::io;
 
@@ -14,13 +13,13 @@ use quick_xml::{
 use super::{account::Account, brief, rate::seconds};
 use crate::oracle::OracleId;
 
-/// How a test case ended.
+/// The result of a test case.
 enum Outcome {
     Passed,
     Skipped(String),
-    /// Kind, one line, and all there is to say.
+    /// A failure, with its type, a one-line message and the full details.
     Failed(&'static str, String, String),
-    /// Nothing was broken, and nothing was shown either.
+    /// No violation was found, but the runs tested too little to count as a pass.
     Error(String),
 }
 
@@ -29,10 +28,10 @@ struct Case {
     outcome: Outcome,
 }
 
-/// The file's text.
+/// Returns the JUnit XML document for `account`.
 ///
 /// # Errors
-/// None that a text could bring about.
+/// The XML writer's errors are passed on, but writing to memory does not fail for any input.
 pub fn of(account: &Account<'_>) -> io::Result<String> {
     let cases = cases(account);
     let count = |wanted: fn(&Outcome) -> bool| {
@@ -150,7 +149,7 @@ fn cases(account: &Account<'_>) -> Vec<Case> {
     cases
 }
 
-/// Without what XML 1.0 cannot hold in any form.
+/// Replaces the characters that XML 1.0 cannot represent, even when escaped.
 fn xml_safe(text: &str) -> String {
     let fits = |c: char| !matches!(c, '\0'..='\u{8}' | '\u{b}' | '\u{c}' | '\u{e}'..='\u{1f}' | '\u{fffe}' | '\u{ffff}');
     text.chars().map(|c| if fits(c) { c } else { char::REPLACEMENT_CHARACTER }).collect()

@@ -1,7 +1,8 @@
-//! Parts of a campaign joined into what the whole would have told.
+//! Merges the reports of shards into the report that a single process would have produced.
 //!
-//! A run is a function of its seed, so it does not matter who made it. What several reports say of one
-//! seed counts once; what only one of them found is kept in any case.
+//! A run depends only on its seed, so it does not matter which process executed it. A seed that
+//! appears in several reports is counted once. A finding is kept even if only one of those reports
+//! has it.
 
 use core::fmt;
 
@@ -16,39 +17,39 @@ use crate::fuzz::{
     summary::Summary,
 };
 
-/// A report, and where it was found.
+/// One report to merge.
 #[derive(Clone, Debug)]
 pub struct Part {
-    /// What people call it.
+    /// The name of the report in messages, usually its path.
     pub name: String,
-    /// What it says.
+    /// The parsed report.
     pub report: Report,
 }
 
-/// The whole, as far as it is there.
+/// The result of merging reports, which may still lack some shards.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Whole {
-    /// What was tested.
+    /// The system and settings that were tested.
     pub subject: Subject,
-    /// The runs that were asked for.
+    /// The runs that were requested.
     pub asked: Asked,
-    /// What came of them.
+    /// The combined results.
     pub result: CampaignResult,
-    /// Parts that are not there, in words.
+    /// Descriptions of the shards that are missing or incomplete.
     pub missing: Vec<String>,
-    /// Real time of all parts.
+    /// The wall-clock time in milliseconds, summed over all counted reports.
     pub wall_ms: u64,
-    /// Reports of which every run is in others too.
+    /// The number of reports that were not counted, because other reports cover all their seeds.
     pub repeated: usize,
 }
 
-/// Two reports that are no parts of one campaign.
+/// The error returned when two reports cannot be merged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Apart {
-    /// One of them.
+    /// The name of one of the two reports.
     pub name: String,
-    /// What is wrong with it, the other one's name included.
+    /// A description of the conflict, which names the other report.
     pub why: String,
 }
 
@@ -60,10 +61,11 @@ impl fmt::Display for Apart {
 
 impl core::error::Error for Apart {}
 
-/// Joins `parts`, in whatever order they come; nothing if there are none.
+/// Merges `parts`, which may be in any order. Returns `None` if there are none.
 ///
 /// # Errors
-/// When two of them are no parts of one campaign.
+/// Fails if two reports differ in system or settings, or if their seeds overlap and neither is
+/// redundant.
 pub fn merge(mut parts: Vec<Part>) -> Result<Option<Whole>, Apart> {
     let Some(first) = parts.first() else { return Ok(None) };
     let (subject, name) = (first.report.subject.clone(), first.name.clone());
@@ -76,7 +78,7 @@ pub fn merge(mut parts: Vec<Part>) -> Result<Option<Whole>, Apart> {
             return Err(Apart { name: part.name.clone(), why });
         }
     }
-    // By name last, so that the order in which they are given says nothing.
+    // Break ties by name, so that the result does not depend on the input order.
     let first_seed = |part: &Part| seeds(part).intervals().first().map(|interval| interval.start);
     parts.sort_by(|a, b| (first_seed(a), &a.name).cmp(&(first_seed(b), &b.name)));
     let repeated = repeated(&parts);
@@ -122,8 +124,8 @@ fn union<'a>(parts: impl Iterator<Item = &'a Part>) -> SeedSet {
     all
 }
 
-/// The places of those whose seeds are all in others: what was interrupted and repeated, given twice,
-/// or merged before. The largest goes first, since it may be a sum of the others.
+/// Returns the indexes of the reports whose seeds are all covered by others: reruns, duplicates and
+/// earlier merges. Larger reports are dropped first, because they may be merges of the others.
 fn repeated(parts: &[Part]) -> Vec<usize> {
     let sum: u64 = parts.iter().map(|part| seeds(part).count()).sum();
     let mut gone: Vec<usize> =
@@ -144,7 +146,7 @@ fn repeated(parts: &[Part]) -> Vec<usize> {
     gone
 }
 
-/// No run may count twice.
+/// Fails if two counted reports share a seed, because that run would count twice.
 fn check_disjoint(counted: &[&Part]) -> Result<(), Apart> {
     let sum: u64 = counted.iter().map(|part| seeds(part).count()).sum();
     if sum == union(counted.iter().copied()).count() {
@@ -201,14 +203,15 @@ fn join(whole: &mut CampaignResult, part: &CampaignResult, counted: bool) {
             continue;
         }
         whole.divergences.push((*seed, place.clone()));
-        // One that a repetition did not show is still there.
+        // Count a divergence even if the counted report of that seed did not show it.
         whole.summary.diverged += u64::from(!counted);
     }
     whole.divergences.sort_by_key(|(seed, _)| *seed);
     whole.divergences.truncate(DIVERGENCES_MAX);
 }
 
-/// Says whether all is there, and judges it.
+/// Determines whether the merged result is complete, lists what is missing, and checks its
+/// coverage.
 fn finish(whole: &mut Whole, counted: &[&Part]) {
     let Whole { asked, result, missing, .. } = whole;
     let unconfirmed = |finding: &&Finding| !finding.confirmed && !finding.cause.hangs();
@@ -229,7 +232,7 @@ fn finish(whole: &mut Whole, counted: &[&Part]) {
     if let (Some(parts), [_, ..]) = (&asked.parts, &absent[..]) {
         missing.push(missing_shards(&absent, parts.of));
     }
-    // One that was merged before has said already what it lacks.
+    // Skip reports that are themselves merges, because their missing shards are listed above.
     let single =
         |part: &Part| part.report.asked.parts.as_ref().is_none_or(|parts| parts.numbers.len() == 1);
     for part in counted.iter().filter(|part| !part.report.result.complete && single(part)) {

@@ -1,17 +1,17 @@
-//! Reports: what a campaign did, for people and for tools (`json`).
+//! Reports on a fuzz campaign, as text for people and as JSON or XML for tools.
 //!
-//! Both are made from the same sums, so they cannot disagree.
+//! All formats are generated from the same data, so they always agree.
 //!
-//! | file | job |
+//! | module | purpose |
 //! | --- | --- |
-//! | `account` | what all of them are made of |
-//! | `json`, `read` | `report.json`, written and read again |
-//! | `merge` | reports of parts joined into one |
-//! | `brief` | the final lines |
-//! | `text` | the same as tables |
-//! | `junit`, `github` | for CI services |
-//! | `rate` | rates and seconds |
-//! | `view` | one run as a page |
+//! | `account` | the data from which all reports are generated |
+//! | `json`, `read` | writing and parsing `report.json` |
+//! | `merge` | merging the reports of shards |
+//! | `brief` | the short summary |
+//! | `text` | the detailed tables |
+//! | `junit`, `github` | output for CI services |
+//! | `rate` | formatting of rates and durations |
+//! | `view` | one run as an HTML page |
 
 pub mod account;
 #[doc(hidden)]

@@ -1,12 +1,13 @@
-//! Rates and seconds as integers, for people and reports.
+//! Rates and durations for reports, computed without floating point.
 
-/// Seconds with three places, for people and reports.
+/// Formats milliseconds as seconds with three decimal places.
 #[must_use]
 pub fn seconds(millis: u64) -> String {
     format!("{}.{:03}", millis / 1000, millis % 1000)
 }
 
-/// `count` per second over `millis`, 0 if no time has passed.
+/// Returns the rate per second of `count` items in `millis` milliseconds. A duration of 0 is
+/// treated as 1 ms.
 #[must_use]
 pub fn per_second(count: u64, millis: u64) -> u64 {
     u64::try_from(u128::from(count) * 1000 / u128::from(millis.max(1))).unwrap_or(u64::MAX)

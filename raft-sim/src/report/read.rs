@@ -1,7 +1,7 @@
-//! `report.json` read again, to be joined with others.
+//! Parses `report.json`, so that it can be merged with other reports.
 //!
-//! Everything that a report says is a sum, a list by seed, or follows from those. A report that has
-//! been edited is refused where it contradicts itself.
+//! Every field of a report is a sum, a list by seed, or derived from those. A report whose fields
+//! contradict each other, for example after editing, is rejected.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -35,27 +35,28 @@ use crate::{
     trace::diff,
 };
 
-/// No count is larger; so no sum of reports overflows.
+/// The largest accepted count, chosen so that sums of reports cannot overflow.
 const COUNT_MAX: u64 = 1 << 46;
 
-/// A report as it was written.
+/// A parsed `report.json`.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Report {
-    /// What was tested.
+    /// The system and settings that were tested.
     pub subject: Subject,
-    /// The runs that were asked for.
+    /// The runs that were requested.
     pub asked: Asked,
-    /// What came of them.
+    /// The results of the runs.
     pub result: CampaignResult,
-    /// Real time.
+    /// The wall-clock time, in milliseconds.
     pub wall_ms: u64,
 }
 
-/// Reads a report.
+/// Parses the contents of a `report.json` file.
 ///
 /// # Errors
-/// Says what is wrong and what to do about it.
+/// Returns a message if the text is not a valid report, or has another format version or generator
+/// version.
 pub fn read(text: &str) -> Result<Report, String> {
     let root: Value =
         serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))?;
@@ -105,7 +106,7 @@ pub fn read(text: &str) -> Result<Report, String> {
     Ok(Report { subject, asked: asked(&root.at("asked")?)?, result, wall_ms })
 }
 
-/// A field, and what to call it.
+/// A JSON value with its path, for error messages.
 struct Field<'a> {
     name: String,
     value: &'a Value,
@@ -175,7 +176,7 @@ impl<'a> Field<'a> {
         if self.is_null() { Ok(None) } else { read(self).map(Some) }
     }
 
-    /// One entry for each of `all`, by name, and no other.
+    /// Reads an object that must have exactly one field for each item of `all`.
     fn named<N: Copy, T>(
         &self,
         all: &[N],
@@ -358,7 +359,7 @@ fn findings(root: &Field<'_>, subject: &Subject) -> Result<Findings, String> {
     findings.rates_mut().add_runs(root.at("runs")?.count()?, &root.at("traits")?.counts()?);
     let mut fields = root.at("findings")?.items()?;
     for at in 0..fields.len() {
-        // Reports of older programs have neither this nor `beside`.
+        // Reports from older versions have neither `also` nor `beside`.
         if let Ok(also) = fields[at].at("also") {
             fields.extend(also.items()?);
         }

@@ -1,6 +1,6 @@
-//! All tables of a campaign: what it injected, committed, reached and checked.
+//! The detailed text report of a fuzz campaign: injected faults, commits, coverage and checks.
 //!
-//! "No failure" is a claim, and this is its evidence. What is missing comes first.
+//! These tables are the evidence behind a pass. Coverage points that were missed are listed first.
 
 use core::fmt::Write;
 
@@ -12,10 +12,11 @@ use crate::{
     story::words,
 };
 
-/// Findings shown in the block; all are in the report and were told when they were met.
+/// The maximum number of findings shown. All of them were printed when they occurred, and are in
+/// the JSON report.
 const FINDINGS_SHOWN: usize = 5;
 
-/// The line shown while a campaign runs.
+/// Returns the progress line for a running fuzz campaign.
 #[must_use]
 pub fn progress(sums: &Summary, findings: usize, wall_ms: u64) -> String {
     let virtual_ms = u64::try_from(sums.virtual_ns / 1_000_000).unwrap_or(u64::MAX);
@@ -30,13 +31,13 @@ pub fn progress(sums: &Summary, findings: usize, wall_ms: u64) -> String {
     )
 }
 
-/// The final block.
+/// Returns the detailed report of an unsharded fuzz campaign that ran in this process.
 #[must_use]
 pub fn block(campaign: &Campaign, result: &CampaignResult, wall_ms: u64, program: &str) -> String {
     account::render_campaign(campaign, result, wall_ms, program, of)
 }
 
-/// All tables of what an account tells.
+/// Returns the detailed report for `account`.
 #[must_use]
 pub fn of(account: &Account<'_>) -> String {
     let sums = &account.result.summary;
@@ -50,7 +51,7 @@ pub fn of(account: &Account<'_>) -> String {
     text
 }
 
-/// Appends a line. Writing to a string cannot fail, which the trait does not know.
+/// Appends a formatted line to a `String`, which cannot fail.
 macro_rules! line {
     ($text:expr) => { line!($text, "") };
     ($text:expr, $($part:tt)*) => {{
@@ -110,7 +111,7 @@ fn coverage(text: &mut String, sums: &Summary) {
         .enumerate()
         .map(|(i, mark)| (at(&sums.marks.hit, i), at(&sums.marks.armed, i), mark))
         .collect();
-    // Missing ones first, then the catalogue's order.
+    // List missed points first and unreachable ones last, and otherwise keep the declaration order.
     rows.sort_by_key(|&(hit, armed, _)| (hit > 0 || armed == 0, armed == 0));
     for (hit, armed, mark) in rows {
         let note = match (hit, armed) {

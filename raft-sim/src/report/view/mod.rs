@@ -1,6 +1,6 @@
-//! A run as one page that needs nothing else: a space-time diagram to step through.
+//! Renders a run as a self-contained HTML page with an interactive space-time diagram.
 //!
-//! Everything in words is made here, in the words of [`story`]; the script only draws.
+//! All text is generated here, using [`story`]. The page's script only draws.
 
 use serde_json::{Value, json};
 
@@ -15,13 +15,13 @@ use crate::{
 
 const PAGE: &str = include_str!("page.html");
 const SCRIPT: &str = include_str!("page.js");
-/// Rows for faults that last at the same time; what does not fit shares the last one.
+/// The number of rows for overlapping faults. Any further faults share the last row.
 const ROWS: usize = 6;
 
-/// Operations that are drawn; evidence may name many.
+/// The maximum number of client operations highlighted. A failure message may name many more.
 const WINDOWS: usize = 4;
 
-/// The page for `trace`. Nothing if it has no schedule.
+/// Returns the HTML page for `trace`, or `None` if the trace has no schedule.
 #[must_use]
 pub fn page(trace: &Trace) -> Option<String> {
     let schedule = trace.header.schedule.as_ref()?;
@@ -34,9 +34,10 @@ pub fn page(trace: &Trace) -> Option<String> {
         }
         None => escape(&title),
     };
-    // A slash in text could end the script; JSON may write it as a number.
+    // Escape `<`, because `</script>` inside a JSON string would end the script element.
     let data = data(schedule, trace).to_string().replace('<', "\\u003c");
-    // What comes from a run goes in last, so that no word of it is taken for a place to fill.
+    // Split the template before inserting any text from the run, so that such text cannot be
+    // mistaken for a placeholder.
     let page = PAGE.replace("SCRIPT", SCRIPT);
     let (head, rest) = page.split_once("TITLE")?;
     let (middle, rest) = rest.split_once("HEADING")?;
@@ -80,7 +81,8 @@ fn data(schedule: &Schedule, trace: &Trace) -> Value {
     })
 }
 
-/// 2 for what elections are made of, 1 for entries, 0 for the rest.
+/// Returns the colour class of an event: 2 for election messages, 1 for appends and snapshots, and
+/// 0 otherwise.
 fn colour(line: &Line) -> u8 {
     match line.rest.get("kind").and_then(Value::as_str).unwrap_or("") {
         "pre-vote" | "pre-vote-reply" | "request-vote" | "vote-reply" | "timeout-now" => 2,
@@ -104,7 +106,8 @@ fn change(place: usize, n: u64, now: &NodeNow) -> Value {
     })
 }
 
-/// Faults with the events between which they last, each in a row that is free, and the rows used.
+/// Lays out the faults, giving each its range of events and a free row. Also returns the number of
+/// rows used.
 fn faults(lines: &[Line], nodes: &[u64]) -> (Vec<Value>, usize) {
     let mut free = [0; ROWS];
     let mut used = 0;
@@ -125,7 +128,7 @@ fn faults(lines: &[Line], nodes: &[u64]) -> (Vec<Value>, usize) {
     (faults, used)
 }
 
-/// Which nodes a fault is about, and how long it lasts.
+/// Returns the nodes that a fault affects and its duration in nanoseconds.
 pub(crate) fn fault_extent(fault: &Fault) -> (Vec<u64>, Ns) {
     match fault {
         Fault::Cut { links, for_ns, .. } => {
@@ -149,7 +152,7 @@ pub(crate) fn fault_extent(fault: &Fault) -> (Vec<u64>, Ns) {
     }
 }
 
-/// Text as HTML text.
+/// Escapes `text` for use as HTML content.
 fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
