@@ -1,8 +1,8 @@
-//! Axes by hand: `--only`, `--without`, and what an axis that is off leaves in a plan.
+//! Manual selection of fault axes, as with `--only` and `--without`.
 //!
-//! An axis owns fields of the plan. Switching it off puts its fields to their quiet
-//! values; switching it on keeps what the seed drew, so that one seed can be asked what it does
-//! under each axis alone.
+//! Each axis owns some fields of the plan. Disabling the axis resets them to fault-free values, and
+//! enabling it keeps the values that the seed generated. One seed can therefore be run under each
+//! axis in isolation.
 
 use core::fmt;
 
@@ -18,17 +18,19 @@ use crate::{
     units::Chance,
 };
 
-/// Which axes a caller wants.
+/// The kinds of fault (axes) that a caller forces on or off. The default leaves the choice to the
+/// seed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AxisChoice {
-    /// If not empty: exactly these are on.
+    /// The only kinds of fault to enable. If this is empty, the seed chooses them.
     pub only: Vec<Axis>,
-    /// These are off.
+    /// The kinds of fault to disable. This takes precedence over `only`.
     pub without: Vec<Axis>,
 }
 
 impl AxisChoice {
-    /// Whether `axis` is on, when the seed's stratum has `drawn` on.
+    /// Returns whether the kind of fault `axis` is enabled after this choice is applied to `drawn`,
+    /// the kinds that the seed selected.
     #[must_use]
     pub fn is_on(&self, axis: Axis, drawn: &[Axis]) -> bool {
         let wanted =
@@ -37,18 +39,20 @@ impl AxisChoice {
     }
 }
 
-/// The axes to force on or off: the successor of [`AxisChoice`] that accepts every [`AxisId`].
+/// The kinds of fault to force on or off in a run. Unlike [`AxisChoice`], this accepts every
+/// [`AxisId`], including kinds that later releases add.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AxisFilter {
-    /// If this list is not empty, its axes replace the axes that the seed selects.
+    /// The only kinds of fault to enable. If this is empty, the seed chooses them.
     pub only: Vec<AxisId>,
-    /// The axes to switch off, even if they are in `only`.
+    /// The kinds of fault to disable, even if they are in `only`.
     pub without: Vec<AxisId>,
 }
 
 impl AxisFilter {
-    /// Returns the axes that are on when the seed selects the axes in `selected`.
+    /// Returns the kinds of fault that are enabled after this filter is applied to `selected`, the
+    /// kinds that the seed chose.
     #[must_use]
     pub fn apply(&self, selected: &[AxisId]) -> Vec<AxisId> {
         let wanted = if self.only.is_empty() { selected } else { &self.only };
@@ -56,7 +60,8 @@ impl AxisFilter {
         AxisId::ALL.iter().copied().filter(is_on).collect()
     }
 
-    /// Returns this filter as an [`AxisChoice`], or `None` if it names an axis newer than [`Axis`].
+    /// Converts this filter to an [`AxisChoice`]. Returns `None` if it names a kind of fault for
+    /// which [`Axis`] has no variant.
     #[must_use]
     pub fn as_choice(&self) -> Option<AxisChoice> {
         let view = |ids: &[AxisId]| ids.iter().map(|id| id.as_axis()).collect::<Option<_>>();
@@ -75,9 +80,13 @@ pub(super) fn ids_of(axes: &[Axis]) -> Vec<AxisId> {
 }
 
 impl Axis {
-    /// Whether `other` cannot be drawn beside it. Whoever adds a node in place of a lost one must
-    /// state which life of its disk is meant, and not add the dead; random changes know of neither.
-    /// A survivor that is out of service is no help, nor is one that belongs to no group yet.
+    /// Returns whether `other` must not be generated together with this axis.
+    ///
+    /// - `replace` and `recovery` exclude random membership changes. Adding a node after a loss
+    ///   requires its current incarnation and must avoid dead nodes, and random changes know
+    ///   neither.
+    /// - `recovery` also excludes `disable` and `founding`, because a survivor that is disabled or
+    ///   not yet in a group cannot take part in a recovery.
     #[must_use]
     pub const fn excludes(self, other: Self) -> bool {
         let changes = matches!(other, Self::Membership | Self::ConditionalChanges);
@@ -89,7 +98,7 @@ impl Axis {
     }
 }
 
-/// There is no axis of this name.
+/// The error returned when a string does not name a kind of fault. It contains the rejected name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownAxis(pub String);
 
@@ -123,10 +132,10 @@ impl core::str::FromStr for AxisId {
 }
 
 impl Plan {
-    /// Leaves exactly `on` switched on: the fields of all other axes become quiet.
+    /// Disables every axis that is not in `on` by resetting its fields to fault-free values.
     ///
-    /// An axis whose fields are already quiet stays quiet, whatever `on` says; it is listed all
-    /// the same.
+    /// An axis in `on` whose fields are already fault-free injects nothing, but is still listed as
+    /// enabled.
     pub fn keep_only(&mut self, on: &[Axis]) {
         self.keep_only_ids(&ids_of(on));
     }
@@ -141,13 +150,13 @@ impl Plan {
             self.timed.crash_gap_ns = 0;
             self.timed.down_max_ns = 0;
         }
-        // A cluster without a spare node can only be crashed by losing its quorum.
+        // With two voters or fewer, any crash loses the quorum, so that must be allowed.
         if self.voters <= 2 && self.timed.crash_gap_ns > 0 {
             self.timed.quorum_loss = true;
         }
         self.bound_slow_node();
         self.bound_clocks();
-        // Healing only a quorum is trouble too: what stays behind is cut off for good.
+        // Healing only a quorum is itself a fault, because the other nodes stay isolated forever.
         let members_change =
             [AxisId::Membership, AxisId::ConditionalChanges, AxisId::Replace, AxisId::Recovery]
                 .iter()
@@ -162,7 +171,7 @@ impl Plan {
             .collect();
     }
 
-    /// However slow the slow node is, it answers before clients give up.
+    /// Caps the slow node's slowdown factor, so that it still responds before clients time out.
     pub(crate) fn bound_slow_node(&mut self) {
         if self.disk.slow_node != 0 {
             let bound = self.knobs.election_ns / 2 / self.disk.latency_mean_ns.max(1);
@@ -171,14 +180,15 @@ impl Plan {
         }
     }
 
-    /// What leases and ages of reads may count with is what clocks keep, not more.
+    /// Sets the clock error that leases and staleness bounds assume to the plan's actual maximum
+    /// drift, with no extra margin.
     pub(crate) fn bound_clocks(&mut self) {
         let ppm = self.timed.drift_ppb.div_ceil(1_000).max(1);
         let most = u32::try_from(CLOCK_ERROR_MAX_PPM).unwrap_or(u32::MAX);
         self.knobs.clock_error_ppm = ppm.min(most);
     }
 
-    /// Switches `axes` off and leaves the others as they are.
+    /// Disables the kinds of fault in `axes` and leaves the others unchanged.
     pub fn without(&mut self, axes: &[Axis]) {
         let off = ids_of(axes);
         let stays_on = |axis: &AxisId| self.is_on(*axis) && !off.contains(axis);

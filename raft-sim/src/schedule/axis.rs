@@ -5,21 +5,24 @@ macro_rules! axes {
         frozen { $($(#[$doc:meta])* $variant:ident => $name:literal,)+ }
         added { $($(#[doc = $added_doc:literal])* $(#[cfg($cfg:meta)])? $added:ident => $added_name:literal,)* }
     ) => {
-        /// The axes of trouble a plan can switch on.
+        /// A kind of fault that can be enabled in a simulated run, such as message loss or power
+        /// loss.
         ///
-        /// This enum never gains a variant. [`AxisId`] also contains the newer axes.
+        /// This enum never gains a variant. Kinds that later releases add appear only in
+        /// [`AxisId`].
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Axis { $($(#[$doc])* $variant),+ }
 
         impl Axis {
-            /// All axes, in the order of reports.
+            /// All kinds of fault in this enum, in the order used by reports.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
-            /// Name in flags and reports.
+            /// Returns the name of this kind of fault in command-line flags and reports.
             #[must_use]
             pub const fn name(self) -> &'static str { match self { $(Self::$variant => $name),+ } }
         }
 
-        /// A fault axis, including the axes that are newer than [`Axis`].
+        /// A kind of fault that can be enabled in a simulated run. This enum has every variant of
+        /// [`Axis`] and, unlike that enum, can gain more in later releases.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum AxisId {
@@ -28,10 +31,12 @@ macro_rules! axes {
         }
 
         impl AxisId {
-            /// All axes, in the order of reports. The list starts with the axes of [`Axis::ALL`].
+            /// All kinds of fault, in the order used by reports. The list starts with those of
+            /// [`Axis::ALL`].
             pub const ALL: &'static [Self] = &[$(Self::$variant,)+ $($(#[cfg($cfg)])? Self::$added,)*];
 
-            /// Returns the name of this axis in flags, plans and reports.
+            /// Returns the name of this kind of fault in command-line flags, saved runs and
+            /// reports.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
@@ -51,73 +56,80 @@ macro_rules! axes {
 
 axes! {
     frozen {
-        /// Messages are lost.
+        /// Messages are dropped.
         Loss => "loss",
-        /// Messages are delivered more than once, some copies late.
+        /// Messages are duplicated, and some duplicates arrive late.
         Duplicate => "duplicate",
-        /// One-way delays beyond the base.
+        /// Messages have longer and more variable delays than the baseline.
         Delay => "delay",
-        /// Single messages are held for a long time.
+        /// Individual messages are delayed for a long time.
         Hold => "hold",
-        /// A link stops and later delivers what it kept.
+        /// A link holds all its messages back and delivers them later.
         Clog => "clog",
-        /// The network splits.
+        /// The network is partitioned.
         Partition => "partition",
-        /// A process is killed; its disk keeps all that was written.
+        /// A process is killed. Its disk keeps every write that was submitted.
         Crash => "crash",
-        /// Power loss: what was not synced may be gone.
+        /// A node loses power, so writes that were not yet durable may be lost.
         PowerLoss => "power-loss",
-        /// All nodes lose power at once.
+        /// All nodes lose power simultaneously.
         ClusterPowerLoss => "cluster-power-loss",
-        /// A process stands still and then catches up.
+        /// A process is paused, and handles its delayed inputs when it resumes.
         Pause => "pause",
         /// Clocks run fast or slow.
         Drift => "drift",
-        /// Disks take time, and stall.
+        /// Disk operations have latency and occasionally stall.
         DiskLatency => "disk-latency",
-        /// Writes complete out of order.
+        /// Disk writes complete out of order.
         DiskReorder => "disk-reorder",
-        /// One node's disk and apply are slow throughout.
+        /// One node's disk and state machine are slow for the whole run.
         SlowNode => "slow-node",
-        /// Snapshots are taken often; taking and sending one may fail.
+        /// Snapshots are taken frequently, and taking or sending one may fail.
         Snapshots => "snapshots",
-        /// Members are added, removed, promoted and demoted; settings change.
+        /// Operators add, remove, promote and demote members, and change the group's settings.
         Membership => "membership",
-        /// Leadership is handed over, given up, and asked for.
+        /// Operators transfer leadership, make leaders step down and trigger elections.
         Leadership => "leadership",
-        /// Nodes are of different protocol levels, and change them one by one.
+        /// Nodes run different protocol versions, and are upgraded or downgraded one at a time.
         MixedVersions => "mixed-versions",
-        /// A command makes every machine fail, and the cluster must agree to pass over it.
+        /// A command makes every state machine fail, and the cluster must agree to skip it.
         Poison => "poison",
-        /// A disk is lost for good, and its node replaced by a new life.
+        /// A disk is lost permanently, and its node is replaced by a new incarnation.
         Replace => "replace",
-        /// A majority is lost, and an operator has the survivors go on without it.
+        /// A majority is lost, and an operator performs an unsafe recovery with the survivors.
         Recovery => "recovery",
-        /// Writes come with priorities, deadlines and labels, and meet narrow limits.
+        /// Writes have priorities, deadlines and sequence numbers (labels), and nodes have tight
+        /// limits on the requests that they accept.
         Admission => "admission",
-        /// Snapshots are taken on request and by the growth of the log, and sent one by one.
+        /// Snapshots are also triggered by operators and by log growth, and concurrent transfers
+        /// are limited.
         SnapshotPolicy => "snapshot-policy",
-        /// Stores fill up and take no new requests for a while, and writes fail.
+        /// Stores fill up and reject new requests for a while, and disk writes fail.
         StorePressure => "store-pressure",
-        /// Transports say that a peer cannot be reached, rightly or wrongly.
+        /// The transport reports a peer as unreachable, sometimes wrongly.
         Unreachable => "unreachable",
-        /// Operators take single nodes out of service and put them back, or shut them down.
+        /// Operators disable and re-enable individual nodes, or shut them down.
         Disable => "disable",
-        /// Changes of membership state what they expect, or are forced; witnesses wait for data.
+        /// Membership changes have preconditions or are forced, and witnesses may receive an entry
+        /// only after its data is replicated.
         ConditionalChanges => "conditional-changes",
-        /// A group is founded on empty disks, one after the other, and forked from each in the end.
+        /// The group is bootstrapped node by node on empty disks, and each disk is forked into a
+        /// new group at the end.
         Founding => "founding",
     }
-    // Append new axes here. The documentation of `generate` lists the other steps.
+    // Append new kinds of fault here. The documentation of the `generate` module lists the other
+    // steps.
     added {
-        /// Switches on `PlanExtension::example`, so that tests can follow a new axis.
+        /// A test-only kind of fault that enables `PlanExtension::example`. Tests use it to check
+        /// that a newly added kind works end to end.
         #[cfg(test)]
         Example => "example",
     }
 }
 
 impl AxisId {
-    /// Returns this axis as an [`Axis`], or `None` if it is newer than that enum.
+    /// Converts this kind of fault to an [`Axis`]. Returns `None` if that enum, which never gains
+    /// variants, does not include it.
     #[must_use]
     pub fn as_axis(self) -> Option<Axis> {
         Axis::ALL.get(self as usize).copied()
@@ -131,8 +143,9 @@ impl AxisId {
 }
 
 impl Axis {
-    /// Once in how many plans it is drawn by itself, if not in every second one: it changes what a
-    /// run is about.
+    /// Returns `Some(n)` for a rare axis, which is enabled in one plan out of `n` because it
+    /// dominates a run. Returns `None` for a common axis, which is enabled in about half of all
+    /// plans.
     #[must_use]
     pub const fn rare(self) -> Option<u64> {
         match self {
@@ -145,7 +158,8 @@ impl Axis {
         }
     }
 
-    /// The axes of [`Axis::ALL`] that are not rare; they come first.
+    /// Returns the kinds of fault that are each enabled in about half of all runs, as opposed to
+    /// the rare ones. They form a prefix of [`Axis::ALL`].
     #[must_use]
     pub fn common() -> &'static [Self] {
         let count = Self::ALL.iter().take_while(|axis| axis.rare().is_none()).count();

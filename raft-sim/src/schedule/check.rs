@@ -1,7 +1,7 @@
-//! Whether a schedule can be run at all: ranges and references.
+//! Validation of plans and schedules.
 //!
-//! A schedule may come from a person's editor. What it says is checked once, here,
-//! so that the world can index by node and client without surprises.
+//! A schedule may have been edited by hand. Its ranges and references are validated once here, so
+//! that the simulator can index by node and client without further checks.
 
 use core::fmt::Display;
 use std::collections::BTreeSet;
@@ -14,12 +14,12 @@ use crate::{
     workload::kv::Call,
 };
 
-/// A field that cannot be.
+/// The error returned when a field of a plan or schedule is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Impossible {
-    /// Its path, as in `faults[3].fault.node`.
+    /// The path of the field, such as `faults[3].fault.node`.
     pub field: String,
-    /// Why not.
+    /// The reason why the value is invalid.
     pub message: String,
 }
 
@@ -31,22 +31,25 @@ impl Display for Impossible {
 
 impl core::error::Error for Impossible {}
 
-/// Longest time a file may state: about 36 years. Sums of a few stay far from overflow.
+/// The largest time that a file may contain, in nanoseconds (about 36 years). The sum of a few such
+/// times cannot overflow.
 pub const TIME_MAX_NS: Ns = 1 << 60;
-/// Most voters of a cluster.
+/// The maximum number of initial voters.
 pub const VOTERS_MAX: u32 = 9;
-/// Most clients.
+/// The maximum number of clients.
 pub const CLIENTS_MAX: u32 = 1024;
-/// Most keys.
+/// The maximum number of keys.
 pub const KEYS_MAX: u32 = 1 << 20;
-/// Largest clock rate error: a clock at half or one and a half times true speed.
+/// The maximum clock drift in parts per billion, which allows clocks between 0.5 and 1.5 times real
+/// speed.
 pub const DRIFT_MAX_PPB: i64 = 500_000_000;
-/// Largest bound on clocks: beyond it no lease is left.
+/// The maximum assumed clock error in parts per million. A larger error would reduce every lease to
+/// zero.
 pub(crate) const CLOCK_ERROR_MAX_PPM: u64 = 499_999;
 
 type CheckResult = Result<(), Impossible>;
 
-/// A field of one element of a list. Written out only when it is to blame.
+/// The path of a field in a list element. It is formatted only if the field is invalid.
 #[derive(Clone, Copy)]
 struct ElementField {
     list: &'static str,
@@ -74,31 +77,31 @@ fn time(value: Ns, field: impl Display) -> CheckResult {
     in_range(value, 0, TIME_MAX_NS, field)
 }
 
-/// A number of a plan, and where it must lie.
+/// A numeric field of a plan with its permitted range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Limit {
-    /// Path of the field.
+    /// The path of the field.
     pub(crate) field: &'static str,
-    /// What it is.
+    /// The current value.
     pub(crate) value: u64,
-    /// The least it can be.
+    /// The minimum permitted value.
     pub(crate) low: u64,
-    /// The most it can be.
+    /// The maximum permitted value.
     pub(crate) high: u64,
 }
 
 impl Limit {
-    /// Whether the number lies there.
+    /// Returns whether the value is within its range.
     pub(crate) const fn holds(&self) -> bool {
         self.low <= self.value && self.value <= self.high
     }
 }
 
 impl Plan {
-    /// Whether all numbers are in their ranges.
+    /// Checks that every number in the plan is within its permitted range.
     ///
     /// # Errors
-    /// Names the first field that is not.
+    /// Returns the first field that is out of range.
     pub fn check(&self) -> CheckResult {
         for Limit { field, value, low, high } in self.limits() {
             in_range(value, low, high, field)?;
@@ -109,7 +112,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Every number that has limits of its own.
+    /// Returns every numeric field that has a fixed permitted range.
     pub(crate) fn limits(&self) -> Vec<Limit> {
         let k = &self.knobs;
         let mut all = Vec::with_capacity(70);
@@ -190,10 +193,11 @@ impl Plan {
 }
 
 impl Schedule {
-    /// Whether it can be run: ranges, references, unique ids.
+    /// Checks that the schedule can be run: values are in range, node and client references exist,
+    /// and ids are unique.
     ///
     /// # Errors
-    /// Names the first field that cannot be.
+    /// Returns the first invalid field.
     pub fn check(&self) -> CheckResult {
         self.plan.check().map_err(|e| Impossible { field: format!("plan.{}", e.field), ..e })?;
         for Limit { field, value, low, high } in self.plan_extension()?.limits() {
@@ -216,7 +220,7 @@ impl Schedule {
             )
         })?;
         let entries = self.drift_ppb.len() as u64;
-        // Those who join later may have one as well.
+        // Nodes that join later may also have a drift rate.
         ensure((voters..=nodes).contains(&entries), "drift_ppb", || {
             format!(
                 "the list has {entries} entries, but the plan has {voters} voters and {nodes} \
@@ -422,7 +426,7 @@ mod tests {
         }
     }
 
-    /// Spoils a schedule in one way.
+    /// A function that makes one field of a schedule invalid.
     type Spoil = fn(&mut Schedule);
 
     #[test]

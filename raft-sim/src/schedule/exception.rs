@@ -5,98 +5,102 @@ use serde::{Deserialize, Serialize};
 use super::is_default;
 use crate::{random::prf::RunKey, units::Ns};
 
-/// One exceptional fate, keyed by what it is about.
+/// An exceptional outcome that a schedule prescribes for one message, disk operation or power loss,
+/// or a change of the run key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self", tag = "kind", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Exception {
-    /// A message that is lost, copied, or takes another time than the ordinary.
+    /// A message is dropped, duplicated or given a specific delay.
     Message {
-        /// Which message.
+        /// The identity of the message.
         id: MessageId,
-        /// Lost altogether.
+        /// Whether the message is dropped.
         #[serde(default, skip_serializing_if = "is_default")]
         lost: bool,
-        /// Delay instead of the ordinary one.
+        /// The delay that replaces the ordinary one, in nanoseconds.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         delay_ns: Option<Ns>,
-        /// Extra copies, each with its delay.
+        /// The delay of each duplicate, in nanoseconds.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         copies_ns: Vec<Ns>,
     },
-    /// A disk operation that takes another time than the ordinary.
+    /// A disk operation is given a specific latency.
     Disk {
-        /// Which operation.
+        /// The identity of the operation.
         id: DiskOpId,
-        /// Latency instead.
+        /// The latency that replaces the ordinary one, in nanoseconds.
         latency_ns: Ns,
     },
-    /// What power loss leaves of a node's unfinished writes.
+    /// Some of a node's unfinished writes survive a power loss.
     PowerLoss {
-        /// Node.
+        /// The node that loses power.
         node: u64,
-        /// Which start of the node it ended.
+        /// The boot number of the process that the power loss ends.
         boot: u64,
-        /// How many of the unfinished writes survive, as a prefix.
+        /// The number of unfinished writes that survive, counted from the oldest.
         keep: u64,
     },
-    /// From the end of an event on, chance is another. What was before stays as it was.
+    /// The run switches to a new random key after an event. The run up to that event is unchanged.
     Redraw {
-        /// Number of the event.
+        /// The number of the last event that uses the old key.
         after: u64,
-        /// Key of all draws from then on.
+        /// The key for all later random decisions.
         key: RunKey,
-        /// What is listed counts no more, and the plan's laws draw exceptional fates.
+        /// Whether to discard the listed exceptions from then on, and sample new ones at the plan's
+        /// rates.
         #[serde(default, skip_serializing_if = "is_default")]
         drawn: bool,
     },
-    /// Anything this version does not know: kept, counted as not applied.
+    /// An exception of a kind that this version does not know. It is preserved and counted as not
+    /// applied.
     #[serde(skip)]
     Unknown(serde_json::Value),
 }
 
-/// Identity of a message: `nth` counts earlier messages with the same other fields since the
-/// sender last changed role or booted.
+/// The identity of a message, which determines whether it is dropped, delayed or duplicated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct MessageId {
-    /// Sender.
+    /// The sending node.
     pub from: u64,
-    /// Receiver.
+    /// The receiving node.
     pub to: u64,
-    /// Kind number.
+    /// The number of the message's kind, as defined by `MessageKind`.
     pub kind: u8,
-    /// Sender's term.
+    /// The sender's term.
     pub term: u64,
-    /// First log index it is about.
+    /// The first log index that the message refers to.
     pub first: u64,
-    /// Last log index it is about.
+    /// The last log index that the message refers to.
     pub last: u64,
-    /// Which one of its like.
+    /// The number of earlier messages with the same other fields since the sender last restarted or
+    /// changed role.
     pub nth: u64,
 }
 
-/// Identity of a disk operation.
+/// The identity of a disk operation, which determines its latency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct DiskOpId {
-    /// Node.
+    /// The node that owns the disk.
     pub node: u64,
-    /// Which start of the node.
+    /// The node's boot number.
     pub boot: u64,
-    /// 1 write, 2 read, 3 apply.
+    /// The kind of operation: 1 for a write, 2 for a read, 3 for an apply and 4 for writing a
+    /// snapshot.
     pub kind: u8,
-    /// First index touched.
+    /// The first log index that the operation covers.
     pub first: u64,
-    /// Last index touched.
+    /// The last log index that the operation covers.
     pub last: u64,
-    /// Which one of its like in this boot.
+    /// The number of earlier operations with the same other fields.
     pub nth: u64,
 }
 
 impl DiskOpId {
-    /// A write of hard state, truncation and entries.
+    /// The kind of a write, which can change the hard state, truncate the log and append entries.
     pub const WRITE: u8 = 1;
-    /// Reading entries back.
+    /// The kind of an operation that reads entries from the log.
     pub const READ: u8 = 2;
-    /// Applying entries to the machine.
+    /// The kind of an operation that applies entries to the state machine.
     pub const APPLY: u8 = 3;
 }

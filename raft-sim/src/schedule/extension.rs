@@ -47,7 +47,8 @@ impl PlanExtension {
         ]
     }
 
-    /// Resets the fields of `axis` to their defaults.
+    /// Resets the settings that belong to the kind of fault `axis` to their defaults, which
+    /// disables it.
     fn switch_off(&mut self, axis: AxisId) {
         match axis {
             #[cfg(test)]
@@ -61,7 +62,8 @@ impl PlanExtension {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ExtendedPlan {
-    /// The settings that [`Plan`] has a field for. Its list `axes` names newer axes too.
+    /// The settings that [`Plan`] has a field for. Its `axes` field lists every enabled kind of
+    /// fault, including those whose settings are in `extension`.
     #[serde(flatten)]
     pub base: Plan,
     /// The newer settings.
@@ -76,7 +78,7 @@ impl From<Plan> for ExtendedPlan {
 }
 
 impl ExtendedPlan {
-    /// Switches off every axis that is not in `on`, like [`Plan::keep_only`].
+    /// Disables every kind of fault that is not in `on`, like [`Plan::keep_only`].
     pub fn keep_only(&mut self, on: &[AxisId]) {
         self.base.keep_only_ids(on);
         for axis in AxisId::ALL.iter().filter(|axis| !on.contains(axis)) {

@@ -8,183 +8,193 @@ use super::{
 };
 use crate::units::Ns;
 
-/// A fault that begins at a time. Kinds are an open enumeration: unknown ones are kept and
-/// reported as not applied.
+/// A fault with its start time. A fault of an unknown kind is preserved and reported as not
+/// applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimedFault {
-    /// Id within the schedule; stable under edits.
+    /// The id of the fault, which is unique within the schedule and stable under edits.
     pub id: u64,
-    /// World time it begins.
+    /// The simulated time at which the fault starts, in nanoseconds.
     pub at_ns: Ns,
-    /// What happens.
+    /// The fault to inject.
     pub fault: Fault,
 }
 
-/// Kinds of timed faults.
+/// A fault or operator action in a schedule. Nodes are identified by their ids, which start at 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self", tag = "kind", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Fault {
-    /// One-way links `from → to` stop delivering until `for_ns` has passed.
+    /// A network partition: the given directed links deliver nothing for `for_ns`.
     Cut {
-        /// Shape it came from, for people (`isolate-one`, `bridge`, …).
+        /// The name of the partition's shape, such as `isolate-one` or `bridge`.
         shape: String,
-        /// Directed pairs that are cut. Empty with shape `isolate-leader`: all links of whoever
-        /// leads at that moment.
+        /// The `(from, to)` links to cut. If this is empty and the shape is `isolate-leader`, all
+        /// links of the current leader are cut.
         links: Vec<(u64, u64)>,
-        /// How long.
+        /// The duration of the partition, in nanoseconds.
         for_ns: Ns,
-        /// Whether messages already under way on these links are dropped.
+        /// Whether messages already in flight on these links are dropped.
         drop_inflight: bool,
     },
-    /// A link keeps its messages and delivers them at the end; above `capacity` they are dropped.
+    /// A link holds its messages back and delivers them when the fault ends. Messages beyond
+    /// `capacity` are dropped.
     Clog {
-        /// Sender.
+        /// The sending node.
         from: u64,
-        /// Receiver.
+        /// The receiving node.
         to: u64,
-        /// How long.
+        /// The duration of the clog, in nanoseconds.
         for_ns: Ns,
-        /// Messages kept.
+        /// The maximum number of messages that the link holds.
         capacity: u32,
     },
-    /// The process is killed; writes already handed to the disk complete.
+    /// A node's process is killed. Writes that were already submitted to the disk still complete.
     Kill {
-        /// Node.
+        /// The node to kill.
         node: u64,
-        /// Time down.
+        /// The time until the node restarts, in nanoseconds.
         down_ns: Ns,
-        /// Dies again while recovering, this long after its restart; 0 for no.
+        /// The time after the restart at which the node is killed again, in nanoseconds, or 0 for
+        /// never.
         again_after_ns: Ns,
     },
-    /// Power loss: writes not yet complete are subject to the power-loss fate.
+    /// Nodes lose power, so writes that are not yet durable may be lost.
     PowerLoss {
-        /// Nodes, all at the same instant.
+        /// The nodes that lose power, all at the same instant.
         nodes: Vec<u64>,
-        /// Time down of each, in the order of `nodes`.
+        /// The time until each node restarts, in nanoseconds and in the order of `nodes`.
         down_ns: Vec<Ns>,
     },
-    /// The process stands still; inputs and timers wait.
+    /// A node's process is paused. Its inputs and timers are delayed until it resumes.
     Pause {
-        /// Node.
+        /// The node to pause.
         node: u64,
-        /// How long.
+        /// The duration of the pause, in nanoseconds.
         for_ns: Ns,
     },
-    /// An operator's request.
+    /// An operator sends a request to a node.
     Operate {
-        /// Which node is asked; 0 for whoever leads at that moment.
+        /// The node that receives the request, or 0 for the current leader.
         node: u64,
-        /// What for.
+        /// The request.
         what: Operation,
     },
-    /// The node is stopped, and started with the release of another protocol level.
+    /// A node is stopped and restarted with another protocol version, as in an upgrade or
+    /// downgrade.
     Relevel {
-        /// Node.
+        /// The node to restart.
         node: u64,
-        /// Its level from now on.
+        /// The protocol version with which the node restarts.
         level: u8,
-        /// Time down.
+        /// The time until the node restarts, in nanoseconds.
         down_ns: Ns,
-        /// Even below the level of entries that are in some log already.
+        /// Whether to downgrade even if some log already contains entries that need a newer
+        /// protocol version.
         #[serde(default, skip_serializing_if = "is_default")]
         hostile: bool,
     },
-    /// The node stops and its disk is gone for good; an operator replaces it.
+    /// A node stops and loses its disk permanently. An operator then replaces it.
     LoseDisk {
-        /// Node.
+        /// The node that loses its disk.
         node: u64,
     },
-    /// So many nodes are lost that the others are no quorum, and an operator has those go on by
-    /// plan. The lost are never taken back.
+    /// Enough nodes are lost that the survivors have no quorum, and an operator recovers the
+    /// survivors with a recovery plan. The lost nodes never rejoin.
     LoseMajority {
-        /// Who is lost.
+        /// The nodes that are lost.
         nodes: Vec<u64>,
-        /// They are not dead: their links to the survivors are cut, and they go on.
+        /// Whether the lost nodes keep running and are only partitioned from the survivors.
         #[serde(default, skip_serializing_if = "is_default")]
         alive: bool,
-        /// How long until the operator gives them up.
+        /// The time until the operator starts the recovery, in nanoseconds.
         plan_after_ns: Ns,
-        /// How long after that they are heard again; 0 for never.
+        /// The time from the recovery until the lost nodes can reach the survivors again, in
+        /// nanoseconds, or 0 for never.
         #[serde(default, skip_serializing_if = "is_default")]
         back_after_ns: Ns,
     },
-    /// The next command that any machine comes to makes every machine fail.
+    /// The next command that any state machine reaches becomes a poison command, on which every
+    /// state machine fails.
     Poison {},
-    /// From now on this waits for its moment, and then strikes once.
+    /// A fault that is armed at its start time and fires once, when the given protocol event
+    /// occurs.
     AtMoment {
-        /// What has to happen.
+        /// The event that triggers the fault.
         moment: Moment,
-        /// To which node; 0 for any.
+        /// The node on which the event must occur, or 0 for any node.
         #[serde(default, skip_serializing_if = "is_default")]
         node: u64,
-        /// How many outputs of that step are still carried out.
+        /// The number of outputs of the triggering step that are executed before the fault fires.
         #[serde(default, skip_serializing_if = "is_default")]
         after_outputs: u64,
-        /// What strikes it.
+        /// The fault to inject on that node.
         strike: Strike,
-        /// How long it is down, cut off or rushed.
+        /// The duration of the outage, partition or client rush, in nanoseconds.
         for_ns: Ns,
     },
-    /// A disk or a machine hangs without an error.
+    /// A node's disk or state machine hangs without reporting an error.
     Hang {
-        /// Whose.
+        /// The affected node.
         node: u64,
-        /// Which of them.
+        /// The component that hangs.
         what: Hanging,
-        /// How long; 0 for good, if the others are a quorum.
+        /// The duration of the hang in nanoseconds. 0 means forever, provided that the other nodes
+        /// form a quorum.
         for_ns: Ns,
     },
-    /// The machine of one node fails at the next command, as without memory; those of others
-    /// run it.
+    /// One node's state machine fails on its next command, as if it were out of memory. The other
+    /// nodes apply the command normally.
     BreakMachine {
-        /// Whose.
+        /// The node whose state machine fails.
         node: u64,
-        /// An operator takes the command for one that no machine can run, and has it skipped.
+        /// Whether an operator mistakes the command for a poison command and has the group skip it.
         #[serde(default, skip_serializing_if = "is_default")]
         skipped: bool,
     },
-    /// The disk of a node that was removed for good is emptied, and the node goes on under the name
-    /// and the life that it had.
+    /// The disk of a permanently removed node is wiped, and the node restarts with its old id and
+    /// incarnation.
     WipeRemoved {
-        /// Whose.
+        /// The node whose disk is wiped.
         node: u64,
     },
-    /// One member is unlike the others, from the start to the end.
+    /// One node has different options or driver behaviour from the others, for the whole run.
     Unlike {
-        /// Which.
+        /// The affected node.
         node: u64,
-        /// In what.
+        /// How the node differs.
         how: Oddity,
     },
-    /// Work of an operator when all is mended: one after the other, under a leader that stays.
+    /// An operator request that is issued after all faults are healed. These requests run one at a
+    /// time, under a stable leader.
     Upkeep {
-        /// Who is asked; 0 for whoever leads.
+        /// The node that receives the request, or 0 for the current leader.
         #[serde(default, skip_serializing_if = "is_default")]
         node: u64,
-        /// What for.
+        /// The request.
         what: Operation,
     },
-    /// Every write takes at least so long, on each disk, and also when all else is mended.
+    /// Every write on every disk has a minimum latency, even after the other faults are healed.
     SlowDisks {
-        /// So long.
+        /// The minimum latency of a write, in nanoseconds.
         write_ns: Ns,
     },
-    /// Snapshots travel in chunks, where the system's drivers can do that.
+    /// Snapshots are transferred in chunks, if the system supports that.
     Chunks {
-        /// Bytes of one.
+        /// The size of one chunk, in bytes.
         bytes: u32,
-        /// So many on their way at once.
+        /// The maximum number of chunks in flight.
         window: u32,
     },
-    /// The run is held to all that is promised: `healthy` and `same-after-restart` judge it, and
-    /// others by their stricter forms.
+    /// Makes the run strict: enables the `healthy` and `same-after-restart` oracles and the
+    /// stricter forms of the others.
     Strict {
-        /// What else is asked for.
+        /// The optional checks to enable as well.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         also: Vec<Demand>,
     },
-    /// Anything this version does not know: kept as it is, applied as nothing, counted as refused.
+    /// A fault of a kind that this version does not know. It is preserved, has no effect, and is
+    /// counted as not applied.
     #[serde(skip)]
     Unknown(serde_json::Value),
 }

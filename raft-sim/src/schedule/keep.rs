@@ -1,20 +1,21 @@
-//! Keeping what this version does not know: fields of newer writers, and people's notes.
+//! Preserves unknown JSON fields, such as those written by a newer version or notes added by hand.
 //!
-//! A file is read into typed values and written from them again. Whatever the typed
-//! values did not take is remembered by its place and put back at writing, so that an older tool
-//! may edit a newer file without spoiling it. A place inside a list is named by the item's own
-//! identity, not its position: removing another item moves nothing.
+//! A file is parsed into typed values and later written from them. Fields that the types do not
+//! capture are remembered by path and restored on writing, so an older tool can edit a newer file
+//! without losing data. A list item's path uses its identifying fields rather than its position, so
+//! removing another item does not affect it.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-/// Fields that were read and not understood, each under the path of names that leads to it.
+/// The JSON fields that were read but not recognized, each stored under its path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Kept(BTreeMap<Vec<String>, Map<String, Value>>);
 
 impl Kept {
-    /// What `raw` says and `typed`, the same value after it went through our types, does not.
+    /// Collects the fields of `raw` that are missing from `typed`, the result of deserializing
+    /// `raw` and serializing it again.
     #[must_use]
     pub fn between(raw: &Value, typed: &Value) -> Self {
         let mut kept = Self::default();
@@ -22,13 +23,14 @@ impl Kept {
         kept
     }
 
-    /// Whether nothing was unknown.
+    /// Returns whether no unknown fields were found.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Puts everything back into `typed` whose place still exists there and is free.
+    /// Inserts the preserved fields into `typed`. A field is skipped if its parent no longer exists
+    /// or already has a field of that name.
     pub fn restore(&self, typed: &mut Value) {
         if !self.is_empty() {
             self.restore_at(&mut Vec::new(), typed);
@@ -52,7 +54,7 @@ impl Kept {
                     }
                 }
             }
-            // Both lists have the same items in the same order: one was made from the other.
+            // `typed` was derived from `raw`, so both lists have the same items in the same order.
             (Value::Array(raw), Value::Array(typed)) => {
                 for (index, (raw, typed)) in raw.iter().zip(typed).enumerate() {
                     path.push(identity(index, typed));
@@ -88,10 +90,11 @@ impl Kept {
     }
 }
 
-/// What names an item of a list: its own identifying fields if it has any, else its position.
+/// Returns the path segment of a list item: its identifying fields if it has any, and otherwise its
+/// position.
 fn identity(index: usize, item: &Value) -> String {
     const NAMES: [&str; 6] = ["kind", "id", "client", "number", "node", "boot"];
-    // A kind alone identifies nothing.
+    // `kind` alone does not identify an item.
     let own = NAMES.iter().skip(1).any(|name| item.get(name).is_some());
     if !own {
         return format!("#{index}");
@@ -130,7 +133,7 @@ mod tests {
         kept.restore(&mut back);
         assert_eq!(back, raw);
 
-        // Without the first fault, with a changed second one, and a field that has become known.
+        // Remove the first fault, change the second, and make a previously unknown field known.
         let mut edited =
             json!({"note": "new", "faults": [{"id": 2, "at": 9, "fault": {"kind": "kill"}}]});
         kept.restore(&mut edited);

@@ -84,8 +84,8 @@ impl Oddity {
     ];
 }
 
-/// Other kinds are kept, and written as they came. A known kind with a field that is missing or of a
-/// wrong type is an error, not an unknown kind.
+/// Implements `Serialize` and `Deserialize` so that an unknown kind is preserved unchanged. A known
+/// kind with a missing or mistyped field is still an error.
 macro_rules! keep_unknown_kinds {
     ($name:ident, $what:literal) => {
         impl Serialize for $name {

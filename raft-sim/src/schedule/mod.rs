@@ -1,8 +1,12 @@
-//! A schedule: everything exceptional that will happen in a run, as data.
+//! Schedules, which describe a run as data, and their generation from a seed.
 //!
-//! The schedule alone reproduces a run: client operations, timed faults with ids,
-//! and those fates that differ from the ordinary. What it does not list happens the ordinary way,
-//! drawn by key from `key`. It can be edited by hand: no line depends on another's position.
+//! A [`Schedule`] is enough to reproduce a run. It lists the client operations, the timed faults,
+//! and the messages and disk operations with an exceptional outcome, such as a drop or a stall.
+//! Ordinary delays and latencies are derived from the schedule's `key`. A schedule can be edited by
+//! hand, because no item depends on the position of another.
+//!
+//! [`plan`] defines the sizes and fault rates of a run, and [`swarm`] generates plans and schedules
+//! from a seed. All `_ns` fields are in nanoseconds of simulated time.
 
 pub mod axes;
 mod axis;
@@ -32,70 +36,88 @@ use crate::{
     workload::{kv::Call, reads::ReadHow, terms::Terms},
 };
 
-/// One client operation: what client `client` does as its `number`-th, `think_ns` after the
-/// previous one ended.
+/// One scheduled operation of a simulated client. Each client runs its operations in the order of
+/// their numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientOp {
-    /// Client, from 0.
+    /// The index of the client, starting at 0.
     pub client: u32,
-    /// Number within the client, from 0.
+    /// The sequence number of the operation within its client, starting at 0.
     pub number: u32,
-    /// Pause before it.
+    /// The pause between the end of the client's previous operation and the start of this one, in
+    /// nanoseconds.
     pub think_ns: Ns,
-    /// What it does.
+    /// The key-value operation to perform.
     pub call: Call,
-    /// A read: how it is asked for.
+    /// For a read, its consistency level and other read options.
     #[serde(default, skip_serializing_if = "ReadHow::is_ordinary")]
     pub how: ReadHow,
-    /// What it says besides.
+    /// The priority and deadline of the request, and whether it carries a sequence number (a
+    /// label).
     #[serde(default, skip_serializing_if = "Terms::is_ordinary")]
     pub with: Terms,
 }
 
-/// One schedule.
+/// A complete description of one run: its plan, random key, client operations and faults.
+///
+/// # Examples
+///
+/// ```
+/// use raft_sim::schedule::swarm;
+///
+/// let plan = swarm::plan("smoke", 7)?;
+/// let mut schedule = swarm::schedule(plan, 7, "core");
+/// schedule.faults.clear(); // keep the workload, but drop the timed faults
+/// schedule.check()?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
-    /// Format version; readers refuse another major version.
+    /// The format version. Readers reject a different major version.
     pub version: u32,
-    /// System it was made for.
+    /// The name of the system for which the schedule was generated.
     pub system: String,
-    /// Seed token it came from, if any; information only.
+    /// The seed token from which the schedule was generated, if any. It does not affect the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// Key of ordinary draws; as text 32 hex digits.
+    /// The key for all random decisions during the run, serialized as 32 hex digits.
     pub key: RunKey,
-    /// Sizes, tunables and laws of ordinary fates.
+    /// The cluster size, the Raft settings, and the distributions of delays and faults.
     pub plan: Plan,
-    /// Whether exceptional fates are drawn by the plan's laws (a fresh seed) or only those listed
-    /// below happen (a materialised schedule).
+    /// Whether exceptional outcomes, such as message drops and disk stalls, are sampled at the
+    /// plan's rates. This is `true` for a schedule generated from a seed. If it is `false`, only
+    /// those in `exceptions` occur.
     pub drawn: bool,
-    /// World time at which healing begins.
+    /// The simulated time at which faults end and healing begins, in nanoseconds.
     pub heal_at_ns: Ns,
-    /// Nodes of the core that is healed; all others stay down or cut off.
+    /// The nodes that are healed, in ascending order. All others stay down or partitioned.
     pub core: Vec<u64>,
-    /// Clock rate error of each node, parts per billion, node 1 first.
+    /// The clock drift of each node in parts per billion, starting with node 1.
     pub drift_ppb: Vec<i64>,
-    /// Client operations.
+    /// The operations of all clients.
     pub ops: Vec<ClientOp>,
-    /// Timed faults.
+    /// The faults and operator requests, with their start times.
     pub faults: Vec<TimedFault>,
-    /// Exceptional fates; only with `drawn: false`.
+    /// The explicitly listed outcomes of individual messages, disk operations and power losses.
+    /// They apply whether or not `drawn` is set.
     #[serde(default)]
     pub exceptions: Vec<Exception>,
-    /// Fields this version does not know, kept on rewrite.
+    /// Top-level fields that this version does not know. They are preserved when the schedule is
+    /// written.
     #[serde(flatten)]
     pub unknown: serde_json::Map<String, serde_json::Value>,
-    /// Fields deeper inside that this version does not know, kept on rewrite by `trace/files.rs`.
+    /// Nested fields that this version does not know. They are preserved when the schedule is
+    /// written to a file.
     #[serde(skip)]
     pub kept: Kept,
 }
 
 impl Schedule {
-    /// The version this code writes and reads.
+    /// The schedule format version that this crate writes and reads.
     pub const VERSION: u32 = 1;
 
-    /// This schedule with every exceptional fate listed, so that it replays without the plan's
-    /// laws. Exceptions of unknown kind stay.
+    /// Returns a copy of this schedule that lists `exceptions` explicitly and samples no others.
+    /// Existing exceptions of unknown kinds are kept.
     #[must_use]
     pub fn materialised(&self, exceptions: Vec<Exception>) -> Self {
         let unknown = self.exceptions.iter().filter(|e| matches!(e, Exception::Unknown(_)));

@@ -4,154 +4,158 @@ use serde::{Deserialize, Serialize};
 
 use super::{is_default, plan::Axis};
 
-/// What operators ask for.
+/// A request from an operator, or a report from a driver, to one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Operation {
-    /// Add a member that does not vote.
+    /// Add a non-voting member.
     AddLearner {
-        /// Who.
+        /// The node to add.
         member: u64,
-        /// Without data.
+        /// Whether the member is a witness, which stores no data.
         witness: bool,
     },
-    /// Add a member that votes as soon as it has caught up.
+    /// Add a member that becomes a voter once it has caught up.
     AddVoter {
-        /// Who.
+        /// The node to add.
         member: u64,
-        /// Without data.
+        /// Whether the member is a witness, which stores no data.
         witness: bool,
-        /// Which life of its disk; 0 for whichever is heard first.
+        /// The expected incarnation of the node's disk, or 0 to accept the first one that responds.
         #[serde(default, skip_serializing_if = "is_default")]
         life: u64,
     },
-    /// Let a learner vote.
+    /// Promote a learner to a voter, if it has caught up.
     Promote {
-        /// Who.
+        /// The learner to promote.
         member: u64,
     },
-    /// Let a learner vote, whatever it still lacks.
+    /// Promote a learner to a voter, even if it has not caught up.
     PromoteNow {
-        /// Who.
+        /// The learner to promote.
         member: u64,
     },
-    /// A voter stays as a learner.
+    /// Demote a voter to a learner.
     Demote {
-        /// Who.
+        /// The learner to promote.
         member: u64,
     },
-    /// A member leaves.
+    /// Remove a member from the group.
     Remove {
-        /// Who.
+        /// The learner to promote.
         member: u64,
     },
-    /// A voter drops its data.
+    /// Convert a voter to a witness, which drops its data.
     ToWitness {
-        /// Who.
+        /// The learner to promote.
         member: u64,
     },
-    /// All voters at once.
+    /// Replace the whole set of voters in one change.
     ReplaceVoters {
-        /// The new ones, ascending.
+        /// The new voters, in ascending order.
         voters: Vec<u64>,
-        /// Leaving the joint configuration is a request of its own.
+        /// Whether leaving the joint configuration requires a separate request.
         explicit_leave: bool,
     },
     /// Leave a joint configuration.
     LeaveJoint,
-    /// Append the configuration once more.
+    /// Append the current configuration to the log again.
     Refresh,
-    /// Other settings: election timeouts in percent of the plan's, leases on or off.
+    /// Change the group's timeouts, and enable or disable leases.
     Settings {
-        /// Percent.
+        /// The new election, heartbeat and check-quorum timeouts, as a percentage of those in the
+        /// plan.
         election_percent: u32,
-        /// Leases.
+        /// Whether leases are enabled.
         lease: bool,
     },
-    /// Hand leadership over; 0 for the best target.
+    /// Transfer leadership to another node.
     Transfer {
-        /// To whom.
+        /// The target node, or 0 to let the leader choose.
         to: u64,
-        /// Instead of a transfer under way.
+        /// Whether this request replaces a transfer that is in progress.
         replace: bool,
     },
-    /// No transfer after all.
+    /// Cancel the leadership transfer that is in progress.
     CancelTransfer,
-    /// Campaign now.
+    /// Start an election immediately.
     Campaign {
-        /// In a term at least so far above the node's own; 0 for the next.
+        /// The minimum amount by which the election's term exceeds the node's current term, or 0
+        /// for the next term.
         #[serde(default)]
         ahead: u64,
     },
-    /// Step down.
+    /// Make the leader step down.
     StepDown,
-    /// Follow nobody.
+    /// Make the node forget its current leader.
     ForgetLeader,
-    /// Election priority and whether the node may lead.
+    /// Set the node's election priority and whether it may become leader.
     Eligibility {
-        /// 0 to 10.
+        /// The election priority, from 0 to 10.
         priority: u8,
-        /// May it?
+        /// Whether the node may become leader.
         can_lead: bool,
     },
-    /// Leases on or off, and nothing else.
+    /// Enable or disable leases without changing any other setting.
     Lease {
-        /// On.
+        /// Whether leases are enabled.
         on: bool,
     },
-    /// A change of membership or settings, with a condition.
+    /// Change the membership or settings only if a precondition holds.
     Conditional {
-        /// What is said to hold.
+        /// The precondition on the current configuration.
         expect: Expectation,
-        /// Even if too few of the voters that would be left answer.
+        /// Whether to make the change even if too few of the resulting voters are responsive.
         force: bool,
-        /// The change.
+        /// The change to make.
         what: Box<Self>,
     },
     /// Take a snapshot now.
     TakeSnapshot,
-    /// Pass over the entry at which the machine failed.
+    /// Skip the entry on which the state machine failed.
     SkipEntry,
-    /// What the store can take: 2 everything, 1 configurations only, 0 nothing.
+    /// Report how much room the node's store has.
     Capacity {
-        /// Which.
+        /// 2 if the store accepts all entries, 1 if it accepts only configurations, and 0 if it
+        /// accepts nothing.
         level: u8,
     },
-    /// The transport cannot reach this peer.
+    /// Report that the transport cannot reach a peer.
     Unreachable {
-        /// Which; 0 for whoever in truth cannot be reached.
+        /// The peer to report, or 0 for a peer that really is unreachable.
         peer: u64,
     },
-    /// The next write fails.
+    /// Make the node's next disk write fail.
     FailWrite,
-    /// Out of service, or back.
+    /// Disable the node, or enable it again.
     Disable {
-        /// Out of service.
+        /// `true` to disable the node, and `false` to enable it.
         off: bool,
     },
-    /// End in good order, to be started again soon.
+    /// Shut the node down gracefully. It restarts soon afterwards.
     Shutdown,
 }
 
-/// What a change says that the configuration is: the present one, or surely another.
+/// The precondition of a conditional change. It is built from the node's current configuration, and
+/// either matches it or deliberately does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Expectation {
-    /// It does not say.
+    /// The change has no precondition.
     Nothing,
-    /// The index of the present one.
+    /// The change expects the index of the current configuration.
     Index,
-    /// The present voters.
+    /// The change expects the current voters.
     Voters,
-    /// Another index.
+    /// The change expects a wrong configuration index.
     OtherIndex,
-    /// Other voters.
+    /// The change expects a wrong set of voters.
     OtherVoters,
 }
 
 impl Expectation {
-    /// Whether it holds.
+    /// Returns whether the current configuration satisfies this precondition.
     #[must_use]
     pub const fn holds(self) -> bool {
         !matches!(self, Self::OtherIndex | Self::OtherVoters)
@@ -159,7 +163,8 @@ impl Expectation {
 }
 
 impl Operation {
-    /// Those who are to count from then on, or to lead.
+    /// Returns the nodes that this request adds, promotes, lists as voters or chooses as the next
+    /// leader.
     #[must_use]
     pub fn newcomers(&self) -> &[u64] {
         match self {
@@ -174,7 +179,7 @@ impl Operation {
         }
     }
 
-    /// What it asks for, on whatever condition.
+    /// Returns the request without any enclosing [`Operation::Conditional`].
     #[must_use]
     pub const fn unconditional(&self) -> &Self {
         let mut what = self;
@@ -184,7 +189,7 @@ impl Operation {
         what
     }
 
-    /// The axis it belongs to.
+    /// Returns the kind of fault under which this operator request is enabled and counted.
     #[must_use]
     pub const fn axis(&self) -> Axis {
         match self {

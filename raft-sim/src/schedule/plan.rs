@@ -1,8 +1,9 @@
-//! A plan: which kinds of trouble a run has and how much of each.
+//! Plans, which specify the kinds of faults in a run and their rates.
 //!
-//! A plan is what the seed decides before anything happens: sizes, tunables, and
-//! one intensity for each fault axis. All numbers are integers; durations are nanoseconds of world
-//! time, probabilities are parts per 2^32, clock rates parts per billion.
+//! A [`Plan`] is generated from the seed before the run starts. It contains the cluster size, the
+//! Raft settings, and the intensity of each kind of fault, or [`Axis`]. All values are integers:
+//! durations are in nanoseconds of simulated time, probabilities in parts per 2^32, and clock drift
+//! in parts per billion.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,304 +15,322 @@ pub use super::{
 pub use crate::units::Chance;
 use crate::units::Ns;
 
-/// Tunables given to the processes; the system maps them to its own options.
+/// The Raft settings of a run. Each system maps them to its own options.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Knobs {
-    /// `E`: the base (minimum) election timeout.
+    /// The minimum election timeout in nanoseconds, also called `E`.
     pub election_ns: Ns,
-    /// Timeouts are drawn from `[election_ns, election_ns + election_jitter_ns]`.
+    /// The range of the randomized election timeout, which is sampled from
+    /// `[election_ns, election_ns + election_jitter_ns]`.
     pub election_jitter_ns: Ns,
-    /// Heartbeat period.
+    /// The heartbeat interval, in nanoseconds.
     pub heartbeat_ns: Ns,
-    /// Pre-Vote.
+    /// Whether Pre-Vote is enabled.
     pub pre_vote: bool,
-    /// Check-quorum and leader stickiness.
+    /// Whether check-quorum and leader stickiness are enabled.
     pub check_quorum: bool,
-    /// Appends in flight to one peer.
+    /// The maximum number of appends in flight to one peer.
     pub inflight_messages: u32,
-    /// Payload bytes in flight to one peer.
+    /// The maximum payload bytes in flight to one peer.
     pub inflight_bytes: u64,
-    /// Entries in one append.
+    /// The maximum number of entries in one append.
     pub append_entries: u32,
-    /// Payload bytes in one append.
+    /// The maximum payload bytes in one append.
     pub append_bytes: u64,
-    /// Writes open at once.
+    /// The maximum number of disk writes in flight.
     pub persist_inflight: u32,
-    /// Entries handed to apply at once.
+    /// The maximum number of entries passed to the state machine and not yet applied.
     pub apply_inflight: u32,
-    /// Payload bytes of log held in memory beyond what must be.
+    /// The limit on the payload bytes of log entries cached in memory.
     pub tail_bytes: u64,
-    /// Leases, from the founding on.
+    /// Whether leader leases are enabled when the group is bootstrapped.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lease: bool,
-    /// Bound on each clock's rate error that leases count with, in millionths; 0 for 1,000.
+    /// The maximum clock drift that leases assume, in parts per million. 0 selects the default of
+    /// 1,000.
     #[serde(default, skip_serializing_if = "is_default")]
     pub clock_error_ppm: u32,
 }
 
 impl Knobs {
-    /// The bound on clocks in force.
+    /// Returns the effective maximum clock drift that leases assume, in parts per million.
     #[must_use]
     pub const fn clock_error(&self) -> u32 {
         if self.clock_error_ppm == 0 { 1_000 } else { self.clock_error_ppm }
     }
 }
 
-/// Trouble in the network.
+/// The distributions of message delays and network faults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetPlan {
-    /// Every message takes at least this long.
+    /// The minimum delay of a message, in nanoseconds.
     pub delay_min_ns: Ns,
-    /// Mean of the exponential part of the delay.
+    /// The mean of the exponentially distributed delay that is added to the minimum, in
+    /// nanoseconds.
     pub delay_mean_ns: Ns,
-    /// Chance of a tail delay, and its range.
+    /// The probability that a message gets an additional tail latency.
     pub tail: Chance,
-    /// Shortest tail delay.
+    /// The minimum tail latency, in nanoseconds.
     pub tail_min_ns: Ns,
-    /// Longest tail delay.
+    /// The maximum tail latency, in nanoseconds.
     pub tail_max_ns: Ns,
-    /// Chance of loss for one message.
+    /// The probability that a message is dropped.
     pub loss: Chance,
-    /// Mean length of a burst of losses in messages; 0 or 1 for independent losses.
+    /// The length of a loss burst in messages, or 0 or 1 for independent losses.
     pub loss_burst: u32,
-    /// Chance of extra copies.
+    /// The probability that a message is duplicated.
     pub duplicate: Chance,
-    /// Most extra copies, 1 to 3.
+    /// The maximum number of duplicates of one message, at most 3.
     pub duplicate_max: u32,
-    /// Half of the copies come this late at most.
+    /// The maximum delay of a late duplicate, in nanoseconds. Half of all duplicates are late.
     pub duplicate_late_ns: Ns,
-    /// Chance of being held.
+    /// The probability that a message is held back for a long time.
     pub hold: Chance,
-    /// Longest hold.
+    /// The maximum time for which a message is held back, in nanoseconds.
     pub hold_max_ns: Ns,
 }
 
-/// Trouble on disks.
+/// The distributions of disk latencies and disk faults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskPlan {
-    /// Every write takes at least this long.
+    /// The minimum latency of a write, in nanoseconds.
     pub latency_min_ns: Ns,
-    /// Mean of the exponential part.
+    /// The mean of the exponentially distributed latency that is added to the minimum, in
+    /// nanoseconds.
     pub latency_mean_ns: Ns,
-    /// Chance of a stall.
+    /// The probability that a disk operation stalls.
     pub stall: Chance,
-    /// Shortest stall.
+    /// The minimum duration of a stall, in nanoseconds.
     pub stall_min_ns: Ns,
-    /// Longest stall.
+    /// The maximum duration of a stall, in nanoseconds.
     pub stall_max_ns: Ns,
-    /// Whether writes may complete out of order (else completions keep their order).
+    /// Whether writes may complete out of order.
     pub reorder: bool,
-    /// Mean time one entry takes to apply.
+    /// The mean time to apply one entry, in nanoseconds.
     pub apply_mean_ns: Ns,
-    /// The slow node, 1-based; 0 for none.
+    /// The id of the node with a slow disk and state machine, or 0 for none.
     pub slow_node: u64,
-    /// How many times slower it is.
+    /// The factor by which the slow node's latencies are multiplied.
     pub slow_factor: u32,
 }
 
-/// Timed trouble: mean gaps and durations; 0 switches an axis off.
+/// The rates and durations of clogs, partitions, crashes and pauses, and the clock drift. An
+/// interval of 0 disables that fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimedPlan {
-    /// Mean gap between clogs of one link.
+    /// The mean interval between clogs, in nanoseconds. A clog makes one link hold its messages
+    /// back.
     pub clog_gap_ns: Ns,
-    /// Mean length of a clog.
+    /// The mean duration of a clog, in nanoseconds.
     pub clog_mean_ns: Ns,
-    /// Messages a clogged link keeps; the rest is dropped.
+    /// The number of messages that a clogged link holds. Further messages are dropped.
     pub clog_capacity: u32,
-    /// Mean gap between partitions.
+    /// The mean interval between partitions, in nanoseconds.
     pub partition_gap_ns: Ns,
-    /// Shortest partition.
+    /// The minimum duration of a partition, in nanoseconds.
     pub partition_min_ns: Ns,
-    /// Mean of the exponential part on top.
+    /// The mean of the exponentially distributed time that is added to a partition's minimum
+    /// duration, in nanoseconds.
     pub partition_mean_ns: Ns,
-    /// Whether a partition drops what is under way.
+    /// Whether a partition also drops the messages that are in flight.
     pub partition_drops: bool,
-    /// Mean gap between crashes.
+    /// The mean interval between crashes, in nanoseconds.
     pub crash_gap_ns: Ns,
-    /// Longest time down (0 in 30 of 100).
+    /// The maximum downtime after a crash, in nanoseconds. After 30% of crashes the node restarts
+    /// immediately.
     pub down_max_ns: Ns,
-    /// Whether crashes may be process kills.
+    /// Whether a crash may be a process kill.
     pub kill: bool,
-    /// Whether crashes may be power losses.
+    /// Whether a crash may be a power loss.
     pub power_loss: bool,
-    /// Mean gap between power losses of the whole cluster.
+    /// The mean interval between power losses of the whole cluster, in nanoseconds.
     pub cluster_power_gap_ns: Ns,
-    /// Whether a majority may be down at once.
+    /// Whether a majority of the nodes may be down at the same time.
     pub quorum_loss: bool,
-    /// Mean gap between pauses.
+    /// The mean interval between process pauses, in nanoseconds.
     pub pause_gap_ns: Ns,
-    /// Longest pause.
+    /// The maximum duration of a pause, in nanoseconds.
     pub pause_max_ns: Ns,
-    /// Largest clock rate error in parts per billion.
+    /// The maximum clock drift, in parts per billion.
     pub drift_ppb: u32,
 }
 
-/// Snapshots; all 0 takes none.
+/// The snapshot settings and snapshot faults of a run. With all fields at 0, no snapshots are
+/// taken.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotPlan {
-    /// One is taken after this many applied entries.
+    /// The number of applied entries between snapshots.
     pub every_entries: u32,
-    /// Entries kept below it.
+    /// The number of entries that are retained before a snapshot when the log is compacted.
     pub keep_entries: u32,
-    /// Taking one fails once in this many times; 0 for never.
+    /// One in this many attempts to take a snapshot fails. 0 means never.
     pub fail_one_in: u32,
-    /// A receiver has too much to do once in this many times; 0 for never.
+    /// One in this many snapshot transfers is rejected by an overloaded receiver. 0 means never.
     pub refuse_one_in: u32,
 }
 
-/// What operators do; a gap of 0 for nothing.
+/// The rates of membership and leadership requests. An interval of 0 disables those requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperatePlan {
-    /// Mean gap between changes of membership or settings.
+    /// The mean interval between changes of membership or settings, in nanoseconds.
     pub change_gap_ns: Ns,
-    /// Nodes beyond the first voters that may be added; ids follow theirs.
+    /// The number of spare nodes that may be added. Their ids follow those of the initial voters.
     pub spares: u32,
-    /// Whether members without data may be added.
+    /// Whether witnesses (members without data) may be added.
     pub witnesses: bool,
-    /// Mean gap between requests about leadership.
+    /// The mean interval between leadership requests, in nanoseconds.
     pub lead_gap_ns: Ns,
 }
 
-/// Protocol levels; with everything at its default all nodes are of the newest, and messages do
-/// not travel as bytes.
+/// The protocol versions (levels) of the nodes in a mixed-version run. By default all nodes run the
+/// newest version and messages are not serialized.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionPlan {
-    /// Nodes that start with the level before the newest, ascending.
+    /// The nodes that start with the previous protocol version, in ascending order.
     pub old: Vec<u64>,
-    /// Mean gap between changes of level.
+    /// The mean interval between upgrades or downgrades, in nanoseconds.
     pub gap_ns: Ns,
-    /// Whether operators do what they were told not to: go back to a level that does not know
-    /// what is in the log, and skip an entry while some node does not know what a skip is.
+    /// Whether operators break the upgrade rules. They then downgrade to a level that cannot read
+    /// existing entries, and skip an entry while some node does not support skips.
     pub hostile: bool,
-    /// Whether healing ends with all nodes of the newest level. If not, that is so only where some
-    /// log needs it.
+    /// Whether all nodes are upgraded to the newest protocol version when fault injection ends.
+    /// Otherwise they are upgraded only if some log requires it.
     pub finish: bool,
 }
 
-/// Commands that no machine can apply; a gap of 0 for none.
+/// The rate of poison commands, which no state machine can apply.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PoisonPlan {
-    /// Mean gap between them.
+    /// The mean interval between poison commands in nanoseconds, or 0 for none.
     pub gap_ns: Ns,
 }
 
-/// Disks that are lost for good; a gap of 0 for none.
+/// The rate of permanent disk losses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplacePlan {
-    /// Mean gap between them. Only one node at a time is replaced.
+    /// The mean interval between disk losses in nanoseconds, or 0 for none. Only one node is
+    /// replaced at a time.
     pub gap_ns: Ns,
 }
 
-/// A majority that is lost; a gap of 0 for none.
+/// The timing of the permanent loss of a majority.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryPlan {
-    /// Mean time until it is. It happens once in a run.
+    /// The mean time until the majority is lost in nanoseconds, or 0 for never. This happens at
+    /// most once per run.
     pub gap_ns: Ns,
 }
 
-/// Limits that writes and reads meet at a node; all 0 for the system's own, which nobody reaches.
+/// A node's admission limits for writes and reads. With all fields at 0, the system uses its
+/// defaults, which the workload never reaches.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdmissionPlan {
-    /// Proposals accepted and not yet applied.
+    /// The maximum number of proposals that are accepted but not yet applied.
     pub proposals: u32,
-    /// Proposals of low priority, or kept by a candidate, that wait to be appended.
+    /// The maximum number of deferred proposals, which wait to be appended because they have low
+    /// priority or the node is a candidate.
     pub deferred: u32,
-    /// Their payload bytes.
+    /// The maximum payload bytes of deferred proposals.
     pub deferred_bytes: u64,
-    /// Open reads.
+    /// The maximum number of pending reads.
     pub reads: u32,
-    /// Entries committed and not applied before requests are refused.
+    /// The number of committed but unapplied entries at which new requests are rejected.
     pub apply_queue: u32,
-    /// Payload bytes of such entries.
+    /// The payload bytes of committed but unapplied entries at which new requests are rejected.
     pub apply_queue_bytes: u64,
-    /// Payload bytes handed to apply at once.
+    /// The maximum payload bytes passed to the state machine and not yet applied.
     pub apply_inflight_bytes: u64,
-    /// Entries held in memory; at least those of one append.
+    /// The maximum number of entries held in memory. It is raised to the size of one append if
+    /// necessary.
     pub tail_entries: u32,
-    /// How long proposals of low priority gather.
+    /// The time for which low-priority proposals are collected into a batch, in nanoseconds.
     pub batch_ns: Ns,
-    /// So many of them wait no longer.
+    /// The number of low-priority proposals at which a batch is appended without further delay.
     pub batch: u32,
-    /// Whether candidates keep proposals until their election is decided.
+    /// Whether a candidate buffers proposals until its election is decided.
     pub keep: bool,
 }
 
-/// Stores that fill up or fail; a gap of 0 for none.
+/// The rate of full stores and failed writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PressurePlan {
-    /// Mean gap between them.
+    /// The mean interval between these faults in nanoseconds, or 0 for none.
     pub gap_ns: Ns,
-    /// Mean time until there is room again.
+    /// The mean time until a full store has room again, in nanoseconds.
     pub full_mean_ns: Ns,
 }
 
-/// What transports say of peers; a gap of 0 for nothing.
+/// The rate at which the transport reports unreachable peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnreachablePlan {
-    /// Mean gap between reports.
+    /// The mean interval between reports in nanoseconds, or 0 for none.
     pub gap_ns: Ns,
 }
 
-/// Nodes that are taken out of service; a gap of 0 for none.
+/// The rate at which operators disable nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DisablePlan {
-    /// Mean gap between them.
+    /// The mean interval between requests to disable a node in nanoseconds, or 0 for none.
     pub gap_ns: Ns,
-    /// Longest time out of service.
+    /// The maximum time for which a node stays disabled, in nanoseconds.
     pub off_max_ns: Ns,
 }
 
-/// When snapshots are taken beside every so many entries; all 0 for never.
+/// Snapshot triggers other than the entry count, and the limit on transfers. With all fields at 0,
+/// there are no other triggers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PolicyPlan {
-    /// One is taken once the log has grown to so many times the size of the last.
+    /// A snapshot is taken when the log has grown to this multiple of the size of the last
+    /// snapshot.
     pub growth: u32,
-    /// Snapshots on their way to peers at once.
+    /// The maximum number of concurrent snapshot transfers to peers.
     pub sends: u32,
-    /// Mean gap between requests for one.
+    /// The mean interval between operator requests for a snapshot, in nanoseconds.
     pub ask_gap_ns: Ns,
 }
 
-/// Changes of membership with conditions; a gap of 0 for none.
+/// The rate and options of conditional membership changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConditionPlan {
-    /// Mean gap between them.
+    /// The mean interval between conditional changes in nanoseconds, or 0 for none.
     pub gap_ns: Ns,
-    /// Whether voters may drop their data.
+    /// Whether voters may be converted to witnesses.
     pub witnesses: bool,
-    /// Whether witnesses get an entry only once another voter than the leader holds its data.
+    /// Whether a witness receives an entry only after a voter other than the leader has stored its
+    /// data.
     pub after_copy: bool,
-    /// How many entries a peer may lack to count as ready.
+    /// The number of entries by which a peer may lag and still count as caught up.
     pub ready_lag: u32,
 }
 
-/// A group that is founded in the run; an index of 0 for one that was before.
+/// The parameters for bootstrapping the group during the run. If `index` is 0, the group already
+/// exists when the run starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FoundingPlan {
-    /// Where its log begins.
+    /// The index at which the group's log starts.
     pub index: u64,
-    /// The term it begins with.
+    /// The term in which the group's log starts.
     pub term: u64,
-    /// An operator comes to a node so long after its start at the latest.
+    /// The maximum delay between a node's start and its bootstrap by an operator, in nanoseconds.
     pub late_max_ns: Ns,
 }
 
-/// What clients do.
+/// The parameters of the client workload.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkPlan {
-    /// Clients.
+    /// The number of clients.
     pub clients: u32,
-    /// Keys.
+    /// The number of distinct keys.
     pub keys: u32,
-    /// Operations in all.
+    /// The total number of operations of all clients.
     pub ops: u32,
-    /// Mean think time.
+    /// The mean pause between a client's operations, in nanoseconds.
     pub think_mean_ns: Ns,
-    /// Size of a burst, 0 for none.
+    /// The number of operations in a burst, or 0 for no bursts.
     pub burst: u32,
-    /// A client gives up on an attempt after this long.
+    /// The time after which a client abandons an attempt, in nanoseconds.
     pub timeout_ns: Ns,
-    /// Longest payload padding in bytes.
+    /// The maximum padding added to a command, in bytes.
     pub padding: u32,
 }
 
@@ -320,99 +339,101 @@ pub struct WorkPlan {
 /// This struct never gains a field. Newer settings are in [`ExtendedPlan`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// Profile it was drawn from.
+    /// The name of the profile from which the plan was generated.
     pub profile: String,
-    /// Voters, ids 1 to this.
+    /// The number of initial voters. Their ids are 1 to this value.
     pub voters: u32,
-    /// Which stratum: `calm`, `single-axis`, `everything` or `swarm`.
+    /// The strategy by which the common kinds of fault were chosen: `calm` (none), `single-axis`
+    /// (one), `everything` (all) or `swarm` (a random subset).
     pub stratum: String,
-    /// Axes that are on, by name, in the order of [`AxisId::ALL`].
+    /// The names of the enabled kinds of fault, in the order of [`AxisId::ALL`].
     pub axes: Vec<String>,
-    /// Chaos ends after this much world time at the latest.
+    /// The maximum duration of the fault phase, in nanoseconds.
     pub chaos_ns: Ns,
-    /// The run ends as inconclusive after this many events.
+    /// The number of events after which the run ends as inconclusive.
     pub events_max: u64,
-    /// Whether only a random quorum is healed.
+    /// Whether only a random quorum is healed after the fault phase, rather than all nodes.
     pub heal_quorum_only: bool,
-    /// Whether faults begin at once rather than after the first leader.
+    /// Whether faults start immediately, rather than after the first election.
     pub chaos_from_start: bool,
-    /// Tunables.
+    /// The Raft settings.
     pub knobs: Knobs,
-    /// Network.
+    /// The message delays and network faults.
     pub net: NetPlan,
-    /// Disks.
+    /// The disk latencies and disk faults.
     pub disk: DiskPlan,
-    /// Timed faults.
+    /// The rates of clogs, partitions, crashes and pauses, and the clock drift.
     pub timed: TimedPlan,
-    /// Clients.
+    /// The client workload.
     pub work: WorkPlan,
-    /// Snapshots.
+    /// The snapshot frequency and snapshot faults.
     #[serde(default, skip_serializing_if = "is_default")]
     pub snapshots: SnapshotPlan,
-    /// Operators.
+    /// The rates of membership and leadership requests.
     #[serde(default, skip_serializing_if = "is_default")]
     pub operate: OperatePlan,
-    /// Protocol levels.
+    /// The nodes' protocol versions, and their upgrades and downgrades, in a mixed-version run.
     #[serde(default, skip_serializing_if = "is_default")]
     pub versions: VersionPlan,
-    /// Commands that no machine can apply.
+    /// The rate of commands that no state machine can apply.
     #[serde(default, skip_serializing_if = "is_default")]
     pub poison: PoisonPlan,
-    /// Lost disks.
+    /// The rate of permanent disk losses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub replace: ReplacePlan,
-    /// A lost majority.
+    /// The timing of the permanent loss of a majority.
     #[serde(default, skip_serializing_if = "is_default")]
     pub recovery: RecoveryPlan,
-    /// Limits at the door.
+    /// The admission limits for client requests.
     #[serde(default, skip_serializing_if = "is_default")]
     pub admission: AdmissionPlan,
-    /// Full stores.
+    /// The rate of full stores and failed writes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pressure: PressurePlan,
-    /// Reports of transports.
+    /// The rate at which the transport reports unreachable peers.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unreachable: UnreachablePlan,
-    /// Nodes out of service.
+    /// The rate at which operators disable nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub disable: DisablePlan,
-    /// Snapshots beside every so many entries.
+    /// The snapshot triggers other than the entry count.
     #[serde(default, skip_serializing_if = "is_default")]
     pub policy: PolicyPlan,
-    /// Changes with conditions.
+    /// The rate and options of conditional membership changes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub conditions: ConditionPlan,
-    /// The founding of the group.
+    /// The parameters for bootstrapping the group during the run.
     #[serde(default, skip_serializing_if = "is_default")]
     pub founding: FoundingPlan,
 }
 
 impl Plan {
-    /// All nodes: the first voters, then the spares.
+    /// Returns the total number of nodes: the initial voters plus the spares.
     #[must_use]
     pub const fn nodes(&self) -> u32 {
         self.voters + self.operate.spares
     }
 
-    /// Entries kept for members that lag, at most.
+    /// Returns the maximum number of entries that are retained for lagging members.
     #[must_use]
     pub fn retained_entries(&self) -> u64 {
         u64::from(self.snapshots.keep_entries).saturating_mul(4).max(64)
     }
 
-    /// Whether members come and go at random.
+    /// Returns whether the plan includes random membership changes.
     #[must_use]
     pub fn members_change(&self) -> bool {
         self.has(Axis::Membership) || self.has(Axis::ConditionalChanges)
     }
 
-    /// Whether `axis` is on.
+    /// Returns whether this plan enables the kind of fault `axis`.
     #[must_use]
     pub fn has(&self, axis: Axis) -> bool {
         self.is_on(axis.into())
     }
 
-    /// Returns whether `axis` is switched on. Unlike [`Plan::has`], this accepts newer axes too.
+    /// Returns whether this plan enables the kind of fault `axis`. Unlike [`Plan::has`], this also
+    /// accepts kinds for which [`Axis`] has no variant.
     #[must_use]
     pub fn is_on(&self, axis: AxisId) -> bool {
         self.axes.iter().any(|name| name == axis.name())

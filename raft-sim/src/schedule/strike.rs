@@ -1,161 +1,186 @@
-//! Faults that wait for their moment, and what can be wrong with one member alone.
+//! Faults that are triggered by protocol events, per-node overrides, and the optional checks of a
+//! strict run.
 //!
-//! Groups break when a change of members, a lost tail and a returning disk meet. Faults at random
-//! times seldom make such meetings, so these strike in the very step in which something happens.
+//! Many bugs need a coincidence, such as a membership change, a lost log suffix and a returning
+//! disk. Faults at random times rarely produce one, so triggered faults fire in the very step in
+//! which the chosen event occurs.
 
 use serde::{Deserialize, Serialize};
 
-/// Something that happens to a node in one step.
+/// A protocol event on a node that can trigger a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Moment {
-    /// It comes to lead.
+    /// The node becomes leader.
     Elected,
-    /// It writes a configuration.
+    /// The node writes a configuration entry.
     ChangeWritten,
-    /// It accepts a change of members or settings, or a transfer.
+    /// The node accepts a change of membership or settings, or a leadership transfer.
     OperationAccepted,
-    /// It accepts a client's command.
+    /// The node accepts a client command.
     ProposalAccepted,
-    /// It writes its vote for another node.
+    /// The node writes its vote for another node.
     VoteWritten,
-    /// It cuts its log.
+    /// The node truncates its log.
     TailCut,
-    /// It writes that a snapshot takes the place of its log.
+    /// The node writes a snapshot that replaces its log.
     SnapshotWritten,
-    /// It hands a snapshot to its machine.
+    /// The node passes a snapshot to its state machine for installation.
     InstallBegun,
 }
 
-/// What strikes.
+/// The fault that is injected on a node when a [`Moment`] occurs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Strike {
-    /// Its process is killed.
+    /// The node's process is killed.
     Kill,
-    /// It loses power: part of its open writes is gone, and so is all that it had sent.
+    /// The node loses power. Some of its pending writes and all of its in-flight messages are lost.
     PowerLoss,
     /// All nodes lose power.
     PowerLossOfAll,
-    /// It is cut off, and all that it had sent is lost.
+    /// The node is partitioned, and all of its in-flight messages are lost.
     CutOff,
-    /// It hears old messages again, perhaps of terms that are long over.
+    /// The node receives old messages again, possibly from much earlier terms.
     OldMessages,
-    /// All clients that think or pause turn to it at once, and do not think for a while.
+    /// All idle clients immediately send requests to the node, and skip their think time for a
+    /// while.
     Rush,
 }
 
-/// How one member differs from the others, throughout.
+/// A way in which one node differs from the others for the whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Oddity {
-    /// It has limits of its own: those of the plan divided by this, where they are limits of size.
+    /// The node's size limits are a fraction of those in the plan.
     Smaller {
-        /// By how much.
+        /// The divisor applied to the limits.
         by: u32,
     },
-    /// Its own options name other timeouts than the group's settings.
+    /// The timeouts in the node's own options differ from those in the group's settings.
     Timeouts {
-        /// Percent of the plan's.
+        /// The node's timeouts, as a percentage of those in the plan.
         percent: u32,
     },
-    /// Its state machine is on disk and outlives its process.
+    /// The node's state machine is durable and survives restarts.
     DurableMachine,
-    /// Its store never drops what it is allowed to drop.
+    /// The node's store never compacts its log, even when allowed to.
     KeepsAll,
-    /// Its store has room for a log of so many bytes, and its driver says when it is full.
+    /// The node's store has limited room for the log, and its driver reports when it is full.
     SmallStore {
-        /// So many.
+        /// The capacity of the store, in bytes.
         bytes: u64,
     },
-    /// Its limits of the log in bytes are its own.
+    /// The node has its own byte limits for its log.
     LogBytes(LogBytes),
-    /// Its driver does not look up the label of the last entry.
+    /// The node is started without being given the label (the number attached by the proposer) of
+    /// its last log entry.
     TellsNoLabel,
-    /// Its driver forgets to look up configurations and settings, unless it is told to.
+    /// The node's driver omits the configuration and settings entries when the node starts, until
+    /// an error prompts it to supply them.
     ForgetsMarks,
-    /// If its disk is lost, it is started with an empty one before the old one is removed.
+    /// If the node loses its disk, it restarts with an empty one before its old incarnation is
+    /// removed from the group.
     ComesUnannounced,
-    /// It has options of its own that no plan has a word for.
+    /// The node has option overrides that a plan cannot express.
     Tuned(Tuning),
-    /// Each install of a snapshot fails at the first attempt, and its driver says so.
+    /// The first attempt at each snapshot installation fails, and the driver reports the failure.
     FailsInstalls,
 }
 
-/// Options of one member; 0 leaves one as the plan has it.
+/// Option overrides for one node. A value of 0 keeps the option as the plan sets it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tuning {
-    /// Entries kept for members that lag.
+    /// The maximum number of entries retained for lagging members.
     pub retained_entries: u64,
-    /// So far behind it calls itself lagging.
+    /// The number of entries by which the node must be behind to report itself as lagging.
     pub lagging_entries: u64,
-    /// Entries that a member may lack to get a vote or the lead.
+    /// The number of entries by which a member may lag and still be promoted or receive leadership.
     pub ready_lag: u64,
-    /// Terms in its log.
+    /// The maximum number of distinct terms in the node's log.
     pub term_runs: u32,
-    /// It waits for an answer for less long than from one heartbeat to the next.
+    /// Whether the node's request timeout is shorter than the heartbeat interval.
     pub impatient: bool,
-    /// Its driver gives labels to proposals of low priority too.
+    /// Whether low-priority proposals on this node also get a label, which is a sequence number
+    /// attached to the entry.
     pub labels_all: bool,
 }
 
-/// Limits of one member's log in bytes.
+/// The byte limits of one node's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogBytes {
-    /// Payload kept below the newest snapshot.
+    /// The payload bytes retained before the newest snapshot.
     pub keep: u64,
-    /// Payload kept for members that lag, and behind a snapshot on its way to one.
+    /// The payload bytes retained for lagging members, and after a snapshot that is being sent to
+    /// one.
     pub retained: u64,
-    /// A snapshot is taken once the log has grown to so many times the size of the last; 0 for never.
+    /// A snapshot is taken when the log has grown to this multiple of the size of the last
+    /// snapshot. 0 disables this trigger.
     pub growth: u32,
 }
 
-/// What hangs without an error.
+/// A component of a node that can hang without reporting an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Hanging {
-    /// Writes to its disk do not end.
+    /// The disk: writes do not complete.
     Disk,
-    /// Its state machine does not go on.
+    /// The state machine: entries are not applied.
     Machine,
 }
 
-/// What a strict run is held to besides. A stored schedule keeps its verdict, since it names what it asks.
+/// An optional check of a strict run.
+///
+/// A schedule lists the checks that it enables, so adding a new check does not change the verdict
+/// of a stored schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Demand {
-    /// The age that a local answer states is that of the data, not of the last word from a leader.
+    /// The staleness that a local read reports must bound the age of the data, not merely the time
+    /// since the last message from a leader.
     DataAge,
-    /// A snapshot that was promised is taken, also where nothing was written since.
+    /// A snapshot request that was accepted must produce a snapshot, even if nothing is written
+    /// afterwards.
     PromisedSnapshots,
-    /// Slow is not dead: nothing is read or sent again and again while the first is on its way.
+    /// A slow disk or peer must not be treated as failed: a read or transfer is not repeated over
+    /// and over while the first attempt is in flight.
     Frugality,
-    /// A quorum has answered something that was said after a read came, before it is confirmed.
+    /// A read is confirmed only after a quorum has responded to a message that was sent after the
+    /// read arrived.
     ConfirmedReads,
-    /// Members that work and hear each other commit what clients ask for, if they are enough, also
-    /// while others are away.
+    /// A quorum of healthy, connected members must commit client requests, even while other members
+    /// are faulty.
     Progress,
-    /// Nobody waits for what cannot come: a sole voter stands at once, requests end with the machine
-    /// that they wait for, a read does not wait long for what is not committed, a promise runs out.
+    /// A node must not wait for something that cannot happen:
+    ///
+    /// - A sole voter starts its election immediately.
+    /// - Pending requests end when the state machine that they wait for fails.
+    /// - A read does not wait long for an uncommitted index.
+    /// - A vote promise expires.
     Promptness,
-    /// The log behind a snapshot is kept while it travels, and a member that is back gets one at once.
+    /// The entries after a snapshot are retained while it is being transferred, and a returning
+    /// member that needs a snapshot gets one immediately.
     Supply,
-    /// Who joins has no voice too early, data is let go of only when that is decided, and witnesses do
-    /// not get ahead of it.
+    /// A joining member does not vote too early, a member drops its data only after that change is
+    /// committed, and witnesses do not get ahead of the replicated data.
     Seats,
-    /// No more is on its way to a peer than it can hold, and the log is read back in pieces worth it.
+    /// No more data is in flight to a peer than it can hold, and the log is read from disk in
+    /// reasonably large batches.
     Portions,
-    /// What a node says of its lag, its lease and its hand-over is true.
+    /// A node's reported lag, lease state and leadership transfer state are accurate.
     Truth,
-    /// More is left as it is: a machine that failed alone stays so, members join among old releases and
-    /// return without their incarnation stated, and reads hang with their disk.
+    /// The simulator repairs less and avoids fewer situations:
+    ///
+    /// - A state machine that failed on only one node stays failed.
+    /// - Members join while old releases are running, and return without an explicit incarnation.
+    /// - Reads from a hanging disk hang too.
     Endurance,
-    /// A refusal has a true reason, what the leader knows to do harm is refused, and no voter waits for a
-    /// snapshot behind those who do not vote.
+    /// Every rejection gives a true reason, the leader rejects requests that it knows to be
+    /// harmful, and a voter never waits for a snapshot while non-voters are served first.
     Reasons,
 }

@@ -1,7 +1,8 @@
-//! Admission: which limits requests meet at a node, and what they say besides their command.
+//! Generates the `admission` axis: a node's request limits, and the priority, deadline and label of
+//! each request.
 //!
-//! Limits that nobody reaches are untested, so here they are narrow enough to be
-//! met by a few clients. Some deadlines have passed when the write arrives.
+//! The limits are small enough for a few clients to reach, because otherwise they would go
+//! untested. Some requests arrive with a deadline that has already passed.
 
 use crate::{
     random::stream::Stream,
@@ -13,7 +14,7 @@ use crate::{
     workload::terms::Terms,
 };
 
-/// Draws the limits.
+/// Samples the admission limits. `e` is the election timeout.
 pub(super) fn draw_admission(s: &mut Stream, e: Ns) -> AdmissionPlan {
     let (at_once, batch_ns) = (s.one_in(1, 3), s.log_uniform(e / 100, e));
     AdmissionPlan {
@@ -31,7 +32,8 @@ pub(super) fn draw_admission(s: &mut Stream, e: Ns) -> AdmissionPlan {
     }
 }
 
-/// Draws how each request is made. A stream of its own: what is written does not move with it.
+/// Samples each operation's priority and deadline, and whether it carries a sequence number (a
+/// label). This uses its own random stream, so that it does not affect the commands.
 pub(super) fn draw_terms(plan: &Plan, ops: &mut [ClientOp], s: &mut Stream) {
     if plan.admission == AdmissionPlan::default() {
         return;

@@ -1,8 +1,9 @@
-//! What a driver tells its node: that the store is full, that a peer cannot be reached, that an
-//! operator takes the node out of service.
+//! Generates the events that a driver reports to its node: a full store, an unreachable peer, and
+//! operator requests to disable the node or take a snapshot.
 //!
-//! Each of these ends again, mostly after a while and sometimes at once: the moment
-//! before the first word is on disk is the one that a node can get wrong.
+//! A full store or a disabled node always recovers, usually after a while but sometimes
+//! immediately. The immediate case tests the window before the first state change is durable, where
+//! bugs are likely.
 
 use crate::{
     random::stream::Stream,
@@ -15,10 +16,10 @@ use crate::{
     units::Ns,
 };
 
-/// A store that takes everything.
+/// The capacity level of a store that accepts all writes.
 pub(crate) const ROOMY: u8 = 2;
 
-/// Draws how often stores are full, and for how long.
+/// Samples how often stores are full and for how long. `e` is the election timeout.
 pub(super) fn draw_pressure(s: &mut Stream, e: Ns) -> PressurePlan {
     PressurePlan {
         gap_ns: s.log_uniform(4 * e, 40 * e),
@@ -26,17 +27,18 @@ pub(super) fn draw_pressure(s: &mut Stream, e: Ns) -> PressurePlan {
     }
 }
 
-/// Draws how often transports report.
+/// Samples how often the transport reports an unreachable peer.
 pub(super) fn draw_unreachable(s: &mut Stream, e: Ns) -> UnreachablePlan {
     UnreachablePlan { gap_ns: s.log_uniform(e, 20 * e) }
 }
 
-/// Draws how often nodes are taken out of service, and for how long.
+/// Samples how often nodes are disabled and for how long.
 pub(super) fn draw_disable(s: &mut Stream, e: Ns) -> DisablePlan {
     DisablePlan { gap_ns: s.log_uniform(8 * e, 60 * e), off_max_ns: s.log_uniform(2 * e, 30 * e) }
 }
 
-/// Draws when snapshots are taken beside every so many entries.
+/// Samples the snapshot policy: the growth trigger, the limit on concurrent transfers and the rate
+/// of operator requests.
 pub(super) fn draw_policy(s: &mut Stream, e: Ns) -> PolicyPlan {
     PolicyPlan {
         growth: s.below(3) as u32,
@@ -45,7 +47,8 @@ pub(super) fn draw_policy(s: &mut Stream, e: Ns) -> PolicyPlan {
     }
 }
 
-/// Draws when stores are full: one, or all of them, as when they share a device.
+/// Generates failed writes, and periods in which one store is full or all are, as when they share a
+/// device.
 pub(super) fn full_stores(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let nodes = u64::from(plan.nodes());
     let mut all = Vec::new();
@@ -66,7 +69,8 @@ pub(super) fn full_stores(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     all
 }
 
-/// Draws what transports say: to whoever leads mostly, and true in every second case.
+/// Generates reports of unreachable peers. Most go to the leader, and half of them name a peer that
+/// really is unreachable.
 pub(super) fn reports(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let nodes = u64::from(plan.nodes());
     let mut all = Vec::new();
@@ -79,13 +83,14 @@ pub(super) fn reports(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     all
 }
 
-/// Draws who is taken out of service when, and put back.
+/// Generates requests that shut a node down, or disable it and later enable it again.
 pub(super) fn disabled_nodes(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let e = plan.knobs.election_ns;
     let mut all = Vec::new();
     for at in times(plan, plan.disable.gap_ns, s) {
         let node = s.between(1, u64::from(plan.nodes()));
-        // A quarter is put back before the disk can have said a word.
+        // In a quarter of the cases, enable the node again so soon that the first change may not be
+        // durable yet.
         let (regrets, soon) = (s.one_in(1, 4), s.log_uniform(1_000, e / 10));
         let off = s.log_uniform(e / 2, plan.disable.off_max_ns);
         if s.one_in(1, 4) {
@@ -99,7 +104,7 @@ pub(super) fn disabled_nodes(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     all
 }
 
-/// Draws who is asked for a snapshot.
+/// Generates snapshot requests to random nodes.
 pub(super) fn snapshot_requests(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let times = times(plan, plan.policy.ask_gap_ns, s);
     let ask = |at| {

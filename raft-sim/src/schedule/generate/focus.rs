@@ -1,7 +1,8 @@
-//! Harsh runs about one matter, with little else going on.
+//! Runs of the `harsh` profile that focus on one scenario and have few other faults.
 //!
-//! Where half of all troubles are on, no leader stays for long and nothing lasts. What needs a long
-//! illness, a steady load or several steps in a row happens only in a run that is otherwise quiet.
+//! With half of all fault axes enabled, no leader or condition lasts long. Bugs that need a long
+//! outage, a steady load or a specific sequence of steps appear only in a run that is otherwise
+//! quiet.
 
 use crate::{
     random::stream::{Purpose, Stream},
@@ -14,21 +15,24 @@ use crate::{
     units::Ns,
 };
 
-/// What a run is about.
+/// The scenario on which a run focuses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Focus {
-    /// Troubles meet at one member and last: it is cut off, hangs, and its machine fails.
+    /// Several long faults hit one member together: it is partitioned, it hangs, and its state
+    /// machine fails.
     Sickness,
-    /// Many clients write much, with low priority and without a pause.
+    /// Many clients send large low-priority writes without pausing.
     Bulk,
-    /// An operator replaces voters, and waits for nothing.
+    /// An operator replaces voters without waiting for any step to finish.
     Haste,
-    /// Leaders fall while parts change, and clients rush to the next one.
+    /// Leaders are partitioned during changes of a member's role, and clients rush to the next
+    /// leader.
     Succession,
 }
 
 impl Focus {
-    /// That of a harsh run of `stratum`, if it has one, and what is drawn next.
+    /// Samples the focus of a `harsh` run. Returns it with the stream to use for related samples,
+    /// or `None` if the run has no focus. Only the `swarm` stratum can have one.
     pub(super) fn of(stratum: &str, seed: u64) -> Option<(Self, Stream)> {
         let mut s = Stream::new(seed, Purpose::FOCUS);
         let all = [Self::Sickness, Self::Bulk, Self::Haste, Self::Succession];
@@ -36,7 +40,7 @@ impl Focus {
         (stratum == "swarm").then_some((focus, s))
     }
 
-    /// Leaves few of `axes`, and adds those that it needs.
+    /// Drops most of the fault kinds in `axes` at random, and adds those that this scenario needs.
     pub(super) fn narrow(self, axes: &mut Vec<Axis>, s: &mut Stream) {
         axes.retain(|axis| s.one_in(1, 5) && !axis.excludes(Axis::Membership));
         axes.extend(match self {
@@ -51,7 +55,7 @@ impl Focus {
         });
     }
 
-    /// Moves the amounts of `plan`.
+    /// Adjusts the sizes and rates in `plan` for this scenario.
     pub(super) fn shape(self, plan: &mut Plan, s: &mut Stream) {
         let work = &mut plan.work;
         match self {
@@ -72,7 +76,8 @@ impl Focus {
             Self::Haste => {
                 plan.knobs.append_entries = s.between(1, 2) as u32;
                 plan.knobs.inflight_messages = 1;
-                // Each vote is needed, and there is always somebody new.
+                // Use few voters so that every vote matters, and enough spares that one is always
+                // available.
                 (plan.voters, plan.operate.spares) = (s.between(2, 3) as u32, 3);
             }
             Self::Succession => {
@@ -81,7 +86,8 @@ impl Focus {
             }
         }
         plan.disk.slow_node = plan.disk.slow_node.min(plan.voters.into());
-        // Clients last as long as the troubles, and other operators and cuts come seldom.
+        // Spread the client operations over the whole fault phase, and make unrelated operator
+        // requests and partitions rare.
         work.think_mean_ns = plan.chaos_ns / u64::from(work.ops.max(1)) * u64::from(work.clients);
         work.burst = 0;
         plan.operate.change_gap_ns *= 8;
@@ -90,7 +96,7 @@ impl Focus {
         plan.timed.partition_gap_ns *= 8;
     }
 
-    /// Draws its faults, as far as their axes are on.
+    /// Generates the faults of this scenario, omitting those of a kind that `plan` disables.
     pub(super) fn faults(self, plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
         let (axis, episode): (_, Episode) = match self {
             Self::Sickness => (Axis::Snapshots, sick_member),
@@ -111,7 +117,7 @@ impl Focus {
         all
     }
 
-    /// Gives clients' requests their terms.
+    /// Makes every write low-priority in the bulk scenario.
     pub(super) fn set_terms(self, plan: &Plan, ops: &mut [ClientOp]) {
         if self == Self::Bulk && plan.has(Axis::Admission) {
             ops.iter_mut().for_each(|op| op.with.low = !op.call.is_read());
@@ -119,14 +125,16 @@ impl Focus {
     }
 }
 
-/// Draws what happens from a time on.
+/// A function that generates one episode of a scenario, starting at a given time.
 type Episode = fn(&Plan, Ns, &mut Stream) -> Vec<(Ns, Fault)>;
 
 fn operator_request(at: Ns, what: Operation) -> (Ns, Fault) {
     (at, Fault::Operate { node: 0, what })
 }
 
-/// One member misses entries, and something of it hangs meanwhile and beyond. A spare has just joined.
+/// Generates an episode in which one member is partitioned and misses entries. Its disk or state
+/// machine may also hang until after the partition heals. If the member is a spare, it is first
+/// added as a learner.
 fn sick_member(plan: &Plan, at: Ns, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let (e, nodes) = (plan.knobs.election_ns, u64::from(plan.nodes()));
     let node = s.between(1, nodes);
@@ -148,8 +156,8 @@ fn sick_member(plan: &Plan, at: Ns, s: &mut Stream) -> Vec<(Ns, Fault)> {
     all
 }
 
-/// A spare is added and given its vote, the lead moves, and another voter is removed: each soon after the
-/// last, whatever became of that.
+/// Generates an episode that adds a spare, promotes it, transfers leadership and removes a voter.
+/// Each step follows soon after the previous one, regardless of its result.
 fn replacement(plan: &Plan, mut at: Ns, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let (e, nodes) = (plan.knobs.election_ns, u64::from(plan.nodes()));
     let member = s.between(u64::from(plan.voters).min(nodes - 1) + 1, nodes);
@@ -166,8 +174,9 @@ fn replacement(plan: &Plan, mut at: Ns, s: &mut Stream) -> Vec<(Ns, Fault)> {
     steps.into_iter().map(later).collect()
 }
 
-/// A voter is to be a witness, or to hold data again. The leader is cut off before it can say that this is
-/// decided, the voter is told to stand, and whoever is elected is rushed.
+/// Generates an episode that turns a voter into a witness, a learner or a full voter. The leader is
+/// partitioned before it can announce the commit, the affected member is asked to campaign, and
+/// clients rush to the next leader.
 fn leader_handover(plan: &Plan, at: Ns, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let (e, member) = (plan.knobs.election_ns, s.between(1, u64::from(plan.voters)));
     let what = match s.weighted(&[3, 1, 1]) {

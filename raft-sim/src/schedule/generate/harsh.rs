@@ -1,8 +1,8 @@
-//! The harsh profile: trouble that comes at the worst moment, to every member, and an operator who
-//! works on when all is mended.
+//! The `harsh` profile: faults timed to protocol events, faults on every member including late
+//! joiners, and operator requests that continue after healing.
 //!
-//! Where other profiles ask whether data is safe and clients are served, runs of this one are held
-//! to everything that is promised. Groups are small, since there each vote is needed.
+//! Other profiles check that data is safe and that clients are served. This one checks every
+//! guarantee of the system. Its clusters are mostly small, because then every vote matters.
 
 use crate::{
     random::stream::{Purpose, Stream},
@@ -21,10 +21,10 @@ use crate::{
     workload::kv::Command,
 };
 
-/// Weights of one to seven voters.
+/// The relative weights of clusters with one to seven voters.
 pub(super) const VOTERS: [u32; 7] = [16, 20, 36, 8, 15, 1, 4];
 
-/// All that a run can be held to.
+/// All optional checks that a strict run can enable.
 const DEMANDS: [Demand; 12] = [
     Demand::DataAge,
     Demand::PromisedSnapshots,
@@ -41,24 +41,25 @@ const DEMANDS: [Demand; 12] = [
 ];
 
 impl Plan {
-    /// Whether the run is drawn by the harsh profile.
+    /// Returns whether this plan belongs to the `harsh` profile.
     #[must_use]
     pub(crate) fn is_harsh(&self) -> bool {
         self.profile == ProfileId::Harsh.name()
     }
 
-    /// What the run of `seed` is about, if it is about one matter.
+    /// Returns the scenario on which the run of `seed` focuses, if any.
     pub(super) fn focus(&self, seed: u64) -> Option<Focus> {
         Focus::of(&self.stratum, seed).filter(|_| self.is_harsh()).map(|(focus, _)| focus)
     }
 
-    /// How many nodes timed faults may strike: the first voters, or also those who join later.
+    /// Returns the number of nodes that timed faults may target: all nodes in the `harsh` profile,
+    /// and otherwise only the initial voters.
     pub(super) fn fault_targets(&self) -> u32 {
         if self.is_harsh() { self.nodes() } else { self.voters }
     }
 }
 
-/// Draws what no other profile has.
+/// Generates the faults that are specific to the `harsh` profile. Returns none for other profiles.
 pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     if !plan.is_harsh() {
         return Vec::new();
@@ -83,14 +84,15 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     all
 }
 
-/// Whether the log of this run is limited in bytes, whether its entries are heavy, and what is drawn
-/// next.
+/// Samples whether the run limits its logs in bytes and whether its entries are large. Also returns
+/// the stream for related samples.
 fn in_bytes(seed: u64) -> (bool, bool, Stream) {
     let mut s = Stream::new(seed, Purpose::LOG_BYTES);
     (s.one_in(1, 4), s.one_in(1, 4), s)
 }
 
-/// Entries so heavy that a snapshot is due for their bytes before it is for their number.
+/// In some runs, makes entries so large that their bytes trigger a snapshot before their count
+/// does.
 pub(super) fn adjust_plan(plan: &mut Plan, seed: u64) {
     let (limited, heavy, _) = in_bytes(seed);
     if limited && heavy {
@@ -98,18 +100,20 @@ pub(super) fn adjust_plan(plan: &mut Plan, seed: u64) {
     }
 }
 
-/// Snapshots that travel in chunks, in every fourth run and where members are sick.
+/// Enables chunked snapshot transfers in a quarter of the runs with snapshots, and in those that
+/// focus on one unhealthy member.
 fn chunks(plan: &Plan, seed: u64) -> Option<(Ns, Fault)> {
     let mut s = Stream::new(seed, Purpose::CHUNKS);
     let some = s.one_in(1, 4) || plan.focus(seed) == Some(Focus::Sickness);
     let some = some && plan.has(Axis::Snapshots);
     let (bytes, window) = (s.log_uniform(8, 64) as u32, s.between(1, 4) as u32);
-    // A snapshot of heavy entries has no more chunks than another.
+    // Scale the chunk size with the entry size, so that the number of chunks stays about the same.
     let bytes = bytes * (plan.work.padding / 256).max(1);
     some.then_some((0, Fault::Chunks { bytes, window }))
 }
 
-/// Members whose installs fail, in every tenth run with snapshots.
+/// In a tenth of the runs with snapshots, makes the first attempt at each snapshot installation
+/// fail on every node.
 fn failed_installs(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     if !plan.has(Axis::Snapshots) || !Stream::new(seed, Purpose::INSTALLS).one_in(1, 10) {
         return Vec::new();
@@ -118,7 +122,8 @@ fn failed_installs(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     nodes.map(|node| (0, Fault::Unlike { node, how: Oddity::FailsInstalls })).collect()
 }
 
-/// Members with limits of their log in bytes, each with its own: a few entries' worth.
+/// In some runs, gives each member its own log limits in bytes, equivalent to a small number of
+/// entries.
 fn log_bytes(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     let (limited, heavy, mut s) = in_bytes(seed);
     if !limited || !plan.has(Axis::Snapshots) {
@@ -134,7 +139,8 @@ fn log_bytes(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     limits.collect()
 }
 
-/// Members unlike the others in every second run, and in some all with the same driver.
+/// Generates per-node overrides in half of the runs. In some runs, all nodes also share one unusual
+/// driver behaviour.
 fn node_overrides(plan: &Plan, leanings: Biases, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let (any, durable) = (s.one_in(1, 2), leanings.restarts);
     let drivers = [Oddity::KeepsAll, Oddity::TellsNoLabel, Oddity::ForgetsMarks];
@@ -157,7 +163,7 @@ fn node_overrides(plan: &Plan, leanings: Biases, s: &mut Stream) -> Vec<(Ns, Fau
             all.push((0, Fault::Unlike { node, how: Oddity::DurableMachine }));
         }
         all.extend(shared.map(|how| (0, Fault::Unlike { node, how })));
-        // A small store that drops nothing would be full for good.
+        // A small store that never compacts would stay full forever.
         let fits = shared != Some(Oddity::KeepsAll) || !matches!(how, Oddity::SmallStore { .. });
         if any && odd && fits {
             all.push((0, Fault::Unlike { node, how }));
@@ -166,15 +172,15 @@ fn node_overrides(plan: &Plan, leanings: Biases, s: &mut Stream) -> Vec<(Ns, Fau
     all
 }
 
-/// Disks that are slower than any timeout, seldom: all of them, and to the end.
+/// In one run out of 32, makes all disks about as slow as the election timeout for the whole run.
 fn slow_disks(plan: &Plan, s: &mut Stream) -> Option<(Ns, Fault)> {
     let e = plan.knobs.election_ns;
     let (slow, write_ns) = (s.one_in(1, 32), s.log_uniform(e / 4, 3 * e));
     slow.then_some((0, Fault::SlowDisks { write_ns }))
 }
 
-/// Disks and machines that hang, in every sixth run, and machines that fail alone: at any time, or
-/// when they go on.
+/// Generates hanging disks and state machines in a sixth of the runs. Also generates failures of a
+/// single node's state machine, at a random time or when a hang ends.
 fn hangs(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let e = plan.knobs.election_ns;
     let (hang, fail) = (s.one_in(1, 6), s.one_in(1, 12));
@@ -200,8 +206,9 @@ fn hangs(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     all
 }
 
-/// Disks that are lost for good, in every fourth run, and those of removed members that are wiped.
-/// Not where some members never come back, since nobody could replace them.
+/// Generates permanent disk losses in a quarter of the runs, and disk wipes of removed members in
+/// an eighth. Generates neither if only a quorum is healed, because the lost nodes could not be
+/// replaced.
 fn lost_disks(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let e = plan.knobs.election_ns;
     let (lost, wiped) = (s.one_in(1, 4), s.one_in(1, 8));
@@ -226,7 +233,7 @@ fn lost_disks(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     all
 }
 
-/// Faults bound to moments, in three of four runs.
+/// Generates faults that are triggered by protocol events, in three out of four runs.
 fn triggered_faults(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let e = plan.knobs.election_ns;
     let any = s.one_in(3, 4);
@@ -262,19 +269,19 @@ fn triggered_faults(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     all
 }
 
-/// What operators do when all is mended, in two of three runs. Not where some members never come
-/// back: who works on such a group may well lose it.
+/// Generates the operator requests that follow healing, in two out of three runs. Generates none if
+/// only a quorum is healed, because a membership change could then lose the quorum.
 fn maintenance(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let nodes = u64::from(plan.nodes());
     let busy = s.one_in(2, 3) && !plan.heal_quorum_only;
     let count = if busy { s.between(1, 8) } else { 0 };
     let mut all = Vec::new();
-    // Each operator has a few things that it never does.
+    // In each run, make a random subset of the request kinds very unlikely.
     let weights =
         [24, 12, 14, 8, 8, 6, 10, 10, 10, 8].map(|weight| if s.one_in(2, 3) { weight } else { 1 });
     let (mut member, mut kind) = (0, 0);
     for step in 0..count {
-        // Operators stay with a member, or with a matter.
+        // Often repeat the previous member or the previous kind of request.
         let (other, other_kind) = (s.between(1, nodes), s.weighted(&weights));
         (member, kind) = match s.weighted(&[2, 2, 1]) {
             1 if step > 0 => (member, other_kind),

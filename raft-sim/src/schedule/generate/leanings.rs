@@ -1,5 +1,7 @@
-//! What a harsh run leans to. Troubles that are drawn one by one seldom meet, so some runs have much of
-//! one matter: members that lag, witnesses, restarts, or leaders that nobody wants.
+//! Biases of a `harsh` run.
+//!
+//! Independently sampled faults rarely coincide. Some runs therefore emphasize a theme, such as
+//! lagging members, witnesses, restarts, or members with the lowest election priority.
 
 use crate::{
     random::stream::{Purpose, Stream},
@@ -12,25 +14,27 @@ use crate::{
     units::Ns,
 };
 
-/// Those of one run.
+/// The biases of one run.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Biases {
-    /// Snapshots are frequent and little log is kept, so that who was away needs one.
+    /// Snapshots are frequent and few entries are retained, so a member that was offline needs a
+    /// snapshot.
     lagging: bool,
-    /// Voters become witnesses, and data members again.
+    /// Voters are often converted to witnesses and back to full members.
     witnesses: bool,
-    /// Machines are on disk, and processes come and go.
+    /// State machines are durable, and processes restart often.
     pub(super) restarts: bool,
-    /// Operators take the wish to lead from members.
+    /// Operators set the election priority of members to zero.
     unwilling: bool,
-    /// Clients and drivers go to the limits of admission, with labels.
+    /// Clients and drivers reach the limits on accepted requests, and attach sequence numbers
+    /// (labels) to entries.
     admission: bool,
-    /// One disk after the other is lost, in a group that knows them all by their incarnations.
+    /// Disks are lost one after another, in a group that records the incarnation of every member.
     renewal: bool,
 }
 
 impl Biases {
-    /// Those of `seed`, and what is drawn next.
+    /// Samples the biases of `seed`. Also returns the stream for related samples.
     pub(super) fn of(seed: u64) -> (Self, Stream) {
         let mut s = Stream::new(seed, Purpose::LEANINGS);
         let leanings = Self {
@@ -44,7 +48,7 @@ impl Biases {
         (leanings, s)
     }
 
-    /// The axes that they need.
+    /// Returns the kinds of fault that must be enabled for these biases to have an effect.
     pub(super) fn axes(self) -> impl Iterator<Item = Axis> {
         let needs = [
             (self.lagging, Axis::Snapshots),
@@ -60,11 +64,11 @@ impl Biases {
     }
 }
 
-/// Moves the amounts of `plan` where its seed leans.
+/// Adjusts the rates in `plan` according to the biases of `seed`.
 pub(super) fn apply_biases(plan: &mut Plan, seed: u64) {
     let (leanings, mut s) = Biases::of(seed);
     let e = plan.knobs.election_ns;
-    // Operators work on in most runs, and they do so only where everybody comes back.
+    // Heal all nodes more often, because operator requests after healing require that.
     plan.heal_quorum_only &= s.one_in(1, 2);
     if leanings.lagging {
         plan.snapshots.every_entries = s.log_uniform(3, 24) as u32;
@@ -79,7 +83,8 @@ pub(super) fn apply_biases(plan: &mut Plan, seed: u64) {
     plan.conditions.witnesses |= leanings.witnesses;
 }
 
-/// Draws the limits of members that no plan has a word for, and what operators do where they lean.
+/// Generates the per-node option overrides, and the operator requests that the run's biases call
+/// for.
 pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     let (leanings, _) = Biases::of(seed);
     let mut s = Stream::new(seed, Purpose::TUNING);
@@ -120,7 +125,7 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     all
 }
 
-/// Whether an answer usually comes well within a heartbeat.
+/// Returns whether a typical round trip is much shorter than the heartbeat interval.
 fn is_quick(plan: &Plan) -> bool {
     let way = plan.net.delay_min_ns.saturating_add(plan.net.delay_mean_ns);
     way.saturating_mul(8) < plan.knobs.heartbeat_ns

@@ -1,8 +1,8 @@
-//! Operators: who changes the members, and who asks leaders to go, at which time.
+//! Generates operator requests that change the membership or the leadership.
 //!
-//! Requests are drawn without knowing what the cluster will look like then; many
-//! will be refused, and a refusal at the wrong moment is a case worth having. Weights favour
-//! changes that go somewhere: a spare is added more often than a voter is removed.
+//! Requests are generated without knowing the state of the cluster at that time. Many are therefore
+//! rejected, which is worth testing too. The weights favour changes that keep the group viable: for
+//! example, adding a spare is more likely than removing a voter.
 
 use crate::{
     random::stream::Stream,
@@ -14,13 +14,13 @@ use crate::{
     units::Ns,
 };
 
-/// Draws changes of membership and settings.
+/// Generates changes of membership and settings.
 pub(super) fn changes(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let asked = changes_of(plan, plan.operate.change_gap_ns, plan.operate.witnesses, s);
     asked.into_iter().map(|(at, what)| (at, Fault::Operate { node: 0, what })).collect()
 }
 
-/// Draws how often there are changes with conditions.
+/// Samples the rate and options of conditional changes. `e` is the election timeout.
 pub(super) fn draw_conditions(s: &mut Stream, e: Ns) -> ConditionPlan {
     ConditionPlan {
         gap_ns: s.log_uniform(4 * e, 40 * e),
@@ -30,7 +30,8 @@ pub(super) fn draw_conditions(s: &mut Stream, e: Ns) -> ConditionPlan {
     }
 }
 
-/// Draws where the log of a founded group begins, and how late operators come.
+/// Samples the position at which a bootstrapped group's log starts, and the maximum delay before a
+/// node is bootstrapped.
 pub(super) fn draw_founding(s: &mut Stream, e: Ns) -> FoundingPlan {
     FoundingPlan {
         index: s.between(1, 5),
@@ -39,7 +40,7 @@ pub(super) fn draw_founding(s: &mut Stream, e: Ns) -> FoundingPlan {
     }
 }
 
-/// Draws changes that state what they expect, or are forced.
+/// Generates membership changes that have a precondition or are forced.
 pub(super) fn conditional(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let ConditionPlan { gap_ns, witnesses, .. } = plan.conditions;
     let asked = changes_of(plan, gap_ns, witnesses, s);
@@ -92,7 +93,7 @@ fn changes_of(plan: &Plan, gap_ns: Ns, witnesses: bool, s: &mut Stream) -> Vec<(
     all
 }
 
-/// Draws requests about leadership.
+/// Generates leadership requests, such as transfers, campaigns and step-downs.
 pub(super) fn leadership(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let nodes = u64::from(plan.nodes());
     let mut all = Vec::new();
@@ -106,7 +107,7 @@ pub(super) fn leadership(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
         let (node, what) = match s.weighted(&[40, 8, 20, 12, 8, 12, 8]) {
             0 => (0, Operation::Transfer { to: if best { 0 } else { other }, replace }),
             1 => (0, Operation::CancelTransfer),
-            // 2 names the next term, which is what no number means as well.
+            // Double the value to skip 1, which would mean the next term just as 0 does.
             2 => (other, Operation::Campaign { ahead: ahead * 2 }),
             3 => (0, Operation::StepDown),
             4 => (other, Operation::ForgetLeader),
@@ -117,7 +118,8 @@ pub(super) fn leadership(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
         let regrets = s.one_in(1, 4) && matches!(what, Operation::Transfer { .. });
         all.push((at, Fault::Operate { node, what }));
         if regrets {
-            // A transfer is over so soon that only a request right behind it meets it.
+            // A transfer finishes quickly, so a cancellation must follow closely to find it in
+            // progress.
             all.push((soon, Fault::Operate { node: 0, what: Operation::CancelTransfer }));
         }
     }

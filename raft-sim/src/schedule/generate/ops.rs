@@ -1,8 +1,8 @@
-//! Client operations: who asks what, in which order.
+//! Generates the client workload.
 //!
-//! Each written value is unique in the run, so a read tells exactly which write it
-//! saw. Compare-and-set mostly expects a value that is likely to be there, or it would never take
-//! effect.
+//! Every written value is unique within the run, so a read identifies the write that it observed. A
+//! compare-and-set usually expects a recently written value, because otherwise it would almost
+//! never succeed.
 
 use crate::{
     random::stream::Stream,
@@ -15,10 +15,10 @@ use crate::{
     },
 };
 
-/// Values recently written to one key, newest last.
+/// The values most recently written to one key, newest last.
 type Recent = [u64; 4];
 
-/// Draws all operations, ordered by client and number.
+/// Generates all operations, sorted by client and sequence number.
 pub(crate) fn draw_ops(plan: &Plan, s: &mut Stream) -> Vec<ClientOp> {
     let clients = plan.work.clients.max(1);
     let keys = plan.work.keys.max(1);
@@ -28,7 +28,7 @@ pub(crate) fn draw_ops(plan: &Plan, s: &mut Stream) -> Vec<ClientOp> {
         let (client, number) = (serial % clients, serial / clients);
         let think_ns = draw_think(plan, number, s);
         let key = s.below(u64::from(keys)) as u32;
-        // Values count from 1 over the whole run; 0 never is one.
+        // Values are numbered from 1 across the whole run, so 0 is never a written value.
         let value = u64::from(serial) + 1;
         let call = draw_call(key, value, &mut recent[key as usize], s);
         ops.push(ClientOp {
@@ -44,9 +44,10 @@ pub(crate) fn draw_ops(plan: &Plan, s: &mut Stream) -> Vec<ClientOp> {
     ops
 }
 
-/// Draws how each read is asked for. A stream of its own: what is written does not move with it.
+/// Samples the consistency level and options of each read. This uses its own stream, so that it
+/// does not affect the operations themselves.
 pub(crate) fn draw_reads(plan: &Plan, ops: &mut [ClientOp], s: &mut Stream) {
-    // The first word decided about leases.
+    // Skip the first word, which the plan uses to decide whether leases are enabled.
     s.word();
     let election = plan.knobs.election_ns;
     for op in ops.iter_mut().filter(|op| op.call.is_read()) {
@@ -67,7 +68,8 @@ pub(crate) fn draw_reads(plan: &Plan, ops: &mut [ClientOp], s: &mut Stream) {
     }
 }
 
-/// Exponential pauses; with bursts a long pause before each burst and none inside it.
+/// Samples an exponentially distributed think time. With bursts, there is one long pause before
+/// each burst and none within it.
 fn draw_think(plan: &Plan, number: u32, s: &mut Stream) -> Ns {
     let pause = s.exponential(plan.work.think_mean_ns);
     let pause = match plan.work.burst {
@@ -92,7 +94,8 @@ fn draw_call(key: u32, value: u64, recent: &mut Recent, s: &mut Stream) -> Call 
             Call::Put { key, value }
         }
         2 => {
-            // After the rotation the newest value is at 2 and the oldest has wrapped to 3.
+            // After the rotation, the newest value is at index 2 and the oldest has wrapped to
+            // index 3.
             let old = recent[[2, 1, 0, 3][back]];
             recent[3] = value;
             Call::Cas { key, old: (!absent && old != 0).then_some(old), new: value }
@@ -136,7 +139,7 @@ mod tests {
                 assert!(value.is_none_or(|value| values.insert(value)), "value used twice");
             }
         }
-        // Of 20,000.
+        // There are 20,000 operations in total, so 1% is 200.
         for (count, percent) in counts.iter().zip([30, 45, 15, 5, 5]) {
             assert!(count.abs_diff(percent * 200) < 300, "{counts:?}");
         }

@@ -1,24 +1,25 @@
-//! Shapes of partitions, each reduced to the directed links it cuts.
+//! Generates partition shapes as sets of directed links to cut.
 //!
-//! Splits that any two nodes agree on are the easy ones. Raft's hard cases are one-way and partial:
-//! a leader that is heard but does not hear, a bridge between two halves, a ring in which every
-//! node sees another majority. Alquraan et al., OSDI 2018 (partial partitions).
+//! Symmetric, complete partitions are the easy case for Raft. The hard cases are one-way and
+//! partial: a leader that can send but not receive, a single node that bridges two halves, or a
+//! ring in which each node sees a different majority. See Alquraan et al., OSDI 2018, on partial
+//! partitions.
 
 use crate::random::stream::Stream;
 
-/// Directed links, ascending.
+/// A sorted list of directed `(from, to)` links.
 pub(crate) type Links = Vec<(u64, u64)>;
 
-/// A shape and its links. `Swizzle` is a sequence of cuts made of its nodes.
+/// The shape of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
-    /// One cut.
+    /// A single partition, with the name of its shape and the links that it cuts.
     Cut(&'static str, Links),
-    /// Nodes that are cut off one after the other and come back in another order.
+    /// Nodes that are isolated one after another and reconnected in a different order.
     Swizzle(Vec<u64>),
 }
 
-/// Draws a shape for nodes 1 to `n`; `None` for a single node.
+/// Samples a shape for nodes 1 to `n`. Returns `None` for a single node.
 pub(crate) fn draw_shape(n: u64, s: &mut Stream) -> Option<Shape> {
     let which = s.weighted(&[22, 20, 18, 12, 8, 7, 6, 4, 3]);
     if n < 2 {
@@ -26,7 +27,7 @@ pub(crate) fn draw_shape(n: u64, s: &mut Stream) -> Option<Shape> {
     }
     let mut nodes: Vec<u64> = (1..=n).collect();
     s.shuffle(&mut nodes);
-    // A proper, non-empty part of the nodes.
+    // Choose a non-empty proper subset of the nodes.
     let part = 1 + s.below(n - 1) as usize;
     let (left, right) = nodes.split_at(part);
     Some(match which {
@@ -42,13 +43,13 @@ pub(crate) fn draw_shape(n: u64, s: &mut Stream) -> Option<Shape> {
     })
 }
 
-/// All links from and to `node`.
+/// Returns all links from and to `node` among nodes 1 to `n`.
 pub(crate) fn isolate(node: u64, n: u64) -> Links {
     let others: Vec<u64> = (1..=n).filter(|other| *other != node).collect();
     both_ways(&[node], &others)
 }
 
-/// Two halves that meet in one node only.
+/// Returns a partition into two halves that can both reach the first node, but not each other.
 fn bridge(nodes: &[u64]) -> Shape {
     let (_, rest) = nodes.split_at(1);
     let (left, right) = rest.split_at(rest.len() / 2);
@@ -58,11 +59,12 @@ fn bridge(nodes: &[u64]) -> Shape {
     Shape::Cut("bridge", both_ways(left, right))
 }
 
-/// Every node reaches a majority, each another one: only neighbours in a ring are linked.
+/// Returns a partition in which only neighbours on a ring are connected, so that each node reaches
+/// a different majority.
 fn ring(nodes: &[u64]) -> Shape {
     let n = nodes.len();
     let majority = n / 2 + 1;
-    // Neighbours on each side, so that 2 * reach + 1 nodes are a majority.
+    // The number of neighbours on each side, chosen so that `2 * reach + 1` nodes are a majority.
     let reach = majority / 2;
     let mut links = Links::new();
     for a in 0..n {

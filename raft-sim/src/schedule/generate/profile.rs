@@ -23,7 +23,7 @@ pub enum ProfileId {
 }
 
 impl ProfileId {
-    /// All profiles.
+    /// All available profiles.
     pub const ALL: &'static [Self] =
         &[Self::Smoke, Self::Default, Self::Deep, Self::Soak, Self::Calm, Self::Harsh];
 
@@ -39,7 +39,8 @@ impl ProfileId {
         self.profile().name
     }
 
-    /// Returns the axes newer than [`Axis`](crate::schedule::plan::Axis) that are on in this profile.
+    /// Returns the kinds of fault that this profile enables among those for which
+    /// [`Axis`](crate::schedule::plan::Axis) has no variant.
     pub(super) const fn added_axes(self) -> &'static [AxisId] {
         match self {
             // Seed tokens of these profiles are in circulation, so this list stays empty.
@@ -57,22 +58,22 @@ impl FromStr for ProfileId {
     }
 }
 
-/// A profile: how long runs are, and from which strata.
+/// A named preset that determines the length of runs and their mix of faults.
 ///
 /// This struct never gains a field. Newer properties are methods of [`ProfileId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Profile {
-    /// Name for `--profile` and tokens.
+    /// The name used by `--profile` and in seed tokens.
     pub name: &'static str,
-    /// One line for people.
+    /// A one-line description for users.
     pub about: &'static str,
-    /// Client operations of a run.
+    /// The number of client operations in a run.
     pub ops: u32,
-    /// Chaos lasts at most this many election timeouts.
+    /// The maximum duration of the fault phase, in election timeouts.
     pub chaos_elections: u64,
-    /// Events after which a run is given up as inconclusive.
+    /// The number of events after which a run ends as inconclusive.
     pub events_max: u64,
-    /// Whether only the calm stratum is drawn.
+    /// Whether all runs of this profile are free of faults.
     pub calm: bool,
 }
 
@@ -128,7 +129,7 @@ pub const PROFILES: &[Profile] = &[
     },
 ];
 
-/// There is no profile of this name.
+/// The error returned when no profile has the given name. Its message lists the valid names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownProfile(pub String);
 
@@ -141,10 +142,10 @@ impl fmt::Display for UnknownProfile {
 
 impl core::error::Error for UnknownProfile {}
 
-/// The profile of this name.
+/// Returns the profile called `name`.
 ///
 /// # Errors
-/// Names the known ones.
+/// Returns [`UnknownProfile`] if there is no such profile.
 pub fn profile(name: &str) -> Result<&'static Profile, UnknownProfile> {
     name.parse().map(ProfileId::profile)
 }

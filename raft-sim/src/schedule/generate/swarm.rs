@@ -1,9 +1,9 @@
-//! From seed to plan: which troubles this run has, how much of each, and how large everything is.
+//! Generates the plan and the schedule of a run from a seed.
 //!
-//! Runs with all faults at once hide what only one of them would show, so each axis is on in half
-//! of the runs. Every number is drawn whether its axis is on or not: switching an axis by hand
-//! moves nothing else. Swarm testing (Groce et al., ISSTA 2012).
-//! The ranges are in `docs/FORMATS.md`.
+//! Enabling all faults at once hides bugs that a single kind of fault would reveal, so each common
+//! axis is enabled in about half of the runs. This is swarm testing (Groce et al., ISSTA 2012).
+//! Every parameter is sampled whether or not its axis is enabled, so forcing an axis on or off does
+//! not shift the other random values. The ranges are listed in `docs/FORMATS.md`.
 
 pub use super::profile::{PROFILES, Profile, ProfileId, UnknownProfile, profile};
 use crate::{
@@ -33,25 +33,25 @@ use crate::{
 const US: Ns = 1_000;
 const MS: Ns = 1_000_000;
 
-/// Draws the plan of `seed` under `profile`.
+/// Generates the plan for `seed` under `profile`.
 ///
 /// # Errors
-/// Names the known profiles if there is none of that name.
+/// Returns [`UnknownProfile`] if there is no such profile.
 pub fn plan(profile: &str, seed: u64) -> Result<Plan, UnknownProfile> {
     plan_with(profile, seed, &AxisChoice::default())
 }
 
-/// As [`plan`], with axes forced on or off. An axis that is forced on has the intensity that the
-/// seed drew for it.
+/// Generates a plan like [`plan`], with the axes in `choice` forced on or off. An axis that is
+/// forced on has the intensity that the seed sampled for it.
 ///
 /// # Errors
-/// Names the known profiles if there is none of that name.
+/// Returns [`UnknownProfile`] if there is no profile called `name`.
 pub fn plan_with(name: &str, seed: u64, choice: &AxisChoice) -> Result<Plan, UnknownProfile> {
     Ok(extended_plan(name.parse()?, seed, &choice.into()).base)
 }
 
-/// Generates all settings of the run of `seed` under the profile `id`, with the axes in `filter`
-/// forced on or off.
+/// Generates all settings of the run of `seed` under the profile `id`, with the kinds of fault in
+/// `filter` forced on or off.
 #[must_use]
 pub fn extended_plan(id: ProfileId, seed: u64, filter: &AxisFilter) -> ExtendedPlan {
     let (base, axes) = draw_base(id, seed);
@@ -61,7 +61,8 @@ pub fn extended_plan(id: ProfileId, seed: u64, filter: &AxisFilter) -> ExtendedP
     plan
 }
 
-/// Generates the newer settings as if all their axes were on. Each uses a stream of its own.
+/// Generates the settings that [`Plan`] has no field for, as if every kind of fault were enabled.
+/// Each setting uses its own random stream.
 #[cfg_attr(not(test), expect(unused_variables, reason = "only the tests have such a setting yet"))]
 fn draw_extension(seed: u64) -> PlanExtension {
     PlanExtension {
@@ -70,7 +71,8 @@ fn draw_extension(seed: u64) -> PlanExtension {
     }
 }
 
-/// Generates a plan as if all its axes were on, and the axes that `seed` selects.
+/// Generates a run's settings as if every kind of fault were enabled, and returns them with the
+/// kinds that `seed` selects.
 fn draw_base(id: ProfileId, seed: u64) -> (Plan, Vec<Axis>) {
     let (profile, is_harsh) = (id.profile(), id == ProfileId::Harsh);
     let mut s = Stream::new(seed, Purpose::PLAN);
@@ -78,7 +80,8 @@ fn draw_base(id: ProfileId, seed: u64) -> (Plan, Vec<Axis>) {
     let voters = draw_voters(&mut s, is_harsh);
     let election_ns = s.log_uniform(100 * MS, 300 * MS);
     let mut knobs = draw_knobs(&mut s, election_ns);
-    // A lease stands on promises that only check-quorum makes anybody give.
+    // Leases rely on voters promising not to elect another leader, which they do only with
+    // check-quorum.
     knobs.lease = Stream::new(seed, Purpose::READS).one_in(2, 3) && knobs.check_quorum;
     let net = draw_net(&mut s, election_ns);
     let disk = draw_disk(&mut s, election_ns, voters);
@@ -116,7 +119,8 @@ fn draw_base(id: ProfileId, seed: u64) -> (Plan, Vec<Axis>) {
     if let Some((focus, s)) = &mut focus {
         focus.narrow(&mut drawn_axes, s);
     }
-    // Operators of the harsh profile replace disks while members come and go.
+    // Drop kinds of fault that are incompatible with each other. The `harsh` profile allows disk
+    // replacement together with membership changes.
     let drawn = drawn_axes.clone();
     let excluding = |other: &&Axis| **other != Axis::Replace || !is_harsh;
     drawn_axes.retain(|axis| !drawn.iter().filter(excluding).any(|other| other.excludes(*axis)));
@@ -159,7 +163,8 @@ fn draw_base(id: ProfileId, seed: u64) -> (Plan, Vec<Axis>) {
     (plan, drawn_axes)
 }
 
-/// Draws the schedule of `plan` under `seed` for `system`.
+/// Generates the client operations and faults for `plan` from `seed`. The name `system` is recorded
+/// in the schedule.
 #[must_use]
 pub fn schedule(plan: Plan, seed: u64, system: &str) -> Schedule {
     extended_schedule(plan.into(), seed, system)
@@ -199,7 +204,9 @@ pub fn extended_schedule(plan: ExtendedPlan, seed: u64, system: &str) -> Schedul
     schedule
 }
 
-/// Which stratum, and the axes it has on. Draws the same number of words in every case.
+/// Chooses whether a run has none, one, all or a random subset of the common kinds of fault.
+/// Returns the name of that strategy and the chosen kinds. Always consumes the same number of
+/// random words.
 fn stratum(s: &mut Stream, calm: bool) -> (&'static str, Vec<Axis>) {
     let which = s.weighted(&[1, 2, 1, 12]);
     let common = Axis::common();
@@ -216,8 +223,8 @@ fn stratum(s: &mut Stream, calm: bool) -> (&'static str, Vec<Axis>) {
     }
 }
 
-/// The rare axes of this plan. Draws one word for each that there could ever be, those from
-/// `admission` on from `later`.
+/// Samples the rare axes of a plan. Consumes 16 words from each stream, so that adding an axis does
+/// not shift other values. The axes from `admission` onwards use `later`.
 fn rare_axes(s: &mut Stream, later: &mut Stream) -> Vec<Axis> {
     let (mut coins, mut more) = ([0; 16], [0; 16]);
     coins.fill_with(|| s.word());
@@ -227,7 +234,8 @@ fn rare_axes(s: &mut Stream, later: &mut Stream) -> Vec<Axis> {
     let tossed = first.into_iter().zip(coins).chain(last.into_iter().zip(more));
     let drawn = tossed.filter(|((_, of), coin)| sample::below(*coin, *of) == 0);
     let mut drawn: Vec<Axis> = drawn.map(|((axis, _), _)| axis).collect();
-    // A skip is what the older level lacks: without one, versions differ in little.
+    // The main feature that the older protocol version lacks is skipping an entry, so often add
+    // commands that no state machine can apply, which require a skip.
     if drawn.contains(&Axis::MixedVersions) && !drawn.contains(&Axis::Poison) && coins[15] & 1 == 0
     {
         drawn.push(Axis::Poison);
@@ -236,7 +244,8 @@ fn rare_axes(s: &mut Stream, later: &mut Stream) -> Vec<Axis> {
 }
 
 fn draw_versions(s: &mut Stream, e: Ns, voters: u32) -> VersionPlan {
-    // All of the older level, or about half; spares count too, and ids beyond them are dropped.
+    // Either all nodes or about half of them start with the older protocol version. This includes
+    // spare nodes; unused ids are dropped later.
     let all = s.one_in(1, 3);
     let old = (1..=u64::from(voters) + 3).filter(|_| s.one_in(1, 2) || all).collect();
     VersionPlan {
@@ -281,7 +290,7 @@ fn draw_snapshots(s: &mut Stream) -> SnapshotPlan {
 }
 
 fn draw_operate(s: &mut Stream, e: Ns, voters: u32) -> OperatePlan {
-    // Nine voters are the most a half may have.
+    // A voter set may have at most nine members.
     let spares = s.between(1, 3).min(u64::from(9_u32.saturating_sub(voters)).max(1)) as u32;
     OperatePlan {
         change_gap_ns: s.log_uniform(4 * e, 40 * e),
@@ -296,7 +305,7 @@ fn draw_net(s: &mut Stream, e: Ns) -> NetPlan {
     NetPlan {
         delay_min_ns: s.between(0, e / 20),
         delay_mean_ns: s.log_uniform(e / 100, e * 3 / 10),
-        // Bimodal delays in one of ten runs that have the axis on.
+        // One in ten runs with message delays enabled has bimodal delays.
         tail: if s.one_in(1, 10) { Chance(1 << 22) } else { Chance(0) },
         tail_min_ns: e,
         tail_max_ns: s.between(2 * e, 30 * e),
@@ -346,7 +355,7 @@ fn draw_timed(s: &mut Stream, e: Ns) -> TimedPlan {
     }
 }
 
-/// Up to 0.1 % in three of four runs, up to 5 % in the rest.
+/// Samples the maximum clock drift: up to 0.1% in three out of four runs, and up to 5% in the rest.
 fn draw_drift_bound(s: &mut Stream) -> u32 {
     let wide = s.one_in(1, 4);
     s.log_uniform(10_000, if wide { 50_000_000 } else { 1_000_000 }) as u32
@@ -355,8 +364,9 @@ fn draw_drift_bound(s: &mut Stream) -> u32 {
 fn draw_work(s: &mut Stream, ops: u32, e: Ns, chaos_ns: Ns) -> WorkPlan {
     let clients = s.between(1, 8) as u32;
     let keys = if s.one_in(1, 4) { 1 } else { s.between(2, 8) as u32 };
-    // Clients are busy for a drawn part of the chaos: too fast and a run is over before anything
-    // happened, too slow and its clients are still waiting at the end.
+    // Spread the operations over a random fraction of the fault phase. Clients that are too fast
+    // finish before any fault occurs, and clients that are too slow still have work left at the
+    // end.
     let busy = chaos_ns / 100 * s.between(20, 60);
     let think = busy / u64::from(ops.max(1)) * u64::from(clients);
     let burst = if s.one_in(1, 10) { s.between(16, 64) as u32 } else { 0 };
@@ -395,7 +405,7 @@ mod tests {
         assert!((1100..1300).contains(&count(&|p| p.voters == 5)));
         for axis in Axis::common() {
             let on = count(&|p| p.has(*axis));
-            // The plans that lose disks or a majority have no changes of membership.
+            // Plans with `replace` or `recovery` exclude membership changes.
             let fewest = if *axis == Axis::Membership { 1550 } else { 1700 };
             assert!((fewest..2050).contains(&on), "{} is on in {on} of 4000", axis.name());
         }
@@ -410,7 +420,8 @@ mod tests {
         }
         for axis in Axis::ALL.iter().skip_while(|axis| **axis != Axis::Admission) {
             let (on, of) = (count(&|p| p.has(*axis)), axis.rare().unwrap() as usize);
-            // Not in calm plans, and in those with a single axis only where no other rare one is.
+            // A rare kind of fault never appears in a fault-free (`calm`) run, and a `single-axis`
+            // run has at most one.
             let most = 4000 * 15 / 16 / of;
             assert!((most * 3 / 4..most * 6 / 5).contains(&on), "{} is on in {on}", axis.name());
         }

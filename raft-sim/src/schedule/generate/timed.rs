@@ -1,8 +1,8 @@
-//! Timed faults: when each begins, whom it hits, how long it lasts.
+//! Generates timed faults: their start times, targets and durations.
 //!
-//! Each axis draws from its own stream, so switching one off leaves the times of the
-//! others. A budget keeps a majority of processes up unless the plan allows losing it: liveness
-//! can only be owed while a quorum could be alive.
+//! Each axis uses its own random stream, so disabling one does not move the faults of another.
+//! Crashes keep a majority of the nodes running unless the plan allows quorum loss, because
+//! progress can only be expected while a quorum is up.
 
 use crate::{
     random::stream::{Purpose, Stream},
@@ -19,10 +19,11 @@ use crate::{
     units::Ns,
 };
 
-/// Most faults of one axis in a run: a bound on the schedule's size, far above what is drawn.
+/// The maximum number of faults of each kind in one run. It bounds the size of a schedule, and is
+/// far above what any profile generates.
 const FAULTS_MAX: usize = 1 << 17;
 
-/// Draws all timed faults, ordered by time; ids count from 1.
+/// Generates all timed faults, sorted by time and numbered from 1.
 pub(crate) fn draw_faults(plan: &Plan, seed: u64) -> Vec<TimedFault> {
     let mut all: Vec<(Ns, Fault)> = Vec::new();
     all.extend(partitions(plan, &mut Stream::new(seed, Purpose::PARTITION)));
@@ -47,7 +48,7 @@ pub(crate) fn draw_faults(plan: &Plan, seed: u64) -> Vec<TimedFault> {
     (1..).zip(all).map(|(id, (at_ns, fault))| TimedFault { id, at_ns, fault }).collect()
 }
 
-/// Draws who is healed: everyone, or a random smallest quorum. Ascending.
+/// Chooses the nodes to heal, in ascending order: either all nodes or a random minimal quorum.
 pub(crate) fn draw_core(plan: &Plan, s: &mut Stream) -> Vec<u64> {
     let mut nodes: Vec<u64> = (1..=u64::from(plan.voters)).collect();
     s.shuffle(&mut nodes);
@@ -60,7 +61,7 @@ pub(crate) fn draw_core(plan: &Plan, s: &mut Stream) -> Vec<u64> {
     nodes
 }
 
-/// Draws each node's clock rate error.
+/// Samples the clock drift of each node, in parts per billion.
 pub(crate) fn draw_drift(plan: &Plan, s: &mut Stream) -> Vec<i64> {
     let bound = u64::from(plan.timed.drift_ppb);
     (0..plan.fault_targets())
@@ -68,7 +69,8 @@ pub(crate) fn draw_drift(plan: &Plan, s: &mut Stream) -> Vec<i64> {
         .collect()
 }
 
-/// Times of a process with exponential gaps of this mean, within the chaos.
+/// Samples the times of a Poisson process with mean interval `gap_ns` within the fault phase.
+/// Returns none if `gap_ns` is 0.
 pub(super) fn times(plan: &Plan, gap_ns: Ns, s: &mut Stream) -> Vec<Ns> {
     let mut at = Vec::new();
     if gap_ns == 0 {
@@ -85,12 +87,13 @@ pub(super) fn times(plan: &Plan, gap_ns: Ns, s: &mut Stream) -> Vec<Ns> {
     at
 }
 
-/// Chaos from the start, or after a leader had time to be elected.
+/// Returns the earliest fault time: either 0, or late enough for a first leader to be elected.
 fn first_fault_ns(plan: &Plan) -> Ns {
     if plan.chaos_from_start { 0 } else { 3 * plan.knobs.election_ns }
 }
 
-/// Faults that begin at the very end would be healed before they hurt.
+/// Returns the latest fault time. A fault that started later would be healed before it had any
+/// effect.
 pub(super) fn last_fault_ns(plan: &Plan) -> Ns {
     plan.chaos_ns.saturating_sub(plan.knobs.election_ns)
 }
@@ -99,7 +102,8 @@ fn partitions(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let mut faults = Vec::new();
     let t = &plan.timed;
     let n = u64::from(plan.fault_targets());
-    // A gap is counted from the end of the partition before, so that they rarely overlap.
+    // Measure each interval from the end of the previous partition, so that partitions rarely
+    // overlap.
     let mut ended = 0;
     for at_ns in times(plan, t.partition_gap_ns, s) {
         let at_ns = at_ns.saturating_add(ended);
@@ -124,7 +128,7 @@ fn partitions(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     faults
 }
 
-/// Cuts `nodes` off one after the other; each comes back at its own moment.
+/// Isolates `nodes` one after another, and reconnects each at its own random time.
 fn swizzle(
     nodes: &[u64],
     n: u64,
@@ -137,7 +141,7 @@ fn swizzle(
     let mut cuts = Vec::new();
     for (i, node) in (0..).zip(nodes) {
         let begins = at_ns.saturating_add(i * step);
-        // Never for nothing, and never beyond the whole.
+        // Each cut has a non-zero duration and ends within the overall period.
         let for_ns = s.between(step.max(1), (for_ns - i * step).max(step).max(1));
         let links = isolate(*node, n);
         cuts.push((
@@ -148,7 +152,7 @@ fn swizzle(
     cuts
 }
 
-/// Who is down until when.
+/// The time until which each node is down, used to limit concurrent crashes.
 struct Budget {
     until: Vec<Ns>,
     most_down: usize,
@@ -170,7 +174,7 @@ impl Budget {
         self.down(at) + count <= self.most_down
     }
 
-    /// A node that is up.
+    /// Chooses a random node that is running at time `at`.
     fn pick(&self, at: Ns, s: &mut Stream) -> Option<u64> {
         let up: Vec<u64> = (1..)
             .zip(&self.until)
@@ -188,7 +192,7 @@ impl Budget {
     }
 }
 
-/// Kinds of crashes, in the order of their weights.
+/// The kinds of crashes, in the same order as their weights.
 const CRASH_KINDS: [&str; 5] = ["kill", "power-loss", "during-recovery", "rolling", "all"];
 
 fn crashes(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
@@ -199,7 +203,8 @@ fn crashes(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let weights = [if t.kill { 45 } else { 0 }, if t.power_loss { 35 } else { 0 }, 10, 5, 5];
     for at in times(plan, t.crash_gap_ns, s) {
         let kind = CRASH_KINDS[s.weighted(&weights)];
-        // Where both are possible, a crash of another kind is either.
+        // If the plan allows both kills and power losses, the compound kinds use either with equal
+        // probability.
         let power = t.power_loss && (!t.kill || s.one_in(1, 2));
         let down_ns = draw_down(plan, s);
         let again_ns = s.log_uniform(plan.knobs.election_ns / 100, plan.knobs.election_ns);
@@ -220,7 +225,8 @@ fn crashes(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
                 }
             }
             ("rolling", _) if budget.may_crash(1, at) && budget.down(at) == 0 => {
-                // One after the other, each back for an election timeout before the next goes.
+                // Restart the nodes in turn. Each is back for one election timeout before the next
+                // goes down.
                 let mut at = at;
                 for node in 1..=n {
                     let down_ns = down_ns.min(5 * plan.knobs.election_ns);
@@ -262,7 +268,8 @@ fn kill(node: u64, down_ns: Ns, again_after_ns: Ns) -> Fault {
     Fault::Kill { node, down_ns, again_after_ns }
 }
 
-/// Back at once in 30 of 100, else log-uniform from a tenth of an election timeout.
+/// Samples a downtime: 0 in 30% of cases, and otherwise log-uniform from a tenth of an election
+/// timeout up to the plan's maximum.
 fn draw_down(plan: &Plan, s: &mut Stream) -> Ns {
     let at_once = s.one_in(30, 100);
     let down = s.log_uniform(plan.knobs.election_ns / 10, plan.timed.down_max_ns);
@@ -276,7 +283,8 @@ fn cluster_power(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     times(plan, plan.timed.cluster_power_gap_ns, s)
         .into_iter()
         .map(|at| {
-            // Power comes back for all; processes start within two election timeouts.
+            // Power returns to all nodes together, and their processes start within two election
+            // timeouts.
             let back = s.log_uniform(e / 10, 5 * e);
             let down_ns = nodes.iter().map(|_| back + s.below(2 * e)).collect();
             (at, Fault::PowerLoss { nodes: nodes.clone(), down_ns })
@@ -290,7 +298,8 @@ fn clogs(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     if links == 0 || plan.timed.clog_gap_ns == 0 {
         return Vec::new();
     }
-    // The gap is one link's; all links together clog that much more often, within reason.
+    // The plan's interval is per link. Divide it by the number of links, but keep it at one
+    // election timeout or more.
     let gap_ns = (plan.timed.clog_gap_ns / links).max(plan.knobs.election_ns);
     times(plan, gap_ns, s)
         .into_iter()
@@ -315,7 +324,7 @@ fn lost_majority(plan: &Plan, s: &mut Stream) -> Option<(Ns, Fault)> {
     let voters = u64::from(plan.voters);
     let mut nodes: Vec<u64> = (1..=voters).collect();
     s.shuffle(&mut nodes);
-    // The fewest without whom there is no quorum, or more; somebody is left.
+    // Lose at least enough nodes to break the quorum, but leave at least one survivor.
     let fewest = voters.div_ceil(2);
     let lost = s.between(fewest, (voters - 1).max(fewest));
     nodes.truncate(lost as usize);

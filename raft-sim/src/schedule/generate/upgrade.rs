@@ -1,9 +1,8 @@
-//! Upgrades and downgrades: which node is started with which protocol level, and when.
+//! Generates upgrades and downgrades of the protocol level.
 //!
-//! Operators go through a cluster one node at a time, forwards and sometimes back
-//! again, and now and then do a single node. Whether a step back is one that the manual allows
-//! depends on what is in the logs by then, so the world decides; a few are told to go back all the
-//! same.
+//! Operators upgrade or downgrade either a single node or the whole cluster, one node at a time.
+//! Whether a downgrade is allowed depends on the logs at that time, so the simulator decides this
+//! during the run. A few downgrades are marked to proceed regardless.
 
 use raft_core::Options;
 
@@ -17,12 +16,12 @@ use crate::{
     units::Ns,
 };
 
-/// What an operator sets out to do.
+/// The kinds of rollout, as indexes into their weights. The fourth kind downgrades one node.
 const ALL_UP: usize = 0;
 const ALL_DOWN: usize = 1;
 const ONE_UP: usize = 2;
 
-/// Draws changes of protocol level.
+/// Generates the upgrades and downgrades of nodes' protocol versions, with their times.
 pub(super) fn levels(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let e = plan.knobs.election_ns;
     let mut all = Vec::new();
@@ -38,7 +37,7 @@ pub(super) fn levels(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
         }
         let mut at = at;
         for node in nodes {
-            // One after the other, most of them slowly enough that the cluster catches up.
+            // Restart the nodes in turn, usually slowly enough for the cluster to catch up.
             let down_ns = s.log_uniform(e / 20, 2 * e);
             let pause = s.log_uniform(e / 10, 5 * e);
             if at >= last_fault_ns(plan) {
