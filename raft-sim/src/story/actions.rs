@@ -1,4 +1,4 @@
-//! What each event of a trace means for the protocol, in words.
+//! Translates each event of a trace into protocol-level actions, described in words.
 
 use std::collections::BTreeMap;
 
@@ -15,86 +15,86 @@ use crate::{
     units::Ns,
 };
 
-/// Kinds of deeds; what a reader needs differs by them.
+/// The kind of an action, which determines how relevant it is to a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// A node starts for the first time.
     Start,
-    /// A node starts again.
+    /// A node restarts.
     Restart,
-    /// Something is done to the cluster.
+    /// A fault is injected.
     Fault,
-    /// All faults end.
+    /// All faults are healed.
     Heal,
-    /// A node asks for an election.
+    /// A node starts an election or a Pre-Vote round.
     Campaign,
-    /// A node votes for another.
+    /// A node votes for another node.
     Vote,
-    /// A node comes to lead.
+    /// A node becomes leader.
     Win,
-    /// A node leads no more.
+    /// A leader steps down.
     StepDown,
-    /// A node follows another.
+    /// A node starts following a leader.
     Follow,
-    /// What must never happen, whatever the rule that is broken in the end.
+    /// A node does something that Raft forbids, whether or not that is the reported violation.
     Illegal,
-    /// A message says what is not on disk yet.
+    /// A node sends a message that asserts state that is not yet durable.
     UnpersistedClaim,
-    /// A leader writes an entry.
+    /// A leader appends an entry.
     Write,
-    /// A follower takes an entry.
+    /// A follower appends an entry.
     Store,
-    /// A log loses its end.
+    /// A node truncates its log.
     Truncate,
-    /// Entries are on disk.
+    /// Entries become durable.
     Disk,
     /// Entries are committed.
     Commit,
-    /// Entries go to the state machine.
+    /// Entries are passed to the state machine.
     ApplyRequest,
     /// Entries are applied.
     Apply,
-    /// A client begins or ends an operation.
+    /// A client operation starts or ends.
     Client,
-    /// A message that is much older than others, or a copy.
+    /// A message arrives after a long delay, or is a duplicate.
     DelayedMessage,
-    /// What set the event off.
+    /// The input that triggered the event.
     Cause,
 }
 
-/// One thing that happened.
+/// One protocol-level action within an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Action {
-    /// Place of its event among the trace's lines.
+    /// The index of the event in the trace.
     pub(super) place: usize,
     pub(super) at: Ns,
-    /// Whose it is; 0 if the text is a whole sentence.
+    /// The node that acts, or 0 if `text` is a complete sentence.
     pub(super) node: u64,
-    /// The node led when it did this.
+    /// Whether the node was the leader when it acted.
     pub(super) led: bool,
     pub(super) kind: Kind,
-    /// Log indexes it is about; 0 for none.
+    /// The first and last log index involved, or zeros for none.
     pub(super) entries: (u64, u64),
-    /// Term it is about; 0 for none.
+    /// The term involved, or 0 for none.
     pub(super) term: u64,
-    /// Operation of a client it is about.
+    /// The client operation involved, if any.
     pub(super) operation: Option<u64>,
-    /// What follows the name of the node.
+    /// The description, which follows the node's name in a sentence.
     pub(super) text: String,
 }
 
-/// Reads a trace from its begin.
+/// A reader that turns the lines of a trace, in order, into actions.
 pub(super) struct Narrator<'a> {
     schedule: &'a Schedule,
-    /// The cluster after the last event that was told.
+    /// The state of the cluster after the last processed event.
     pub(super) cluster: Cluster,
-    /// Place of the event that sent the message of the last event, if it was one.
+    /// The trace index of the matching send, if the last event delivered a message.
     pub(super) sent: Option<usize>,
     clients: Clients<'a>,
     place: usize,
-    /// The node of this event led before it.
+    /// Whether the current event's node was the leader before the event.
     led: bool,
-    /// What each machine was given, up to which entry.
+    /// The last index passed to each node's state machine.
     apply_requested: BTreeMap<u64, u64>,
     actions: Vec<Action>,
 }
@@ -113,13 +113,14 @@ impl<'a> Narrator<'a> {
         }
     }
 
-    /// Everything that the next event of the trace meant.
+    /// Processes the next line of the trace and returns its actions.
     pub(super) fn next(&mut self, line: &Line) -> Vec<Action> {
         let before = self.cluster.node(line.n);
         let origin = self.cluster.take(self.place, line);
         self.sent = origin.map(|origin| origin.line);
         self.led = before.role == "Leader" && line.ev != "boot";
-        // Without a word of it, a machine may also begin anew or from a snapshot.
+        // A restart or an installed snapshot changes the applied index without an apply note in the
+        // trace.
         let applied = self.cluster.node(line.n).applied;
         let apply_requested = self.apply_requested.entry(line.n).or_default();
         *apply_requested = if line.ev == "boot" { applied } else { applied.max(*apply_requested) };
@@ -136,7 +137,7 @@ impl<'a> Narrator<'a> {
         core::mem::take(&mut self.actions)
     }
 
-    /// What the schedule has for operation `op`, if that is sure.
+    /// Returns the scheduled client operation that corresponds to `op`, if it can be identified.
     pub(super) fn planned(&self, op: u64) -> Option<&'a ClientOp> {
         self.clients.planned(op)
     }
@@ -161,7 +162,7 @@ impl<'a> Narrator<'a> {
         self.add(line, kind, text).node = 0;
     }
 
-    /// What set the event off.
+    /// Adds the action that describes the event's trigger.
     fn event(&mut self, line: &Line, before: &NodeNow, origin: Option<Origin>) {
         let word = |name: &str| line.rest.get(name).and_then(Value::as_u64).unwrap_or(0);
         match line.ev.as_str() {
@@ -302,7 +303,8 @@ impl<'a> Narrator<'a> {
                 };
                 self.add(line, kind, text).entries = (old + 1, new);
             } else if new < old && same >= old && kind == Kind::Disk {
-                // The log is the same: it is written over, and nothing is lost.
+                // The durable index dropped but the log is unchanged, so the entries are being
+                // rewritten rather than lost.
                 let text = format!("rewrites {} on its disk", words::entries(new + 1, old));
                 self.add(line, kind, text).entries = (new + 1, old);
             } else if new < old && same >= old {
@@ -410,7 +412,8 @@ impl<'a> Narrator<'a> {
         }
     }
 
-    /// What an operator asks for when all is mended; the trace has it as the program prints it.
+    /// Describes an operator request issued after healing. The trace records it in its `Debug`
+    /// form.
     fn operator_request(&self, note: &str) -> Option<String> {
         let asked = note.strip_prefix("an operator asks for ")?;
         let (asked, accepted) = asked.rsplit_once(": ")?;
@@ -424,7 +427,7 @@ impl<'a> Narrator<'a> {
     }
 }
 
-/// Whether a snapshot arrives.
+/// Returns whether the event delivers a snapshot.
 fn is_snapshot(line: &Line) -> bool {
     let kind = line.rest.get("kind").and_then(Value::as_str).unwrap_or("");
     line.ev == "snapshot-arrives" || matches!(kind, "snapshot" | "install-meta")
@@ -464,7 +467,8 @@ fn describe_note(note: &str) -> String {
     }
 }
 
-/// `PowerLoss strikes n1` as `power loss strikes n1`.
+/// Converts camel case to lowercase words, for example `PowerLoss strikes n1` to
+/// `power loss strikes n1`.
 fn split_camel_case(note: &str) -> String {
     let mut text = String::new();
     for c in note.chars() {

@@ -1,24 +1,24 @@
-//! What of a run matters for its failure.
+//! Selects the events of a run that are relevant to its failure.
 //!
-//! The broken rule names nodes, terms, log indexes and operations. What happened to these counts
-//! most, then who led and why, then what was done to the cluster; the ordinary course of things
-//! counts nothing.
+//! A failure message mentions nodes, terms, log indexes and operations. Actions that involve these
+//! get the highest weights, along with elections and injected faults. Routine protocol activity
+//! gets a low weight and is left out of a short explanation.
 
 use super::actions::{Action, Kind};
 use crate::oracle::OracleId;
 
-/// Why a run failed, as far as a story needs it.
+/// The failure that an explanation leads up to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The broken rule; none if the system panicked.
+    /// The oracle that reported the violation, or `None` if the system panicked or hung.
     pub oracle: Option<OracleId>,
-    /// Number of the event.
+    /// The number of the event at which the failure was detected.
     pub event: u64,
-    /// The evidence, in a sentence.
+    /// The failure message.
     pub reason: String,
 }
 
-/// What the evidence is about.
+/// The nodes, terms, indexes, operations and keys that a failure message mentions.
 #[derive(Debug, Default)]
 pub(super) struct Relevance {
     nodes: Vec<u64>,
@@ -30,17 +30,18 @@ pub(super) struct Relevance {
     faults: usize,
 }
 
-/// A run with more faults than this was not shrunk: most of them have nothing to do with it.
+/// A run with more faults than this is assumed not to be shrunk, so that most of its faults are
+/// irrelevant.
 const FEW_FAULTS: usize = 12;
 
 impl Relevance {
-    /// Reads the evidence: `n3`, `term 4`, `4/17`, `operation 7`, `read 7`, and bare numbers, which
-    /// are indexes.
+    /// Extracts references such as `n3`, `term 4`, `4/17`, `operation 7` and `read 7` from the
+    /// failure message. Other numbers are taken to be log indexes.
     pub(super) fn of(failure: &Failure) -> Self {
         let mut relevance = Self { oracle: failure.oracle, ..Self::default() };
         let mut before = "";
         let split = |c: char| !c.is_ascii_alphanumeric() && c != '/';
-        // What a panic says may be anything; only who panicked is sure.
+        // A panic message is arbitrary text, so use only the node name at its start.
         let words = if failure.oracle.is_some() { usize::MAX } else { 1 };
         for word in failure.reason.split(split).filter(|word| !word.is_empty()).take(words) {
             let number = word.parse::<u64>().ok();
@@ -54,7 +55,7 @@ impl Relevance {
                     "term" => relevance.terms.push(number),
                     "operation" | "read" | "ticket" => relevance.operations.push(number),
                     "key" => relevance.keys.push(number),
-                    // It counts operations.
+                    // In a linearizability message, other numbers are counts of operations.
                     _ if failure.oracle == Some(OracleId::Linearizable) => {}
                     "boot" | "reign" | "of" | "only" => {}
                     _ => relevance.entries.push(number),
@@ -65,7 +66,7 @@ impl Relevance {
         relevance
     }
 
-    /// The term in which an entry was written that the evidence is about counts as well.
+    /// Adds the terms in which the mentioned entries were written, and counts the injected faults.
     pub(super) fn learn(&mut self, actions: &[Action]) {
         let written =
             actions.iter().filter(|action| action.kind == Kind::Write && self.has_entry(action));
@@ -83,7 +84,7 @@ impl Relevance {
         first > 0 && self.entries.iter().any(|entry| (first..=last).contains(entry))
     }
 
-    /// How much a reader needs `deed`, 0 for not at all.
+    /// Returns the relevance of an action to the failure, where 0 means irrelevant.
     pub(super) fn weight(&self, action: &Action) -> u32 {
         let node = self.nodes.contains(&action.node);
         let term = self.terms.contains(&action.term);
@@ -120,7 +121,8 @@ impl Relevance {
         }
     }
 
-    /// The rule is judged when all is over: the last event did not break it.
+    /// Returns whether the oracle runs at the end of the run, so that the last event is not the
+    /// cause.
     pub(super) fn is_checked_at_end(&self) -> bool {
         matches!(
             self.oracle,
@@ -168,13 +170,13 @@ impl Relevance {
     }
 }
 
-/// What weighs less is no part of a short story.
+/// The minimum weight of an action in a short explanation.
 pub(super) const SHORT_FROM: u32 = 40;
-/// What weighs less is no part of any story but the whole one.
+/// The minimum weight of an action in a long explanation.
 pub(super) const LONG_FROM: u32 = 8;
 
-/// Places in `deeds` of the `most` that weigh most, in the order of the run; of equals the later
-/// ones, which are nearer to the failure.
+/// Returns the indexes, in run order, of the `most` most relevant actions whose weight is at least
+/// `from`. Ties favour later actions, which are closer to the failure.
 pub(super) fn most_relevant(
     actions: &[Action],
     relevance: &Relevance,

@@ -1,4 +1,4 @@
-//! What clients ask for, by the numbers that traces have for it.
+//! Maps the operation numbers in a trace to the client operations of the schedule.
 
 use std::collections::BTreeMap;
 
@@ -8,17 +8,20 @@ use crate::{
     workload::{kv::Call, reads::Level},
 };
 
-/// Which operation of the schedule a client is at.
+/// The progress of each client through its scheduled operations.
 pub(super) struct Clients<'a> {
     planned: BTreeMap<u64, Vec<&'a ClientOp>>,
-    /// Operations begun: client, and place among those planned, if that is sure.
+    /// For each started operation, its client and, if known, its index among that client's
+    /// scheduled operations.
     started: BTreeMap<u64, (u64, Option<usize>)>,
     next: BTreeMap<u64, Option<usize>>,
-    /// Who accepted each operation; none if several did, and any of them may answer.
+    /// The node that accepted each operation, or `None` if several did and any of them may respond.
     accepted: BTreeMap<u64, Option<u64>>,
-    /// What the simulator does itself when all is mended: a write, and then each key is read.
+    /// The operations that the simulator issues after healing: one write, and then a read of every
+    /// key.
     probes: Vec<Call>,
-    /// Newest entry of any answer, now and when each operation began.
+    /// The highest log index in any response so far. The next field holds its value at the start of
+    /// each operation.
     highest_completed: u64,
     before: BTreeMap<u64, u64>,
 }
@@ -44,7 +47,8 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// An operation is answered as of entry `index`. Says so if it is a read of the past.
+    /// Records that `op` was answered at log index `index`. Returns a remark if it is a stale read,
+    /// and otherwise an empty string.
     pub(super) fn complete(&mut self, op: u64, index: u64) -> String {
         self.highest_completed = self.highest_completed.max(index);
         let fresh = |op: &&ClientOp| op.call.is_read() && op.how.level != Level::Local;
@@ -56,13 +60,14 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Node `n` will answer `op`.
+    /// Records that node `n` accepted `op`.
     pub(super) fn accept(&mut self, op: u64, n: u64) {
         let by = self.accepted.entry(op).or_insert(Some(n));
         *by = by.filter(|before| *before == n);
     }
 
-    /// ` by n2`: who answers `op`.
+    /// Returns a suffix such as ` by n2` that names the node that answers `op`, or an empty string
+    /// if that is unknown.
     pub(super) fn served_by(&self, op: u64) -> String {
         let by = self.accepted.get(&op).copied().flatten();
         by.map(|n| format!(" by n{n}")).unwrap_or_default()
@@ -75,14 +80,16 @@ impl<'a> Clients<'a> {
         *next = next.map(|next| next + 1);
     }
 
-    /// It is asked for anew under another number.
+    /// Records that `op` was rejected, so that its client retries the same scheduled operation
+    /// under a new number.
     pub(super) fn reject(&mut self, op: u64) {
         if let Some((client, place)) = self.started.get(&op) {
             self.next.insert(*client, *place);
         }
     }
 
-    /// Its client may repeat it or not; from here on nothing is sure.
+    /// Records that the outcome of `op` is unknown. The client may or may not retry, so its later
+    /// operations cannot be identified.
     pub(super) fn time_out(&mut self, op: u64) {
         if let Some((client, _)) = self.started.get(&op) {
             self.next.insert(*client, None);
@@ -94,7 +101,7 @@ impl<'a> Clients<'a> {
         self.planned.get(client)?.get((*place)?).copied()
     }
 
-    /// `client 0 writes 5 to key 1 (operation 7)`.
+    /// Describes an operation, for example `client 0 writes 5 to key 1 (operation 7)`.
     pub(super) fn describe_operation(&self, op: u64) -> String {
         let Some((client, place)) = self.started.get(&op) else { return format!("operation {op}") };
         let probe = place.and_then(|place| self.probes.get(place));

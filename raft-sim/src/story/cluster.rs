@@ -1,7 +1,7 @@
-//! A cluster as a trace shows it: every node's role, term, log and disk after each event.
+//! Reconstructs each node's role, term, log and disk state from a trace.
 //!
-//! Traces state what changed. Put together again, that says what a reader wants to know of any
-//! moment, also for a run that cannot be made any more.
+//! A trace records only changes. Accumulating them gives the state of the cluster after any event,
+//! without running the system again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -10,79 +10,81 @@ use serde_json::Value;
 use super::logs::{self, Entries, ReceivedEntries};
 use crate::{outcome::Line, units::Ns};
 
-/// What can be seen of one node.
+/// The reconstructed state of one node at some point in a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeNow {
-    /// Its process runs.
+    /// Whether the node's process is running.
     pub up: bool,
-    /// Starts so far.
+    /// The number of times that the node has started.
     pub boots: u64,
-    /// Role, as traces name it.
+    /// The node's role as named in traces, or `down`.
     pub role: String,
-    /// Its term.
+    /// The node's current term.
     pub term: u64,
-    /// Whom it votes for in this term; 0 for nobody.
+    /// The candidate that the node voted for in this term, or 0 for none.
     pub vote: u64,
-    /// Whom it follows; 0 for nobody.
+    /// The leader that the node knows, or 0 for none.
     pub leader: u64,
-    /// Terms of its log's entries from index 1 on; 0 where a trace does not tell.
+    /// The term of each log entry, starting at index 1. The value is 0 if the trace does not reveal
+    /// the term.
     pub log: Vec<u64>,
-    /// The log is on its disk up to here.
+    /// The index up to which the log is durable.
     pub durable: u64,
-    /// Committed up to here.
+    /// The commit index.
     pub commit: u64,
-    /// Applied up to here.
+    /// The applied index.
     pub applied: u64,
-    /// Term and vote that are on its disk.
+    /// The durable term and vote.
     pub disk: (u64, u64),
-    /// Writes under way, oldest first: what each says of term and vote.
+    /// The writes in flight, oldest first, each with the term and vote that it persists, if any.
     writes: VecDeque<Option<(u64, u64)>>,
 }
 
-/// A message on its way.
+/// A message that has been sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct SentMessage {
     line: usize,
     at: Ns,
     arrived: bool,
-    /// What it carries, as its sender's log was then.
+    /// The entries that the message carries, taken from the sender's log at the time of sending.
     entries: Option<Entries>,
 }
 
-/// Sender, receiver, kind, term, first and last index.
+/// The key that matches a delivery to its send: sender, receiver, kind, term, first index and last
+/// index.
 type Label = (u64, u64, String, u64, u64, u64);
 
-/// The whole cluster.
+/// The state of a cluster, reconstructed by applying the lines of a trace in order.
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
-    /// Nodes by number.
+    /// The state of each node, by id.
     pub nodes: BTreeMap<u64, NodeNow>,
     sent: BTreeMap<Label, VecDeque<SentMessage>>,
-    /// Entries that reached each node.
+    /// The entries recently delivered to each node.
     arrived: BTreeMap<u64, ReceivedEntries>,
-    /// Votes told: voter, term, candidate.
+    /// The votes that have been sent, as `(voter, term, candidate)`.
     votes: BTreeSet<(u64, u64, u64)>,
-    /// Whose votes were heard, by candidate and term.
+    /// The voters whose votes have been delivered, by candidate and term.
     votes_received: BTreeMap<(u64, u64), BTreeSet<u64>>,
 }
 
-/// Where a message that arrives came from.
+/// The send event that corresponds to a delivered message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// Place of the event that sent it among the trace's lines.
+    /// The index in the trace of the event that sent the message.
     pub line: usize,
-    /// How long it was under way.
+    /// The time for which the message was in flight, in nanoseconds.
     pub took: Ns,
 }
 
 impl Cluster {
-    /// What node `n` is now.
+    /// Returns the current state of node `n`, or the default if it has not appeared in the trace.
     #[must_use]
     pub fn node(&self, n: u64) -> NodeNow {
         self.nodes.get(&n).cloned().unwrap_or_default()
     }
 
-    /// Who voted for `candidate` in `term` as far as it knows, itself included.
+    /// Returns the nodes whose votes `candidate` has received in `term`, including its own.
     #[must_use]
     pub fn voters(&self, candidate: u64, term: u64) -> Vec<u64> {
         let own = self.node(candidate);
@@ -95,14 +97,16 @@ impl Cluster {
         voters
     }
 
-    /// Whether the vote of `voter` for `candidate` in `term` is surely on its disk.
+    /// Returns whether the vote of `voter` for `candidate` in `term` is known to be durable. A
+    /// durable later term also counts.
     #[must_use]
     pub fn is_vote_on_disk(&self, voter: u64, candidate: u64, term: u64) -> bool {
         let disk = self.node(voter).disk;
         disk.0 > term || disk == (term, candidate)
     }
 
-    /// Takes in the event at `place`. Says where the message came from, if it was one.
+    /// Applies `line`, which is at index `place` in the trace. If the event delivers a message,
+    /// returns where it was sent.
     pub fn take(&mut self, place: usize, line: &Line) -> Option<Origin> {
         let word = |name: &str| line.rest.get(name).and_then(Value::as_u64).unwrap_or(0);
         let kind = line.rest.get("kind").and_then(Value::as_str).unwrap_or("");
@@ -112,7 +116,8 @@ impl Cluster {
             let label = (from, line.n, kind.to_owned(), term, word("first"), word("last"));
             let copy = line.rest.get("copy").and_then(Value::as_bool).unwrap_or(false);
             let sent = self.sent.get_mut(&label);
-            // Of messages that say the same, lost ones leave no trace: the youngest is least wrong.
+            // Identical messages cannot be distinguished, and dropped ones are not marked, so
+            // assume the most recent.
             let sent = sent.and_then(|all| all.iter_mut().rev().find(|s| copy || !s.arrived));
             if let Some(sent) = sent {
                 sent.arrived = true;
@@ -184,7 +189,7 @@ impl Cluster {
                 let label = (line.n, to, (*kind).to_owned(), own.term, first, last);
                 let entries = match *kind {
                     "append" => Some(logs::sent(&own.log, first, last)),
-                    // It stands for all entries up to its last one.
+                    // A snapshot covers all entries up to its last index.
                     "snapshot" | "install-meta" => Some(logs::sent(&own.log, 1, last)),
                     _ => None,
                 };
@@ -208,7 +213,7 @@ impl Cluster {
 }
 
 impl core::fmt::Display for Cluster {
-    /// A line a node.
+    /// Writes one line per node.
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         for (n, node) in &self.nodes {
             let vote =
@@ -230,7 +235,7 @@ impl core::fmt::Display for Cluster {
     }
 }
 
-/// A log by its terms: `1-3 of term 1, 4 of term 7`.
+/// Summarizes a log by term, for example `1-3 of term 1, 4 of term 7`.
 fn terms(log: &[u64]) -> String {
     let mut parts = Vec::new();
     let mut first = 1;
@@ -246,13 +251,13 @@ fn terms(log: &[u64]) -> String {
     if parts.is_empty() { "empty".to_owned() } else { parts.join(", ") }
 }
 
-/// What an event led to, in the words of the trace.
+/// Returns the textual effects that the trace records for an event.
 pub fn notes(line: &Line) -> impl Iterator<Item = &str> {
     let out = line.rest.get("out").and_then(Value::as_array);
     out.into_iter().flatten().filter_map(Value::as_str)
 }
 
-/// The number behind `what`, 0 if there is none.
+/// Returns the number that follows `what` in `text`, or 0 if there is none.
 fn after(text: &str, what: &str) -> u64 {
     let rest = text.find(what).and_then(|at| text.get(at + what.len()..)).unwrap_or("");
     let end = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());

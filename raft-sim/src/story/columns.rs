@@ -1,8 +1,8 @@
-//! Beside the sentences: nodes as columns, time downwards.
+//! The diagram next to an explanation, with one column per node and time running downwards.
 //!
-//! A row shows every node as it is after the event of its sentence, and the message that set the
-//! event off as an arrow. So a reader sees at a glance who led, who was down or cut off, and who heard
-//! whom.
+//! Each row shows the state of every node after an event, and an arrow for the message that
+//! triggered it. A reader can thus see which node was leader, which nodes were down or partitioned,
+//! and who sent what to whom.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use crate::{
     units::Ns,
 };
 
-/// What the signs mean. Only those that occur are explained.
+/// The legend entries. Only those for symbols that occur are printed.
 const SYMBOLS: &[(char, &str)] = &[
     ('L', "L1: leader of term 1"),
     ('?', "?: candidate"),
@@ -23,30 +23,31 @@ const SYMBOLS: &[(char, &str)] = &[
     ('┆', "┆: partitioned from the majority"),
 ];
 
-/// Letters of a time and the gap behind it.
+/// The width of the timestamp and the gap after it, in characters.
 const TIME: usize = 13;
-/// A sentence needs as many letters of a line.
+/// The minimum width that must remain for the sentence, in characters.
 const SENTENCE: usize = 30;
 
-/// The columns of a story.
+/// The node diagram of one explanation.
 pub(super) struct Columns {
     nodes: Vec<u64>,
-    /// Letters of a column.
+    /// The width of one node's column, in characters.
     width: usize,
-    /// Letters of a line, with its sentence.
+    /// The total width of a line including its sentence, in characters.
     pub(super) line: usize,
-    /// By the place of an event: a sign for each node, and who heard whom.
+    /// The row for each selected event, by trace index.
     rows: BTreeMap<usize, Row>,
 }
 
 struct Row {
     symbols: Vec<String>,
-    /// Columns of sender and receiver.
+    /// The columns of the sender and the receiver, if the event delivers a message.
     arrow: Option<(usize, usize)>,
 }
 
 impl Columns {
-    /// Of the events at `places`, in lines of `line` letters; none if no sentence has room beside them.
+    /// Builds the diagram for the events at the trace indexes `places`, for lines of `line`
+    /// characters. Returns `None` if too little room is left for the sentences.
     pub(super) fn new(
         schedule: &Schedule,
         lines: &[Line],
@@ -88,13 +89,14 @@ impl Columns {
         Some(Self { nodes, width, line, rows })
     }
 
-    /// The names of the nodes above their columns.
+    /// Returns the header row with the node names.
     pub(super) fn head(&self) -> String {
         let names: Vec<String> = self.nodes.iter().map(|node| format!("n{node}")).collect();
         self.cells(&names)
     }
 
-    /// The row of the event at `place`; with its message if `heard`.
+    /// Returns the row for the event at trace index `place`, with its message arrow if `heard` is
+    /// set.
     pub(super) fn row(&self, place: usize, with_arrow: bool) -> String {
         let Some(row) = self.rows.get(&place) else { return self.gap() };
         let plain = self.cells(&row.symbols);
@@ -112,7 +114,7 @@ impl Columns {
         letters.into_iter().collect()
     }
 
-    /// A row where time passes.
+    /// Returns an empty row, used where events are skipped.
     pub(super) fn gap(&self) -> String {
         self.cells(&vec![String::new(); self.nodes.len()])
     }
@@ -122,7 +124,7 @@ impl Columns {
         symbols.iter().map(|symbol| format!("{symbol:<width$}")).collect()
     }
 
-    /// What its signs mean.
+    /// Returns the legend for the symbols that occur.
     pub(super) fn legend(&self) -> String {
         let occurs = |symbol: char| {
             self.rows.values().flat_map(|row| &row.symbols).any(|s| s.contains(symbol))
@@ -132,7 +134,7 @@ impl Columns {
     }
 }
 
-/// Links that are cut, with when they carry again.
+/// The links that are currently cut, each with the time at which it heals.
 #[derive(Default)]
 struct Partitions(Vec<(u64, u64, Ns)>);
 
@@ -152,10 +154,11 @@ impl Partitions {
         self.0.extend(links.iter().map(|(from, to)| (*from, *to, until)));
     }
 
-    /// Whether `node` cannot talk with most of the others.
+    /// Returns whether `node` is cut off from more than half of the other nodes.
     fn has(&self, node: u64, nodes: usize) -> bool {
         let others = self.0.iter().filter_map(|(from, to, _)| match node {
-            // Who led when it was cut off stands for all its links.
+            // A link from a node to itself encodes that all its links are cut, as when the leader
+            // is isolated.
             _ if from == to => (*from == node).then_some(0),
             _ if *from == node => Some(*to),
             _ => (*to == node).then_some(*from),

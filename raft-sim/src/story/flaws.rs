@@ -1,5 +1,5 @@
-//! What is wrong with a step, or could be taken back by a crash: seen from the whole cluster, which no
-//! node sees.
+//! Uses the state of the whole cluster to point out steps that are illegal or that a crash could
+//! undo.
 
 use super::{
     actions::Kind,
@@ -8,7 +8,8 @@ use super::{
 };
 use crate::schedule::Schedule;
 
-/// Whether `candidate` gets a vote that `voter` may not give: its log is behind.
+/// Checks whether `voter` granted a vote to a `candidate` whose log is less up to date. Returns the
+/// kind of action and, if so, a clause that compares the logs.
 pub(super) fn stale_candidate(
     cluster: &Cluster,
     candidate: u64,
@@ -29,7 +30,8 @@ pub(super) fn stale_candidate(
     (Kind::Illegal, text)
 }
 
-/// What a message to `to` promises although it is not on the disk of `n`.
+/// Describes a message from `n` that asserts a vote or entries that are not yet durable on `n`.
+/// Returns `None` otherwise.
 pub(super) fn unpersisted_claim(
     schedule: &Schedule,
     cluster: &Cluster,
@@ -54,7 +56,8 @@ pub(super) fn unpersisted_claim(
     })
 }
 
-/// What is said of a leader's commit that too few disks hold.
+/// Returns a clause noting that leader `n` committed `index` before it was durable on a majority,
+/// or an empty string.
 pub(super) fn undurable_commit(
     schedule: &Schedule,
     cluster: &Cluster,
@@ -65,7 +68,8 @@ pub(super) fn undurable_commit(
     let holds = |node: &NodeNow| node.durable >= index;
     let holders: Vec<u64> =
         cluster.nodes.iter().filter(|(_, node)| holds(node)).map(|(n, _)| *n).collect();
-    // With members that change, who counts is not in a trace.
+    // If the membership can change, the trace does not reveal the quorum, so assume that there is
+    // one.
     let enough = holders.len() * 2 > plan.voters as usize || plan.operate.spares > 0;
     match holders.as_slice() {
         _ if enough || cluster.node(n).role != "Leader" => String::new(),
@@ -74,7 +78,7 @@ pub(super) fn undurable_commit(
     }
 }
 
-/// Whose votes made `n` the leader, and which of them a crash could take back.
+/// Describes the votes that elected `n`, and which of them are not yet durable.
 pub(super) fn describe_election(
     schedule: &Schedule,
     cluster: &Cluster,
@@ -88,7 +92,7 @@ pub(super) fn describe_election(
         return format!("leads term {term} without an election");
     }
     let unsure = |voter: &&u64| !cluster.is_vote_on_disk(**voter, n, term);
-    // Writes that end out of order do not say which is done.
+    // If writes complete out of order, the trace does not reveal which are durable.
     let unpersisted: Vec<u64> = if schedule.plan.disk.reorder {
         Vec::new()
     } else {
@@ -114,7 +118,8 @@ pub(super) fn describe_election(
     format!("wins term {term} with {votes}{unpersisted}")
 }
 
-/// How a cluster stands in which nothing happens any more.
+/// Describes the final state of a cluster that has stopped making progress: it has no leader, or
+/// some nodes lack entries.
 pub(super) fn final_state(cluster: &Cluster) -> String {
     let leaders = cluster.nodes.iter().filter(|(_, node)| node.up && node.role == "Leader");
     let Some((_, leader)) = leaders.max_by_key(|(_, node)| node.term) else {

@@ -1,11 +1,12 @@
-//! Long lines, broken between words to fit a page.
+//! Word wrapping for explanations.
 
-/// Letters of a line where no terminal says how many it has.
+/// The line width in characters when the output is not a terminal.
 pub const WIDTH: usize = 100;
-/// What a line begins with, such as a time, is this long at most.
+/// The maximum width of a line's prefix, such as a timestamp.
 const HEAD: usize = 24;
 
-/// `text` in lines of `width` letters. What goes on stands under the begin of its sentence.
+/// Wraps `text` to `width` characters. Continuation lines are indented to align with the start of
+/// their sentence.
 #[must_use]
 pub fn wrapped(text: &str, width: usize) -> String {
     let lines: Vec<String> = text.split('\n').map(|line| wrap_line(line, width)).collect();
@@ -32,7 +33,8 @@ fn wrap_line(line: &str, width: usize) -> String {
     text
 }
 
-/// Behind the last gap of a line's head: two spaces or more part it from the sentence.
+/// Returns the column at which the sentence starts: after the last run of two or more spaces in the
+/// line's prefix.
 fn hanging_indent(line: &str) -> usize {
     let letters: Vec<char> = line.chars().take(HEAD).collect();
     let after_gap = |at: &usize| letters[*at] != ' ' && letters[..*at].ends_with(&[' ', ' ']);

@@ -1,16 +1,17 @@
-//! A node's log, entry by entry, from traces that name only its end.
+//! Reconstructs the terms in a node's log from a trace, which records only the last position.
 //!
-//! What a follower takes came in a message with entries; what a leader adds is its own. Where neither
-//! tells, an entry's term stays unknown, and nothing is said of it.
+//! A follower's new entries are taken from the appends that it received, and a leader's are from
+//! its own term. If neither source applies, the entry's term stays unknown and is left out of
+//! explanations.
 
 use std::collections::VecDeque;
 
 use super::words;
 
-/// Terms of the entries from index 1 on; 0 where a trace does not tell.
+/// The term of each entry, starting at index 1. The value is 0 if the term is unknown.
 pub(super) type Log = [u64];
 
-/// Entries of a message that arrived.
+/// The index of the first entry in a message, and the terms of its entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entries {
     pub(super) first: u64,
@@ -18,19 +19,20 @@ pub(super) struct Entries {
 }
 
 impl Entries {
-    /// Place of the first one in a log.
+    /// Returns the zero-based offset of the first entry in a log.
     fn place(&self) -> usize {
         usize::try_from(self.first - 1).unwrap_or(0)
     }
 }
 
-/// Messages with entries that reached a node, the newest last. Some systems queue what arrives.
+/// The entries of the messages recently delivered to a node, newest last. Several are kept because
+/// some systems queue their inputs.
 pub(super) type ReceivedEntries = VecDeque<Entries>;
 
-/// As many as systems queue.
+/// The number of delivered messages remembered per node, enough to cover an input queue.
 const RECEIVED_MAX: usize = 64;
 
-/// `entries` arrive.
+/// Records delivered `entries`, evicting the oldest message if necessary.
 pub(super) fn arrive(arrived: &mut ReceivedEntries, entries: Entries) {
     if arrived.len() == RECEIVED_MAX {
         arrived.pop_front();
@@ -38,24 +40,25 @@ pub(super) fn arrive(arrived: &mut ReceivedEntries, entries: Entries) {
     arrived.push_back(entries);
 }
 
-/// The entries `first` to `last` of a sender's `log`.
+/// Returns entries `first` to `last` of the sender's `log`.
 pub(super) fn sent(log: &Log, first: u64, last: u64) -> Entries {
     let first = first.max(1);
     let place = |index: u64| usize::try_from(index).unwrap_or(usize::MAX).min(log.len());
     Entries { first, terms: log.get(place(first - 1)..place(last)).unwrap_or_default().to_vec() }
 }
 
-/// Whether two terms may be the same.
+/// Returns whether two terms are equal or either is unknown.
 const fn may_be_equal(one: u64, other: u64) -> bool {
     one == other || one == 0 || other == 0
 }
 
-/// How many entries two logs surely or maybe have in common.
+/// Returns the length of the common prefix of two logs, treating unknown terms as matching.
 pub(super) fn common(one: &Log, other: &Log) -> usize {
     one.iter().zip(other).take_while(|(one, other)| may_be_equal(**one, **other)).count()
 }
 
-/// Changes `log` into one that ends with entry `last` of `term`.
+/// Updates `log` to end at index `last` in `term`, inferring the terms of new entries where
+/// possible.
 pub(super) fn end_with(
     log: &mut Vec<u64>,
     (term, last): (u64, u64),
@@ -87,11 +90,12 @@ pub(super) fn end_with(
     if let Some(end) = log.last_mut() {
         *end = term;
     }
-    // Terms never fall along a log: what is above its end's was replaced, by what is not told.
+    // Terms never decrease along a log, so entries with a higher term than the last were replaced
+    // by unknown ones.
     log.iter_mut().filter(|own| **own > term).for_each(|own| *own = 0);
 }
 
-/// The entries `first` to `last` of `log` with their terms: `entries 3 to 5 of term 2`.
+/// Describes entries `first` to `last` with their terms, for example `entries 3 to 5 of term 2`.
 pub(super) fn describe(log: &Log, first: u64, last: u64) -> String {
     let Entries { terms, .. } = sent(log, first, last);
     let mut runs = Vec::new();

@@ -1,21 +1,23 @@
-//! One run in sentences: what led to the broken rule, and which rule that is.
+//! Explains a run in sentences: the events that led to a failure, and the invariant that was
+//! violated.
 //!
-//! A trace has thousands of lines. A reader wants the few that matter for the failure, in the words
-//! of the protocol, and at the end the rule itself.
+//! A trace has thousands of lines. This module selects the few that are relevant, describes them in
+//! Raft terms, and ends with the invariant. The result is called a *story* in the API and is saved
+//! as `story.txt`.
 //!
-//! | file | job |
+//! | module | purpose |
 //! | --- | --- |
-//! | `cluster` | every node's role, term, log and disk after each event |
-//! | `logs` | what a log holds, from messages and its end |
-//! | `actions` | what an event means, in words |
-//! | `clients` | what clients ask for |
-//! | `flaws` | what is wrong with an event, seen from the whole cluster |
-//! | `choose` | which of them matter |
-//! | `sentences` | from there to text |
-//! | `columns` | nodes as columns beside the sentences |
-//! | `lines` | long lines, broken to fit a page |
-//! | `rules` | the rules in plain words |
-//! | `words` | times, names and faults as people say them |
+//! | `cluster` | reconstructs each node's role, term, log and disk after each event |
+//! | `logs` | infers the contents of logs from messages |
+//! | `actions` | translates events into protocol-level actions |
+//! | `clients` | identifies client operations |
+//! | `flaws` | points out illegal or non-durable steps |
+//! | `choose` | selects the relevant actions |
+//! | `sentences` | formats the selected actions |
+//! | `columns` | draws the node diagram next to the sentences |
+//! | `lines` | wraps long lines |
+//! | `rules` | describes each invariant in plain words |
+//! | `words` | formats times, nodes, faults and operations |
 
 mod actions;
 mod choose;
@@ -49,12 +51,12 @@ use crate::{
     units::Ns,
 };
 
-/// How much is told.
+/// The level of detail of an explanation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
-    /// What matters for the failure, on one screen.
+    /// Only the most relevant actions, on about one screen.
     Short,
-    /// More of it.
+    /// Up to about 80 actions, including less relevant ones.
     Long,
 }
 
@@ -67,7 +69,8 @@ impl Detail {
     }
 }
 
-/// Tells `outcome`, the result of running `schedule` with a trace.
+/// Describes a run: its setup, statistics, key events, verdict and digest. `outcome` must come from
+/// running `schedule` with a trace.
 #[must_use]
 pub fn tell(schedule: &Schedule, outcome: &RunOutcome) -> String {
     let name = schedule.token.as_deref().unwrap_or("a schedule without a seed token");
@@ -96,7 +99,8 @@ pub fn tell(schedule: &Schedule, outcome: &RunOutcome) -> String {
     text
 }
 
-/// The short story of a run that broke a rule or panicked; nothing for others.
+/// Returns a short explanation of a run that violated an invariant, panicked or hung. Returns
+/// `None` for any other verdict.
 #[must_use]
 pub fn of_failure(schedule: &Schedule, outcome: &RunOutcome) -> Option<String> {
     let failure = match &outcome.verdict {
@@ -113,13 +117,14 @@ pub fn of_failure(schedule: &Schedule, outcome: &RunOutcome) -> Option<String> {
     Some(story(schedule, &outcome.trace, Some(&failure), Detail::Short))
 }
 
-/// Tells a trace, as it is written down. Nothing if it has no schedule.
+/// Explains a recorded trace without running it again. Returns `None` if the trace has no schedule.
 #[must_use]
 pub fn explain(trace: &Trace, detail: Detail) -> Option<String> {
     render_trace(trace, detail, None)
 }
 
-/// The same with a column for each node beside the sentences, in lines of `width` letters.
+/// Explains a trace like [`explain`], with a diagram of the nodes next to the sentences, in lines
+/// of `width` characters. The diagram is omitted if it does not fit.
 #[must_use]
 pub fn explain_in_columns(trace: &Trace, detail: Detail, width: usize) -> Option<String> {
     render_trace(trace, detail, Some(width))
@@ -144,7 +149,7 @@ pub(crate) fn broken_rule(trace: &Trace) -> Option<Rule> {
     Some(Rule::broken_by(failure.oracle?, &failure.reason))
 }
 
-/// Why the run of `trace` failed, if it did.
+/// Extracts the failure from the footer of `trace`, if the run failed.
 fn failure_in(trace: &Trace) -> Option<Failure> {
     let why = trace.footer.why.as_ref();
     let word = |name: &str| why.and_then(|why| why.get(name));
@@ -183,7 +188,8 @@ fn describe_setup(schedule: &Schedule) -> String {
     )
 }
 
-/// What led to `failure`, or the turning points of a run without one.
+/// Describes the events in `lines` that led to `failure`, or the key events of the run if it did
+/// not fail.
 #[must_use]
 pub fn story(
     schedule: &Schedule,
@@ -194,7 +200,7 @@ pub fn story(
     render(schedule, lines, failure, detail, None)
 }
 
-/// The same, with nodes as columns beside the sentences if there is a width for both.
+/// Builds an explanation, with the node diagram if `width` is given and large enough.
 fn render(
     schedule: &Schedule,
     lines: &[Line],
@@ -211,7 +217,7 @@ fn render(
     let (from, most) = detail.limits();
     let mut chosen = most_relevant(&actions, &relevance, from, most);
     if failure.is_some() && !relevance.is_checked_at_end() {
-        // The event itself is told in full, with what set it off.
+        // Include every action of the failing event, and the message that triggered it.
         let last = actions.partition_point(|action| action.place + 1 < lines.len());
         chosen.extend(request_of_last_reply(&actions[..last], lines));
         chosen.extend(last..actions.len());
@@ -231,8 +237,8 @@ fn render(
     text
 }
 
-/// Place in `deeds` of the message that the last event answers, if the answer waited for the disk: the
-/// newest one of its receiver that led to a write.
+/// If the last event sends a reply that waited for a write, returns the index of the action that
+/// received the request. That is the latest message from the reply's recipient that caused a write.
 fn request_of_last_reply(actions: &[Action], lines: &[Line]) -> Option<usize> {
     let last = lines.last().filter(|line| line.ev != "deliver")?;
     let reply = cluster::notes(last).find(|note| {
@@ -249,7 +255,8 @@ fn request_of_last_reply(actions: &[Action], lines: &[Line]) -> Option<usize> {
     })
 }
 
-/// All that happened from `from` on, at one node or everywhere, and what every node is at the end.
+/// Describes every event from time `from` onwards, at `node` or at all nodes, followed by the final
+/// state of each node.
 #[must_use]
 pub fn closely(schedule: &Schedule, lines: &[Line], node: Option<u64>, from: Ns) -> String {
     let mut narrator = Narrator::new(schedule);
@@ -270,18 +277,18 @@ pub fn closely(schedule: &Schedule, lines: &[Line], node: Option<u64>, from: Ns)
     text
 }
 
-/// What one event was.
+/// The description and effects of one event.
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// In words.
+    /// The description of the event.
     pub text: String,
-    /// Place of the event that sent the message, if it was one.
+    /// The trace index of the matching send, if the event delivers a message.
     pub sent: Option<usize>,
-    /// Nodes that are otherwise than before.
+    /// The new state of each node that the event changed.
     pub changed: Vec<(u64, NodeNow)>,
 }
 
-/// Gives every event to `take`, with its place.
+/// Calls `take` with the trace index and description of each event in `lines`.
 pub fn steps(schedule: &Schedule, lines: &[Line], take: &mut dyn FnMut(usize, Step)) {
     let mut narrator = Narrator::new(schedule);
     for (place, line) in lines.iter().enumerate() {
@@ -300,18 +307,20 @@ pub fn steps(schedule: &Schedule, lines: &[Line], take: &mut dyn FnMut(usize, St
     }
 }
 
-/// When an operation was under way.
+/// The range of events during which a client operation was pending.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// Place of the event in which it began.
+    /// The trace index of the event in which the operation started.
     pub from: usize,
-    /// Place behind the event in which it ended.
+    /// The trace index after the event in which the operation ended, or the length of the trace if
+    /// it never did.
     pub to: usize,
-    /// What was asked, and the answer.
+    /// A description of the operation and its result.
     pub text: String,
 }
 
-/// The operations that the evidence names, by their numbers.
+/// Returns the event ranges of the client operations that the failure message mentions, sorted by
+/// operation number.
 #[must_use]
 pub fn windows(schedule: &Schedule, trace: &Trace) -> Vec<Window> {
     let Some(failure) = failure_in(trace) else { return Vec::new() };
@@ -338,8 +347,8 @@ pub fn windows(schedule: &Schedule, trace: &Trace) -> Vec<Window> {
     windows.into_values().collect()
 }
 
-/// What clients ask for, by the place of the event in which a node hears it. What is not sure is left
-/// out.
+/// Maps the trace index of each client request to its scheduled operation. Requests that cannot be
+/// identified are omitted.
 pub(crate) fn client_requests<'a>(
     schedule: &'a Schedule,
     lines: &[Line],
@@ -356,7 +365,7 @@ pub(crate) fn client_requests<'a>(
     asked
 }
 
-/// The messages that an event led to, equal ones together.
+/// Describes the messages that an event sent, combining identical messages to several nodes.
 fn sends(line: &Line) -> Vec<String> {
     let mut sends: Vec<(String, Vec<u64>)> = Vec::new();
     for note in cluster::notes(line) {
@@ -379,7 +388,7 @@ fn sends(line: &Line) -> Vec<String> {
     sends.into_iter().map(text).collect()
 }
 
-/// The event at `place` in words, with all that led to it taken into account.
+/// Describes the event at trace index `place`, using the earlier events for context.
 #[must_use]
 pub fn one_event(schedule: &Schedule, lines: &[Line], place: usize) -> String {
     let mut narrator = Narrator::new(schedule);
@@ -394,7 +403,7 @@ pub fn one_event(schedule: &Schedule, lines: &[Line], place: usize) -> String {
     sentences.join("\n")
 }
 
-/// One line of a trace for people, with all its fields.
+/// Formats one trace line with all of its fields.
 #[must_use]
 pub fn event(line: &Line) -> String {
     let mut text = format!("  {:>7}  {:>12}  ", line.i, ms(line.t));
@@ -420,7 +429,7 @@ fn plain_value(value: &Value) -> String {
     }
 }
 
-/// A verdict in a sentence.
+/// Describes a verdict in one sentence.
 #[must_use]
 pub fn verdict(verdict: &Verdict) -> String {
     match verdict {
@@ -447,7 +456,7 @@ pub fn verdict(verdict: &Verdict) -> String {
     }
 }
 
-/// Nanoseconds as milliseconds with three places.
+/// Formats nanoseconds as milliseconds with three decimal places.
 #[must_use]
 pub fn ms(ns: u64) -> String {
     format!("{}.{:03}ms", ns / 1_000_000, ns / 1_000 % 1_000)

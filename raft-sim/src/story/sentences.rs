@@ -1,4 +1,5 @@
-//! From deeds to text: sentences in a row, what passes between them, and the rule at the end.
+//! Formats the selected actions as sentences, summarizes the gaps between them, and appends the
+//! violated invariant.
 
 use core::ops::Range;
 
@@ -10,21 +11,21 @@ use super::{
 };
 use crate::{oracle::Rule, system::HANGS, units::Ns};
 
-/// Quiet stretches from this long on are summed up.
+/// The minimum duration of a gap that gets a summary line, in nanoseconds.
 const GAP_MIN: Ns = 1_000_000_000;
-/// What is said of a stretch of which nothing is worth a word.
+/// The summary of a gap in which nothing notable happened.
 const IDLE: &str = "no relevant events";
 
-/// Appends a line.
+/// Appends `line` and a newline to `text`.
 pub(super) fn add(text: &mut String, line: &str) {
     text.push_str(line);
     text.push('\n');
 }
 
-/// The rule that was broken, where it is stated, and the evidence.
+/// Appends the violated invariant, its source and the failure message.
 pub(super) fn write_rule(text: &mut String, failure: &Failure) {
     let Some(oracle) = failure.oracle else {
-        // Behind the node's name.
+        // Skip the node name at the start of the message.
         let message = failure.reason.split_once(' ').map_or("", |(_, message)| message);
         let hangs = HANGS.strip_prefix("it ").is_some_and(|hangs| message.starts_with(hangs));
         let what = if hangs { "hangs" } else { "panicked" };
@@ -42,8 +43,8 @@ pub(super) fn write_rule(text: &mut String, failure: &Failure) {
     }
 }
 
-/// Sentences in the order of the run; equal ones in a row become one. With an `end`, what passes up to
-/// there is summed up as well, or how things stand.
+/// Appends the `chosen` actions in order, merging consecutive identical ones. If `end` is given,
+/// also summarizes the gap up to that time, using its text if nothing notable happened.
 pub(super) fn write_actions(
     text: &mut String,
     actions: &[Action],
@@ -69,10 +70,10 @@ pub(super) fn write_actions(
         nodes.sort();
         nodes.dedup();
         write_gap(text, actions, next_unwritten..*first, (action.at, IDLE), columns);
-        // The message is drawn once, beside the first sentence of its event.
+        // Draw the message arrow only next to the first sentence of its event.
         let new = last_event.replace(action.place) != Some(action.place);
         let new = new && group.len() == 1 && action.node > 0;
-        // Of several events the last one shows what all of them led to.
+        // For merged events, show the state after the last one.
         let place = closing.place;
         let rows = columns.map(|c| (c.row(place, new), c.row(place, false)));
         add(text, &with_columns(rows, &sentence(action, &nodes), columns));
@@ -97,7 +98,8 @@ pub(super) fn sentence(action: &Action, nodes: &[u64]) -> String {
     format!("{:>11}  {sentence}", words::time(action.at))
 }
 
-/// What else changes in a sentence that is about several nodes.
+/// The phrases, other than the leading verb, that change when a sentence has several nodes as its
+/// subject.
 const PLURALS: &[(&str, &str)] = &[
     ("its log", "their logs"),
     ("its disk", "their disks"),
@@ -108,7 +110,7 @@ const PLURALS: &[(&str, &str)] = &[
     ("and now has", "and now have"),
 ];
 
-/// A sentence's end for several nodes: its first word is a verb.
+/// Converts a predicate that starts with a verb to its plural form.
 fn plural(text: &str) -> String {
     let (verb, rest) = text.split_once(' ').unwrap_or((text, ""));
     let verb = match verb {
@@ -123,7 +125,8 @@ fn plural(text: &str) -> String {
     format!("{verb} {rest}").trim_end().to_owned()
 }
 
-/// A sentence with columns behind its time: of the first line, and of those that it goes on to.
+/// Inserts the diagram between a sentence's timestamp and its text, and wraps the text. `rows`
+/// holds the diagram row for the first line and the one for continuation lines.
 fn with_columns(
     rows: Option<(String, String)>,
     sentence: &str,
@@ -146,7 +149,7 @@ fn with_columns(
     text
 }
 
-/// Sums up what is left out between two sentences, if it took long.
+/// Appends a summary of the actions omitted between two sentences, if the gap is long enough.
 fn write_gap(
     text: &mut String,
     actions: &[Action],

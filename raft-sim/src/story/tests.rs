@@ -1,4 +1,5 @@
-//! Stories of planted bugs, as text to read: `cargo bless -p raft-sim --lib story` rewrites them.
+//! Snapshot tests of the explanations of planted bugs. Update them with
+//! `cargo bless -p raft-sim --lib story`.
 
 use expect_test::{Expect, expect};
 
@@ -25,7 +26,8 @@ impl Keeper for NoKeeper {
     }
 }
 
-/// The story of what `seed` shows of `bug`, once it is small.
+/// Shrinks the failure that `seed` produces for `bug`, and compares its explanation with
+/// `expected`.
 fn check(bug: Bug, seed: u64, expected: &Expect) {
     let (system, options) = (bug.as_system(), RunOptions::default());
     let schedule = swarm::schedule(swarm::plan("default", seed).unwrap(), seed, system.name);

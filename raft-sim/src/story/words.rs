@@ -1,4 +1,4 @@
-//! Times, names and faults as people say them.
+//! Human-readable formatting of times, nodes, messages, faults and operations.
 
 use serde_json::Value;
 
@@ -12,12 +12,13 @@ use crate::{
     workload::kv::Call,
 };
 
-/// Text of others: what a terminal or an editor would obey is shown instead, line ends stay.
+/// Escapes the control and text-direction characters in untrusted `text`, so that a terminal or
+/// editor displays them instead of acting on them. Newlines are kept.
 #[must_use]
 pub fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
-        // Separators of lines and paragraphs, and what turns the direction of writing.
+        // These are the line and paragraph separators and the bidirectional controls.
         let unseen = matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
         if (c.is_control() && c != '\n') || unseen {
             shown.extend(c.escape_unicode());
@@ -28,7 +29,8 @@ pub fn printable(text: &str) -> String {
     shown
 }
 
-/// What an oracle saw: nodes as everywhere else, and a line for each if it describes several.
+/// Formats an oracle's failure message for display. Node ids are written as `n1`, and a list of
+/// per-node states gets one line per node.
 #[must_use]
 pub fn evidence(reason: &str) -> String {
     let mut text = String::with_capacity(reason.len());
@@ -40,7 +42,8 @@ pub fn evidence(reason: &str) -> String {
     }
     text.push_str(rest);
     let text = text.replace(" + []", "").replace(", data members []", "");
-    // Its words name findings that were stored, and it is said of every system.
+    // Reword this only for display, because stored fingerprints depend on the original text. "Core"
+    // would be misleading for other systems.
     let text = text.replace("the core did not converge", "the members did not converge");
     let named = |part: &str| {
         let name = part.strip_prefix('n').and_then(|part| part.split_once(": "));
@@ -49,19 +52,19 @@ pub fn evidence(reason: &str) -> String {
     if !text.split("; ").any(named) {
         return text;
     }
-    // The first one stands behind a colon.
+    // The first node's state follows a colon rather than a semicolon.
     let first = text.split("; ").next().and_then(|part| part.rfind(": n")).map_or(0, |at| at + 2);
     let (head, tail) = text.split_at(first);
     format!("{}\n{}", head.trim_end(), tail.replace("; ", "\n"))
 }
 
-/// `n1, n2 and n3`.
+/// Formats node ids as a list, for example `n1, n2 and n3`.
 #[must_use]
 pub fn nodes(list: &[u64]) -> String {
     listed(&list.iter().map(|node| format!("n{node}")).collect::<Vec<_>>())
 }
 
-/// `a, b and c`.
+/// Joins words into a list, for example `a, b and c`. An empty list gives `nobody`.
 #[must_use]
 pub fn listed(words: &[String]) -> String {
     match words {
@@ -71,19 +74,19 @@ pub fn listed(words: &[String]) -> String {
     }
 }
 
-/// `1 run`, `3 runs`.
+/// Formats a count with a regular noun, for example `1 run` or `3 runs`.
 #[must_use]
 pub fn count(n: u64, one: &str) -> String {
     format!("{n} {one}{}", if n == 1 { "" } else { "s" })
 }
 
-/// `entry 3`, `entries 3 to 7`.
+/// Formats a range of log indexes, for example `entry 3` or `entries 3 to 7`.
 #[must_use]
 pub fn entries(first: u64, last: u64) -> String {
     if first == last { format!("entry {first}") } else { format!("entries {first} to {last}") }
 }
 
-/// A message by its kind as traces name it.
+/// Describes a message, given its kind as named in traces and its range of log indexes.
 #[must_use]
 pub fn message(kind: &str, first: u64, last: u64) -> String {
     match kind {
@@ -100,7 +103,7 @@ pub fn message(kind: &str, first: u64, last: u64) -> String {
     }
 }
 
-/// What a client does.
+/// Describes a client operation, for example `reads key 1`.
 #[must_use]
 pub fn call(call: &Call) -> String {
     match call {
@@ -112,7 +115,8 @@ pub fn call(call: &Call) -> String {
     }
 }
 
-/// An answer to a client, as traces print it, behind what was asked.
+/// Converts a reply, in the `Debug` form that traces use, to a clause that follows the description
+/// of the operation.
 #[must_use]
 pub fn reply(printed: &str) -> String {
     match printed {
@@ -132,7 +136,7 @@ fn node_or_leader(node: u64) -> String {
     if node == 0 { "the leader".to_owned() } else { format!("n{node}") }
 }
 
-/// A fault as traces and schedules write it.
+/// Describes a fault, given its JSON form from a trace or schedule.
 #[must_use]
 pub fn fault(value: &Value) -> String {
     match Fault::deserialize(value) {
@@ -228,7 +232,8 @@ fn down(for_ns: Ns) -> String {
     }
 }
 
-/// Which links are cut; whole nodes are named if nothing passes between them.
+/// Describes the cut links. A pair that is cut in both directions is listed once, and more than
+/// eight links are only counted.
 fn cut(links: &[(u64, u64)]) -> String {
     let one_way = |(from, to): &(u64, u64)| !links.contains(&(*to, *from));
     if links.len() > 8 {
@@ -305,7 +310,7 @@ fn describe_override(how: &Oddity) -> String {
     }
 }
 
-/// What an operator asks for, behind "asks n1 to".
+/// Describes an operator request as a phrase that follows "asks n1 to".
 #[must_use]
 pub fn operation(what: &Operation) -> String {
     let on = |on: bool| if on { "on" } else { "off" };
