@@ -1,8 +1,7 @@
-//! The first place where two traces differ: event, node and field.
+//! Finds the first event and field in which two traces differ.
 //!
-//! After the first difference everything differs; only the first one tells. If a
-//! line's words are equal and its digest is not, what differs is visible state that the line does
-//! not spell out.
+//! Only the first difference is informative, because everything after it differs too. If two lines
+//! differ only in their digests, the difference is in observable state that the lines do not print.
 
 use core::fmt;
 
@@ -10,23 +9,26 @@ use serde_json::Value;
 
 use crate::{outcome::Line, trace::record::Trace};
 
-/// Where two runs part.
+/// The first difference between two traces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Divergence {
-    /// Event number, from 0.
+    /// The event number, starting at 0.
     pub event: u64,
-    /// World time of the left line, or of the right one if the left run has ended.
+    /// The simulated time of the event in the left trace, or in the right trace if the left has
+    /// ended.
     pub t: u64,
-    /// Node, 0 for none.
+    /// The node of the event, or 0 for none.
     pub node: u64,
-    /// Kind of event.
+    /// The kind of event.
     pub ev: String,
-    /// Path of the first field that differs: `t`, `n`, `ev`, a field of the event, or `d` if only
-    /// the digest does. `end` if one run stops here, `verdict` if only the footers differ.
+    /// The path of the first differing field, such as `t`, `n`, `ev` or `view.term`.
+    ///
+    /// Three values are special: `d` if only the digests differ, `end` if one trace ends here, and
+    /// `verdict` if only the footers differ.
     pub field: String,
-    /// What the left says; empty if nothing.
+    /// The value in the left trace, or an empty string if it has none.
     pub left: String,
-    /// What the right says; empty if nothing.
+    /// The value in the right trace, or an empty string if it has none.
     pub right: String,
 }
 
@@ -48,7 +50,8 @@ impl fmt::Display for Divergence {
     }
 }
 
-/// The first difference, or `None` if both tell the same run.
+/// Returns the first difference between two traces, or `None` if their events, verdicts and digests
+/// are equal.
 #[must_use]
 pub fn first_divergence(left: &Trace, right: &Trace) -> Option<Divergence> {
     lines_divergence(&left.lines, &right.lines).or_else(|| {
@@ -66,7 +69,7 @@ pub fn first_divergence(left: &Trace, right: &Trace) -> Option<Divergence> {
     })
 }
 
-/// As [`first_divergence`], for bare lines.
+/// Returns the first difference between two sequences of trace lines, or `None` if they are equal.
 #[must_use]
 pub fn lines_divergence(left: &[Line], right: &[Line]) -> Option<Divergence> {
     let at = left.iter().zip(right).take_while(|(a, b)| a == b).count();
@@ -107,7 +110,7 @@ fn field_divergence(a: &Line, b: &Line) -> (String, String, String) {
         .unwrap_or_else(|| ("d".to_owned(), a.d.clone(), b.d.clone()))
 }
 
-/// The first differing leaf, in the order of the left value.
+/// Returns the path and both values of the first differing leaf, in the field order of `a`.
 fn value_divergence(path: &str, a: &Value, b: &Value) -> Option<(String, String, String)> {
     if a == b {
         return None;

@@ -1,8 +1,9 @@
-//! `plan.json` and `schedule.json`: strict JSON that people may edit.
+//! Reads and writes `plan.json` and `schedule.json`, which are JSON files that may be edited by
+//! hand.
 //!
-//! Reading keeps what it does not know and refuses what cannot be; writing puts
-//! fields in their documented order, one operation, fault or exception a line, so that a diff of
-//! two schedules shows what changed.
+//! The readers preserve unknown fields and reject invalid values. The writers emit fields in their
+//! documented order, with one operation, fault or exception per line, so that two schedules diff
+//! cleanly.
 
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -13,22 +14,23 @@ use crate::{
     trace::error::{Problem, ReadError, beginning, format_name, offset},
 };
 
-/// A plan as read from a file: with what the file said beyond it.
+/// The contents of a `plan.json` file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlanFile {
-    /// The plan.
+    /// The parsed plan.
     pub plan: Plan,
-    /// Unknown fields and notes.
+    /// The unknown fields and notes, which are preserved when the file is written again.
     pub kept: Kept,
 }
 
-/// The version of `plan.json`.
+/// The format version of `plan.json`.
 pub const PLAN_VERSION: u32 = 1;
 
-/// Reads `plan.json`.
+/// Parses and validates the contents of a `plan.json` file.
 ///
 /// # Errors
-/// Says what is wrong and where; nothing is repaired.
+/// Returns a [`ReadError`] with the problem and its location if the file is malformed, has another
+/// format or version, or contains an invalid value.
 pub fn read_plan(text: &[u8]) -> Result<PlanFile, ReadError> {
     let (plan, raw): (Plan, Value) = parse("plan", text, PLAN_VERSION)?;
     plan.check().map_err(|error| locate_error("plan", text, error))?;
@@ -36,7 +38,7 @@ pub fn read_plan(text: &[u8]) -> Result<PlanFile, ReadError> {
     Ok(PlanFile { kept: Kept::between(&raw, &typed), plan })
 }
 
-/// Writes `plan.json`.
+/// Serializes a plan as the contents of a `plan.json` file.
 #[must_use]
 pub fn write_plan(file: &PlanFile) -> String {
     let mut value = plan_value(&file.plan);
@@ -44,10 +46,11 @@ pub fn write_plan(file: &PlanFile) -> String {
     layout(&value)
 }
 
-/// Reads `schedule.json`.
+/// Parses and validates the contents of a `schedule.json` file.
 ///
 /// # Errors
-/// Says what is wrong and where; nothing is repaired.
+/// Returns a [`ReadError`] with the problem and its location if the file is malformed, has another
+/// format or version, or contains an invalid value.
 pub fn read_schedule(text: &[u8]) -> Result<Schedule, ReadError> {
     let (mut schedule, raw): (Schedule, Value) = parse("schedule", text, Schedule::VERSION)?;
     schedule.unknown.shift_remove("format");
@@ -56,19 +59,19 @@ pub fn read_schedule(text: &[u8]) -> Result<Schedule, ReadError> {
     Ok(schedule)
 }
 
-/// Writes `schedule.json`.
+/// Serializes a schedule as the contents of a `schedule.json` file.
 #[must_use]
 pub fn write_schedule(schedule: &Schedule) -> String {
     layout(&schedule_value(schedule))
 }
 
-/// The digest of a schedule: of its JSON text without any white space, as bytes.
+/// Returns the digest of the schedule's compact JSON text.
 #[must_use]
 pub fn schedule_hash(schedule: &Schedule) -> u64 {
     value_hash(&schedule_value(schedule))
 }
 
-/// The digest of a JSON value's text without any white space.
+/// Returns the digest of a JSON value's compact text.
 pub(crate) fn value_hash(value: &Value) -> u64 {
     let mut digest = Digest::new();
     digest.bytes(value.to_string().as_bytes());
@@ -80,7 +83,7 @@ pub(crate) fn typed<T: DeserializeOwned>(value: &Value) -> Result<T, String> {
     T::deserialize(value).map_err(|error| error.to_string())
 }
 
-/// A schedule as JSON, unknown fields included.
+/// Converts a schedule to a JSON value, including its preserved unknown fields.
 #[must_use]
 pub fn schedule_value(schedule: &Schedule) -> Value {
     let mut value = bare_schedule_value(schedule);
@@ -88,7 +91,7 @@ pub fn schedule_value(schedule: &Schedule) -> Value {
     value
 }
 
-/// A schedule out of JSON that stands inside another file.
+/// Parses and validates a schedule that is embedded in another JSON document.
 pub(crate) fn schedule_of_value(raw: &Value) -> Result<Schedule, String> {
     let mut schedule: Schedule = typed(raw)?;
     if schedule.version != Schedule::VERSION {
@@ -112,7 +115,7 @@ fn plan_value(plan: &Plan) -> Value {
     with_header("plan", Some(PLAN_VERSION), serde_json::to_value(plan).unwrap_or_default())
 }
 
-/// Puts the header fields first.
+/// Returns `body` with the `format` and optional `version` fields in front.
 fn with_header(artefact: &str, version: Option<u32>, body: Value) -> Value {
     let mut fields = Map::new();
     fields.insert("format".to_owned(), format_name(artefact).into());
@@ -158,7 +161,7 @@ fn parse<T: DeserializeOwned>(
     Ok((typed, raw))
 }
 
-/// Format and major version.
+/// Checks that the `format` field names `artefact` and that `version` equals `known`.
 pub(crate) fn check_header(
     raw: &Value,
     artefact: &'static str,
@@ -179,7 +182,8 @@ pub(crate) fn check_header(
     }
 }
 
-/// Where a field stands: its line is found by the last name of its path, best effort.
+/// Converts a validation error into a read error. The line is a best guess, found by searching for
+/// the last component of the field's path.
 fn locate_error(artefact: &'static str, text: &[u8], error: Impossible) -> ReadError {
     let name = error.field.rsplit('.').next().unwrap_or_default();
     let name = name.split('[').next().unwrap_or_default();
@@ -190,7 +194,7 @@ fn locate_error(artefact: &'static str, text: &[u8], error: Impossible) -> ReadE
         .and_then(|(_, rest)| rest.split_once(']'))
         .and_then(|(index, _)| index.parse::<usize>().ok())
         .unwrap_or(0);
-    // The list's name first, then the n-th item's field behind it.
+    // Find the list by its name, and then the n-th occurrence of the field after it.
     let list = error.field.split_once('[').map(|(list, _)| format!("\"{list}\""));
     let text_str = String::from_utf8_lossy(text);
     let from = list.and_then(|list| text_str.find(&list)).unwrap_or(0);
@@ -207,7 +211,7 @@ fn locate_error(artefact: &'static str, text: &[u8], error: Impossible) -> ReadE
     }
 }
 
-/// JSON text with one field a line down to two levels, and one list item a line.
+/// Formats JSON with one field per line for the top two levels, and one line per object in a list.
 fn layout(value: &Value) -> String {
     let mut text = String::new();
     write_value(&mut text, value, 0);
@@ -256,7 +260,7 @@ mod tests {
     use super::*;
     use crate::schedule::{Exception, Fault, swarm};
 
-    /// A schedule by hand with one of everything, and notes in all places.
+    /// A hand-written schedule with one item of each kind and notes at every level.
     const EXAMPLE: &str = include_str!("../../testdata/schedules/example.json");
 
     fn drawn() -> Schedule {
@@ -284,7 +288,7 @@ mod tests {
         let notes = EXAMPLE.matches("\"note\"").count();
         assert!(notes >= 4, "the example shows notes in all places");
 
-        // Removing one fault leaves the notes of the others.
+        // Removing one fault must preserve the notes of the others.
         let mut edited = schedule.clone();
         edited.faults.remove(0);
         let text = write_schedule(&edited);

@@ -1,68 +1,68 @@
-//! What was wrong with a file, and where.
+//! Errors from reading plans, schedules and traces.
 //!
-//! A person with a refused file wants three things: which file kind was expected,
-//! the place, and what to do. Lines and bytes count from 1 and 0, as editors and `dd` do.
+//! Each error names the expected kind of file, the location and the problem. Lines are counted from
+//! 1, as in editors, and byte offsets from 0, as in `dd`.
 
 use core::fmt;
 
-/// Why a file was refused.
+/// The error returned when a plan, schedule or trace file is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadError {
-    /// What it was read as: `plan`, `schedule`, `trace`.
+    /// The expected kind of file: `plan`, `schedule` or `trace`.
     pub artefact: &'static str,
-    /// Line, from 1.
+    /// The line number, starting at 1.
     pub line: u64,
-    /// Offset of the byte in the file, from 0.
+    /// The byte offset in the file, starting at 0.
     pub byte: u64,
-    /// What is wrong there.
+    /// The problem at that location.
     pub problem: Problem,
 }
 
-/// Kinds of refusals.
+/// The reason why a file was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Problem {
-    /// Nothing in it.
+    /// The file is empty.
     Empty,
-    /// Not one of our files.
+    /// The file has no `raft-sim` header.
     Foreign {
-        /// What its start looks like.
+        /// The first few characters of the file.
         found: String,
     },
-    /// Another of our files.
+    /// The file is a different kind of `raft-sim` file.
     OtherArtefact {
-        /// What its header says.
+        /// The `format` field of the file's header.
         format: String,
     },
-    /// A major version this code does not read.
+    /// The file has an unsupported format version.
     Version {
-        /// What the file says.
+        /// The version in the file.
         found: String,
-        /// What this code reads.
+        /// The version that this crate reads.
         known: u32,
     },
-    /// Not UTF-8, not JSON, or a field of a wrong type.
+    /// The file is not valid UTF-8 or JSON, or a field has the wrong type.
     Syntax {
-        /// The parser's words.
+        /// The parser's error message.
         message: String,
     },
-    /// The file ends before it is complete.
+    /// The file is truncated.
     Truncated {
-        /// What is missing.
+        /// A description of the missing part.
         missing: String,
     },
-    /// A line does not match its own checksum.
+    /// A line does not match its checksum.
     Checksum {
-        /// As the line says.
+        /// The checksum stored in the line.
         stated: String,
-        /// As computed.
+        /// The checksum computed from the line's contents.
         computed: String,
     },
-    /// Well-formed, but it cannot be.
+    /// The file is well formed, but a field has an invalid value.
     Value {
         /// The path of the field.
         field: String,
-        /// Why not.
+        /// The reason why the value is invalid.
         message: String,
     },
 }
@@ -99,19 +99,19 @@ impl fmt::Display for ReadError {
 
 impl core::error::Error for ReadError {}
 
-/// The `format` field of an artefact.
+/// Returns the value of the `format` field for a kind of file.
 pub(crate) fn format_name(artefact: &str) -> String {
     format!("raft-sim-{artefact}")
 }
 
-/// Byte offset of a JSON error inside `text`; serde counts lines from 1 and columns from 1.
+/// Converts serde's 1-based line and column to a byte offset in `text`.
 pub(crate) fn offset(text: &[u8], line: usize, column: usize) -> u64 {
     let before: usize =
         text.split_inclusive(|b| *b == b'\n').take(line.saturating_sub(1)).map(<[u8]>::len).sum();
     (before + column.saturating_sub(1)).min(text.len()) as u64
 }
 
-/// The first few characters of a file, for people.
+/// Returns the first few characters of a file, for error messages.
 pub(crate) fn beginning(text: &[u8]) -> String {
     String::from_utf8_lossy(&text[..text.len().min(24)]).into_owned()
 }

@@ -1,8 +1,8 @@
-//! What is written down: plans, schedules, and traces with a rolling digest.
+//! The file formats of plans, schedules and traces.
 //!
-//! A plan says what kinds of trouble a run has, a schedule says everything that
-//! makes the run, a trace says what happened. All three are text that survives editors, newer
-//! versions and older readers.
+//! A plan specifies the kinds of faults in a run, a schedule specifies everything needed to
+//! reproduce it, and a trace records what happened. All three are JSON text, and readers preserve
+//! fields that they do not know. `docs/FORMATS.md` is the reference.
 
 pub mod diff;
 pub mod document;

@@ -1,8 +1,8 @@
-//! Reading traces: strict about form, open about content.
+//! The trace reader.
 //!
-//! A trace that was cut short, edited or belongs to another format must not be
-//! replayed as if it were evidence, so everything that can be checked without running is: header,
-//! version, checksums, numbering, digests' form, footer. What is merely unknown is kept.
+//! A truncated, edited or foreign file must not be mistaken for the record of a run. The reader
+//! therefore validates everything that it can without running the trace: the header, version,
+//! checksums, event numbers, digest syntax and footer. Unknown fields are preserved.
 
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// Where the reader is.
+/// The reader's position in the file.
 #[derive(Clone, Copy)]
 struct Position {
     line: u64,
@@ -35,10 +35,11 @@ impl Position {
     }
 }
 
-/// Reads a trace.
+/// Parses and validates the contents of a `trace.jsonl` file.
 ///
 /// # Errors
-/// Says what is wrong in which line and byte; nothing is repaired.
+/// Returns a [`ReadError`] with the line and byte offset if the file is truncated, corrupt or
+/// malformed, or has another format or version.
 pub fn read_trace(bytes: &[u8]) -> Result<Trace, ReadError> {
     let start = Position { line: 1, byte: 0 };
     if bytes.is_empty() {
@@ -61,7 +62,7 @@ pub fn read_trace(bytes: &[u8]) -> Result<Trace, ReadError> {
             Position { byte, ..place }.error_at(Problem::Syntax { message: "not UTF-8".to_owned() })
         })?;
         let Some(text) = text.strip_suffix('\n') else {
-            // Unless the whole is foreign, a line without an end was cut.
+            // A line without a newline means truncation, but report a foreign header first.
             if header.is_none() {
                 read_header(text, place, bytes)?;
             }
@@ -79,7 +80,8 @@ pub fn read_trace(bytes: &[u8]) -> Result<Trace, ReadError> {
             read_line(text, place, scope, lines.last()).map(|line| lines.push(line))
         };
         read?;
-        // All lines have checksums or none has: a damaged `c` must not switch its own check off.
+        // Either all lines have a checksum or none do. Otherwise, corrupting the `c` field would
+        // disable that line's check.
         let summed = split_checksum(text).is_some();
         if *all_summed.get_or_insert(summed) != summed {
             let bare = if summed { start } else { place };
@@ -99,13 +101,14 @@ pub fn read_trace(bytes: &[u8]) -> Result<Trace, ReadError> {
     }
 }
 
-/// A footer begins with its mark; a line never does.
+/// Returns whether `text` is the footer, which is the only line that starts with the `end` field.
 fn is_footer(text: &str) -> bool {
     text.starts_with("{\"end\":")
 }
 
 fn read_header(text: &str, place: Position, bytes: &[u8]) -> Result<Header, ReadError> {
-    // Version and format come before the checksum: another version may have another checksum.
+    // Check the format and version before the checksum, because another version may use a different
+    // checksum.
     let raw: Value = json(text, place)?;
     check_header(&raw, "trace", TRACE_VERSION, bytes).map_err(|problem| place.error_at(problem))?;
     verify(text, place)?;
@@ -199,21 +202,23 @@ fn read_footer(text: &str, place: Position, lines: &[Line]) -> Result<Footer, Re
     Ok(footer)
 }
 
-/// The text a line's checksum covers, up to the closing brace, and the checksum it states.
+/// Splits a line into the text before its `c` field and the stored checksum. Returns `None` if it
+/// has no checksum.
 fn split_checksum(text: &str) -> Option<(&str, &str)> {
     text.strip_suffix("\"}")
         .and_then(|rest| rest.rsplit_once(",\"c\":\""))
         .filter(|(_, stated)| stated.len() == 8)
 }
 
-/// Compares a line with its checksum. A line without one, from another writer, passes.
+/// Verifies a line's checksum. A line without one is accepted, because other writers may omit
+/// checksums.
 fn verify(text: &str, place: Position) -> Result<(), ReadError> {
     let Some((body, stated)) = split_checksum(text) else { return Ok(()) };
     let computed = checksum(&format!("{body}}}"));
     if computed == stated {
         return Ok(());
     }
-    // Broken JSON says more exactly where it broke.
+    // Prefer a JSON syntax error, which gives a more precise location.
     json::<Value>(text, place)?;
     Err(place.error_at(Problem::Checksum { stated: stated.to_owned(), computed }))
 }

@@ -1,9 +1,8 @@
-//! The parts of a trace: header, one line an event, footer.
+//! The structure of a trace: a header, one line per event, and a footer.
 //!
-//! The header holds the whole schedule, so a trace alone reproduces its run. Each
-//! line says what happened in words that people and tools read, and ends with the digest of
-//! everything up to there. Kinds of events are an open enumeration: a reader keeps what it does
-//! not know.
+//! The header contains the whole schedule, so a trace is enough to reproduce its run. Each line
+//! describes an event and has the rolling digest up to that event. Readers preserve event kinds
+//! that they do not know.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -14,81 +13,107 @@ pub use crate::{
     outcome::Line,
 };
 
-/// The version of traces this code writes and reads.
+/// The trace format version that this crate writes and reads.
 pub const TRACE_VERSION: u32 = 1;
 
-/// What a trace is about.
+/// Whether a trace covers a whole cluster or a single node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Scope {
-    /// A whole run.
+    /// A whole run of a cluster.
     Cluster,
-    /// One node's recorded steps and settles.
+    /// The recorded inputs and polls of one node.
     Node,
 }
 
-/// A system under test by name and version.
+/// The name and version of a system under test.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SystemName {
-    /// Name as in `--system`.
+    /// The name, as given to `--system`.
     pub name: String,
-    /// Its version.
+    /// The version of the system.
     pub version: String,
 }
 
-/// The first line.
+/// The first line of a trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// What the trace is about.
+    /// Whether the trace covers a cluster or a single node.
     pub scope: Scope,
-    /// What ran.
+    /// The system that was run.
     pub system: SystemName,
-    /// Seed token, if the schedule came from one; information only.
+    /// The seed token from which the schedule was generated, if any. It does not affect a replay.
     pub token: Option<String>,
-    /// How it was recorded: level, oracles, shadows; by name.
+    /// The recording options by name, such as the level of detail, the enabled invariant checks,
+    /// and how often a node is run twice in parallel to check determinism.
     pub flags: Map<String, Value>,
-    /// Scope `cluster`: the schedule that ran.
+    /// The schedule that was run. Present for scope `cluster`.
     pub schedule: Option<Schedule>,
-    /// Scope `node`: what the node was started with (`node`, `boot`, `seed`, `now`, `voters`, …).
+    /// The parameters with which the node started, such as `node`, `boot`, `seed`, `now` and
+    /// `voters`. Present for scope `node`.
     pub start: Option<Value>,
-    /// Fields this version does not know, kept on rewrite.
+    /// Fields that this version does not know. They are preserved when the trace is written.
     pub unknown: Map<String, Value>,
 }
 
-/// The last line.
+/// The last line of a trace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Footer {
-    /// Always `trace`: marks the line as the footer.
+    /// Always `trace`. This field identifies the line as the footer.
     pub end: String,
-    /// How the run ended: `clean`, `excused`, `violation`, `panic`, `inconclusive`, `internal`.
+    /// The verdict: `clean`, `excused`, `violation`, `panic`, `inconclusive` or `internal`.
     pub verdict: String,
-    /// Why, for every verdict but `clean`: for a violation an object with `oracle`, `event`, `at`,
-    /// `node` and `reason`; for a panic with `message`, `event`, `at` and `node`; else one sentence.
+    /// The details of any verdict other than `clean`.
+    ///
+    /// - For a violation, an object with `oracle`, `event`, `at`, `node` and `reason`.
+    /// - For a panic, an object with `message`, `event`, `at` and `node`.
+    /// - Otherwise, a one-sentence string.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<Value>,
-    /// Events of the run. Lines may be fewer, where the level leaves some out.
+    /// The number of events in the run. The trace may have fewer lines if its detail level omits
+    /// some events.
     pub events: u64,
-    /// Lines between header and footer.
+    /// The number of lines between the header and the footer.
     pub lines: u64,
-    /// Counts of the run by name.
+    /// The statistics of the run, by name.
     pub counts: Map<String, Value>,
-    /// Digest after every 256th event, 16 hex digits each.
+    /// The digest after every 256th event, each as 16 hex digits.
     #[serde(default)]
     pub checkpoints: Vec<String>,
-    /// Digest at the end of the run, 16 hex digits: of the last event and what followed it.
+    /// The final digest as 16 hex digits. It covers the last event and everything after it.
     pub digest: String,
-    /// Fields this version does not know, kept on rewrite.
+    /// Fields that this version does not know. They are preserved when the trace is written.
     #[serde(flatten)]
     pub unknown: Map<String, Value>,
 }
 
-/// A whole trace.
+/// A complete record of a run, as stored in `trace.jsonl`.
+///
+/// # Examples
+///
+/// ```
+/// use raft_sim::{
+///     naive::Bug,
+///     outcome::RunOptions,
+///     schedule::swarm,
+///     trace::{read::read_trace, record::Trace, write::write_trace},
+/// };
+///
+/// let system = Bug::None.as_system();
+/// let schedule = swarm::schedule(swarm::plan("smoke", 1)?, 1, system.name);
+/// let options = RunOptions { trace: true, ..RunOptions::default() };
+/// let outcome = system.run(&schedule, &options);
+///
+/// let text = write_trace(&Trace::of_run(&system, &schedule, &options, &outcome));
+/// assert_eq!(read_trace(text.as_bytes())?.lines.len(), outcome.trace.len());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trace {
-    /// The first line.
+    /// The header, which identifies the system and holds the schedule.
     pub header: Header,
-    /// The events.
+    /// One line per event, in order.
     pub lines: Vec<Line>,
-    /// The last line.
+    /// The footer, which holds the verdict, statistics and digests.
     pub footer: Footer,
 }

@@ -1,7 +1,6 @@
-//! Round trips, damage and golden files of traces.
+//! Tests of trace round trips, corruption detection and golden files.
 //!
-//! A trace is written, harmed in every way we can think of, and read again: it
-//! either comes back whole or is refused with the place.
+//! Each corrupted trace must be rejected with the location of the problem.
 
 use serde_json::{Map, Value, json};
 
@@ -67,7 +66,7 @@ fn cluster(seed: u64) -> Trace {
     Trace { header, lines, footer }
 }
 
-/// One node's record, as a driver would write it.
+/// Returns a trace of scope `node`, as a driver would write it.
 fn node() -> Trace {
     let mut trace = cluster(1);
     trace.header.scope = Scope::Node;
@@ -78,7 +77,7 @@ fn node() -> Trace {
     for (i, line) in trace.lines.iter_mut().enumerate() {
         line.n = 2;
         line.ev = if i % 2 == 0 { "step" } else { "settle" }.to_owned();
-        // A node's own clock may have been set back between two boots.
+        // A node's local clock may go backwards across restarts.
         line.t = 1000 - i as u64;
         line.rest = Map::from_iter([("input".to_owned(), json!({"tick": i}))]);
     }
@@ -142,7 +141,7 @@ fn every_change_of_a_byte_is_noticed() {
             );
         };
         let line = starts.iter().filter(|start| **start <= at).count() as u64;
-        // A lost line end joins a line with its successor.
+        // Corrupting a newline joins or splits lines, so the reported line may differ.
         assert!(error.line == line || bad[at] == b'\n' || text[at] == b'\n', "byte {at}: {error}");
     }
 }
@@ -192,7 +191,7 @@ fn foreign_and_newer_files_are_named() {
 
 #[test]
 fn a_schedule_that_was_swapped_is_noticed() {
-    // Without checksums the schedule's own hash still speaks.
+    // Even without line checksums, the schedule hash detects the change.
     let text: String = write_trace(&cluster(2))
         .lines()
         .map(|line| line.rsplit_once(",\"c\":").unwrap().0.to_owned() + "}\n")
@@ -251,7 +250,7 @@ fn a_materialised_schedule_replays_to_the_same_digest() {
         let schedule = first.materialised.unwrap();
         assert!(!schedule.drawn);
         listed += schedule.exceptions.len();
-        // Through a file, as a person would get it.
+        // Pass the schedule through its file format, as a user would.
         let schedule = read_schedule(write_schedule(&schedule).as_bytes()).unwrap();
         let again = naive().run(&schedule, &options);
         assert_eq!(
@@ -281,7 +280,7 @@ fn a_recorded_run_is_read_back_and_replays() {
 
 #[test]
 fn golden_files() {
-    // Fixed schedules, so that tuning a profile leaves these files alone.
+    // Use a fixed schedule, so that tuning a profile does not change these files.
     let example = include_bytes!("../../testdata/schedules/example.json");
     let mut trace = cluster(1);
     trace.header.token = None;

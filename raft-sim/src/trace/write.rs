@@ -1,8 +1,7 @@
-//! Writing traces: JSON lines, each with its own checksum.
+//! The trace writer, which produces JSON lines with one checksum each.
 //!
-//! A trace is evidence. The digest ties the lines to the run that made them; the
-//! checksum `c` at the end of each line tells a reader that the text is as it was written, and
-//! which line is not.
+//! The rolling digest ties the lines to the run that produced them. The checksum `c` at the end of
+//! each line lets a reader detect and locate changes to the text.
 
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -27,7 +26,8 @@ impl From<&System> for SystemName {
 }
 
 impl Trace {
-    /// The trace of a finished run.
+    /// Builds the trace of a finished run. `outcome` must have been recorded with
+    /// [`RunOptions::trace`] set.
     #[must_use]
     pub fn of_run(
         system: &System,
@@ -40,7 +40,8 @@ impl Trace {
         trace
     }
 
-    /// The trace of what `system` did, wherever it ran.
+    /// Builds a trace like [`Trace::of_run`], for a system that is known only by name and version,
+    /// such as a real server.
     #[must_use]
     pub fn of(
         system: SystemName,
@@ -87,7 +88,7 @@ impl Trace {
     }
 }
 
-/// The whole text of a trace.
+/// Serializes a trace as the contents of a `trace.jsonl` file.
 #[must_use]
 pub fn write_trace(trace: &Trace) -> String {
     let mut text = String::new();
@@ -99,12 +100,12 @@ pub fn write_trace(trace: &Trace) -> String {
     text
 }
 
-/// Appends one event's line to a trace's text.
+/// Appends the serialized `line` with its checksum to `text`.
 pub fn push_line(text: &mut String, line: &Line) {
     push(text, line);
 }
 
-/// The checksum of a line: the low half of the digest of its text without `c`.
+/// Returns the checksum of a line: the low 32 bits of the digest of its text without the `c` field.
 pub(crate) fn checksum(line: &str) -> String {
     let mut digest = Digest::new();
     digest.bytes(line.as_bytes());
@@ -112,7 +113,7 @@ pub(crate) fn checksum(line: &str) -> String {
 }
 
 fn push(text: &mut String, value: &impl Serialize) {
-    // Serialising plain data into memory cannot fail.
+    // Serializing plain data to a string cannot fail.
     let line = serde_json::to_string(value).unwrap_or_default();
     let sum = checksum(&line);
     text.push_str(line.strip_suffix('}').unwrap_or(&line));
