@@ -1,7 +1,8 @@
-//! The key-value machine that every system replicates in the simulator, and its commands.
+//! The key-value state machine that every system replicates in the simulator, and its commands.
 //!
-//! Keys are small numbers, values are 64-bit tokens that are unique per write, so a
-//! history tells which write a read saw. Append folds a token into the value's list digest.
+//! Keys are small numbers. Each key holds a list of 64-bit values, which a put replaces and an
+//! append extends. Every write uses a unique value, so a history shows which writes a read
+//! observed.
 
 use bytes::Bytes;
 use raft_core::LogIndex;
@@ -9,19 +10,28 @@ pub use raft_lin::models::kv::{Call, Reply};
 
 use crate::digest::Digest;
 
-/// The version of the command's bytes. Readers refuse others.
+/// The version of the command encoding. The decoder rejects other versions.
 const VERSION: u8 = 1;
 
-/// A command as it travels through the log.
+/// A client operation as it is stored in a log entry.
 ///
-/// Bytes: version, call (1 get, 2 put, 3 delete, 4 compare-and-set, 5 append), length of the
-/// padding (2), operation (8), padding, key (4), then the call's numbers (8 each, compare-and-set:
-/// a byte 0 or 1, the expected value, the new one). All integers little-endian.
+/// The encoding consists of the following fields. All integers are little-endian.
+///
+/// | bytes | field |
+/// | --- | --- |
+/// | 1 | version |
+/// | 1 | call: 1 get, 2 put, 3 delete, 4 compare-and-set, 5 append |
+/// | 2 | length of the padding |
+/// | 8 | operation id |
+/// | variable | padding |
+/// | 4 | key |
+/// | 8 | put and append only: the value |
+/// | 1 + 8 + 8 | compare-and-set only: whether a value is expected (0 or 1), the expected value, the new value |
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// The operation it carries out, unique in the run.
+    /// The id of the client operation, which is unique within the run.
     pub op: u64,
-    /// What to do.
+    /// The operation to perform.
     pub call: Call,
 }
 
@@ -37,10 +47,10 @@ const fn call_code(call: &Call) -> u8 {
 }
 
 impl Command {
-    /// The most bytes of a command without its padding.
+    /// An upper bound on the encoded size of a command in bytes, excluding its padding.
     pub const HEAD_BYTES_MAX: u64 = 40;
 
-    /// Its bytes, with `padding` bytes of ballast.
+    /// Encodes the command with `padding` bytes of filler.
     #[must_use]
     pub fn encode(&self, padding: u16) -> Bytes {
         let mut out = Vec::with_capacity(40 + usize::from(padding));
@@ -64,7 +74,7 @@ impl Command {
         Bytes::from(out)
     }
 
-    /// Reads a command; `None` for bytes that are none.
+    /// Decodes a command. Returns `None` if `bytes` is not exactly one valid command.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut cursor = Cursor(bytes);
@@ -111,37 +121,39 @@ impl Cursor<'_> {
     }
 }
 
-/// The machine. Apply is total (any bytes) and deterministic.
+/// The key-value state machine. Applying an entry is deterministic and never fails, whatever its
+/// bytes.
 #[derive(Clone, Debug, Default)]
 pub struct Machine {
-    /// Ascending by key; only keys that are present.
+    /// The keys that are present with their values, sorted by key.
     keys: Vec<(u32, Vec<u64>)>,
-    /// Index of the last entry applied.
+    /// The index of the last applied entry.
     applied: u64,
     digest: Digest,
-    /// In a snapshot: the state of a system that has a machine of its own.
+    /// In a snapshot of a system with its own state machine, the serialized state of that state
+    /// machine.
     data: Bytes,
 }
 
 impl Machine {
-    /// What a system with a machine of its own keeps in this snapshot.
+    /// Returns the opaque snapshot data of a system that has its own state machine.
     #[must_use]
     pub const fn data(&self) -> &Bytes {
         &self.data
     }
 
-    /// Replaces that.
+    /// Replaces the opaque snapshot data of a system that has its own state machine.
     pub fn set_data(&mut self, data: Bytes) {
         self.data = data;
     }
 
-    /// How large it is, in bytes, as a snapshot would be.
+    /// Returns the simulated size of a snapshot of this state, in bytes.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.keys.iter().fold(64, |sum, (_, values)| sum + 16 + 8 * values.len() as u64)
     }
 
-    /// Its bytes, for a snapshot that travels in chunks: equal machines have equal ones.
+    /// Serializes the state for a chunked snapshot transfer. Equal states produce equal bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(self.size_bytes() as usize + self.data.len());
@@ -157,37 +169,39 @@ impl Machine {
         Bytes::from(out)
     }
 
-    /// Makes an empty machine stand at `index` without what led there.
+    /// Sets the applied index of an empty state machine to `index` without applying any entries.
     pub fn skip_to(&mut self, index: LogIndex) {
         self.applied = index.0;
     }
 
-    /// An empty machine.
+    /// Creates an empty state machine.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Index of the last entry applied.
+    /// Returns the index of the last applied entry.
     #[must_use]
     pub const fn applied(&self) -> LogIndex {
         LogIndex(self.applied)
     }
 
-    /// A digest of everything applied so far and of the answers given.
+    /// Returns a digest of all entries applied so far and of the compare-and-set results.
     #[must_use]
     pub const fn digest(&self) -> u64 {
         self.digest.value()
     }
 
-    /// An entry without a command was applied.
+    /// Applies the entry at `index` as one that carries no command.
     pub fn skip(&mut self, index: LogIndex) {
         self.applied = index.0;
         self.digest.word(index.0);
     }
 
-    /// Applies the command in `payload` as entry `index`: its operation and the answer. Bytes that
-    /// are no command change nothing.
+    /// Applies `payload` as the entry at `index`, and returns the operation id and the reply.
+    ///
+    /// If `payload` is not a valid command, this returns `None` and changes no key. The applied
+    /// index and the digest still advance.
     pub fn apply(&mut self, index: LogIndex, payload: &[u8]) -> Option<(u64, Reply)> {
         self.applied = index.0;
         self.digest.word(index.0);
@@ -200,7 +214,7 @@ impl Machine {
         Some((op, reply))
     }
 
-    /// What `key` holds.
+    /// Returns the reply to a read of `key`.
     #[must_use]
     pub fn get(&self, key: u32) -> Reply {
         let found = self.keys.binary_search_by_key(&key, |(key, _)| *key).ok();

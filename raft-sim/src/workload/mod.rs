@@ -1,8 +1,9 @@
-//! Clients and what they do: a small key-value store spoken to over an unreliable network.
+//! The client workload: operations on a small key-value store over an unreliable network.
 //!
-//! Clients are closed loops: one operation at a time, retried while it is certain that nothing
-//! happened, left open for ever once it is not. What they saw is the only evidence a user would
-//! ever have, so it is what linearizability is judged by. Jepsen's rules for unknown outcomes.
+//! Each client has one operation outstanding at a time. It retries only while the operation is
+//! known to have had no effect. Otherwise the operation stays pending forever, following Jepsen's
+//! rules for unknown outcomes. Linearizability is checked against what the clients observed,
+//! because that is all a real user would see.
 
 pub mod kv;
 pub mod reads;

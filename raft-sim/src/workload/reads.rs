@@ -1,85 +1,90 @@
-//! How a client wants to read: level, place, least index, greatest age.
+//! The options of a client read: consistency level, target node, minimum index and maximum
+//! staleness (thesis §6.4).
 //!
-//! Levels trade freshness for work, so each is owed something else: a linearizable answer is judged
-//! with all others, a local one only by what it says of itself and by what its asker named. A
-//! client that is refused a few times asks for the ordinary level, so that every operation ends
-//! once the cluster is well. Thesis §6.4.
+//! Read levels trade freshness for cost, so they are checked differently. A linearizable read is
+//! checked together with all other operations. A local read is checked only against the staleness
+//! that it reports and the bounds that the client requested. After a few rejections a client falls
+//! back to an ordinary read, so that every operation finishes once the cluster is healthy.
 
 use raft_core::LogIndex;
 use serde::{Deserialize, Serialize};
 
 use crate::units::Ns;
 
-/// How fresh an answer must be.
+/// The consistency level of a read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Level {
-    /// Confirmed by a round of heartbeats.
+    /// Linearizable, with leadership confirmed by a round of heartbeats.
     #[default]
     Linearizable,
-    /// By the leader's lease.
+    /// Served under the leader's lease.
     Lease,
-    /// By an entry of its own in the log.
+    /// Ordered by appending an entry for the read to the log.
     ThroughLog,
-    /// Whatever the node has.
+    /// Served from the node's local state, which may be stale.
     Local,
 }
 
-/// A read as a node is asked for it.
+/// A read request as it is passed to a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
-    /// How fresh.
+    /// The consistency level.
     pub level: Level,
-    /// Not before this index is applied.
+    /// The minimum index that must be applied before the read is served.
     pub least: LogIndex,
-    /// To be given up from this local time on, unless it is confirmed by then.
+    /// The local time at which the read fails if it has not been confirmed.
     pub deadline: Option<Ns>,
 }
 
-/// How a client wants one of its reads. The default is an ordinary read at whoever leads.
+/// The options of one client read. The default is a linearizable read at the leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReadHow {
-    /// Level.
+    /// The consistency level.
     pub level: Level,
-    /// At any node, not at whoever leads.
+    /// Whether the read may go to any node rather than to the leader.
     pub anywhere: bool,
-    /// Not before the newest index this client knows of and so many more; `None`: anything goes.
+    /// The minimum applied index, as an offset from the newest index that the client has seen.
+    /// `None` sets no minimum.
     pub ahead: Option<u32>,
-    /// Local: refuse an answer that is older than this by the node's own clock; 0 for any age.
+    /// For a local read, the maximum staleness in nanoseconds of the node's clock, or 0 for no
+    /// limit.
     pub age_max_ns: Ns,
 }
 
-/// Refusals after which a client asks for the ordinary level.
+/// The number of rejections after which a client falls back to an ordinary read.
 const TRIES_MAX: u32 = 3;
 
 impl ReadHow {
-    /// Whether it is the ordinary way to read.
+    /// Returns whether these are the default options: a linearizable read at the leader.
     #[must_use]
     pub fn is_ordinary(&self) -> bool {
         *self == Self::default()
     }
 
-    /// How it is asked for after `tries` attempts that gave no answer.
+    /// Returns the options to use after `tries` failed attempts. After three, these are the default
+    /// options.
     #[must_use]
     pub fn after(self, tries: u32) -> Self {
         if tries >= TRIES_MAX {
-            // Of whoever leads, too: a follower takes a read that names an index, and where a peer
-            // speaks an older version it has no words to ask its leader.
+            // Also go to the leader, because a follower accepts a read with a minimum index but
+            // cannot forward it to a leader with an older protocol version.
             return Self::default();
         }
-        // An index that does not exist yet may never; the client has waited for it once.
+        // A future index may never be reached, so wait for it only on the first attempt.
         Self { ahead: self.ahead.map(|ahead| if tries == 0 { ahead } else { 0 }), ..self }
     }
 
-    /// What the node is asked, by a client that knows of `seen`.
+    /// Builds the request for the node. `seen` is the newest index that the client has seen.
     #[must_use]
     pub fn wanted(self, seen: LogIndex) -> Wanted {
         let least = self.ahead.map_or(LogIndex::ZERO, |ahead| seen.plus(u64::from(ahead)));
         Wanted { level: self.level, least, deadline: None }
     }
 
-    /// Whether an answer of this age is too old.
+    /// Returns whether a response with this staleness violates the read's limit. An unknown
+    /// staleness violates any limit. Only local reads have one.
     #[must_use]
     pub fn is_too_old(&self, staleness: Option<Ns>) -> bool {
         self.level == Level::Local

@@ -1,59 +1,61 @@
-//! What a request says besides its command: until when, in which queue, with which label.
+//! The admission options of a client request: deadline, priority and label.
 //!
-//! A refusal is definite, so a client that meets one may ask again; after a few it
-//! asks in the ordinary way, so that every operation ends once the cluster is well.
+//! A rejected request has no effect, so the client may retry it. After a few rejections the client
+//! drops these options, so that every operation finishes once the cluster is healthy.
 
 use serde::{Deserialize, Serialize};
 
 use crate::units::Ns;
 
-/// The terms on which a client asks. The default says nothing.
+/// The admission options of a client request, unrelated to Raft terms. The default sets none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Terms {
-    /// A write: of low priority.
+    /// Whether a write has low priority.
     pub low: bool,
-    /// To be in the log, or confirmed, so long after it arrives, by the node's own clock; 0: its
-    /// time is over.
+    /// The time within which a write must be appended or a read confirmed, in nanoseconds from its
+    /// arrival by the node's clock. `Some(0)` means that the deadline has already passed.
     pub within_ns: Option<Ns>,
-    /// A write: with the next label.
+    /// Whether a write's log entry gets a label: a sequence number that is one higher than that of
+    /// the previous entry.
     pub labelled: bool,
 }
 
-/// A write as a node is asked for it.
+/// The admission options of a write as they are passed to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offered {
-    /// Of low priority.
+    /// Whether the write has low priority.
     pub low: bool,
-    /// To be refused from this local time on, unless it is in the log by then.
+    /// The local time at which the write is rejected if it has not been appended.
     pub deadline: Option<Ns>,
-    /// With the label after the last one.
+    /// Whether the write's log entry gets a label: a sequence number that is one higher than that
+    /// of the last entry in the log.
     pub labelled: bool,
 }
 
-/// Refusals after which a client asks in the ordinary way.
+/// The number of rejections after which a client drops its admission options.
 const TRIES_MAX: u32 = 3;
 
 impl Terms {
-    /// Whether they say nothing.
+    /// Returns whether no option is set.
     #[must_use]
     pub fn is_ordinary(&self) -> bool {
         *self == Self::default()
     }
 
-    /// What is left of them after `tries` refusals.
+    /// Returns the options to use after `tries` rejections. After three, no option is set.
     #[must_use]
     pub fn after(self, tries: u32) -> Self {
         if tries >= TRIES_MAX { Self::default() } else { self }
     }
 
-    /// When its time is over at a node whose clock says `now`.
+    /// Returns the absolute deadline for a request that arrives at local time `now`.
     #[must_use]
     pub fn deadline(self, now: Ns) -> Option<Ns> {
         self.within_ns.map(|within| now.saturating_add(within))
     }
 
-    /// The write that such a node is asked for.
+    /// Returns the options to pass to a node for a write that arrives at local time `now`.
     #[must_use]
     pub fn offered(self, now: Ns) -> Offered {
         Offered { low: self.low, deadline: self.deadline(now), labelled: self.labelled }
