@@ -1,25 +1,24 @@
-//! Local clocks: each runs at its own rate from its own origin.
+//! The local clocks of nodes, each with its own origin and drift rate.
 //!
-//! A node's clock is a straight line over world time. Rates are in parts per
-//! billion and all arithmetic is on integers, so that the same instant is the same number on every
-//! machine.
+//! A node's clock is a linear function of simulated time. Rates are in parts per billion and all
+//! arithmetic uses integers, so results are identical on every computer.
 
 use crate::units::Ns;
 
 const BILLION: u64 = 1_000_000_000;
 
-/// One node's clock.
+/// The local clock of one node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     origin: Ns,
-    /// Magnitude of the rate error, and whether the clock runs slow.
+    /// The absolute drift rate, in parts per billion.
     ppb: u64,
     slow: bool,
 }
 
 impl Clock {
-    /// A clock that shows `origin` at world time 0 and is `ppb` parts per billion fast. Errors of
-    /// half the rate and more are cut to that.
+    /// Creates a clock that reads `origin` at simulated time 0 and runs `ppb` parts per billion
+    /// fast, or slow if `ppb` is negative. The drift is capped at 50 %.
     pub(crate) fn new(origin: Ns, ppb: i64) -> Self {
         Self { origin, ppb: ppb.unsigned_abs().min(BILLION / 2), slow: ppb < 0 }
     }
@@ -29,7 +28,7 @@ impl Clock {
         seconds.saturating_mul(self.ppb).saturating_add(rest * self.ppb / BILLION)
     }
 
-    /// What the clock shows at world time `time`.
+    /// Returns the clock's reading at simulated time `time`.
     pub(crate) fn local(&self, time: Ns) -> Ns {
         let drifted = match (self.ppb, self.slow) {
             (0, _) => time,
@@ -39,7 +38,7 @@ impl Clock {
         self.origin.saturating_add(drifted)
     }
 
-    /// The first world time at which the clock shows `local` or more.
+    /// Returns the earliest simulated time at which the clock reads at least `local`.
     pub(crate) fn world(&self, local: Ns) -> Ns {
         let target = local.saturating_sub(self.origin);
         if self.ppb == 0 {
@@ -47,8 +46,8 @@ impl Clock {
         }
         let target = self.origin.saturating_add(target);
         let elapsed = target - self.origin;
-        // Each step goes as far as is certainly not too far, and closes all but the square of the
-        // rate error of the gap; two or three steps suffice.
+        // Each step advances as far as is certain not to overshoot, and shrinks the gap by a factor
+        // of the squared drift rate. Two or three steps usually suffice.
         let mut time = 0u64;
         let mut gap = elapsed;
         while gap > 0 {

@@ -5,15 +5,15 @@ use raft_core::Role;
 use super::{World, node::host::Host, phases::Stage};
 use crate::{oracle::Stall, process::MessageKind, units::Ns};
 
-/// Votes that were asked for within so many election timeouts are still being asked for.
+/// An election counts as ongoing if votes were requested within this many election timeouts.
 const RECENT_TIMEOUTS: u64 = 10;
 
-/// When somebody last asked for votes.
+/// The last time at which any node requested votes or pre-votes.
 #[derive(Debug, Default)]
 pub(super) struct LastCampaign(Ns);
 
 impl LastCampaign {
-    /// A message of this kind is sent.
+    /// Records that a message of `kind` is sent at `now`.
     pub(super) fn note(&mut self, kind: MessageKind, now: Ns) {
         if matches!(kind, MessageKind::PRE_VOTE | MessageKind::REQUEST_VOTE) {
             self.0 = now;
@@ -22,7 +22,7 @@ impl LastCampaign {
 }
 
 impl World<'_> {
-    /// What the present phase waits for, in words without a number.
+    /// Classifies the reason why the current phase has not reached its goal.
     pub(super) fn diagnose(&self) -> Stall {
         let alive = self.healed_nodes().filter(|host| host.process.is_some());
         let leader = alive.filter(|host| host.view.role == Role::Leader);

@@ -1,7 +1,7 @@
-//! Kinds of events: everything that can be popped from the queue.
+//! The events in the simulator's queue.
 //!
-//! An event names where it happens and what it belongs to (a boot, a write, an
-//! attempt), so that one that comes too late is recognised and dropped.
+//! An event identifies its node and the boot, write or attempt that it belongs to, so that an
+//! outdated event can be recognised and dropped.
 
 use raft_core::{Term, chunk::ChunkMessage};
 
@@ -13,86 +13,87 @@ use crate::{
     world::clients::history::Response,
 };
 
-/// A message under way.
+/// A message in flight between two nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct Flight<M> {
-    /// Sender, by position.
+    /// The host index of the sender.
     pub(crate) from: u8,
-    /// Receiver, by position.
+    /// The host index of the receiver.
     pub(crate) to: u8,
-    /// It is an extra copy.
+    /// Whether this is a duplicate injected by the network.
     pub(crate) copy: bool,
-    /// It has been kept by a clogged link and counts there.
+    /// Whether a clogged link is holding the message, so that it counts towards that link's
+    /// capacity.
     pub(crate) kept: bool,
-    /// The boot that sent it.
+    /// The boot number of the sender when it sent the message.
     pub(crate) boot: u64,
     /// The sender's term.
     pub(crate) term: Term,
-    /// Its place among all messages sent.
+    /// The sequence number of the message among all messages of the run.
     pub(crate) number: u64,
-    /// What it says.
+    /// The message itself.
     pub(crate) message: M,
 }
 
 impl<M> Flight<M> {
-    /// The link it takes.
+    /// Returns a number that identifies the directed link from the sender to the receiver.
     pub(crate) fn link(&self) -> u64 {
         u64::from(self.from) << 8 | u64::from(self.to)
     }
 }
 
-/// One event. Queues move it around, so what is large is boxed.
+/// An event in the simulator's queue. Large payloads are boxed, because events are moved often.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// A message arrives.
+    /// A message arrives at a node.
     Deliver(Flight<AnyMessage>),
-    /// A timer may be due.
+    /// A node's timer fires, unless a newer timer has replaced it.
     Timer { node: u8, generation: u32 },
-    /// A write is complete on disk.
+    /// A write completes on a node's disk.
     WriteDone { node: u8, boot: u64, sequence: u64 },
-    /// A process that stood still learns of a completed write.
+    /// A node that was paused when a write completed is notified of the completion.
     WriteTold { node: u8, boot: u64, ack: u64 },
-    /// Entries read from disk are there.
+    /// A read of log entries from a node's disk completes.
     ReadDone { node: u8, boot: u64, id: u64, first: u64, last: u64, bytes_max: u64 },
-    /// The machine has finished the batch at the head of the apply lane.
+    /// A node's state machine finishes the batch at the head of its apply queue.
     ApplyDone { node: u8, boot: u64, batch: u64 },
-    /// A node starts from its disk.
+    /// A node boots from its disk.
     Boot { node: u8, again_after: Ns, down: Ns },
-    /// A node dies again while recovering.
+    /// A node is killed again shortly after it has restarted.
     KillAgain { node: u8, boot: u64, down: Ns },
-    /// The fault at this place in the schedule begins.
+    /// The fault at index `at` of the schedule starts.
     Fault { at: u32 },
-    /// The cut with this number ends.
+    /// The network partition with this number ends.
     CutEnds { number: u32 },
-    /// A client goes on: its next operation, or its next attempt.
+    /// A client wakes up to start its next operation or its next attempt.
     ClientWakes { client: u32, attempt: u64 },
-    /// A client's attempt takes too long.
+    /// A client's attempt times out.
     ClientTimeout { client: u32, attempt: u64 },
-    /// A request arrives at a node.
+    /// A client request arrives at a node.
     Request(Box<Request>),
-    /// An answer arrives at a client.
+    /// A response arrives at a client.
     Response(Box<Response>),
-    /// The time of a phase is up.
+    /// The deadline of a phase expires.
     PhaseLimit { phase: u8 },
-    /// A snapshot that was written in the background is done.
+    /// A snapshot that a node was writing in the background completes.
     SnapshotDone { node: u8, boot: u64, id: u64, snapshot: Box<Snapshot> },
-    /// A snapshot arrives at a peer.
+    /// A snapshot arrives at its receiver.
     SnapshotArrives(Box<Shipment>),
-    /// A snapshot did not reach its peer, and its sender learns it.
+    /// The sender of a snapshot learns that the transfer failed.
     ShipFailed { node: u8, boot: u64, id: u64 },
-    /// The operator looks after machines that failed.
+    /// The simulated operator attends to failed state machines and lost disks.
     Operator,
-    /// The operator gives up those who were lost, or they are heard again.
+    /// The operator starts an unsafe recovery or, if `back` is set, the lost nodes return.
     Recovery { back: bool },
-    /// An operator comes to found the group at a node.
+    /// The operator bootstraps the group on a node.
     Found { node: u8, boot: u64 },
-    /// An operator looks whether all is well.
+    /// The operator inspects the group's health during the maintenance phase.
     Look,
-    /// It is time to see whether the group works while faults last.
+    /// A periodic check that the group makes progress while faults are active.
     Survey,
-    /// What one side of a transfer in chunks says to the other arrives.
+    /// A message of a chunked snapshot transfer arrives.
     Chunk(Box<Flight<ChunkMessage>>),
-    /// The driver of a node goes on with a transfer in chunks.
+    /// A disk write or timer of a chunked snapshot transfer completes on a node.
     Piece { node: u8, boot: u64, piece: Box<Piece> },
 }
 
@@ -101,7 +102,8 @@ impl Event {
         Self::Chunk(Box::new(flight))
     }
 
-    /// Number in digests. Frozen.
+    /// Returns the number that represents this kind of event in run digests. These numbers must
+    /// never change.
     pub(crate) const fn code(&self) -> u64 {
         match self {
             Self::Deliver(_) => 1,

@@ -1,4 +1,5 @@
-//! Gives the oracles read-only access to the world, and reports facts to them.
+//! Gives the invariant checks read-only access to the simulated cluster, and notifies them of what
+//! happens in it.
 
 use raft_core::{LogIndex, NodeId, PeerStatus};
 
@@ -13,11 +14,12 @@ use crate::{
     workload::reads::Level,
 };
 
-/// Election timeouts between two looks.
+/// The interval between periodic progress checks, in election timeouts.
 const SURVEY_EVERY: u64 = 4;
 
 impl World<'_> {
-    /// Reports a fact about node `n` to the monitors.
+    /// Passes `fact`, something that just happened on node `n`, to the invariant checks, and
+    /// records any violations.
     pub(super) fn report(&mut self, n: usize, fact: Fact<'_>) {
         let violations = self.monitors.borrow_mut().observe(self, n, fact);
         violations.0.iter().for_each(|broken| self.watch.report(broken));

@@ -1,4 +1,5 @@
-//! The layer that applications use, where nodes have it: its rules, and the data of its snapshots.
+//! Support for nodes that run the state machine layer (`rsm`): its oracles and the data of its
+//! snapshots.
 
 use raft_core::{LogIndex, NodeId, SnapshotMeta};
 
@@ -34,35 +35,39 @@ pub(super) const fn mark_of(sight: Sight) -> Mark {
     }
 }
 
-/// First byte of an entry with a command that every machine carries out.
+/// The first payload byte of an entry whose command every state machine executes.
 const RUN: u8 = 1;
 
 impl World<'_> {
-    /// A read as the layer is asked for it: its machine is not the simulator's.
+    /// Encodes a read as a command for the state machine layer, whose state the simulator cannot
+    /// read directly. Returns `None` if the nodes do not run the layer.
     pub(super) fn layer_read_command(&self, op: u64, key: u32) -> Option<bytes::Bytes> {
         let read = || Command { op, call: Call::Get { key } }.encode(0);
         self.layer.is_some().then(read)
     }
 
-    /// Whether all machines can fail at `entry`, to which the first of them comes.
+    /// Returns whether `entry` can become a poison command, which requires that every state machine
+    /// executes it.
     pub(super) fn all_may_fail_at(&mut self, entry: &Entry) -> bool {
         let Some(layer) = &mut self.layer else { return true };
         entry.kind == Entry::COMMAND
             && layer.runs(entry.position.index, entry.stamp, &entry.payload)
     }
 
-    /// Whether a machine can fail at `entry`, whichever comes to it.
+    /// Returns whether any state machine that reaches `entry` executes it, and can therefore fail
+    /// on it.
     pub(super) fn may_fail_at(&self, entry: &Entry) -> bool {
         self.layer.is_none() || entry.payload.first() == Some(&RUN)
     }
 
-    /// Nobody has a layer that could tell something.
+    /// Stub for builds without the `layer` feature, in which `News` has no values.
     #[cfg(not(feature = "layer"))]
     pub(super) const fn on_news(&mut self, _n: usize, news: crate::layer::News) {
         match news {}
     }
 
-    /// The machine of node `n` as a snapshot keeps it: with the layer's own data, where it has any.
+    /// Returns a copy of the state machine of node `n` for snapshot `id`, including the data of the
+    /// state machine layer if there is one.
     pub(super) fn machine_with_data(&mut self, n: usize, id: u64) -> Machine {
         let host = &mut self.hosts[n];
         let mut machine = host.machine.clone();
@@ -73,7 +78,7 @@ impl World<'_> {
         machine
     }
 
-    /// The machine of node `n`, which stood at `from`, is that of a snapshot now.
+    /// Installs a snapshot in the state machine layer of node `n`, whose applied index was `from`.
     pub(super) fn install_in_layer(&mut self, n: usize, from: LogIndex, meta: &SnapshotMeta) {
         let (Some(judge), index) = (&self.layer, meta.index()) else { return };
         for sight in judge.installed(from, index) {
@@ -85,7 +90,7 @@ impl World<'_> {
         both.for_each(|process| process.install(index, data.clone()));
     }
 
-    /// Whether nothing is owed to clients any more.
+    /// Returns whether the state machine layer has no outstanding obligations to clients.
     pub(super) fn layer_is_idle(&self) -> bool {
         self.layer_obligation().is_none()
     }
@@ -95,7 +100,8 @@ impl World<'_> {
         self.layer.as_ref()?.owed(here)
     }
 
-    /// The time is up in which clients should have got what is owed to them.
+    /// Reports a violation if the state machine layer still has an obligation to a client at the
+    /// phase's deadline.
     pub(super) fn check_layer_obligations(&mut self) {
         if let Some((rule, how)) = self.layer_obligation() {
             self.record_layer_check(rule, None, Some(&how));

@@ -1,4 +1,5 @@
-//! Turns the linearizability of each epoch into the verdict of the run.
+//! Checks the client history for linearizability and turns the result into the verdict of the run.
+//! The history before an unsafe recovery from the loss of a majority is checked separately.
 
 use super::World;
 use crate::{
@@ -8,8 +9,8 @@ use crate::{
 };
 
 impl World<'_> {
-    /// Judges the epoch `before`, if there was one, and then the last. The history that speaks for
-    /// the run is the last one that was looked at.
+    /// Checks the linearizability of the previous epoch `before`, if any, and then of the `last`
+    /// epoch. Returns the method that was needed and the last history that was checked.
     pub(super) fn check_epochs(
         &self,
         before: Option<Vec<Operation>>,
@@ -26,8 +27,8 @@ impl World<'_> {
         (how.max(self.check_history(&last, verdict)), last)
     }
 
-    /// Looks for an order that explains `history`; how it was found. `verdict` becomes what is
-    /// wrong with it.
+    /// Checks that `history` is linearizable and returns the method that decided it. Updates
+    /// `verdict` if the history is not linearizable or the check is inconclusive.
     fn check_history(&self, history: &[Operation], verdict: &mut Verdict) -> LinHow {
         match check_history(history, self.watch.events, self.watch.now) {
             Linearizability::ByLogOrder => LinHow::Witness,

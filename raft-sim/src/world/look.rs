@@ -1,11 +1,11 @@
-//! Looking closer at one moment of a run.
+//! Detailed inspection of the nodes at one event of a run.
 
 use serde_json::{Map, Value};
 
 use super::World;
 
 impl World<'_> {
-    /// Adds to the trace what every process says of itself.
+    /// Adds the `Debug` output of every running process to the current trace line.
     #[cold]
     pub(super) fn show_processes(&mut self) {
         let running = self.hosts.iter().filter_map(|host| Some((host.id, host.process.as_ref()?)));

@@ -1,8 +1,8 @@
-//! The world: one event queue, one turn at a time.
+//! The simulated world: nodes, disks, network and clients, driven by a single event queue.
 //!
-//! A turn pops the earliest event, gives it to the one node (or disk, or client) it
-//! concerns, carries out what that node asks for, and tells the oracles. Nothing else moves, so a
-//! run is a function of its schedule.
+//! Each turn pops the earliest event, delivers it to one node, disk or client, executes the
+//! resulting outputs, and reports to the oracles. Nothing happens outside these turns, so the
+//! schedule determines the run completely.
 
 mod clients;
 mod clock;
@@ -47,10 +47,12 @@ use crate::{
     world::clients::{client::Client, history::History},
 };
 
-/// Domain of keyed choices: does a node have a shadow?
+/// Identifies the random choice of whether a node is run twice in parallel, on the same inputs, to
+/// check determinism.
 const CHOOSE_SHADOW: u64 = 0x10;
 
-/// Runs `schedule` on processes of type `P`.
+/// Simulates `schedule` with nodes of the Raft implementation `P`, and returns the outcome.
+/// `variant` selects a variant of the implementation.
 #[must_use]
 pub fn run<P: Process>(schedule: &Schedule, options: &RunOptions, variant: u8) -> RunOutcome {
     run_kind(schedule, options, Family::of::<P>(), Kind::of::<P>(variant), RuleSet::default())
@@ -70,7 +72,7 @@ pub(crate) fn run_kind(
     World::new(schedule, options, family, kind, ignored).run()
 }
 
-/// The outcome of a schedule that cannot be run.
+/// Returns the outcome for a schedule that is invalid for the reason `why`.
 fn refused(why: &str) -> RunOutcome {
     RunOutcome {
         verdict: Verdict::Internal(format!("the schedule cannot be run: {why}")),
@@ -84,7 +86,7 @@ fn refused(why: &str) -> RunOutcome {
     }
 }
 
-/// Everything there is in one run.
+/// The complete state of one simulator run.
 struct World<'s> {
     schedule: &'s Schedule,
     options: &'s RunOptions,
@@ -98,14 +100,14 @@ struct World<'s> {
     voters: Vec<NodeId>,
     hosts: Vec<Host>,
     clients: Vec<Client>,
-    /// Nodes that clients turn to, by position.
+    /// The host indexes of the nodes to which clients send requests.
     targets: Vec<u8>,
     history: History,
     next_process: u64,
     unknown_ops: u64,
-    /// Entries of kinds other than no-op and command that were applied anywhere, and the highest.
+    /// The number of snapshots that nodes have taken.
     snapshots_taken: u64,
-    /// The last operator's request was accepted.
+    /// Whether the latest operator request was accepted.
     operated: bool,
     operations_done: u64,
     versions: faults::versions::Versions,
@@ -115,13 +117,13 @@ struct World<'s> {
     triggers: faults::triggered::Triggers<AnyMessage>,
     strict: Strictness,
     upkeep: operator::upkeep::Upkeep,
-    /// Bytes of a chunk and how many travel at once, where snapshots do so.
+    /// The chunk size in bytes and the window in chunks, if snapshots are transferred in chunks.
     chunks: Option<(u32, u32)>,
     /// The monitors are in a cell because they read the rest of the world while they update themselves.
     monitors: RefCell<Monitors>,
-    /// Where nodes have the layer above: who judges it.
+    /// The oracle of the state machine layer, if the nodes run that layer.
     layer: Option<crate::layer::Judge>,
-    /// The operator will look again.
+    /// Whether the operator's next visit is already scheduled.
     operator_called: bool,
     snapshots_installed: u64,
     config_changes: u64,
@@ -131,14 +133,16 @@ struct World<'s> {
     draining: clients::drain::DrainState,
     campaigns: diagnosis::LastCampaign,
     excused: Option<String>,
-    /// Something happened that may have brought the goal of the phase nearer.
+    /// Whether something has happened that requires the goal of the current phase to be checked
+    /// again.
     progress: bool,
     axes: Vec<AxisCount>,
     reordered: u64,
     effects: Vec<Effect<Erased>>,
     compared: node::shadow::ShadowBuffers,
     scratch: Vec<EntryId>,
-    /// Snapshots taken, where nodes send them in messages of their own.
+    /// The snapshots that were taken or sent, for looking up the contents of a snapshot that
+    /// arrives in messages.
     known_snapshots: Vec<Snapshot>,
 }
 
@@ -180,13 +184,14 @@ impl<'s> World<'s> {
         let hosts = (0..nodes)
             .map(|n| {
                 let ppb = schedule.drift_ppb.get(n).copied().unwrap_or(0);
-                // Origins differ, so that comparing clocks of two nodes cannot go unnoticed.
+                // Give each clock its own origin, so that code that compares the clocks of two
+                // nodes fails visibly.
                 let clock = Clock::new(1_000_000_007 * (n as u64 + 1), ppb);
                 let id = NodeId(n as u64 + 1);
                 let level = Options::LEVEL_MAX - u8::from(plan.versions.old.contains(&id.0));
                 let mut host = Host::new(id, clock, shadow(n), level);
                 host.overrides = node::overrides::NodeOverrides::of(schedule, id.0, operable);
-                // The layer's machine lives in memory.
+                // The state machine of the `rsm` layer is always volatile.
                 host.overrides.durable_machine &= !(family.answers_itself)(kind.variant);
                 host
             })
@@ -308,7 +313,8 @@ impl<'s> World<'s> {
         self.finish(out_of_events)
     }
 
-    /// Delivers one event. Whether it reached a process or a disk.
+    /// Handles one event. Returns whether the event reached a process or a disk, and so counts as
+    /// an event of the run.
     fn turn(&mut self, event: Event) -> bool {
         self.event_code = event.code();
         match event {
@@ -456,13 +462,13 @@ impl<'s> World<'s> {
         self.hosts[n].boot == boot && self.hosts[n].process.is_some()
     }
 
-    /// When a process that stands still goes on.
+    /// Returns the time at which node `n` resumes, if it is paused.
     fn paused_until(&self, n: usize) -> Option<Ns> {
         let until = self.hosts[n].paused_until;
         (until > self.watch.now).then_some(until)
     }
 
-    /// Judges what is left to judge and adds everything up.
+    /// Runs the final checks, including linearizability, and builds the outcome of the run.
     fn finish(mut self, out_of_events: bool) -> RunOutcome {
         for n in 0..self.hosts.len() {
             self.report_shadow(n);
@@ -525,7 +531,8 @@ impl<'s> World<'s> {
     }
 }
 
-/// Clients with their operations, and one more that the world itself uses.
+/// Creates the schedule's clients with their operations, plus one client for the simulator's probes
+/// and final reads.
 fn clients_of(schedule: &Schedule) -> Vec<Client> {
     let count = schedule.ops.iter().map(|op| op.client as usize + 1).max().unwrap_or(0);
     let mut ops = vec![Vec::new(); count + 1];

@@ -1,7 +1,7 @@
-//! Turns what happens into facts for oracles, the digest and the trace.
+//! Reports the events of a run to the oracles, the run digest and the trace.
 //!
-//! Each fact is told once. The digest takes in every event and every field of a
-//! view that changed; the trace is written only on request and costs nothing otherwise.
+//! The digest covers every event and every changed field of a node's state. The trace is recorded
+//! only on request, and costs nothing otherwise.
 
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,27 +17,29 @@ use crate::{
     units::Ns,
 };
 
-/// Events between two checkpoints of the digest.
+/// The number of events between two checkpoints of the digest.
 pub(crate) const CHECKPOINT_EVERY: u64 = 256;
 
-/// What a run has come to, for blaming a panic, and for whoever waits on another thread.
+/// The current position of a run, shared so that a panic can be attributed to an event and another
+/// thread can detect a hang.
 #[derive(Debug, Default)]
 pub(crate) struct Place {
     event: AtomicU64,
     now: AtomicU64,
     node: AtomicU64,
-    /// Events are being handled; what comes after them may take its time.
+    /// Whether the run is still handling events. The final checks that follow are allowed to take
+    /// longer.
     runs: AtomicBool,
-    /// Locked only by runs with a trace.
+    /// The trace so far. Runs without a trace do not take this lock for each event.
     trace: Mutex<Lines>,
 }
 
-/// The lines of a trace, beside the run: they outlive a panic, and can be had while a step does not
-/// end.
+/// The lines of a trace. They are stored outside the run, so that they survive a panic and can be
+/// read while a step hangs.
 #[derive(Debug, Default)]
 struct Lines {
     whole: Vec<Line>,
-    /// The event that is being handled, or whose account is still open.
+    /// The line of the current event, which is not complete yet.
     open: Option<Line>,
 }
 
@@ -48,13 +50,15 @@ impl Place {
         self.node.store(node, Ordering::Relaxed);
     }
 
-    /// Event, world time and node (0: none).
+    /// Returns the current event number, simulated time and node id. The id is 0 if the event has
+    /// no node.
     pub(crate) fn get(&self) -> (u64, Ns, u64) {
         let get = |field: &AtomicU64| field.load(Ordering::Relaxed);
         (get(&self.event), get(&self.now), get(&self.node))
     }
 
-    /// The same, if an event is being handled.
+    /// Returns the current event number, simulated time and node id, or `None` if no run is
+    /// handling events.
     pub(crate) fn busy(&self) -> Option<(u64, Ns, u64)> {
         self.runs.load(Ordering::Relaxed).then(|| self.get())
     }
@@ -63,7 +67,8 @@ impl Place {
         self.trace.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the trace so far. Its last line may be of an event that never ended.
+    /// Removes and returns the trace so far. The last line may belong to an event that did not
+    /// finish.
     pub(crate) fn take_trace(&self) -> Vec<Line> {
         let Lines { mut whole, open } = core::mem::take(&mut *self.lines());
         whole.extend(open);
@@ -75,42 +80,45 @@ thread_local! {
     static PLACE: Arc<Place> = Arc::default();
 }
 
-/// What this thread's run has come to, now and later.
+/// Returns a shared handle to the position of the current and later runs on this thread.
 pub(crate) fn place() -> Arc<Place> {
     PLACE.with(Arc::clone)
 }
 
-/// Nodes that live on in an epoch that the others have left.
+/// The nodes that were excluded when the cluster was forcibly recovered from the loss of a
+/// majority, and a separate copy of the invariant checks for them.
 #[derive(Debug)]
 struct OldEpochNodes {
     nodes: Vec<NodeId>,
     oracles: Box<Oracles>,
-    /// Terms that had a leader when they were.
+    /// The number of terms that had had a leader at the time of the recovery.
     terms: u64,
 }
 
-/// Watches one run.
+/// The observer of one run, which owns its oracles, digest and trace.
 #[derive(Debug)]
 pub(crate) struct Watch {
-    /// World time.
+    /// The current simulated time.
     pub(crate) now: Ns,
-    /// Events so far.
+    /// The number of events so far.
     pub(crate) events: u64,
-    /// Running digest.
+    /// The digest of the run so far.
     pub(crate) digest: Digest,
-    /// Digest after every 256th event.
+    /// The digest after every 256th event.
     pub(crate) checkpoints: Vec<u64>,
-    /// Who judges.
+    /// The invariant checks for all nodes except those that an unsafe recovery has excluded.
     pub(crate) oracles: Oracles,
-    /// After a recovery by plan: the nodes left behind, and who judges them.
+    /// The nodes that an unsafe recovery has excluded from the cluster, with their own invariant
+    /// checks.
     behind: Option<OldEpochNodes>,
-    /// The event is one of theirs.
+    /// Whether the current event belongs to a node that an unsafe recovery has excluded from the
+    /// cluster.
     aside: bool,
-    /// The first broken invariant.
+    /// The first invariant violation, if any.
     pub(crate) violation: Option<Violation>,
     trace: bool,
     notes: Vec<Value>,
-    /// The last event's account is still open.
+    /// Whether the previous event still has to be added to the checkpoints and the trace.
     pending: bool,
     place: Arc<Place>,
 }
@@ -137,12 +145,13 @@ impl Watch {
         }
     }
 
-    /// Whether a trace is wanted.
+    /// Returns whether the run records a trace.
     pub(crate) const fn tracing(&self) -> bool {
         self.trace
     }
 
-    /// An event begins: the next number, its kind and its node (0: none).
+    /// Starts the next event, with the given digest code and trace name. `node` is 0 if the event
+    /// has no node.
     pub(crate) fn begin(&mut self, code: u64, name: &'static str, node: u64) {
         self.flush();
         self.aside = self.is_behind(NodeId(node));
@@ -161,14 +170,15 @@ impl Watch {
         }
     }
 
-    /// The event is over. What clients do until the next one still belongs to it.
+    /// Ends the current event. Client activity before the next event is still attributed to this
+    /// one.
     pub(crate) fn end(&mut self) {
         self.events += 1;
         self.pending = true;
         self.aside = false;
     }
 
-    /// Closes the account of the last event: its checkpoint and its line.
+    /// Finalises the previous event by recording its digest checkpoint and its trace line.
     pub(crate) fn flush(&mut self) {
         if !core::mem::take(&mut self.pending) {
             return;
@@ -189,7 +199,8 @@ impl Watch {
         }
     }
 
-    /// Adds a field to the trace line of this event; `value` is made only when tracing.
+    /// Adds a field to the trace line of the current event. `value` is called only if tracing is
+    /// enabled.
     pub(crate) fn field(&mut self, name: &str, value: impl FnOnce() -> Value) {
         if self.trace
             && let Some(line) = &mut self.place.lines().open
@@ -198,14 +209,16 @@ impl Watch {
         }
     }
 
-    /// Adds to what this event led to; `text` is made only when tracing.
+    /// Adds a note on a consequence of the current event to the trace. `text` is called only if
+    /// tracing is enabled.
     pub(crate) fn note(&mut self, text: impl FnOnce() -> String) {
         if self.trace {
             self.notes.push(Value::String(text()));
         }
     }
 
-    /// Tells the oracles.
+    /// Passes `observation` to the invariant checks, and records the first violation. Nodes that an
+    /// unsafe recovery has excluded use their own copy of the checks.
     pub(crate) fn see(&mut self, observation: Observation<'_>) {
         if self.violation.is_some() {
             return;
@@ -235,18 +248,21 @@ impl Watch {
         self.see(Observation::Judged { oracle: rule.oracle(), node: *node, broken: Some(reason) });
     }
 
-    /// From here on `nodes` live in an epoch of their own, with the oracles that there were.
+    /// Records that an unsafe recovery has excluded `nodes` from the cluster. From now on they get
+    /// their own copy of the invariant checks.
     pub(crate) fn split_off_old_epoch(&mut self, nodes: Vec<NodeId>) {
         let (oracles, terms) = (Box::new(self.oracles.clone()), self.oracles.terms());
         self.behind = Some(OldEpochNodes { nodes, oracles, terms });
     }
 
-    /// Whether an epoch was begun without `node`.
+    /// Returns whether `node` was excluded when the cluster was forcibly recovered from the loss of
+    /// a majority.
     pub(crate) fn is_behind(&self, node: NodeId) -> bool {
         self.behind.as_ref().is_some_and(|behind| behind.nodes.contains(&node))
     }
 
-    /// Who judges `node`.
+    /// Returns the invariant checks for `node`, which are a separate copy if an unsafe recovery has
+    /// excluded it from the cluster.
     pub(crate) fn oracles_of(&self, node: NodeId) -> &Oracles {
         match &self.behind {
             Some(behind) if behind.nodes.contains(&node) => &behind.oracles,
@@ -254,12 +270,14 @@ impl Watch {
         }
     }
 
-    /// Whether the event is of an epoch that the others have left.
+    /// Returns whether the current event belongs to a node that an unsafe recovery has excluded
+    /// from the cluster.
     pub(crate) const fn in_old_epoch(&self) -> bool {
         self.aside
     }
 
-    /// The run is over: tells whether those left behind had a leader of their own.
+    /// Ends the run, and counts a coverage point if the nodes that an unsafe recovery excluded have
+    /// elected a leader of their own.
     pub(crate) fn close(&mut self) {
         self.place.runs.store(false, Ordering::Relaxed);
         self.flush();
@@ -268,7 +286,7 @@ impl Watch {
         }
     }
 
-    /// Folds in what changed in the view of `node`.
+    /// Adds the `changed` fields of the state of `node` to the digest.
     pub(crate) fn digest_view(&mut self, node: NodeId, changed: Changed, view: &NodeView) {
         let digest = &mut self.digest;
         digest.word(u64::from(changed.0));
@@ -327,14 +345,15 @@ impl Watch {
                 }
             }
         }
-        // An operator may ask another node in the same event: a line is about its own.
+        // An operator may step another node within the same event, but a trace line shows only the
+        // state of its own node.
         let own = |line: &Line| line.n == node.0;
         if self.trace && self.place.lines().open.as_ref().is_some_and(own) {
             self.field("view", || view_value(view));
         }
     }
 
-    /// The trace, if one was wanted.
+    /// Removes and returns the trace, which is empty if tracing was disabled.
     pub(crate) fn take_trace(&mut self) -> Vec<Line> {
         if core::mem::take(&mut self.trace) { self.place.take_trace() } else { Vec::new() }
     }
@@ -363,7 +382,7 @@ fn view_value(view: &NodeView) -> Value {
     })
 }
 
-/// Which fields differ between two views.
+/// Returns the set of fields that differ between two views of a node.
 pub(crate) fn differ(before: &NodeView, after: &NodeView) -> Changed {
     let mut bits = 0;
     let mut bit = |differs: bool, changed: Changed| {
@@ -392,7 +411,7 @@ pub(crate) fn differ(before: &NodeView, after: &NodeView) -> Changed {
     Changed(bits)
 }
 
-/// The first field by which two views differ, for people.
+/// Returns the human-readable name of the first field that differs between two views of a node.
 pub(crate) fn first_difference(a: &NodeView, b: &NodeView) -> Option<&'static str> {
     let changed = differ(a, b);
     [

@@ -1,7 +1,7 @@
-//! Phases of a run: chaos, then healing, then proof that the cluster recovered.
+//! The phases of a run: fault injection, healing, and checks that the cluster has recovered.
 //!
-//! Safety is judged throughout; liveness only once faults have stopped, and only
-//! after asking whether the plan itself left the cluster a way to recover.
+//! Safety is checked throughout. Liveness is checked only after the faults have stopped, and only
+//! if the fault plan left the cluster able to recover.
 
 use raft_core::{NodeId, Role};
 
@@ -17,23 +17,24 @@ use crate::{
     workload::kv::Call,
 };
 
-/// Where a run stands.
+/// The current phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
-    /// Faults and clients.
+    /// Faults are injected while clients run their operations.
     Chaos,
-    /// Healed; a probe write must commit.
+    /// The faults have healed, and a probe write must commit.
     Settle,
-    /// Open operations end.
+    /// The pending client operations must complete.
     Drain,
-    /// All members of the core apply the same.
+    /// All members of the healed cluster must apply the same entries.
     Quiesce,
-    /// Every key is read.
+    /// Every key is read once.
     FinalReads,
-    /// Over.
+    /// The run has ended.
     Over,
-    /// A strict run: operators work on. It comes between the two last phases, and has the last
-    /// number, since digests hold those of the others.
+    /// In strict runs, the operator makes maintenance requests. This phase runs between `Quiesce`
+    /// and `FinalReads`, but is listed last because digests contain the numbers of the other
+    /// variants.
     Upkeep,
 }
 
@@ -58,14 +59,15 @@ impl World<'_> {
         self.hosts.iter().filter(|host| !host.excluded)
     }
 
-    /// Whether the core can recover: a quorum of processes that started from intact disks, by the
-    /// configuration of any of them.
+    /// Returns whether the healed cluster can recover, meaning that the nodes that were able to
+    /// boot form a quorum in the configuration of some node.
     fn recoverable(&self) -> bool {
         let alive =
             |node: &NodeId| self.healed_nodes().any(|host| !host.refused && host.id == *node);
         let majority =
             |half: &[NodeId]| half.iter().filter(|node| alive(node)).count() * 2 > half.len();
-        // Who missed a configuration that is committed wins no election by the one before it.
+        // Ignore nodes that have missed a committed configuration, because they cannot win an
+        // election with their older one.
         let committed =
             self.healed_nodes().map(|host| &host.view).filter(|v| v.configuration <= v.commit);
         let newest = committed.map(|view| view.configuration).max().unwrap_or_default();
@@ -77,8 +79,9 @@ impl World<'_> {
         })
     }
 
-    /// Whether somebody may depose every leader for ever: without Pre-Vote a node that was removed
-    /// and does not know it raises the terms of whoever it asks (thesis §4.2.3).
+    /// Returns whether some node can depose every leader indefinitely. Without Pre-Vote, a node
+    /// that does not know of its removal raises the term of every node that it asks for a vote
+    /// (thesis §4.2.3).
     fn has_disruptive_node(&self) -> bool {
         let newest =
             self.healed_nodes().max_by_key(|host| (host.view.last.term, host.view.last.index));
@@ -90,8 +93,8 @@ impl World<'_> {
         !newest.view.voters.is_empty() && self.healed_nodes().any(|h| campaigns(h) && !votes(&h.id))
     }
 
-    /// Those of the core that hold data by the configuration of whoever leads; all of it where
-    /// membership never changes.
+    /// Returns the working nodes of the healed cluster that store data according to the leader's
+    /// configuration, or all working nodes if that is unknown.
     pub(super) fn members(&self) -> impl Iterator<Item = &Host> {
         let leader = self.watch.oracles.leader_now().and_then(|node| self.place(node));
         let leader = leader.map(|at| &self.hosts[usize::from(at)].view.members);
@@ -101,7 +104,8 @@ impl World<'_> {
         })
     }
 
-    /// Sets the limit of the present phase, `after` from now.
+    /// Sets the deadline of the current phase to `after` from now, plus an allowance for slow
+    /// disks.
     pub(super) fn limit(&mut self, after: Ns) {
         let slow = self.strict.write_ns.saturating_mul(60);
         let at = self.watch.now.saturating_add(after).saturating_add(slow);
@@ -109,8 +113,8 @@ impl World<'_> {
         self.push(at, Class::World, u64::MAX, u64::from(phase), Event::PhaseLimit { phase });
     }
 
-    /// Looks whether the goal of the present phase is reached; called after every event that may
-    /// have brought it nearer.
+    /// Ends the current phase if its goal has been reached. Called after every event that may have
+    /// made progress.
     pub(crate) fn check_goal(&mut self) {
         let reached = match self.stage {
             Stage::Chaos => {
@@ -120,7 +124,8 @@ impl World<'_> {
             Stage::Settle => self.clients[self.probe_client()].finished(),
             Stage::Drain => self.is_drained(),
             Stage::Quiesce => self.has_converged(),
-            // A learner may have been promoted since all was quiet, which is one entry more.
+            // Check convergence again, because the promotion of a learner may have appended another
+            // entry since.
             Stage::FinalReads => {
                 self.clients[self.probe_client()].finished() && self.has_converged()
             }
@@ -131,7 +136,8 @@ impl World<'_> {
         }
     }
 
-    /// Whether all members of the core have applied the same and everything committed.
+    /// Returns whether all members of the healed cluster have applied all committed entries and
+    /// have no others.
     fn has_converged(&self) -> bool {
         let Some(commit) = self.healed_nodes().map(|host| host.view.commit).max() else {
             return true;
@@ -149,7 +155,8 @@ impl World<'_> {
         self.members().all(rests) && self.layer_is_idle()
     }
 
-    /// What the present phase waits for, for people: first in kind, then in detail.
+    /// Describes why the current phase has not reached its goal: a summary followed by the state of
+    /// each node.
     fn missing(&self) -> String {
         let mut text = format!("{}: ", self.diagnose().text());
         for host in self.healed_nodes() {
@@ -171,7 +178,7 @@ impl World<'_> {
         text
     }
 
-    /// The time of a phase is up.
+    /// Handles the deadline of `phase`, if that phase is still running.
     pub(crate) fn on_phase_limit(&mut self, phase: u8) {
         if phase != self.stage as u8 || (self.stage == Stage::Drain && self.extend_draining()) {
             return;
@@ -193,7 +200,7 @@ impl World<'_> {
             if !recoverable {
                 self.excused.get_or_insert(format!("{phase:?}: {missing}"));
             }
-            // Nobody can be held to a final state that was not waited for.
+            // Skip the final checks, because the cluster has not converged.
             self.stage = Stage::Over;
             return;
         }
@@ -216,11 +223,11 @@ impl World<'_> {
         }
     }
 
-    /// Every key is read once.
+    /// Starts the final phase, in which every key is read once.
     pub(super) fn read_all(&mut self) {
         self.stage = Stage::FinalReads;
         let keeper = self.probe_client();
-        // The key above the plan's is the one that probes write.
+        // Include the key after the workload's last key, which the probe writes use.
         for key in 0..=self.schedule.plan.work.keys {
             self.clients[keeper].extra.push_back(Call::Get { key });
         }
@@ -228,8 +235,7 @@ impl World<'_> {
         self.limit(self.election().saturating_mul(30));
     }
 
-    /// Ends all faults: links and disks are quick and faithful, the core is up.
-    /// When all faults end.
+    /// Returns the simulated time at which all faults end.
     pub(super) fn heals_at(&self) -> Ns {
         self.schedule.heal_at_ns.min(self.schedule.plan.chaos_ns.max(1))
     }
@@ -256,8 +262,8 @@ impl World<'_> {
             self.heal_driver_faults(n);
             let asked = self.schedule.plan.has(Axis::Leadership) || self.hosts[n].condition.barred;
             if asked && self.hosts[n].process.is_some() {
-                // What operators forbade they allow again, or nobody could be held to lead. Strict
-                // runs leave some without the wish to: the group must do with those as well.
+                // Allow every node to lead again, because liveness could not be required otherwise.
+                // Strict runs leave some nodes at priority 0, with which the group must also work.
                 let priority =
                     if self.strict.on && self.hosts[n].condition.passive { 0 } else { 10 };
                 let back = Operation::Eligibility { priority, can_lead: true };
@@ -275,10 +281,10 @@ impl World<'_> {
         let batch = u64::from(self.schedule.plan.knobs.append_entries.max(1));
         let round_trip = election / 50 + 1;
         let catch_up = round_trip.saturating_mul(3).saturating_mul(lag / batch + 1);
-        // Members may go by longer timeouts than the plan's.
+        // Some members may use longer election timeouts than the plan specifies.
         let longest =
             if self.strict.on { self.strict.longest_election.max(election) } else { election };
-        // Those of priority 0 leave twice as long to others.
+        // Nodes with priority 0 wait much longer before they campaign, so extend the deadline.
         let passive = endures && self.hosts.iter().any(|host| host.condition.passive);
         self.limit(longest.saturating_mul(if passive { 90 } else { 30 }).saturating_add(catch_up));
         let keeper = self.probe_client();
@@ -287,13 +293,13 @@ impl World<'_> {
         self.wake_after(keeper, 0);
     }
 
-    /// Heals the links within the core, and cuts all others for good.
+    /// Heals the links within the healed cluster, and permanently partitions all other nodes.
     pub(super) fn select_healed_nodes(&mut self) {
         let lost = self.permanently_lost();
         let core = &self.schedule.core;
         let mut cut_off = Vec::new();
         for (n, host) in self.hosts.iter_mut().enumerate() {
-            // An empty list names everyone.
+            // An empty list means that all nodes are healed.
             host.excluded = (!core.is_empty() && !core.contains(&host.id.0)) || lost.contains(&n);
             if host.excluded {
                 cut_off.push(n);
@@ -304,7 +310,8 @@ impl World<'_> {
             (0..self.hosts.len()).filter(|n| !cut_off.contains(n)).map(|n| n as u8).collect();
     }
 
-    /// Reports where every member of the core ended.
+    /// Ends the run, and reports the final state of each member of the healed cluster to the
+    /// oracles.
     fn report_final_states(&mut self) {
         self.stage = Stage::Over;
         let members: Vec<usize> = self

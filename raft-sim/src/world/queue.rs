@@ -1,43 +1,44 @@
-//! The event queue: one total order over everything that will happen.
+//! The event queue, which defines a total order over all future events.
 //!
-//! Small keys in a short list and a binary heap, bodies in a slab beside them. Events are ordered by
-//! world time, then class, then a keyed tie (so that simultaneous events are permuted by the run's
-//! key and not by accident), then order of insertion.
+//! Small keys are kept in a short sorted list and a binary heap, and the event bodies in a slab.
+//! Events are ordered by simulated time, then class, then a tie-breaker derived from the run's
+//! seed, and finally insertion order. The tie-breaker makes the order of simultaneous events vary
+//! between runs.
 
 use core::cmp::Ordering;
 use std::collections::BinaryHeap;
 
 use crate::units::Ns;
 
-/// Classes of events; at equal times the lower class goes first.
+/// The class of an event. Among simultaneous events, the lower class runs first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Class {
-    /// Boots, faults, phase limits.
+    /// Boots, faults and phase deadlines.
     World = 0,
-    /// Disk and machine.
+    /// Completions of disk and state machine work.
     Storage = 1,
-    /// Messages.
+    /// Message deliveries.
     Network = 2,
-    /// Timers.
+    /// Node timers.
     Timer = 3,
-    /// Clients.
+    /// Client wake-ups and timeouts.
     Client = 4,
 }
 
-/// 24 bytes; the heap moves nothing else.
+/// The sort key of an event. It is only 24 bytes, because the heap moves keys often.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Key {
     time: Ns,
-    /// Class in the top 8 bits, tie below.
+    /// The event's class in the top 8 bits, and its tie-breaker in the rest.
     rank: u64,
-    /// Order of insertion in the high half, slot in the low half.
+    /// The insertion order, which breaks the remaining ties.
     sequence: u32,
     slot: u32,
 }
 
 impl Ord for Key {
-    /// Reversed: the heap keeps its greatest on top, we want the earliest.
+    /// Compares in reverse, so that the earliest event is at the top of the max-heap.
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         (other.when(), other.sequence).cmp(&(self.when(), self.sequence))
@@ -45,7 +46,7 @@ impl Ord for Key {
 }
 
 impl Key {
-    /// Time and rank as one number, which is compared without a branch.
+    /// Returns the time and rank as one integer, which can be compared without a branch.
     #[inline]
     const fn when(&self) -> u128 {
         (self.time as u128) << 64 | self.rank as u128
@@ -59,18 +60,18 @@ impl PartialOrd for Key {
     }
 }
 
-/// Keys that are kept in order by moving them one by one.
+/// The maximum number of keys in the short list, which is kept sorted by insertion.
 const NEAR_MAX: usize = 32;
 
-/// The queue.
+/// A priority queue of events with bodies of type `T`.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
-    /// What comes before all of the heap, the earliest last. Most events are due soon after they are made,
-    /// while the heap is full of timeouts.
+    /// The keys that precede everything in the heap, sorted with the earliest last. This list is
+    /// faster because most events are due soon, whereas the heap is full of timeouts.
     near: Vec<Key>,
     heap: BinaryHeap<Key>,
-    /// What was known before the run began, the earliest last: most of it is far away, and would make
-    /// the heap deep for everything else.
+    /// The keys that were queued before the run started, sorted with the earliest last. Most are
+    /// far in the future and would make the heap deeper.
     planned: Vec<Key>,
     slab: Vec<Option<T>>,
     free: Vec<u32>,
@@ -89,7 +90,7 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Adds `body` at `time`. Only the low 56 bits of `tie` count.
+    /// Schedules `body` at `time`. Only the high 56 bits of `tie` are used.
     pub(crate) fn push(&mut self, time: Ns, class: Class, tie: u64, body: T) {
         let slot = match self.free.pop() {
             Some(slot) => {
@@ -103,7 +104,8 @@ impl<T> Queue<T> {
         };
         let rank = (class as u64) << 56 | tie >> 8;
         self.place(Key { time, rank, sequence: self.sequence, slot });
-        // Wraps after 2^32 events: order among exact ties only, and still the same every time.
+        // The counter wraps after 2^32 events. That affects only the order of exact ties, and is
+        // still deterministic.
         self.sequence = self.sequence.wrapping_add(1);
     }
 
@@ -125,7 +127,7 @@ impl<T> Queue<T> {
         }
     }
 
-    /// The earliest event.
+    /// Removes and returns the earliest event and its time.
     pub(crate) fn pop(&mut self) -> Option<(Ns, T)> {
         loop {
             let planned = self.planned.last() > self.near.last().or(self.heap.peek());
@@ -139,7 +141,8 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Sets aside all that is in the queue so far; once, and the order stays the same.
+    /// Moves all queued events into the presorted list, without changing their order. Must be
+    /// called at most once.
     pub(crate) fn begin(&mut self) {
         self.heap.extend(self.near.drain(..));
         self.planned = core::mem::take(&mut self.heap).into_sorted_vec();
@@ -185,7 +188,7 @@ mod tests {
             if number == 50 {
                 queue.begin();
             }
-            // Spells in which it grows, and in which it runs dry.
+            // Alternate between periods in which the queue grows and periods in which it empties.
             for _ in 0..if number > 50 { s.below(2 + number / 500 % 2 * 3) } else { 0 } {
                 let next = queue.pop();
                 assert_eq!(next, twin.pop_first().map(|(at, _, number)| (at, number)));

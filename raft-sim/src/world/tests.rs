@@ -1,4 +1,4 @@
-//! Whole runs of the naive system.
+//! Tests that run complete simulations of the naive Raft implementation and of `raft-core`.
 
 use raft_core::{LogIndex, NodeId, Role, Term};
 
@@ -23,7 +23,7 @@ fn drawn(profile: &str, seed: u64) -> Schedule {
     swarm::schedule(plan, seed, "naive")
 }
 
-/// A schedule without any fault.
+/// Returns a schedule without any faults.
 fn calm(seed: u64) -> Schedule {
     let mut schedule = drawn("smoke", seed);
     schedule.faults.clear();
@@ -68,13 +68,13 @@ fn faulty_runs_are_clean() {
     }
 }
 
-/// The digests of two runs of schedules that differ in one thing.
+/// Runs two schedules with tracing and returns both outcomes.
 fn digests(one: &Schedule, other: &Schedule) -> (RunOutcome, RunOutcome) {
     let options = RunOptions { trace: true, ..RunOptions::default() };
     (naive().run(one, &options), naive().run(other, &options))
 }
 
-/// Lines that both traces share at their beginning, digests included.
+/// Returns the length of the common prefix of two traces, including their digests.
 fn shared(one: &RunOutcome, other: &RunOutcome) -> usize {
     one.trace.iter().zip(&other.trace).take_while(|(a, b)| a == b).count()
 }
@@ -101,7 +101,7 @@ fn one_nanosecond_of_delay_changes_the_digest_from_there_on() {
     let schedule = calm(5);
     let options = RunOptions { trace: true, ..RunOptions::default() };
     let one = naive().run(&schedule, &options);
-    // The first heartbeat of the first leader, found by what its line says.
+    // Identify the first delivered message from its trace line.
     let line = one.trace.iter().find(|line| line.ev == "deliver").unwrap();
     let number = |name: &str| line.rest[name].as_u64().unwrap();
     let kind = match line.rest["kind"].as_str().unwrap() {
@@ -136,7 +136,7 @@ fn one_nanosecond_of_delay_changes_the_digest_from_there_on() {
 
 #[test]
 fn the_order_of_two_completions_changes_the_digest() {
-    // Two writes of one node completing in the other order is another run from the first on.
+    // If two writes of a node complete in the opposite order, the digest must differ.
     let mut schedule = calm(6);
     schedule.plan.disk.reorder = true;
     schedule.plan.disk.latency_mean_ns = schedule.plan.knobs.election_ns / 50;
@@ -226,7 +226,7 @@ fn a_run_is_a_function_of_its_schedule() {
     }
 }
 
-/// Our own node through the same faults.
+/// Runs `raft-core` under the default fault profile.
 #[test]
 fn faulty_runs_of_the_core_are_clean() {
     for seed in 0..300 {
@@ -238,7 +238,8 @@ fn faulty_runs_of_the_core_are_clean() {
     }
 }
 
-/// Runs of the core with exactly these axes; how often each mark was met.
+/// Runs `raft-core` with exactly the given kinds of fault, and returns the hit count of each
+/// coverage point.
 fn met(axes: &[Axis], seeds: core::ops::Range<u64>) -> Vec<u64> {
     let choice = AxisChoice { only: axes.to_vec(), without: Vec::new() };
     let mut met = vec![0; Mark::ALL.len()];
@@ -262,7 +263,7 @@ fn assert_met(met: &[u64], marks: &[Mark]) {
     }
 }
 
-/// Seen in toniq Raft.
+/// The scenario comes from toniq Raft.
 #[test]
 fn nodes_of_mixed_versions_go_up_and_down_and_an_unknown_entry_stops_them() {
     let met = met(&[Axis::MixedVersions, Axis::Poison, Axis::Crash], 0..120);
@@ -367,7 +368,8 @@ fn a_naive_system_has_no_levels_no_poison_no_lives_and_no_plans() {
     assert!(counts.iter().any(|count| count.refused > 0), "{counts:?}");
 }
 
-/// A calm run has no excuse: every operation ends with an answer.
+/// In generated runs without faults, every operation must complete with a known outcome, and the
+/// leader must never change.
 #[test]
 fn drawn_calm_runs_leave_nothing_unknown() {
     let mut calm = 0;

@@ -1,9 +1,9 @@
-//! One client: a closed loop over its operations.
+//! A simulated client, which runs its operations one at a time, following Jepsen's process model.
 //!
-//! A definite refusal means nothing happened, so the same operation is tried elsewhere after a
-//! pause that grows. Silence about a write means it may have happened: it stays open for ever, and
-//! the client goes on as a new process, sometimes asking for the same thing again as a new
-//! operation. Reads change nothing, so they are simply asked again. Jepsen's process model.
+//! After a definite rejection, the client retries the operation on another node with exponential
+//! backoff. A write that gets no response may have taken effect, so it stays pending in the history
+//! forever. The client then continues under a new process id, and sometimes repeats the write as a
+//! new operation. Reads have no effect, so they are simply retried.
 
 use raft_core::LogIndex;
 
@@ -13,49 +13,49 @@ use crate::{
     workload::{kv::Call, reads::ReadHow, terms::Terms},
 };
 
-/// The operation a client is busy with.
+/// The operation that a client is currently executing.
 #[derive(Clone, Debug)]
 pub(crate) struct PendingOperation {
-    /// Its number in the run.
+    /// The operation's number in the history.
     pub(crate) op: u64,
-    /// What it does.
+    /// The key-value request that the operation makes.
     pub(crate) call: Call,
-    /// Whether an attempt is out.
+    /// Whether an attempt is in flight.
     pub(crate) waiting: bool,
-    /// How often its timeout was put off.
+    /// The number of times that the current attempt's timeout has been extended.
     pub(crate) patience: u32,
-    /// A read: how it is asked for at first.
+    /// For a read, the read level and options of the first attempt.
     pub(crate) how: ReadHow,
-    /// On which terms it is asked at first.
+    /// The request options, such as priority and deadline, of the first attempt.
     pub(crate) with: Terms,
-    /// Attempts that gave no answer.
+    /// The number of attempts that were rejected or timed out.
     pub(crate) tries: u32,
 }
 
-/// One client.
+/// The state of one simulated client.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
-    /// Its operations, by place in the schedule, in order.
+    /// The client's operations, as indexes into the schedule's operations, in execution order.
     pub(crate) ops: Vec<u32>,
-    /// How many of them it has begun.
+    /// The number of scheduled operations that the client has started.
     pub(crate) begun: usize,
-    /// Operations given to it while the run went on; they go first.
+    /// Operations that were added during the run. They are executed before the scheduled ones.
     pub(crate) extra: std::collections::VecDeque<Call>,
-    /// Its name in the history; a new one after each unknown outcome.
+    /// The client's process id in the history, which changes after each unknown outcome.
     pub(crate) process: u64,
-    /// Attempts so far; names the one that is out.
+    /// The number of attempts so far, which also identifies the attempt in flight.
     pub(crate) attempt: u64,
-    /// Who is believed to lead, by position.
+    /// The host index of the node that the client believes to be leader.
     pub(crate) hint: Option<u8>,
-    /// Where the next attempt without a hint goes.
+    /// The round-robin counter that selects a node when there is no leader hint.
     pub(crate) turn: u64,
-    /// Pause before the next attempt.
+    /// The current backoff before the next attempt.
     pub(crate) backoff_ns: Ns,
-    /// The newest index it knows of.
+    /// The highest log index that the client has seen in a response.
     pub(crate) seen: LogIndex,
-    /// What it is busy with.
+    /// The operation in progress, if any.
     pub(crate) open: Option<PendingOperation>,
-    /// Whether it waits for the pause before its next operation.
+    /// Whether the client is in the think time before its next operation.
     pub(crate) thinking: bool,
 }
 
@@ -76,12 +76,13 @@ impl Client {
         }
     }
 
-    /// Everything it had to do is done.
+    /// Returns whether the client has completed all of its operations.
     pub(crate) fn finished(&self) -> bool {
         self.open.is_none() && self.extra.is_empty() && self.begun >= self.ops.len()
     }
 
-    /// The node for the next attempt: the hint once, else one after the other.
+    /// Returns the node for the next attempt. A leader hint is used once, and otherwise `targets`
+    /// are tried in round-robin order.
     pub(crate) fn choose(&mut self, targets: &[u8]) -> u8 {
         if let Some(hint) = self.hint.take()
             && targets.contains(&hint)
@@ -92,7 +93,7 @@ impl Client {
         targets[(self.turn % targets.len().max(1) as u64) as usize]
     }
 
-    /// The pause before the next attempt after a refusal; doubles up to `timeout`.
+    /// Doubles the backoff, up to half of `timeout`, and returns it.
     pub(crate) fn back_off(&mut self, timeout: Ns) -> Ns {
         let least = (timeout / 64).max(1);
         self.backoff_ns = (self.backoff_ns * 2).clamp(least, timeout / 2 + 1);

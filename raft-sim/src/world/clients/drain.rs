@@ -1,22 +1,24 @@
-//! Draining: what clients have open after healing ends.
+//! The drain phase, in which the clients' pending operations must complete after the faults have
+//! healed.
 //!
-//! Where too many outcomes are unknown, clients go on with their schedules meanwhile. How long they
-//! think is their own affair: when the time of the phase is up nobody begins anything more, and only
-//! what was asked shortly before is still waited for.
+//! If too many operations have an unknown outcome, clients keep starting scheduled operations
+//! during this phase. Think times must not cause a liveness failure, so when the phase times out,
+//! clients stop starting operations and the phase is extended once for the operations that started
+//! during it.
 
 use crate::world::{World, clients::requests::owes};
 
-/// How far draining is.
+/// The state of the drain phase.
 #[derive(Debug, Default)]
 pub(crate) struct DrainState {
-    /// Operations from this number on were begun in it.
+    /// The number of the first operation that started during the drain phase.
     first: u64,
-    /// Nobody begins another one.
+    /// Whether clients have stopped starting new operations.
     closed: bool,
 }
 
 impl World<'_> {
-    /// Draining begins.
+    /// Starts the drain phase and sets its deadline.
     pub(crate) fn begin_draining(&mut self) {
         self.draining.first = self.history.len();
         self.limit_draining();
@@ -34,20 +36,21 @@ impl World<'_> {
         self.limit(election.saturating_mul(30).saturating_add(timeout.saturating_mul(4)));
     }
 
-    /// Whether clients still begin operations to make up for those of unknown outcome.
+    /// Returns whether clients should keep starting operations, to lower the share of unknown
+    /// outcomes.
     pub(crate) fn needs_more_operations(&self) -> bool {
         !self.draining.closed && owes(self.unknown_ops, &self.history)
     }
 
-    /// Whether nothing is open and nobody has more to ask.
+    /// Returns whether no operation is pending and no client needs to start another one.
     pub(crate) fn is_drained(&self) -> bool {
         self.clients.iter().all(|client| client.open.is_none())
             && (!self.needs_more_operations()
                 || self.clients.iter().all(|client| client.begun >= client.ops.len()))
     }
 
-    /// The time is up. Whether it is given once more, because all that is open is younger than the
-    /// phase.
+    /// Handles the timeout of the drain phase. Extends the phase once if all pending operations
+    /// started during it, and returns whether it did.
     pub(crate) fn extend_draining(&mut self) -> bool {
         let open = |client: &crate::world::clients::client::Client| {
             client.open.as_ref().map(|open| open.op)

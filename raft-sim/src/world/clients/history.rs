@@ -1,8 +1,8 @@
-//! What clients ask and are told, and the record of it.
+//! Client requests and responses, and the history of operations for the linearizability check.
 //!
-//! Every invocation and every return gets the next number of one count, so the
-//! record is a total order and no two endpoints tie. An operation is recorded when it is invoked
-//! and completed in place; an unknown one simply never returns.
+//! Each invocation and each completion takes the next value of one counter, so the history is
+//! totally ordered and has no ties. An operation is recorded when it is invoked and updated when it
+//! completes. An operation with an unknown outcome never completes.
 
 use bytes::Bytes;
 use raft_core::LogIndex;
@@ -14,87 +14,93 @@ use crate::workload::{
     terms::Terms,
 };
 
-/// A client's request on its way to a node.
+/// A client request in flight to a node.
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
-    /// Who asks.
+    /// The index of the client that sent the request.
     pub(crate) client: u32,
-    /// Number of the client's attempt.
+    /// The number of the client's attempt.
     pub(crate) attempt: u64,
-    /// The operation.
+    /// The operation's number in the history.
     pub(crate) op: u64,
-    /// The node asked, by position.
+    /// The host index of the receiving node.
     pub(crate) node: u8,
-    /// What is asked.
+    /// The read or write that is requested.
     pub(crate) ask: RequestBody,
-    /// On which terms.
+    /// The request's options, such as priority and deadline.
     pub(crate) with: Terms,
 }
 
-/// What a request asks for.
+/// The contents of a client request.
 #[derive(Clone, Debug)]
 pub(crate) enum RequestBody {
-    /// A read of this key.
+    /// A read of the given key, with its read level and freshness requirements.
     Read(u32, ReadHow, Wanted),
-    /// This command.
+    /// A write of the given encoded command.
     Write(Bytes),
 }
 
-/// A node's answer on its way to a client.
+/// A node's response in flight to a client.
 #[derive(Clone, Debug)]
 pub(crate) struct Response {
-    /// Who asked.
+    /// The index of the client that sent the request.
     pub(crate) client: u32,
-    /// Number of the client's attempt.
+    /// The number of the client's attempt.
     pub(crate) attempt: u64,
-    /// The operation.
+    /// The operation's number in the history.
     pub(crate) op: u64,
-    /// The node that answers, by position.
+    /// The host index of the responding node.
     pub(crate) node: u8,
-    /// The answer.
+    /// The result of the request.
     pub(crate) told: ClientResult,
 }
 
-/// What a client is told.
+/// The result that a node returns to a client.
 #[derive(Clone, Debug)]
 pub(crate) enum ClientResult {
-    /// The result, and the index of the entry or of the state read.
+    /// The request succeeded. Holds the reply and the index of the applied entry, or the applied
+    /// index at which the read was served.
     Done(Reply, LogIndex),
-    /// What a node had, of no particular freshness, and the index of that state.
+    /// A local read succeeded, with no guarantee of freshness. Holds the reply and the applied
+    /// index at which the read was served.
     Local(Reply, LogIndex),
-    /// Not taken up: no effect, now or later. Perhaps somebody else leads.
+    /// The request was rejected and will never take effect. Holds the host index of the leader, if
+    /// known.
     Refused(Option<u8>),
-    /// Taken up, and its place was lost to another entry: no effect, ever.
+    /// The request was appended, but another entry was committed at its index, so it will never
+    /// take effect.
     Superseded,
-    /// Perhaps an effect.
+    /// The request may or may not have taken effect.
     Unknown,
 }
 
-/// The record.
+/// The history of all client operations in a run.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    /// By operation number.
+    /// All operations, indexed by operation number.
     operations: Vec<Operation>,
-    /// Operations that are no part of it: known to have no effect, or owed no order.
+    /// The operations that are excluded from the linearizability check: those that definitely had
+    /// no effect, and local reads.
     refused: Vec<u64>,
     now: u64,
-    /// The epoch before this one.
+    /// The client history from before the cluster was forcibly recovered from the loss of a
+    /// majority, if it was.
     before: Option<Epoch>,
 }
 
-/// The record of an epoch that an operator ended, with a recovery by plan.
+/// The client history up to an unsafe recovery from the loss of a majority.
 #[derive(Debug)]
 struct Epoch {
     operations: Vec<Operation>,
-    /// As in the record.
+    /// The operations from before the recovery that are excluded from the linearizability check.
     refused: Vec<u64>,
     ended: u64,
-    /// What was done above this index is lost.
+    /// The last log index that the recovery kept. Writes at later indexes are lost.
     kept: u64,
 }
 
 impl History {
-    /// A client invokes `call`; its operation number.
+    /// Records that `client` invokes `call`, and returns the operation number.
     pub(crate) fn invoke(&mut self, client: u64, call: Call) -> u64 {
         self.now += 1;
         let op = self.operations.len() as u64;
@@ -110,7 +116,7 @@ impl History {
         op
     }
 
-    /// The client learns the result of `op`.
+    /// Records that the client has received the result of `op`.
     pub(crate) fn complete(&mut self, op: u64, reply: Reply, index: LogIndex) {
         self.now += 1;
         if let Some(operation) = self.operations.get_mut(op as usize) {
@@ -120,23 +126,24 @@ impl History {
         }
     }
 
-    /// Whether `op` only reads.
+    /// Returns whether `op` is a read.
     pub(crate) fn is_read(&self, op: u64) -> bool {
         self.operations.get(op as usize).is_some_and(|operation| operation.call.is_read())
     }
 
-    /// Operations invoked so far.
+    /// Returns the number of operations invoked so far.
     pub(crate) fn len(&self) -> u64 {
         self.operations.len() as u64
     }
 
-    /// `op` is known to have no effect, or was answered at a level that owes no order: it is no
-    /// part of what clients can hold the system to.
+    /// Excludes `op` from the linearizability check, because it definitely had no effect or was a
+    /// read without ordering guarantees.
     pub(crate) fn refuse(&mut self, op: u64) {
         self.refused.push(op);
     }
 
-    /// A new epoch begins with what was done up to `kept`. No answer is under way to anybody.
+    /// Splits the history at an unsafe recovery that keeps the writes up to index `kept`. No
+    /// response may be in flight to any client.
     pub(crate) fn begin_epoch(&mut self, kept: LogIndex) {
         self.now += 1;
         let told =
@@ -145,15 +152,17 @@ impl History {
         let refused = core::mem::take(&mut self.refused);
         self.before = Some(Epoch { operations, refused, ended: self.now, kept: kept.0 });
         for operation in &mut self.operations {
-            // What was seen of one without an answer was seen in another log.
+            // The index recorded for a pending operation refers to the old log, so forget it if
+            // that part of the log was lost.
             if operation.returned.is_none() && operation.index > Some(kept.0) {
                 operation.index = None;
             }
         }
     }
 
-    /// The record without what was refused, in order of invocation: of the last epoch, and of the
-    /// one before it if there was one. Each is to be explained by itself.
+    /// Returns the history of the last epoch and, after an unsafe recovery, the history of the
+    /// previous epoch. Each is in invocation order, omits excluded operations, and must be
+    /// linearizable on its own.
     pub(crate) fn into_epochs(mut self) -> (Vec<Operation>, Option<Vec<Operation>>) {
         let among = |mut refused: Vec<u64>| {
             refused.sort_unstable();
@@ -167,12 +176,13 @@ impl History {
         };
         let refused_before = among(earlier);
         before.retain(|operation| !refused(operation) && !refused_before(operation));
-        // A survivor's log may hold what those left behind had overwritten, and refused.
+        // A survivor's log may contain a write that the lost nodes had overwritten and reported as
+        // failed.
         let revived =
             |operation: &Operation| !operation.call.is_read() && operation.index.is_some();
         self.operations.retain(|operation| !refused_before(operation) || revived(operation));
-        // Of the epoch before, this one has the writes that were kept. What was read then may have
-        // been lost.
+        // From before the unsafe recovery, keep only the writes that survived. Reads from that time
+        // may have seen writes that were lost.
         self.operations.retain(|operation| {
             operation.returned.is_none_or(|returned| returned > ended)
                 || (!operation.call.is_read() && operation.index <= Some(kept))
@@ -180,7 +190,8 @@ impl History {
         (self.operations, Some(before))
     }
 
-    /// The entry of `op` was seen applied at `index`: a hint for operations that never return.
+    /// Records that the entry of `op` was applied at `index`, which helps the checker to order
+    /// operations that never complete. Returns whether the index was new.
     pub(crate) fn hint(&mut self, op: u64, index: LogIndex) -> bool {
         match self.operations.get_mut(op as usize) {
             Some(operation) if operation.index.is_none() => {
@@ -197,8 +208,9 @@ mod tests {
     use super::*;
     use crate::lin;
 
-    /// A write of 1 and one of 2 are acknowledged at 1 and 2, the second is read; then a new epoch
-    /// begins with `kept`, in which `read` is read.
+    /// Builds a history in which 1 and 2 are written at indexes 1 and 2, and 2 is read. A new epoch
+    /// then keeps the log up to `kept`, and a read returns `read`. Returns whether each epoch is
+    /// linearizable.
     fn epochs(kept: u64, read: u64) -> [bool; 2] {
         let mut history = History::default();
         let mut done = |call: Call, reply: Reply, index: u64| {

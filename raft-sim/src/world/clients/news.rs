@@ -1,4 +1,5 @@
-//! What the layer of a node tells: its answers to clients, and what its rules are judged by.
+//! Handles events from a node's state machine layer (`rsm`): responses to clients, and the events
+//! that the layer's oracles check.
 
 use crate::{
     layer::{Answered, Deed, News, Outcome},
@@ -7,7 +8,7 @@ use crate::{
 };
 
 impl World<'_> {
-    /// The layer of node `n` tells something.
+    /// Handles one event from the state machine layer of node `n`.
     pub(crate) fn on_news(&mut self, n: usize, news: News) {
         match &news {
             News::Answered(answered) => return self.on_layer_response(n, answered),

@@ -1,8 +1,8 @@
-//! Serving reads: what a host does once its process says that one may be answered.
+//! Serves reads after a node has reported them as ready.
 //!
-//! The process says from which state on an answer is fresh enough, or how old what
-//! it has may be; the host looks at the machine, refuses what is older than its client bears, and
-//! tells the oracles what was claimed before anything leaves.
+//! The node reports the index from which a read may be served, or the staleness of its local state.
+//! The host reports this claim to the oracles, rejects the read if it is staler than the client
+//! allows, and otherwise responds once the state machine has applied that index.
 
 use raft_core::LogIndex;
 
@@ -15,7 +15,8 @@ use crate::{
 };
 
 impl World<'_> {
-    /// The process of node `n` says that a read may be answered from `index` on.
+    /// Handles the report of node `n` that the read with id `ticket` may be served once `index` is
+    /// applied.
     pub(crate) fn on_read_ready(
         &mut self,
         n: usize,
@@ -47,7 +48,7 @@ impl World<'_> {
         }
     }
 
-    /// Answers a read from the machine as it is.
+    /// Responds to a read with the current state of the state machine of node `n`.
     pub(crate) fn answer_read(&mut self, n: usize, asked: ClientRequest) {
         let machine = &self.hosts[n].machine;
         let (reply, index) = (machine.get(asked.key), machine.applied());

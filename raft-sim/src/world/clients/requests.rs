@@ -1,8 +1,7 @@
-//! Traffic between clients and nodes.
+//! Requests and responses between clients and nodes, following Jepsen's process model.
 //!
-//! Requests and answers are messages with fates of their own, but on connections: what the network
-//! would lose is mostly sent again and only late, so that an unknown outcome is an event and not
-//! the rule. Jepsen's process model.
+//! These messages are subject to network faults, but model a connection: most lost messages are
+//! retransmitted and only arrive late. Unknown outcomes therefore stay the exception.
 
 use raft_core::NodeId;
 use serde_json::json;
@@ -27,31 +26,33 @@ use crate::{
     },
 };
 
-/// Ids of clients in message identities begin here, far above any node's.
+/// The offset of client ids in message ids, which is far above any node id.
 pub(crate) const CLIENT_IDS: u64 = 1 << 32;
-/// Kind number of requests in message identities.
+/// The message kind of client requests in message ids.
 const REQUEST: MessageKind = MessageKind(200);
-/// Kind number of answers in message identities.
+/// The message kind of client responses in message ids.
 const RESPONSE: MessageKind = MessageKind(201);
-/// One in this many lost client messages is lost for good; the others are sent again.
+/// One in this many dropped client messages is lost permanently. The others are retransmitted.
 const LOST_ONE_IN: u64 = 8;
-/// Domain of keyed choices: is a client message lost for good?
+/// The key domain of the random choice whether a dropped client message is lost permanently.
 const CHOOSE_LOST: u64 = 0x11;
-/// Domain of keyed choices: does a client repeat a write of unknown outcome?
+/// The key domain of the random choice whether a client repeats a write whose outcome is unknown.
 const CHOOSE_REPEAT: u64 = 0x12;
-/// At most one operation in this many should stay unknown.
+/// At most one in this many operations should have an unknown outcome.
 const UNKNOWN_SHARE: u64 = 5;
-/// One read in this many goes to any node.
+/// One in this many reads is sent to a random node instead of the presumed leader.
 const ANY_NODE_ONE_IN: u64 = 4;
-/// Domain of keyed choices: does a read go to any node?
+/// The key domain of the random choice whether a read is sent to a random node.
 const CHOOSE_ANY_NODE: u64 = 0x14;
-/// Domain of keyed choices: to which node?
+/// The key domain of the random choice of the node that receives such a read.
 const CHOOSE_TARGET: u64 = 0x15;
-/// Timeouts a client waits at most before it gives up in any case.
+/// The maximum number of consecutive timeouts for which a client waits before it gives up on a
+/// write.
 const TIMEOUTS_MAX: u32 = 16;
 
 impl World<'_> {
-    /// The client that the world itself uses: probes and final reads.
+    /// Returns the index of the simulator's own client, which issues probe writes and the final
+    /// reads.
     pub(crate) fn probe_client(&self) -> usize {
         self.clients.len() - 1
     }
@@ -69,7 +70,7 @@ impl World<'_> {
         timeout.max(1)
     }
 
-    /// Sets a client going after `pause`.
+    /// Schedules `client` to continue after `pause`.
     pub(crate) fn wake_after(&mut self, client: usize, pause: Ns) {
         let at = self.watch.now.saturating_add(pause);
         let attempt = self.clients[client].attempt;
@@ -77,7 +78,8 @@ impl World<'_> {
         self.push(at, Class::Client, client as u64, attempt, event);
     }
 
-    /// All clients that are not waiting for an answer go on now, at node `n`.
+    /// Makes every client that is not waiting for a response continue immediately, with node `n` as
+    /// its target.
     pub(crate) fn rush(&mut self, n: usize) {
         for client in 0..self.probe_client() {
             let state = &mut self.clients[client];
@@ -88,7 +90,7 @@ impl World<'_> {
         }
     }
 
-    /// A client goes on: with the next attempt of its operation, or with its next operation.
+    /// Wakes a client, which retries its current operation or starts its next one.
     pub(crate) fn on_client_wakes(&mut self, client: usize, attempt: u64) {
         let state = &mut self.clients[client];
         if state.attempt != attempt || state.open.as_ref().is_some_and(|open| open.waiting) {
@@ -141,11 +143,12 @@ impl World<'_> {
         let Some(open) = &mut state.open else { return };
         let how = open.how.after(open.tries);
         if open.call.is_read() {
-            // Some reads go anywhere: a leader that does not know it was deposed is found by those
-            // who did not follow its successor.
+            // Send some reads to a random node, because only a client that has not followed the new
+            // leader can expose stale reads at a deposed leader.
             let id = (client as u64) << 32 | attempt;
             if how.anywhere || self.fates.choose(CHOOSE_ANY_NODE, id, ANY_NODE_ONE_IN) == 0 {
-                // Where nobody there can say who leads, it goes back to who did.
+                // In runs with the stricter checks enabled, fall back to the previous target if the
+                // random node has no leader hint.
                 state.hint = self.strict.on.then_some(node);
                 node = targets[self.fates.choose(CHOOSE_TARGET, id, targets.len() as u64) as usize];
             }
@@ -157,7 +160,8 @@ impl World<'_> {
         let ask = if open.call.is_read() {
             RequestBody::Read(open.call.key(), how, how.wanted(seen))
         } else {
-            // Spread sizes over operations without a draw of their own.
+            // Derive the padding size from the operation number, so that no random choice is
+            // needed.
             let size = if padding == 0 { 0 } else { op * 2_654_435_761 % u64::from(padding) };
             let command = Command { op, call: open.call.clone() };
             RequestBody::Write(command.encode(u16::try_from(size).unwrap_or(u16::MAX)))
@@ -174,7 +178,7 @@ impl World<'_> {
         self.push(at, Class::Client, client as u64, attempt, event);
     }
 
-    /// How long a client message takes; `None` if it is lost for good.
+    /// Returns the delay of a client message, or `None` if the message is lost permanently.
     fn client_delay(&mut self, id: &MessageId, timeout: Ns) -> Option<Ns> {
         let fate = self.fates.message(id, self.watch.now);
         if !fate.lost {
@@ -187,7 +191,7 @@ impl World<'_> {
         Some(fate.delay_ns.saturating_add(timeout / 8))
     }
 
-    /// A request arrives at a node. Whether it reached a process.
+    /// Delivers a client request to its node. Returns whether a running process received it.
     pub(crate) fn on_request(&mut self, request: Request) -> bool {
         let n = usize::from(request.node);
         let (key, how, wanted) = match &request.ask {
@@ -200,7 +204,8 @@ impl World<'_> {
         let asked = ClientRequest { client, attempt, op, key, how, least: wanted.least, at };
         let host = &self.hosts[n];
         if host.process.is_none() || self.is_abandoned(n) {
-            // Nobody listens: the connection is refused, nothing can have happened.
+            // The node is unavailable, so the connection is refused and the request definitely had
+            // no effect.
             self.respond(n, asked, ClientResult::Refused(None));
             return false;
         }
@@ -227,7 +232,7 @@ impl World<'_> {
         true
     }
 
-    /// Node `n` answers a client.
+    /// Sends the result of a request from node `n` to its client.
     pub(crate) fn respond(&mut self, n: usize, asked: ClientRequest, told: ClientResult) {
         let client = asked.client as usize;
         let timeout = self.timeout_of(client);
@@ -240,7 +245,8 @@ impl World<'_> {
         self.push(at, Class::Network, id.to, attempt, Event::Response(Box::new(response)));
     }
 
-    /// An answer arrives at a client.
+    /// Delivers a response to its client, which ignores the response unless it is for the current
+    /// attempt.
     pub(crate) fn on_response(&mut self, response: Response) {
         let client = response.client as usize;
         let state = &mut self.clients[client];
@@ -279,8 +285,8 @@ impl World<'_> {
                 self.retry(client);
             }
             ClientResult::Superseded => {
-                // It is certain that nothing happened: the operation never was, and what the
-                // client wanted is asked for anew.
+                // The write definitely had no effect, so remove it from the history and repeat it
+                // as a new operation.
                 let call = open.call.clone();
                 state.open = None;
                 self.watch.note(|| format!("operation {op} refused for certain"));
@@ -302,7 +308,8 @@ impl World<'_> {
         self.wake_after(client, pause);
     }
 
-    /// An attempt takes too long.
+    /// Handles the timeout of a client's attempt. A read is retried. A write is abandoned as
+    /// unknown, unless too many outcomes are unknown already.
     pub(crate) fn on_client_timeout(&mut self, client: usize, attempt: u64) {
         let state = &mut self.clients[client];
         let Some(open) = &mut state.open else { return };
@@ -310,7 +317,8 @@ impl World<'_> {
             return;
         }
         if open.call.is_read() {
-            // Asking again is harmless: a read changes nothing, and its interval only grows.
+            // Retrying a read is safe: it has no effect, and its interval in the history only
+            // grows.
             open.waiting = false;
             open.tries = open.tries.saturating_add(1);
             state.hint = None;
@@ -328,7 +336,8 @@ impl World<'_> {
         self.push(at, Class::Client, client as u64, attempt, event);
     }
 
-    /// The client's write may or may not have happened; it stays open for ever.
+    /// Abandons the client's current write with an unknown outcome. The write stays pending in the
+    /// history, and the client gets a new process id.
     pub(crate) fn give_up(&mut self, client: usize) {
         let state = &mut self.clients[client];
         let Some(open) = state.open.take() else { return };
@@ -348,7 +357,8 @@ impl World<'_> {
         self.finish_operation(client);
     }
 
-    /// The same request again, as a new one: its token must be unique.
+    /// Returns a copy of `call` with a fresh value, because each write in the history must write a
+    /// unique value.
     fn repeated(&self, call: Call) -> Call {
         let token = 1 << 63 | self.history.len();
         match call {
@@ -359,7 +369,7 @@ impl World<'_> {
         }
     }
 
-    /// The client's operation is over: think, then the next.
+    /// Completes the client's current operation and schedules its next one.
     fn finish_operation(&mut self, client: usize) {
         let keeper = client == self.probe_client();
         let state = &mut self.clients[client];
@@ -373,7 +383,7 @@ impl World<'_> {
         self.schedule_next_operation(client);
     }
 
-    /// Sets a client going on its next operation of the schedule, if there is one.
+    /// Schedules the client's next scheduled operation, if any, after its think time.
     pub(crate) fn schedule_next_operation(&mut self, client: usize) {
         let state = &mut self.clients[client];
         let Some(&place) = state.ops.get(state.begun) else { return };
@@ -383,14 +393,15 @@ impl World<'_> {
         self.wake_after(client, pause);
     }
 
-    /// The place of `node` in the tables, if there is one of that id.
+    /// Returns the host index of `node`, or `None` if no host has that id.
     pub(crate) fn place(&self, node: NodeId) -> Option<u8> {
         let at = usize::try_from(node.0.checked_sub(1)?).ok()?;
         (at < self.hosts.len()).then_some(at as u8)
     }
 }
 
-/// Whether too large a share of all operations is unknown, so that clients go on after healing.
+/// Returns whether the share of operations with an unknown outcome is too high, in which case
+/// clients keep working after the faults have healed.
 pub(crate) fn owes(unknown_ops: u64, history: &History) -> bool {
     unknown_ops * UNKNOWN_SHARE > history.len()
 }

@@ -8,33 +8,34 @@ use crate::{
     world::{Event, World, node::host::Host, queue::Class},
 };
 
-/// It hangs until somebody does something about it.
+/// The end time of a hang that lasts until the component is healed or replaced.
 const FOREVER: Ns = Ns::MAX;
 
 /// The lasting effects of faults and operator requests on one member.
 #[derive(Debug, Default)]
 pub(crate) struct Condition {
-    /// Its disk was emptied in this life.
+    /// Whether the disk was wiped without a change of incarnation.
     pub(crate) emptied: bool,
-    /// Its machine was made from a snapshot without data.
+    /// Whether the state machine was restored from a snapshot without data.
     pub(crate) machine_lacks_data: bool,
-    /// It may not campaign of its own accord.
+    /// Whether the node has priority 0, so that it leaves elections to other nodes.
     pub(crate) passive: bool,
-    /// An operator said that it may not lead.
+    /// Whether an operator has forbidden the node to lead.
     pub(crate) barred: bool,
     disk_hangs_until: Ns,
     machine_hangs_until: Ns,
-    /// The longest that it ever hangs, in all.
+    /// The total duration of all hangs injected into this node.
     pub(crate) total_hang: Ns,
-    /// Its machine fails at the next command.
+    /// Whether the state machine will fail on the next command.
     fails_next_command: bool,
-    /// Its machine failed alone.
+    /// Whether the state machine has failed because of a local fault that no other replica has.
     pub(crate) broken: bool,
-    /// An operator takes that for the command's fault.
+    /// Whether the operator mistakes the local failure for a faulty command.
     pub(crate) blames_command: bool,
-    /// An operator put it back into service in this boot, which its disk may not say yet.
+    /// Whether an operator has re-enabled the node in this boot. The change may not be durable yet.
     pub(crate) reenabled: bool,
-    /// All is mended but this one, and the others must do without it.
+    /// Whether the node stays faulty after all other faults have healed, so that the group must
+    /// work without it.
     pub(crate) unrepaired: bool,
     /// The member runs on a new disk while its old incarnation is still in the configuration.
     pub(crate) unannounced: bool,
@@ -43,20 +44,20 @@ pub(crate) struct Condition {
 }
 
 impl Condition {
-    /// Whether its disk or its machine hangs until somebody replaces it.
+    /// Returns whether the disk or the state machine hangs indefinitely.
     pub(crate) const fn hangs_forever(&self) -> bool {
         self.disk_hangs_until == FOREVER || self.machine_hangs_until == FOREVER
     }
 
-    /// A machine that is made anew works, whatever was to last. Before all is mended nobody is
-    /// done without: what hangs then may be mended yet.
+    /// Records that the state machine was rebuilt, which clears its failure. The node stays
+    /// unrepaired only if it was already marked so and still hangs indefinitely.
     pub(crate) const fn machine_replaced(&mut self) {
         if core::mem::replace(&mut self.broken, false) {
             self.unrepaired = self.unrepaired && self.hangs_forever();
         }
     }
 
-    /// Whether its disk or its machine hangs.
+    /// Returns whether the disk or the state machine is hanging at `now`.
     pub(crate) const fn hangs(&self, now: Ns) -> bool {
         self.disk_hangs(now) || self.machine_hangs_until > now
     }
@@ -65,7 +66,7 @@ impl Condition {
         self.disk_hangs_until > now
     }
 
-    /// Whatever hangs goes on, or was replaced.
+    /// Ends all hangs, because they were healed or the hardware was replaced.
     pub(crate) const fn end_hangs(&mut self) {
         self.disk_hangs_until = 0;
         self.machine_hangs_until = 0;
@@ -73,7 +74,8 @@ impl Condition {
 }
 
 impl Host {
-    /// Whether this attempt to install the snapshot of `index` fails.
+    /// Returns whether this attempt to install the snapshot at `index` fails. On affected nodes,
+    /// only the first attempt fails.
     pub(crate) fn install_fails(&mut self, index: LogIndex) -> bool {
         self.overrides.fails_installs
             && core::mem::replace(&mut self.condition.failed_install, index) != index
@@ -81,7 +83,8 @@ impl Host {
 }
 
 impl World<'_> {
-    /// The disk or the machine of node `n` hangs for so long; 0 for good.
+    /// Makes the disk or the state machine of node `n` hang for `for_ns`, or indefinitely if that
+    /// is 0. Returns whether the node is running.
     pub(crate) fn hang(&mut self, n: usize, what: Hanging, for_ns: Ns) -> bool {
         let until = if for_ns == 0 { FOREVER } else { self.watch.now.saturating_add(for_ns) };
         let condition = &mut self.hosts[n].condition;
@@ -95,7 +98,8 @@ impl World<'_> {
         self.hosts[n].process.is_some()
     }
 
-    /// Puts off `event` of node `n` if what it waits for hangs.
+    /// Returns `event` if the component `what` of node `n` is working. Otherwise postpones or drops
+    /// the event and returns `None`.
     pub(crate) fn defer_if_hanging(
         &mut self,
         n: usize,
@@ -110,8 +114,9 @@ impl World<'_> {
         if until <= self.watch.now {
             return Some(event);
         }
-        // What hangs for good hangs until all is mended. Writes and applies are asked for again then,
-        // and nobody remembers a piece of a snapshot.
+        // An indefinite hang lasts until healing. Pending writes and applies are rescheduled at
+        // that point, so their events can be dropped, but snapshot chunks are not and must be
+        // postponed.
         if until < FOREVER {
             self.push(until, Class::Storage, n as u64, 0, event);
         } else if self.in_chaos() && matches!(event, Event::Piece { .. }) {
@@ -120,14 +125,16 @@ impl World<'_> {
         None
     }
 
-    /// Until when reads of node `n` wait for a disk that hangs for a while.
+    /// Returns the time until which a temporarily hanging disk delays the log reads of node `n`, if
+    /// it does.
     pub(crate) fn reads_hang_until(&self, n: usize) -> Option<Ns> {
         let until = self.hosts[n].condition.disk_hangs_until;
         let hangs = until > self.watch.now && until < FOREVER && self.in_chaos();
         (hangs && self.strict.demands(Demand::Endurance)).then(|| until.min(self.heals_at()))
     }
 
-    /// The machine of node `n` fails at its next command, and no other does.
+    /// Makes the state machine of node `n`, and no other, fail on its next command. If `mistaken`
+    /// is set, the operator blames the command. Returns whether the fault was injected.
     pub(crate) fn break_machine(&mut self, n: usize, mistaken: bool) -> bool {
         let up = self.hosts[n].process.is_some() && self.kind.promises.operable;
         self.hosts[n].condition.fails_next_command |= up;
@@ -135,7 +142,8 @@ impl World<'_> {
         up
     }
 
-    /// Whether the machine of node `n` fails here, alone.
+    /// Returns whether the state machine of node `n` fails on the current entry because of a local
+    /// fault. Only a `command` triggers the failure.
     pub(crate) fn machine_fails_alone(&mut self, n: usize, command: bool) -> bool {
         let condition = &mut self.hosts[n].condition;
         let breaks = command && core::mem::take(&mut condition.fails_next_command);
@@ -143,16 +151,18 @@ impl World<'_> {
         breaks
     }
 
-    /// All is mended, except what was to last: one member's disk or machine, if the others are a
-    /// quorum without it. Nobody does anything about that one.
+    /// Heals all hangs and state machine failures, except for permanent faults of a member without
+    /// which the others still form a quorum.
     pub(crate) fn heal_member_faults(&mut self) {
         for n in 0..self.hosts.len() {
             let condition = &self.hosts[n].condition;
             let lasting = condition.hangs_forever() || condition.broken;
-            // A newcomer that cannot work would be removed again, and never ends its addition.
+            // Only a voter can stay faulty, because a faulty node that is still joining would never
+            // finish joining and would be removed again.
             let counts = self.newest_voters().contains(&self.hosts[n].id);
             let stays = counts && !self.hosts[n].excluded && !self.replacing.is_of(n);
-            // Nor may it lead where a command is to be skipped: only who failed there can ask for that.
+            // While a command has to be skipped, the faulty node could block the skip as leader,
+            // because only a node that failed on that command can request it.
             let alone = condition.broken && !condition.blames_command && !self.poison.is_open();
             let alone = alone && self.strict.demands(Demand::Endurance);
             let spared =
@@ -165,27 +175,28 @@ impl World<'_> {
             }
             condition.end_hangs();
             if core::mem::take(&mut condition.broken) && self.hosts[n].process.is_some() {
-                // An operator starts it anew, with a machine that works.
+                // The operator restarts the node with a working state machine.
                 self.crash(n, false);
             }
         }
     }
 
-    /// The voters of the newest configuration that anybody holds.
+    /// Returns the voters in the configuration of the node with the most up-to-date log.
     fn newest_voters(&self) -> &[NodeId] {
         let newest =
             self.hosts.iter().max_by_key(|host| (host.view.last.term, host.view.last.index));
         newest.map_or(&[], |host| &host.view.voters)
     }
 
-    /// Whether the others are a quorum without node `n`, whoever's configuration counts, and hold
-    /// whatever was committed.
+    /// Returns whether the other nodes form a quorum that has all committed data without node `n`,
+    /// in the configuration of every usable node.
     fn is_dispensable(&self, n: usize) -> bool {
         let useful = |host: &Host| {
             !host.excluded && !host.refused && !host.is_lost() && !host.condition.unrepaired
         };
         let id = self.hosts[n].id;
-        // Who joins has no voice before a leader has brought it level; a founder has.
+        // A joining node cannot vote until it has caught up. An initial member can vote with an
+        // empty log.
         let heard = |host: &Host| {
             let holds = host.disk.image.last() > LogIndex::ZERO;
             (holds || self.voters.contains(&host.id)) && !host.cannot_vote()
@@ -199,7 +210,8 @@ impl World<'_> {
             let view = &host.view;
             let voters = if view.voters.is_empty() { &self.voters } else { &view.voters };
             [voters, &view.outgoing].into_iter().all(|half| {
-                // Beside witnesses one disk may be all there is.
+                // In a configuration with witnesses, the faulty node may hold the only copy of some
+                // data.
                 let data =
                     half.iter().all(|node| view.members.is_empty() || view.members.contains(node));
                 let left = half.iter().filter(|node| sound(**node)).count();

@@ -1,4 +1,5 @@
-//! Messages under way: each has a fate of its own, and links may lose it, keep it or hold it back.
+//! Sends and delivers messages between nodes. Each message can be dropped, delayed or duplicated,
+//! and its link can be partitioned or clogged.
 
 use raft_core::{NodeId, Term};
 use serde_json::json;
@@ -11,7 +12,8 @@ use crate::{
     world::{Event, World, event::Flight, queue::Class},
 };
 
-/// What tells a message from others on the same way, whatever it is made of.
+/// The fields that distinguish a message from others on the same link, independently of the Raft
+/// implementation.
 pub(crate) struct MessageKey {
     pub(crate) kind: MessageKind,
     pub(crate) term: Term,
@@ -20,7 +22,7 @@ pub(crate) struct MessageKey {
 }
 
 impl World<'_> {
-    /// Sends a message of node `n`.
+    /// Sends `message` from node `n` to node `to`, and reports it to the oracles.
     pub(crate) fn send(&mut self, n: usize, to: NodeId, message: AnyMessage) {
         let Some(t) = self.place(to) else { return };
         let label = message.label();
@@ -29,7 +31,7 @@ impl World<'_> {
         {
             return;
         }
-        // Clients of a node speak whatever it does.
+        // Skip the monitors for client traffic, which may be sent regardless of the node's state.
         if label.kind < MessageKind::TALK {
             self.report(n, Fact::Sending(&label));
         }
@@ -48,7 +50,7 @@ impl World<'_> {
         self.post(n, t, name, message, Event::Deliver);
     }
 
-    /// A message is due at its receiver.
+    /// Delivers a message whose delay has elapsed. Returns whether a running process received it.
     pub(crate) fn on_deliver(&mut self, flight: Flight<AnyMessage>) -> bool {
         let Some(flight) = self.arrives(flight, Event::Deliver) else { return false };
         let (f, n) = (usize::from(flight.from), usize::from(flight.to));
@@ -75,7 +77,8 @@ impl World<'_> {
             self.watch.see(Observation::LateDelivery { node, from, term, copy, sender_gone });
         }
         let node = self.hosts[n].id;
-        // Who queues what arrives says itself when it takes it in.
+        // An implementation that queues incoming messages reports their delivery itself, when it
+        // dequeues them.
         if !foreign && !self.kind.liberties.waits_for_disk {
             self.watch.see(Observation::Delivered { node, from, label: &label });
         }
@@ -89,7 +92,8 @@ impl World<'_> {
         true
     }
 
-    /// Puts `message` of node `n` on its way to the one at place `t`, where it arrives as `event`.
+    /// Applies network faults to `message` from node `n` to the host at index `t`, and schedules
+    /// each surviving copy as an `event`.
     pub(crate) fn post<M: Clone>(
         &mut self,
         n: usize,
@@ -128,8 +132,8 @@ impl World<'_> {
         self.push(at, Class::Network, link, number, event(flight));
     }
 
-    /// The message, if it gets through now and somebody is there. What is held back comes again as
-    /// `event`.
+    /// Returns the message if its link lets it through now and the receiver is running. A message
+    /// that a clogged link or a paused receiver delays is rescheduled as an `event`.
     pub(crate) fn arrives<M>(
         &mut self,
         mut flight: Flight<M>,

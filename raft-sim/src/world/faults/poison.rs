@@ -1,9 +1,10 @@
-//! Commands that no machine can apply, and the operator who has the cluster pass over them.
+//! Poison commands, on which every state machine fails, and the simulated operator who makes the
+//! group skip them.
 //!
-//! Which command is a poisonous one is decided when the first machine comes to it: from then on
-//! every machine fails there, at every attempt, until its process says that the entry is skipped.
-//! The operator asks whoever leads, again and again, until no machine stands still. Mistakes seen
-//! elsewhere: a command that takes down every replica, for ever.
+//! An entry is chosen as poison when the first state machine reaches it. From then on every state
+//! machine fails on it at every attempt, until its node reports the entry as skipped. The operator
+//! keeps asking the leader for a skip until no state machine is stuck. This models a known failure
+//! in other systems, in which one command permanently takes down every replica.
 
 use raft_core::{LogIndex, PeerStatus};
 
@@ -15,27 +16,29 @@ use crate::{
     world::clients::history::ClientResult,
 };
 
-/// Which entries are poisonous.
+/// The state of poison commands in a run.
 #[derive(Debug, Default)]
 pub(crate) struct Poison {
-    /// The next command that a machine comes to first of all is.
+    /// Whether the next command that no state machine has reached yet becomes poison.
     armed: bool,
-    /// Highest index any machine has come to.
+    /// The highest index that any state machine has reached.
     top: LogIndex,
-    /// Those that are, ascending.
+    /// The indexes of the poison entries, in ascending order.
     at: Vec<LogIndex>,
-    /// Those of the epoch that the others have left.
+    /// The indexes of the entries that no state machine can apply, as they were before an unsafe
+    /// recovery. They still hold for the nodes that the recovery excluded.
     behind: Vec<LogIndex>,
-    /// The highest that the cluster agreed to skip.
+    /// The highest index that the group has agreed to skip.
     skipped: LogIndex,
-    /// The highest that any machine has run.
+    /// The highest index that any state machine has applied successfully.
     ran: LogIndex,
-    /// An operator has asked for a skip.
+    /// Whether the operator has requested a skip.
     pub(crate) skip_requested: bool,
 }
 
 impl Poison {
-    /// Whether a machine that comes to `entry` fails.
+    /// Returns whether a state machine fails on `entry`. If the fault is armed and `may` is set, a
+    /// new command becomes poison first.
     fn strikes(&mut self, entry: &Entry, may: bool) -> bool {
         let index = entry.position.index;
         if self.armed && index > self.top && entry.kind == Entry::COMMAND && may {
@@ -46,7 +49,8 @@ impl Poison {
         self.at.binary_search(&index).is_ok()
     }
 
-    /// An epoch begins with a log that ends at `last`; what comes above it is new.
+    /// Records an unsafe recovery that keeps the log up to `last`, and forgets the poison entries
+    /// (commands that no state machine can apply) after that index.
     pub(crate) fn begin_epoch(&mut self, last: LogIndex) {
         self.behind.clone_from(&self.at);
         self.at.retain(|index| *index <= last);
@@ -54,41 +58,44 @@ impl Poison {
         self.ran = self.ran.min(last);
     }
 
-    /// Some machine has run everything up to `index`.
+    /// Records that some state machine has applied all entries up to `index`.
     pub(crate) fn note_ran(&mut self, index: LogIndex) {
         self.ran = self.ran.max(index);
     }
 
-    /// There will be no further one.
+    /// Cancels the pending fault, so that no further command becomes poison.
     pub(crate) const fn disarm(&mut self) {
         self.armed = false;
     }
 
-    /// Whether some machine has run the entry at `index`. Who has passed over it is further and has not.
+    /// Returns whether some state machine has executed the entry at `index`. Skipping a poison
+    /// entry does not count.
     fn was_run(&self, index: LogIndex) -> bool {
         self.ran >= index && self.at.binary_search(&index).is_err()
     }
 
-    /// Those that are poisonous, ascending.
+    /// Returns the indexes of the poison entries, in ascending order.
     pub(crate) fn at(&self) -> &[LogIndex] {
         &self.at
     }
 
-    /// The last one is not known to be skipped.
+    /// Returns whether the latest poison entry has not been skipped yet.
     pub(crate) fn is_open(&self) -> bool {
         self.at.last().is_some_and(|last| *last > self.skipped)
     }
 }
 
 impl World<'_> {
-    /// The next command is a poisonous one. Not while there is another.
+    /// Makes the next new command a poison command, unless one is already pending. Returns whether
+    /// the fault was armed.
     pub(crate) fn arm_poison(&mut self) -> bool {
         let free = self.kind.promises.operable && !self.poison.armed && !self.poison.is_open();
         self.poison.armed |= free;
         free
     }
 
-    /// Whether the machine of node `n` fails at `entry`.
+    /// Returns whether state machines fail on `entry`, and schedules the operator if the entry has
+    /// just become poison.
     pub(crate) fn is_poisoned(&mut self, entry: &Entry) -> bool {
         if self.watch.in_old_epoch() {
             return self.poison.behind.binary_search(&entry.position.index).is_ok();
@@ -102,14 +109,14 @@ impl World<'_> {
         strikes
     }
 
-    /// The cluster passes over `index`.
+    /// Records that the group has skipped the entry at `index`.
     pub(crate) fn note_skipped(&mut self, index: LogIndex) {
         self.poison.skipped = self.poison.skipped.max(index);
         self.watch.see(Observation::Met { mark: Mark::EntrySkipped });
     }
 
-    /// The machine of node `n` failed at the first of `entries`, and is thrown away with all work
-    /// that waits for it.
+    /// Fails the state machine of node `n` on the first of `entries`, and discards the applies and
+    /// snapshots that are queued for it.
     pub(crate) fn fail_machine(&mut self, n: usize, entries: &[Entry], first_ticket: Option<u64>) {
         let Some(index) = entries.first().map(|entry| entry.position.index) else { return };
         self.watch.note(|| format!("the machine fails at {index}"));
@@ -134,7 +141,8 @@ impl World<'_> {
             ApplyWork::Role(..) | ApplyWork::Install(_) => true,
         });
         for ticket in unknown {
-            // Committed, and with an effect or without: nobody here can say.
+            // The entry is committed, but this node cannot know whether it will be applied or
+            // skipped.
             if let Some(asked) = self.end_ticket(n, ticket, false) {
                 self.respond(n, asked, ClientResult::Unknown);
             }
@@ -147,7 +155,8 @@ impl World<'_> {
         }
     }
 
-    /// Whether some machine stands still, or will.
+    /// Returns whether some state machine is stuck on a failed entry, or will be when it reaches a
+    /// poison entry.
     pub(crate) fn poison_is_open(&self) -> bool {
         let stands = |n: usize| {
             let host = &self.hosts[n];
@@ -176,12 +185,15 @@ impl World<'_> {
         }
     }
 
-    /// Has the leader's machine passed over the entry at which it stands still.
+    /// Asks `leader` to skip the entry on which its state machine has failed, if the operator
+    /// considers that safe.
     pub(crate) fn skip_poison(&mut self, leader: usize) {
-        // Whoever does not know what a skip is would stand still at it.
+        // A node with an older protocol version would stop at the entry that orders the skip, so a
+        // careful operator waits for all upgrades.
         let careful = !self.schedule.plan.versions.hostile || !self.in_chaos();
         let host = &self.hosts[leader];
-        // A machine that failed alone has to be started anew, and whoever looks knows that.
+        // A state machine with a local fault needs a restart instead of a skip, unless the operator
+        // blames the command.
         let guilty = !host.condition.broken || host.condition.blames_command;
         let looks = self.strict.on || host.condition.blames_command;
         let waits = looks && self.others_may_run(leader);
@@ -191,8 +203,9 @@ impl World<'_> {
         }
     }
 
-    /// Whether another machine may still run the entry at which the leader's stands still, or one has.
-    /// Only when each has failed there, an operator who looks at all of them can say that none can.
+    /// Returns whether another state machine has applied, or may still apply, the entry on which
+    /// the leader's has failed. The operator can rule that out only after all of them have failed
+    /// on it.
     fn others_may_run(&self, leader: usize) -> bool {
         let stands_at = self.hosts[leader].machine.applied();
         if self.poison.was_run(stands_at.next()) {
@@ -201,11 +214,12 @@ impl World<'_> {
         let log = self.hosts[leader].disk.image.entries.first();
         let members = &self.hosts[leader].view.members;
         self.hosts.iter().enumerate().any(|(n, host)| {
-            // Who is down is started again first, and who is replaced joins later.
+            // A node that is merely down counts, because it will be restarted. A node that is being
+            // replaced does not, because it joins later.
             let away = host.gone || host.refused || host.excluded || self.replacing.is_of(n);
             let up = !away && !host.condition.hangs_forever();
-            // Who is new, was a witness, or lacks the log's beginning, may wait for a snapshot that only
-            // a working leader can take.
+            // A new member, a former witness, or a node whose log ends before the leader's begins
+            // may need a snapshot, which only a working leader can take.
             let last = host.disk.image.last();
             let comes = last > LogIndex::ZERO
                 && !host.disk.image.is_hollow()
@@ -227,7 +241,7 @@ mod tests {
             |sut: &Poison| (3..=7).filter(|at| sut.was_run(LogIndex(*at))).collect::<Vec<_>>();
         sut.note_ran(LogIndex(6));
         assert_eq!(run(&sut), [3, 5, 6]);
-        // Those who go on without the others have its last entry, and not what became of it.
+        // The survivors of the recovery have the poison entry, but not the later entries.
         sut.begin_epoch(LogIndex(4));
         assert_eq!(run(&sut), [3]);
     }

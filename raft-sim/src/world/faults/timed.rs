@@ -1,8 +1,8 @@
-//! Timed faults: carrying out what the schedule says, and undoing it.
+//! Injects the schedule's timed faults and operator requests, and ends them.
 //!
-//! Faults name nodes and durations, never moments in the protocol; the one target
-//! that is left to the world (whoever leads) is looked up when the fault begins. A fault that
-//! cannot be applied is counted as refused, never dropped in silence.
+//! A timed fault names nodes and durations, never a state of the protocol. The only dynamic target
+//! is the current leader, which is looked up when the fault starts. A fault that cannot be injected
+//! is counted as refused instead of being dropped silently.
 
 use serde_json::json;
 
@@ -36,7 +36,8 @@ impl World<'_> {
         (at < self.hosts.len()).then_some(at)
     }
 
-    /// The fault at place `at` of the schedule begins. Whether it reached anything.
+    /// Injects the fault at index `at` of the schedule. Returns `false` if the fault phase is
+    /// already over.
     pub(crate) fn on_fault(&mut self, at: u32) -> bool {
         if self.stage != Stage::Chaos {
             return false;
@@ -142,24 +143,26 @@ impl World<'_> {
                 let applied = self.node_at(*node).is_some_and(|n| self.break_machine(n, *skipped));
                 self.count_fault(Axis::Poison, applied);
             }
-            // In force from the start, or asked for at the end.
+            // These faults are active from the start of the run, or are handled in the final
+            // phases.
             Fault::Unlike { .. }
             | Fault::Upkeep { .. }
             | Fault::SlowDisks { .. }
             | Fault::Chunks { .. }
             | Fault::Strict { .. } => {}
-            // Kept in the file, applied as nothing.
+            // A fault of an unknown kind is preserved in the schedule file but has no effect.
             Fault::Unknown(_) => {}
         }
         self.note_faults();
         true
     }
 
-    /// Asks a node, or whoever leads, for what an operator wants. Whether it said yes.
+    /// Sends the operator request `what` to `node`, or to the current leader if `node` is 0.
+    /// Returns whether the request was accepted.
     pub(crate) fn operate(&mut self, node: u64, what: &Operation) -> bool {
         let Some(n) = self.operator_target(node) else { return false };
-        // Nobody gives a part to a member whose disk is lost, nor names one whose new life is to be
-        // stated in a change that cannot state it.
+        // The operator does not assign a role to a member whose disk is lost. It also does not name
+        // a node that is being replaced in a change that cannot carry the new incarnation.
         let stateless = matches!(what.unconditional(), Operation::ReplaceVoters { .. });
         let gone = |member: &u64| {
             let at = self.node_at(*member);
@@ -168,7 +171,8 @@ impl World<'_> {
         if self.hosts[n].paused_until > self.watch.now || what.newcomers().iter().any(gone) {
             return false;
         }
-        // A disk was lost a moment ago, and no leader knows it yet.
+        // A disk was lost recently, and the leader may not know yet that the change would break the
+        // quorum.
         if self.strict.on && self.replacing.is_open() && !self.leaves_a_quorum(what) {
             return false;
         }
@@ -178,7 +182,8 @@ impl World<'_> {
                 self.hosts[n].write_fails = true;
                 return true;
             }
-            // What waits may be appended in the very step that tells of new room.
+            // Update the capacity first, because deferred proposals may be appended in the same
+            // step that reports the free space.
             Operation::Capacity { level } => self.hosts[n].capacity = *level,
             Operation::Unreachable { peer } => {
                 if let Some(peer) = self.node_at(*peer) {
@@ -207,7 +212,7 @@ impl World<'_> {
             _ => open(host),
         };
         self.watch.see(Observation::Operated { what, accepted, displaced });
-        // What strikes in this very step takes all of it back.
+        // A triggered fault may have crashed the node in this step, which cancels the operation.
         if accepted && self.hosts[n].process.is_some() {
             let begun = self.hosts[n].operations.last().copied() > before;
             self.on_operation_accepted(n, what, begun);
@@ -215,7 +220,8 @@ impl World<'_> {
         accepted
     }
 
-    /// A change or transfer at node `n` ended.
+    /// Records that the operator request with id `ticket`, such as a configuration change or a
+    /// leadership transfer, has ended on node `n`.
     pub(crate) fn operation_ended(&mut self, n: usize, ticket: u64, done: bool) {
         let host = &mut self.hosts[n];
         self.watch.note(|| format!("operation {ticket} ended, done: {done}"));
@@ -228,7 +234,7 @@ impl World<'_> {
         self.operations_done += u64::from(done);
     }
 
-    /// The directed pairs a cut concerns, by position.
+    /// Returns the directed links that a partition affects, as pairs of host indexes.
     fn pairs(&self, shape: &str, links: &[(u64, u64)]) -> Vec<(u8, u8)> {
         if links.is_empty() && shape == "isolate-leader" {
             let leader = self.watch.oracles.leader_now().and_then(|node| self.place(node));
@@ -246,7 +252,8 @@ impl World<'_> {
         self.push(at, Class::World, n as u64, 0, event);
     }
 
-    /// A node starts, unless it is up, gone for good, or outside the healed core.
+    /// Boots a node, unless it is running, permanently down, or excluded from the healed cluster.
+    /// Returns whether the node was booted.
     pub(crate) fn on_boot(&mut self, node: u8, again_after: Ns, down: Ns) -> bool {
         let n = usize::from(node);
         let host = &self.hosts[n];
@@ -265,7 +272,7 @@ impl World<'_> {
         true
     }
 
-    /// A node dies again while recovering.
+    /// Kills a node again shortly after its restart, and schedules its next boot.
     pub(crate) fn on_kill_again(&mut self, node: u8, boot: u64, down: Ns) -> bool {
         let n = usize::from(node);
         if self.stage != Stage::Chaos || !self.is_boot(n, boot) {
@@ -278,15 +285,17 @@ impl World<'_> {
         true
     }
 
-    /// A process that stands still goes on now.
+    /// Resumes the paused node `n` immediately.
     pub(crate) fn resume_now(&mut self, n: usize) {
-        // What was put off is in the queue at the end of the pause; everything new comes before.
+        // Events that the pause postponed stay queued for its original end, so new events overtake
+        // them.
         self.hosts[n].paused_until = 0;
         self.hosts[n].cancel_timer();
         self.arm_timer(n);
     }
 
-    /// Fills in the counts of axes that are no single events.
+    /// Records which kinds of fault were enabled, and fills in the counts of those that are not
+    /// injected as individual events.
     pub(crate) fn count_static_axes(&mut self) {
         for (at, axis) in AxisId::ALL.iter().enumerate() {
             self.axes[at].on = self.schedule.plan.is_on(*axis);

@@ -1,7 +1,8 @@
-//! Faults that wait for their moment, and strike in the very step in which it comes.
+//! Triggered faults, which wait for a protocol event and are injected in the same step in which it
+//! occurs.
 //!
-//! A step changes a node and hands out work. What strikes it comes after some of that work was
-//! carried out and before the rest: between any two outputs, as a real crash does.
+//! A step changes a node and emits outputs. A triggered crash happens after some of those outputs
+//! have been executed and before the rest, as a real crash can.
 
 use raft_core::{EntryKind, Role};
 
@@ -16,20 +17,21 @@ use crate::{
     world::{Event, World, event::Flight, node::host::ClientRequest, queue::Class},
 };
 
-/// Old messages kept for each receiver.
+/// The maximum number of old messages that are kept for replay to each receiver.
 const KEPT: usize = 64;
-/// One in so many messages is kept, so that some are old when they come again.
+/// One in this many messages is kept for replay, so that the kept messages span a long time.
 const KEPT_ONE_IN: u64 = 4;
-/// So many of them come again at once.
+/// The maximum number of old messages that one fault replays.
 const REPLAYED_MAX: usize = 12;
-/// Domain of keyed choices: how much later does a node come back than the first?
+/// The key domain of the random choice of each node's extra restart delay after a cluster-wide
+/// power loss.
 const CHOOSE_RESTART_DELAY: u64 = 0x31;
 
-/// A fault that waits.
+/// A fault that is waiting for its trigger.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TriggeredFault {
     pub(crate) moment: Moment,
-    /// Whose; 0 for anybody's.
+    /// The id of the node on which the trigger must occur, or 0 for any node.
     pub(crate) node: u64,
     pub(crate) after_outputs: u64,
     pub(crate) strike: Strike,
@@ -37,7 +39,8 @@ pub(crate) struct TriggeredFault {
 }
 
 impl TriggeredFault {
-    /// How many outputs of the step are still carried out: all, if the node lives on.
+    /// Returns how many outputs of the triggering step are executed before the fault. All of them
+    /// are if the fault is not a crash.
     pub(crate) fn outputs_left(&self) -> usize {
         match self.strike {
             Strike::Kill | Strike::PowerLoss | Strike::PowerLossOfAll => {
@@ -48,18 +51,19 @@ impl TriggeredFault {
     }
 }
 
-/// All that waits, and what old messages need.
+/// The armed triggered faults, and the messages that are kept for replay.
 #[derive(Debug)]
 pub(crate) struct Triggers<M> {
     waiting: Vec<TriggeredFault>,
-    /// By receiver: some of what it was sent. Empty where no old message ever comes again.
+    /// A sample of the messages delivered to each node. Empty if the schedule never replays old
+    /// messages.
     heard: Vec<Vec<Flight<M>>>,
-    /// Until then clients do not think.
+    /// The time until which clients skip their think time.
     pub(crate) rush_until: Ns,
 }
 
 impl<M: Clone> Triggers<M> {
-    /// `keeps` if old messages will come again.
+    /// Creates the state for `nodes` nodes. `keeps` specifies whether messages are kept for replay.
     pub(crate) fn new(nodes: usize, keeps: bool) -> Self {
         let heard = if keeps { vec![Vec::new(); nodes] } else { Vec::new() };
         Self { waiting: Vec::new(), heard, rush_until: 0 }
@@ -69,18 +73,18 @@ impl<M: Clone> Triggers<M> {
         self.waiting.push(armed);
     }
 
-    /// Whether nothing waits.
+    /// Returns whether no fault is armed.
     pub(crate) const fn is_idle(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    /// Nothing strikes any more.
+    /// Cancels all armed faults and discards the kept messages.
     pub(crate) fn disarm(&mut self) {
         self.waiting.clear();
         self.heard.clear();
     }
 
-    /// A message arrives.
+    /// Records a delivered message, which may be kept for replay.
     pub(crate) fn hear(&mut self, flight: &Flight<M>) {
         let Some(heard) = self.heard.get_mut(usize::from(flight.to)) else { return };
         if !flight.number.is_multiple_of(KEPT_ONE_IN) {
@@ -96,7 +100,8 @@ impl<M: Clone> Triggers<M> {
 }
 
 impl World<'_> {
-    /// What strikes node `n` now, which has just been stepped and asks for `effects`.
+    /// Removes and returns the first armed fault that the latest step of node `n` triggers.
+    /// `effects` are the outputs of that step.
     pub(crate) fn strikes(
         &mut self,
         n: usize,
@@ -142,7 +147,7 @@ impl World<'_> {
         Some(self.triggers.waiting.remove(at))
     }
 
-    /// Strikes node `n`.
+    /// Injects the triggered fault `armed` on node `n`.
     pub(crate) fn strike(&mut self, n: usize, armed: TriggeredFault) {
         let TriggeredFault { moment, strike, for_ns, .. } = armed;
         let node = self.hosts[n].id;
@@ -193,7 +198,8 @@ impl World<'_> {
                     flight.copy = true;
                     let at = self.watch.now.saturating_add(1 + nth as Ns);
                     let (link, number) = (u64::from(flight.from) << 8 | n as u64, flight.number);
-                    // It comes by another way than what its link may have dropped.
+                    // Give the replayed message the highest sequence number, so that an earlier
+                    // partition of its link does not drop it.
                     let event = Event::Deliver(Flight { number: u64::MAX, ..flight });
                     self.push(at, Class::Network, link, number, event);
                 }
@@ -202,7 +208,7 @@ impl World<'_> {
         self.note_faults();
     }
 
-    /// Whatever node `n` has sent and nobody has heard is gone.
+    /// Drops all in-flight messages that node `n` has sent.
     fn lose_sent(&mut self, n: usize) {
         let mut pairs = all_links_of(n, self.hosts.len());
         pairs.retain(|(from, _)| usize::from(*from) == n);

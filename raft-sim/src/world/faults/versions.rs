@@ -1,9 +1,9 @@
-//! Protocol levels of nodes: stopping one and starting it with another release.
+//! Mixed-version clusters, in which nodes are restarted with another release.
 //!
-//! To the world a release is a number that a process is started with. Going back is
-//! only sensible while no log holds an entry of a kind that the older release does not know; who
-//! goes back all the same must find the node out of service, for that reason, and not with the
-//! entry passed over. Where the newer release is started again, an operator puts the node back.
+//! The simulator models a release as the protocol level with which a node boots. A downgrade is
+//! valid only while no log contains an entry kind that the older level does not know. A node that
+//! is downgraded anyway must disable itself for that reason instead of skipping the entry. After
+//! the node has been upgraded again, the operator re-enables it.
 
 use raft_core::{DisableReason, EntryKind, NodeId, Options};
 
@@ -15,12 +15,12 @@ use crate::{
     world::{Event, World, phases::Stage, queue::Class},
 };
 
-/// What the world remembers about who speaks which version.
+/// The state of wire version negotiation between nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Versions {
-    /// Messages travel as bytes.
+    /// Whether the run has mixed versions, in which case messages are encoded and decoded.
     pub(crate) mixed: bool,
-    /// The last version spoken, by sender and receiver.
+    /// The wire version of the last message, for each pair of sender and receiver.
     spoken: Vec<Option<u8>>,
 }
 
@@ -31,18 +31,20 @@ impl Versions {
 }
 
 impl World<'_> {
-    /// The level that node `n` is started with; `None` where there is only one.
+    /// Returns the protocol version with which node `n` starts, or `None` if the run does not mix
+    /// versions.
     pub(crate) fn level(&self, n: usize) -> Option<u8> {
         self.versions.mixed.then(|| self.hosts[n].level)
     }
 
-    /// All nodes that may still take part are of the newest level.
+    /// Returns whether all nodes that may still participate run the newest protocol version.
     pub(crate) fn all_newest(&self) -> bool {
         let mut taking_part = self.hosts.iter().filter(|host| !host.excluded);
         taking_part.all(|host| host.level == Options::LEVEL_MAX)
     }
 
-    /// Some log holds an entry that `level` does not know.
+    /// Returns whether any log or pending write contains an entry that protocol version `level`
+    /// does not support.
     fn needs_more_than(&self, level: u8) -> bool {
         let unknown = |entry: &Entry| !EntryKind(entry.kind).is_known(level);
         self.hosts.iter().any(|host| {
@@ -51,7 +53,8 @@ impl World<'_> {
         })
     }
 
-    /// Stops a node and starts it with another level. Whether it did.
+    /// Restarts node `n` with protocol version `level` after `down_ns`. An invalid downgrade is
+    /// performed only if `hostile` is set. Returns whether the version changed.
     pub(crate) fn restart_at_level(
         &mut self,
         n: usize,
@@ -65,7 +68,7 @@ impl World<'_> {
             return false;
         }
         if level < before && !hostile && self.needs_more_than(level) {
-            // What the manual forbids.
+            // The manual forbids this downgrade.
             return false;
         }
         let node = host.id;
@@ -80,12 +83,14 @@ impl World<'_> {
         true
     }
 
-    /// Healing: the last nodes are upgraded if the plan or a log asks for it.
+    /// Upgrades all remaining nodes during healing, if the fault plan or the state of the cluster
+    /// requires it.
     pub(crate) fn finish_upgrades(&mut self) {
-        // Who cannot work hands the lead to somebody who can, and who is level is promoted: only the
-        // newest version says how far a machine is.
+        // A faulty leader must transfer leadership to a working node, and a caught-up learner must
+        // be promoted. Both need the peers' applied indexes, which only the newest level reports.
         let unrepaired = self.hosts.iter().any(|host| host.condition.unrepaired);
-        // A leader of the older one does not ask.
+        // A leader with the older protocol version does not need its peers' applied indexes, so a
+        // cluster that runs only that version can add members.
         let endures = self.strict.demands(Demand::Endurance);
         let all_old = self.hosts.iter().all(|host| host.level < Options::LEVEL_MAX);
         let joins = (self.upkeep.brings_in_members() || endures && self.membership_work_pending())
@@ -105,13 +110,13 @@ impl World<'_> {
         }
     }
 
-    /// Whether a disk is being replaced, or an operator's request is open.
+    /// Returns whether a disk is being replaced or an operator request is pending.
     fn membership_work_pending(&self) -> bool {
         self.replacing.is_open() || self.hosts.iter().any(|host| !host.operations.is_empty())
     }
 
-    /// A node has started: if it had gone out of service for an entry that it knows by now, an
-    /// operator puts it back.
+    /// Re-enables node `n` after a restart if it had disabled itself because of an entry kind that
+    /// its current protocol version supports.
     pub(crate) fn reenable_after_upgrade(&mut self, n: usize) {
         let host = &self.hosts[n];
         let Some(DisableReason::UnsupportedEntry { kind, .. }) = host.disk.image.hard.disabled
@@ -123,7 +128,8 @@ impl World<'_> {
         }
     }
 
-    /// A message of node `n` to node `t` has been put into words. Whether there were any.
+    /// Records the wire version of a message from node `n` to node `t`. Returns `false` if that
+    /// version cannot represent the message, which is then dropped.
     pub(crate) fn note_encoded(
         &mut self,
         n: usize,
@@ -153,14 +159,15 @@ impl World<'_> {
         true
     }
 
-    /// Starts the process of node `n` a little later.
+    /// Schedules a boot of node `n` after a tenth of an election timeout.
     pub(crate) fn boot_soon(&mut self, n: usize) {
         let at = self.watch.now.saturating_add(self.schedule.plan.knobs.election_ns / 10);
         let event = Event::Boot { node: n as u8, again_after: 0, down: 0 };
         self.push(at, Class::World, n as u64, 0, event);
     }
 
-    /// Who is asked when an operator wants something of the leader.
+    /// Returns the host index of `node`, or of the current leader if `node` is 0. Returns `None`
+    /// unless that node is running.
     pub(crate) fn operator_target(&self, node: u64) -> Option<usize> {
         let n = match node {
             0 => self.watch.oracles.leader_now().and_then(|node: NodeId| self.place(node))?.into(),
@@ -169,7 +176,7 @@ impl World<'_> {
         self.hosts[n].process.is_some().then_some(n)
     }
 
-    /// Whether faults are still made.
+    /// Returns whether the run is still in the fault injection phase.
     pub(crate) fn in_chaos(&self) -> bool {
         self.stage == Stage::Chaos
     }

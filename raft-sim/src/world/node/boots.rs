@@ -1,4 +1,4 @@
-//! How a node's process starts from its disk, and how it ends.
+//! Boots a node from its disk, and crashes it.
 
 use raft_core::Incarnation;
 
@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl World<'_> {
-    /// Starts the process of node `n` from its disk.
+    /// Boots node `n` from its disk.
     pub(crate) fn boot(&mut self, n: usize) {
         self.report(n, Fact::Starting);
         let host = &mut self.hosts[n];
@@ -60,7 +60,7 @@ impl World<'_> {
         self.schedule_bootstrap(n);
     }
 
-    /// What the process of node `n` is started with.
+    /// Returns the parameters with which node `n` boots.
     pub(crate) fn start_of(&self, n: usize) -> Start<'_> {
         let host = &self.hosts[n];
         let wrapper = if self.layer.is_some() { WRAPPER_BYTES_MAX } else { 0 };
@@ -80,7 +80,7 @@ impl World<'_> {
         }
     }
 
-    /// Ends the process of node `n`; power loss may take writes along.
+    /// Crashes node `n`. If `power_loss` is set, some of its pending writes may be lost.
     pub(crate) fn crash(&mut self, n: usize, power_loss: bool) {
         let host = &mut self.hosts[n];
         if host.process.is_none() {

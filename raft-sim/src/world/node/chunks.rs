@@ -1,8 +1,8 @@
-//! Snapshots in chunks: what drivers do that have no better transport, with the core's own two
-//! sides.
+//! Chunked snapshot transfers, using the `ChunkSender` and `ChunkReceiver` of `raft-core` as a
+//! driver would.
 //!
-//! Each message has a fate of its own, each piece takes its time on disk, and what is there of a
-//! snapshot that did not come whole outlives the process: the next offer of it goes on there.
+//! Each chunk message is subject to network faults, and each chunk write has a disk latency. A
+//! partially received snapshot survives a restart, and the next offer of that snapshot resumes it.
 //! Thesis §5.1.
 
 use std::collections::VecDeque;
@@ -29,12 +29,13 @@ use crate::{
     world::{Event, World, event::Flight, faults::network::MessageKey, queue::Class},
 };
 
-/// Domain of keyed choices: how much of an unfinished snapshot does power loss leave?
+/// The key domain of the random choice of how much of a partial snapshot survives a power loss.
 const CHOOSE_SURVIVING_BYTES: u64 = 0x32;
-/// Stages of one boot: more than anybody opens.
+/// The number of storage ids for received snapshots that are reserved for each start of a node. It
+/// is more than any node uses.
 const STAGES: u64 = 1 << 32;
 
-/// One snapshot on its way out.
+/// A chunked snapshot transfer that a node is sending.
 #[derive(Debug)]
 struct OutgoingTransfer {
     id: u64,
@@ -43,48 +44,49 @@ struct OutgoingTransfer {
     bytes: Bytes,
 }
 
-/// What the driver of one node does about snapshots in chunks, in one boot.
+/// The chunked transfers of one node during one boot.
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
     receiver: Option<ChunkReceiver>,
     sending: Vec<OutgoingTransfer>,
-    /// What both were told last.
+    /// The origin, term and commit index that were last passed to the receiver and the senders.
     known: Option<(Origin, Term, LogIndex)>,
-    /// When they are woken next.
+    /// The time of the next tick of the receiver and the senders, if one is scheduled.
     wakes_at: Option<Ns>,
-    /// The last piece handed to the disk is written then.
+    /// The time at which the last submitted chunk write completes.
     written_at: Ns,
-    /// Pieces that wait for a disk that hangs.
+    /// The chunk writes that are waiting for a hanging disk.
     held: VecDeque<Piece>,
-    /// There was a beginning on disk when this boot began.
+    /// Whether a partial snapshot was on disk when the node booted.
     left_behind: bool,
 }
 
 impl Transfers {
-    /// Whether the transfer `id` is under way: if it is asked for again, it just goes on.
+    /// Returns whether transfer `id` is in progress, in which case a repeated send request is
+    /// ignored.
     pub(crate) fn is_sending(&self, id: u64) -> bool {
         self.sending.iter().any(|sending| sending.id == id)
     }
 }
 
-/// Something about a transfer that a node's own driver waits for.
+/// A local event that a node's driver waits for during a chunked transfer.
 #[derive(Debug)]
 pub(crate) enum Piece {
-    /// A piece is on disk.
+    /// A chunk has been written to disk.
     Written { stage: StageId, offset: u64, bytes: Bytes },
-    /// All of it is.
+    /// The whole snapshot is durable.
     Finished(StageId),
-    /// Time has passed.
+    /// A timer of the receiver or of a sender has expired.
     Due,
 }
 
-/// Work of either side.
+/// An output of the receiver, or of the sender with the given index.
 enum Work {
     Receive(ReceiverOutput),
     Send(usize, SenderOutput),
 }
 
-/// Bytes of a chunk, and how many travel at once, if `schedule` has snapshots travel in them.
+/// Returns the chunk size in bytes and the window in chunks, if `schedule` uses chunked transfers.
 pub(crate) fn sizes(schedule: &Schedule) -> Option<(u32, u32)> {
     schedule.faults.iter().find_map(|timed| match timed.fault {
         Fault::Chunks { bytes, window } => Some((bytes, window)),
@@ -93,7 +95,7 @@ pub(crate) fn sizes(schedule: &Schedule) -> Option<(u32, u32)> {
 }
 
 impl World<'_> {
-    /// Whether snapshots travel in chunks.
+    /// Returns whether node `n` transfers snapshots in chunks.
     pub(crate) fn in_chunks(&self, n: usize) -> bool {
         let origin = self.hosts[n].process.as_ref().and_then(|it| it.origin());
         self.chunks.is_some() && origin.is_some()
@@ -110,7 +112,8 @@ impl World<'_> {
         }
     }
 
-    /// Node `n` has started: its receiver goes on with what is on disk.
+    /// Creates the chunk receiver of node `n` after a boot, resuming from any partial snapshot on
+    /// its disk.
     pub(crate) fn begin_transfers(&mut self, n: usize) {
         if !self.in_chunks(n) {
             return;
@@ -130,7 +133,8 @@ impl World<'_> {
         self.update_transfers(n);
     }
 
-    /// Node `n` goes down. Power loss takes part of what it had not finished.
+    /// Ends the transfers of node `n` when it crashes. A power loss truncates its partial snapshot
+    /// at a random length.
     pub(crate) fn end_transfers(&mut self, n: usize, power_loss: bool) {
         let host = &mut self.hosts[n];
         host.transfers = Transfers::default();
@@ -141,7 +145,8 @@ impl World<'_> {
         }
     }
 
-    /// Both sides hear how far node `n` is.
+    /// Passes the current term and commit index of node `n` to its chunk receiver and senders, if
+    /// they have changed.
     pub(crate) fn update_transfers(&mut self, n: usize) {
         let host = &mut self.hosts[n];
         let Some(receiver) = &mut host.transfers.receiver else { return };
@@ -160,7 +165,7 @@ impl World<'_> {
         self.drive_transfers(n);
     }
 
-    /// Begins to send `snapshot` in chunks. Whether it travels so.
+    /// Starts sending `snapshot` in chunks. Returns `false` if this snapshot is not sent in chunks.
     pub(crate) fn send_in_chunks(
         &mut self,
         n: usize,
@@ -190,7 +195,7 @@ impl World<'_> {
         true
     }
 
-    /// Carries out what both sides of node `n` ask for.
+    /// Executes all outputs of the chunk receiver and senders of node `n`.
     fn drive_transfers(&mut self, n: usize) {
         loop {
             let transfers = &mut self.hosts[n].transfers;
@@ -256,7 +261,7 @@ impl World<'_> {
         }
     }
 
-    /// Hands a piece to the disk, which keeps their order.
+    /// Submits a chunk write to the disk of node `n`. Chunk writes complete in order.
     fn write_piece(&mut self, n: usize, piece: Piece) {
         let host = &mut self.hosts[n];
         let op = host.disk.identify(host.id.0, host.boot, latency::SNAPSHOT, 0, 0);
@@ -268,7 +273,8 @@ impl World<'_> {
         self.push(at, Class::Storage, n as u64, 9, event);
     }
 
-    /// What node `n` waited for has come.
+    /// Handles a completed chunk write or an expired transfer timer on node `n`. Returns whether
+    /// the event was processed now.
     pub(crate) fn on_piece(&mut self, n: usize, boot: u64, piece: Box<Piece>) -> bool {
         if !self.is_boot(n, boot) {
             return false;
@@ -280,7 +286,8 @@ impl World<'_> {
         if self.strict.demands(Demand::Reasons) {
             return self.on_piece_in_turn(n, *piece);
         }
-        // Schedules that do not ask for more have the driver's clock hang with its disk.
+        // Unless the schedule enables the stricter checks, a hanging disk also delays the transfer
+        // timers.
         let event = Event::Piece { node: n as u8, boot, piece };
         let Some(Event::Piece { piece, .. }) = self.defer_if_hanging(n, Hanging::Disk, event)
         else {
@@ -291,7 +298,8 @@ impl World<'_> {
         true
     }
 
-    /// Pieces wait in their order while the disk hangs, and time goes on.
+    /// Handles a transfer event such that a hanging disk delays chunk writes, in order, but not
+    /// timers.
     fn on_piece_in_turn(&mut self, n: usize, piece: Piece) -> bool {
         self.begin("piece", n);
         match piece {
@@ -349,7 +357,7 @@ impl World<'_> {
         }
     }
 
-    /// Sends what one side says to the other.
+    /// Sends a message of a chunked transfer from node `n` to node `to`.
     fn post_chunk(&mut self, n: usize, to: NodeId, message: ChunkMessage) {
         let Some(t) = self.place(to) else { return };
         let stream = message.stream();
@@ -365,7 +373,8 @@ impl World<'_> {
         self.post(n, t, MessageKey { kind, term, first, last }, message, Event::chunk);
     }
 
-    /// The receiver of node `n` asks for a snapshot from `offset` on.
+    /// Records coverage if the receiver of node `n` resumes, at `offset`, a partial snapshot from
+    /// an earlier boot.
     fn note_resumed(&mut self, n: usize, offset: u64) {
         let left_behind = &mut self.hosts[n].transfers.left_behind;
         if core::mem::take(left_behind) && offset > 0 {
@@ -373,7 +382,7 @@ impl World<'_> {
         }
     }
 
-    /// What one side said arrives at the other.
+    /// Delivers a message of a chunked transfer. Returns whether a running node received it.
     pub(crate) fn on_chunk(&mut self, flight: Flight<ChunkMessage>) -> bool {
         let Some(flight) = self.arrives(flight, Event::chunk) else { return false };
         let (f, n, number) = (usize::from(flight.from), usize::from(flight.to), flight.number);
@@ -403,7 +412,8 @@ impl World<'_> {
         true
     }
 
-    /// A snapshot is here, whole and durable: the process of node `n` hears of it.
+    /// Checks a completely received and durable snapshot against the one that was sent, and reports
+    /// it to node `n`.
     fn on_transfer_complete(&mut self, n: usize, received: ReceivedSnapshot) {
         let ReceivedSnapshot { stage, meta, from, term, origin } = received;
         let host = &mut self.hosts[n];
@@ -430,14 +440,16 @@ impl World<'_> {
         }
     }
 
-    /// Node `n` does not want what was received: its receiver hears once more how far it is.
+    /// Discards a received snapshot that node `n` will not install, and makes sure that its chunk
+    /// receiver is updated with the node's state again.
     pub(crate) fn discard_stage(&mut self, n: usize, stage: u64) {
         let host = &mut self.hosts[n];
         host.disk.unstage(stage);
         host.transfers.known = None;
     }
 
-    /// Describes the data of a snapshot that will travel in chunks.
+    /// Sets the digest and size in the metadata of `snapshot` from its encoded bytes, if node `n`
+    /// uses chunked transfers.
     pub(crate) fn describe_data(&self, n: usize, snapshot: &mut Snapshot) {
         if self.in_chunks(n) {
             let bytes = snapshot.machine.encode();

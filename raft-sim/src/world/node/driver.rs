@@ -1,7 +1,7 @@
-//! What drivers report to their nodes in addition to the inputs of the protocol.
+//! The reports that simulated drivers give their nodes in addition to protocol inputs.
 //!
-//! A store that is full stays full across restarts, so its node is told again at
-//! every start; a node out of service finds that on its own disk.
+//! A full store remains full across a restart, so the driver reports it again at every boot. A
+//! disabled node needs no such report, because that state is on its disk.
 
 use raft_core::{DisableReason, LogIndex, Role};
 
@@ -12,18 +12,19 @@ use crate::{
     world::{World, node::host::Host},
 };
 
-/// Why a node is to halt although its disk is intact.
+/// The reason for which the simulator makes a node with an intact disk halt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HaltReason {
-    /// An operator ends it.
+    /// An operator shuts the node down.
     Shutdown,
-    /// A write failed.
+    /// A disk write failed.
     WriteFailed,
 }
 
 impl World<'_> {
-    /// What is to be told to node `n`; `None` if there is nothing true to say, or it would do harm
-    /// that no operator may do.
+    /// Returns the request to send to node `n` for the scheduled operation `what`, replacing an
+    /// unsafe request with a safe variant. Returns `None` if the request does not apply or a
+    /// responsible operator would not make it.
     pub(crate) fn resolve_operation(&self, n: usize, what: &Operation) -> Option<Operation> {
         match what {
             Operation::Capacity { .. } | Operation::FailWrite | Operation::Shutdown
@@ -35,25 +36,28 @@ impl World<'_> {
                 let peer = (0..self.hosts.len()).find(|t| *t != n && !self.reaches(n, *t))?;
                 Some(Operation::Unreachable { peer: self.hosts[peer].id.0 })
             }
-            // A vote for who lacks the data may leave a group that can commit nothing, and so has
-            // no snapshot to give it: the check that is forced away is there for this.
+            // Do not force a change that gives a vote to a node without data. The group might be
+            // unable to commit, and so to take a snapshot for that node, which is what the bypassed
+            // check prevents.
             Operation::Conditional { expect, force: true, what } if self.is_behind(n, what) => {
                 Some(Operation::Conditional { expect: *expect, force: false, what: what.clone() })
             }
-            // To vote without its data it must have some, or the group may have none left.
+            // Promote a node immediately only if it has some data, because the group could
+            // otherwise lose its last copy.
             Operation::PromoteNow { member }
                 if self.is_behind(n, what) && !self.is_catching_up(*member) =>
             {
                 Some(Operation::Promote { member: *member })
             }
-            // The survivors of a lost majority are needed.
+            // After the loss of a majority, every survivor is needed.
             Operation::Disable { off: true } if self.recovering.has_begun() => None,
             _ => Some(what.clone()),
         }
     }
 
-    /// Whether `what`, asked of node `n`, gives a vote to a disk that was not brought level yet (a
-    /// former witness's, an empty one, or one that has no voice), or leaves the group to such.
+    /// Returns whether `what`, sent to node `n`, would give a vote to a node that has not caught
+    /// up, or leave the group dependent on one. Such a node is a former witness, has an empty disk,
+    /// or cannot vote yet.
     fn is_behind(&self, n: usize, what: &Operation) -> bool {
         let view = &self.hosts[n].view;
         let named: &[u64] = match what {
@@ -75,9 +79,10 @@ impl World<'_> {
             let image = &host.disk.image;
             let is_voter = view.voters.contains(&host.id);
             let is_witness = view.is_witness(host.id);
-            // Who left as a witness and has not heard of it takes what arrives for stubs.
+            // A removed witness (a voter that keeps no commands) still stores incoming entries
+            // without their commands until it learns of its removal.
             let takes_stubs = host.view.is_witness(host.id);
-            // The first voters began with all there was: nothing.
+            // An initial voter with an empty log is not behind, because the group started empty.
             let began = is_voter && self.voters.contains(&host.id) && host.life == 1;
             let empty = image.last() == LogIndex::ZERO && !began;
             let hollow = image.is_hollow() || takes_stubs || host.skipped_as_witness();
@@ -85,8 +90,8 @@ impl World<'_> {
         })
     }
 
-    /// Whether `member` takes in data, and only has no voice yet. A leader that is held to its reasons may be
-    /// asked to count on it.
+    /// Returns whether `member` is receiving data and only lacks a vote. Such a node may be
+    /// promoted immediately in runs that check the leader's reasons for rejections.
     fn is_catching_up(&self, member: u64) -> bool {
         let takes_data = |host: &Host| {
             let (image, own) = (&host.disk.image, &host.view);
@@ -97,18 +102,20 @@ impl World<'_> {
         self.strict.demands(Demand::Reasons) && host.is_some_and(takes_data)
     }
 
-    /// Whether a transport could bring a message from `n` to `t` and back.
+    /// Returns whether node `t` is running and the links between `n` and `t` work in both
+    /// directions.
     fn reaches(&self, n: usize, t: usize) -> bool {
         let links = &self.net.links;
         self.hosts[t].process.is_some() && !links.is_cut(n, t) && !links.is_cut(t, n)
     }
 
-    /// Gives node `n` a reason to halt for this boot. It must, whatever it is busy with.
+    /// Passes node `n` an `input` on which it must halt, and reports a violation if it keeps
+    /// running.
     pub(crate) fn halt(&mut self, n: usize, halts: HaltReason, input: Input<Erased>) -> bool {
         self.hosts[n].halts = Some(halts);
         self.step(n, input, None);
         let host = &mut self.hosts[n];
-        // What strikes in this very step ends it as well.
+        // A node that a triggered fault has crashed in this step does not count as having survived.
         if host.halts.take().is_some() && host.process.is_some() {
             self.report(n, Fact::SurvivedHalt { write_failed: halts == HaltReason::WriteFailed });
         }
@@ -120,7 +127,7 @@ impl World<'_> {
         true
     }
 
-    /// Write `sequence` of node `n` fails.
+    /// Reports the write `sequence` of node `n` as failed, which must halt the node.
     pub(crate) fn fail_write(&mut self, n: usize, sequence: u64) {
         let write = self.hosts[n].disk.open.iter().find(|write| write.sequence == sequence);
         if let Some(ack) = write.map(|write| write.ack) {
@@ -128,7 +135,8 @@ impl World<'_> {
         }
     }
 
-    /// Node `n` took what it was told, and `begun` something that will end.
+    /// Updates the host's state and the coverage after node `n` has accepted the operator request
+    /// `what`. `begun` specifies whether the request started an operation that completes later.
     pub(crate) fn on_operation_accepted(&mut self, n: usize, what: &Operation, begun: bool) {
         if begun {
             self.report(n, Fact::OperationStarted(what));
@@ -164,7 +172,8 @@ impl World<'_> {
         self.watch.see(Observation::Met { mark });
     }
 
-    /// Node `n` has started: its driver says what it cannot know.
+    /// After a boot, reports the store's capacity to node `n`. Once faults have healed, also
+    /// re-enables the node if an operator had disabled it.
     pub(crate) fn restore_driver_state(&mut self, n: usize) {
         if matches!(self.hosts[n].disk.image.hard.disabled, Some(DisableReason::Operator(_))) {
             self.watch.see(Observation::Met { mark: Mark::OutOfServiceAfterRestart });
@@ -179,7 +188,8 @@ impl World<'_> {
         }
     }
 
-    /// Healing: stores have room and operators want every node.
+    /// Heals the driver faults of node `n`: its writes succeed, its store has space, and it is
+    /// enabled.
     pub(crate) fn heal_driver_faults(&mut self, n: usize) {
         let host = &mut self.hosts[n];
         host.write_fails = false;
@@ -198,7 +208,8 @@ impl World<'_> {
         }
     }
 
-    /// Node `n` refuses a request for certain.
+    /// Reports to the oracles that node `n` has definitely rejected the operation `op` for the
+    /// reason `why`.
     pub(crate) fn note_rejection(&mut self, n: usize, op: u64, why: &'static str) {
         let host = &self.hosts[n];
         let (node, full) = (host.id, host.capacity < ROOMY);

@@ -1,8 +1,9 @@
-//! One node's host: starts the process, carries out its work, keeps its disk and machine.
+//! The host of a node, which runs its process, executes its outputs, and owns its disk and state
+//! machine.
 //!
-//! The host is what a user's driver would be, done right: writes in order on one
-//! lane, applying in order on the other, everything else at once. It also keeps the accounts that
-//! a contract can be held against: which tickets are open, which reads, which writes.
+//! The host is a correct driver: it executes writes in order on one queue, applies in order on
+//! another, and handles all other outputs immediately. It also tracks the pending proposals, reads
+//! and writes, so that the node can be checked against the driver contract.
 
 use std::collections::VecDeque;
 
@@ -29,23 +30,23 @@ use crate::{
     world::clients::history::ClientResult,
 };
 
-/// Whom a ticket belongs to.
+/// A client's proposal or read that a node is handling, with the data needed to respond to it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClientRequest {
     pub(crate) client: u32,
     pub(crate) attempt: u64,
     pub(crate) op: u64,
-    /// The key of a read.
+    /// For a read, the key to read.
     pub(crate) key: u32,
-    /// How a read was asked for.
+    /// For a read, the requested read level and options.
     pub(crate) how: ReadHow,
-    /// A read: the least index that may answer it.
+    /// For a read, the minimum applied index at which it may be served.
     pub(crate) least: LogIndex,
-    /// When the request came.
+    /// The time at which the request arrived.
     pub(crate) at: Ns,
 }
 
-/// Work on the apply lane.
+/// An item in a node's apply queue.
 #[derive(Debug)]
 pub(crate) enum ApplyWork {
     Apply { entries: Vec<Entry>, first_ticket: Option<u64>, skipped: bool },
@@ -54,7 +55,7 @@ pub(crate) enum ApplyWork {
     Install(Box<SnapshotMeta>),
 }
 
-/// One node.
+/// A simulated server: a node's process, disk, clock, state machine and pending work.
 #[derive(Debug)]
 pub(crate) struct Host {
     pub(crate) id: NodeId,
@@ -62,59 +63,63 @@ pub(crate) struct Host {
     pub(crate) shadow: Option<Running>,
     pub(crate) shadowed: bool,
     pub(crate) shadow_steps: u64,
-    /// Starts so far.
+    /// The number of times that the node has booted.
     pub(crate) boot: u64,
-    /// It refused to start from its disk.
+    /// Whether the node has failed to boot from its disk.
     pub(crate) refused: bool,
-    /// It is not part of the healed core and starts no more.
+    /// Whether the node is excluded from the healed cluster, so that it is never restarted.
     pub(crate) excluded: bool,
     pub(crate) paused_until: Ns,
     pub(crate) clock: Clock,
     pub(crate) disk: Disk<u64>,
     pub(crate) machine: Machine,
-    /// Entries that its durable machine was told to skip.
+    /// The indexes of the entries that the state machine has skipped, which a durable state machine
+    /// reports at boot.
     pub(crate) skipped: Vec<LogIndex>,
-    /// The machine stands still at an entry it cannot apply.
+    /// Whether the state machine is stuck on an entry that it cannot apply.
     pub(crate) machine_failed: bool,
-    /// Which life of its disk this is, from 1.
+    /// The incarnation of the node's disk, starting at 1.
     pub(crate) life: u64,
-    /// Its disk was lost, and its old life is still a member: it stays down.
+    /// Whether the node must stay down, because its disk was lost and its old incarnation is still
+    /// a member, or because it was lost with a majority.
     pub(crate) gone: bool,
-    /// It could not vote when it went down.
+    /// Whether the node was unable to vote when it last crashed.
     pub(crate) could_not_vote: bool,
-    /// The protocol level it is started with.
+    /// The protocol version with which the node starts.
     pub(crate) level: u8,
-    /// What its store can take: 2 everything, 1 configurations only, 0 nothing.
+    /// The writes that the store has space for: 2 for all, 1 for configuration entries only, and 0
+    /// for none.
     pub(crate) capacity: u8,
-    /// An operator took it out of service in this boot.
+    /// Whether an operator has disabled the node in this boot.
     pub(crate) disabled: bool,
-    /// Its next write fails.
+    /// Whether the node's next write fails.
     pub(crate) write_fails: bool,
-    /// It has been given a reason to halt.
+    /// The reason for which the node is expected to halt in the current step, if any.
     pub(crate) halts: Option<HaltReason>,
     pub(crate) apply_queue: VecDeque<ApplyWork>,
     pub(crate) applying: bool,
-    /// Batches begun in this boot.
+    /// The number of apply batches that have started, which also identifies the current batch.
     pub(crate) batch: u64,
     pub(crate) view: Box<NodeView>,
     pub(crate) before: Box<NodeView>,
-    /// World time of the timer event that counts, and the local deadline it was made for.
+    /// The simulated time of the active timer event. The next field is the node's local deadline
+    /// for which that event was scheduled.
     pub(crate) timer_at: Ns,
     pub(crate) timer_local: Ns,
     pub(crate) timer_generation: u32,
     pub(crate) tickets: FixedMap<u64, ClientRequest>,
     pub(crate) reads: FixedMap<u64, ClientRequest>,
-    /// Operators' requests accepted and not ended.
+    /// The ids of the operator requests that were accepted and have not ended.
     pub(crate) operations: Vec<u64>,
-    /// The last of them that was a transfer.
+    /// The request id of the pending leadership transfer, if any.
     pub(crate) transfer: Option<u64>,
-    /// Confirmed reads that wait for the machine.
+    /// The confirmed reads that are waiting for the state machine, each with its read index.
     pub(crate) ready: Vec<(LogIndex, ClientRequest)>,
-    /// In what it is unlike the others.
+    /// The settings in which this node differs from the others.
     pub(crate) overrides: NodeOverrides,
     /// The lasting effects of faults and operator requests on this node.
     pub(crate) condition: Condition,
-    /// Snapshots in chunks, on their way out and in.
+    /// The node's incoming and outgoing chunked snapshot transfers.
     pub(crate) transfers: Transfers,
 }
 
@@ -162,34 +167,35 @@ impl Host {
         }
     }
 
-    /// Whether it followed something as a witness, whatever that was: its machine has not seen it.
+    /// Returns whether the node has advanced its applied index as a witness, past entries that its
+    /// state machine has never seen.
     pub(crate) fn skipped_as_witness(&self) -> bool {
         self.process.is_some() && self.view.applied > self.machine.applied()
     }
 
-    /// Whether the disk by which the group knows it is lost.
+    /// Returns whether the disk incarnation that the group's configuration refers to is lost.
     pub(crate) const fn is_lost(&self) -> bool {
         self.gone || self.condition.unannounced
     }
 
-    /// Whether it could not give a vote, or could not when it went down.
+    /// Returns whether the node is unable to vote or, if it is down, was unable to when it crashed.
     pub(crate) fn cannot_vote(&self) -> bool {
         self.process.as_ref().map_or(self.could_not_vote, |process| !process.can_vote())
     }
 
-    /// What it knows of its peers, if it leads.
+    /// Returns the node's status of its peers, which is empty unless the node is a running leader.
     pub(crate) fn peers(&self) -> Vec<PeerStatus> {
         self.process.as_ref().map_or_else(Vec::new, |it| it.peers())
     }
 
-    /// Timer events in the queue no longer count.
+    /// Invalidates all queued timer events of this node.
     pub(crate) fn cancel_timer(&mut self) {
         self.timer_at = Ns::MAX;
         self.timer_local = Ns::MAX;
         self.timer_generation = self.timer_generation.wrapping_add(1);
     }
 
-    /// Whether `batch` is the one being applied.
+    /// Returns whether `batch` is the batch that is being applied.
     pub(crate) fn is_applying(&self, batch: u64) -> bool {
         self.applying && self.batch == batch
     }
@@ -219,21 +225,22 @@ impl Host {
         tickets.flatten().filter(|ticket| self.tickets.contains_key(ticket)).count()
     }
 
-    /// Nothing waits to be applied.
+    /// Returns whether the apply queue is empty.
     pub(crate) fn apply_queue_is_empty(&self) -> bool {
         self.apply_queue.is_empty()
     }
 }
 
-/// More outputs of one step than any system can mean.
+/// The number of outputs from one step at which a node is assumed to be in an endless loop.
 const OUTPUTS_MAX: usize = 100_000;
 /// Checks that scan all pending requests run in one of this many events.
 const SAMPLE_EVERY: u64 = 16;
 
 impl World<'_> {
-    /// Gives `input` to node `n` and carries out what follows.
+    /// Passes `input` to node `n` and executes the resulting outputs. `asked` is the client request
+    /// behind the input, if any.
     ///
-    /// Returns whether it was refused.
+    /// Returns whether the node rejected the input.
     pub(crate) fn step(
         &mut self,
         n: usize,
@@ -259,7 +266,8 @@ impl World<'_> {
         refused
     }
 
-    /// Collects what node `n` asks for, reports what changed, then carries the work out.
+    /// Polls node `n` for its outputs, reports its state changes to the oracles, and then executes
+    /// the outputs.
     pub(crate) fn drain(&mut self, n: usize, mut stepped: Stepped, asked: Option<ClientRequest>) {
         let host = &mut self.hosts[n];
         let Some(process) = &mut host.process else { return };
@@ -324,7 +332,7 @@ impl World<'_> {
         self.arm_timer(n);
     }
 
-    /// Tells which messages node `n` took out of its queue.
+    /// Reports to the oracles the messages that node `n` has taken from its internal queue.
     fn report_dequeued(&mut self, n: usize) {
         let host = &mut self.hosts[n];
         let node = host.id;
@@ -343,7 +351,7 @@ impl World<'_> {
         let node = host.id;
         if before.base != after.base {
             let base = after.base;
-            // What a snapshot without data stands for is what is committed there.
+            // A snapshot without data represents the committed entries up to its index.
             let ids = self
                 .ids_below(n, base.index)
                 .unwrap_or_else(|| self.watch.oracles_of(node).committed_ids(base.index).into());
@@ -353,7 +361,7 @@ impl World<'_> {
         let Some(process) = &host.process else { return };
         let (before, after) = (&host.before, &host.view);
         if let Some(from) = stepped.log_from {
-            // What lies below the base is a snapshot's, and was told with it.
+            // Entries up to the log's base belong to a snapshot and have been reported with it.
             let from = from.max(after.base.index.next());
             changed = changed.and(Changed::LOG);
             self.scratch.clear();
@@ -381,7 +389,8 @@ impl World<'_> {
         }
     }
 
-    /// Remembers or passes on the immediate answer to a request.
+    /// Handles a node's immediate response to a client request: records the request under its
+    /// assigned id if it was accepted, and otherwise sends the rejection to the client.
     fn take_answer(&mut self, n: usize, asked: ClientRequest, answer: Answer) {
         match answer {
             Answer::Accepted(ticket) => {
@@ -520,7 +529,8 @@ impl World<'_> {
                     let node = self.hosts[n].id;
                     self.watch.see(Observation::Stopped { node, why: &why });
                 }
-                // After a failed write nobody knows how much of the rest is on disk.
+                // Treat a failed write like a power loss, because it is unknown which of the
+                // pending writes are on disk.
                 self.crash(n, reason == Some(HaltReason::WriteFailed));
                 let down = self.schedule.plan.knobs.election_ns;
                 let at = self.watch.now.saturating_add(down);
@@ -530,7 +540,8 @@ impl World<'_> {
         }
     }
 
-    /// Takes the ticket out of the open ones; reports one that is not open.
+    /// Removes and returns the pending proposal or read with id `ticket`. Reports a violation if no
+    /// such request is pending.
     pub(crate) fn end_ticket(
         &mut self,
         n: usize,
@@ -547,11 +558,12 @@ impl World<'_> {
         asked
     }
 
-    /// Sees to it that a timer event comes no later than the process's deadline.
+    /// Ensures that a timer event is scheduled no later than the deadline of node `n`.
     pub(crate) fn arm_timer(&mut self, n: usize) {
         let host = &mut self.hosts[n];
         let Some(deadline) = host.process.as_ref().and_then(|it| it.deadline()) else { return };
-        // A later deadline leaves the earlier event in place; it re-arms when it comes.
+        // If the deadline has moved later, keep the earlier event, which re-arms the timer when it
+        // fires.
         if deadline < host.timer_local {
             let at = host.clock.world(deadline).max(self.watch.now);
             host.timer_at = at;
@@ -563,7 +575,8 @@ impl World<'_> {
         }
     }
 
-    /// A timer event came. Whether the process was due.
+    /// Handles a timer event of node `n`. Returns whether the node's deadline had been reached and
+    /// the node was ticked.
     pub(crate) fn on_timer(&mut self, n: usize, generation: u32) -> bool {
         let host = &mut self.hosts[n];
         if host.timer_generation != generation {
@@ -580,8 +593,8 @@ impl World<'_> {
         }
         self.begin("timer", n);
         self.step(n, Input::Tick, None);
-        // A process that does not move its deadline is asked again a little later, not for ever
-        // at the same instant.
+        // If the node has not advanced its deadline, tick it again one microsecond later, so that
+        // simulated time keeps moving.
         let host = &mut self.hosts[n];
         if host.timer_at == self.watch.now {
             host.timer_generation = host.timer_generation.wrapping_add(1);

@@ -14,7 +14,7 @@ impl World<'_> {
         self.watch.see(Observation::Met { mark });
     }
 
-    /// Node `n` wants a snapshot of `index`.
+    /// Records coverage of the log's byte limits when node `n` requests a snapshot at `index`.
     pub(crate) fn note_snapshot_requested(&mut self, n: usize, index: LogIndex) {
         let host = &self.hosts[n];
         let plan = host.overrides.plan(&self.schedule.plan);
@@ -29,11 +29,11 @@ impl World<'_> {
         }
     }
 
-    /// Node `n` lets go of its log up to `index`.
+    /// Records coverage of the log's byte limits when node `n` compacts its log up to `index`.
     pub(crate) fn note_compaction(&mut self, n: usize, index: LogIndex) {
         let host = &self.hosts[n];
         let plan = host.overrides.plan(&self.schedule.plan);
-        // In a full store nothing is kept, whatever the limits.
+        // A node with a full store retains no entries, regardless of its limits.
         if host.overrides.log_bytes.is_none() || host.capacity < ROOMY {
             return;
         }

@@ -12,34 +12,35 @@ use crate::{
     world::World,
 };
 
-/// Bytes of an entry in a store beside its payload.
+/// The storage overhead of an entry in addition to its payload, in bytes.
 const HEAD: usize = 32;
 
 /// The settings in which one member differs from the plan. They do not change during a run.
 #[derive(Debug, Default)]
 pub(crate) struct NodeOverrides {
-    /// The plan that its process is started with, if not everybody's.
+    /// The plan with which the node boots, if it differs from the run's plan.
     plan: Option<Box<Plan>>,
-    /// Its machine is on disk.
+    /// Whether the node's state machine survives restarts.
     pub(crate) durable_machine: bool,
-    /// Its store drops nothing.
+    /// Whether the node's store ignores requests to compact the log.
     pub(crate) keeps_all: bool,
-    /// Its store is full at so many bytes of log; 0 for never.
+    /// The log size in bytes above which the store is full, or 0 for no limit.
     store_bytes: u64,
     /// The first attempt to install each snapshot fails.
     pub(crate) fails_installs: bool,
     pub(crate) no_label: bool,
     pub(crate) no_marks: bool,
-    /// Options of its own.
+    /// The options that are tuned for this node only.
     pub(crate) tuning: Tuning,
-    /// If its disk is lost, it is started with another before anybody is told.
+    /// Whether the node restarts with a new disk after a disk loss, before the operator has removed
+    /// its old incarnation.
     pub(crate) restarts_unannounced: bool,
-    /// Its own limits of the log in bytes.
+    /// The node's own limits on the size of its log in bytes, if any.
     pub(crate) log_bytes: Option<LogBytes>,
 }
 
 impl NodeOverrides {
-    /// What `schedule` says of node `id`.
+    /// Collects the overrides that `schedule` specifies for node `id`.
     pub(crate) fn of(schedule: &Schedule, id: u64, operable: bool) -> Self {
         let mut overrides = Self::default();
         for timed in &schedule.faults {
@@ -76,7 +77,7 @@ impl NodeOverrides {
         overrides
     }
 
-    /// The plan that its process is started with.
+    /// Returns the plan with which the node boots: its own if it has one, and otherwise `of_all`.
     pub(crate) fn plan<'a>(&'a self, of_all: &'a Plan) -> &'a Plan {
         self.plan.as_deref().unwrap_or(of_all)
     }
@@ -98,15 +99,16 @@ fn make_smaller(plan: &mut Plan, by: u32) {
 }
 
 impl World<'_> {
-    /// A process of node `n`, started from what its disk holds now. A driver that is told that
-    /// something is missing looks it up.
+    /// Boots a process from the current disk contents of node `n`. If the driver omits the log's
+    /// control entries and the boot fails, retries with them.
     pub(crate) fn process_from_disk(&self, n: usize) -> Result<Running, BootRefused> {
         let (start, host) = (self.start_of(n), &self.hosts[n]);
         let overrides = &host.overrides;
         let machine = (host.machine.applied(), &host.skipped[..]);
         let told = Told {
             machine: overrides.durable_machine.then_some(machine),
-            // To go on without a majority it must be looked up.
+            // An unsafe recovery needs the last entry's label (the number attached by its
+            // proposer), so it is never withheld in that case.
             no_label: overrides.no_label && !self.recovering.is_planned(),
             no_marks: overrides.no_marks,
             words: host.disk.words.as_ref(),
@@ -122,7 +124,8 @@ impl World<'_> {
         (self.family.boot_as)(&self.kind, &start, &Told { no_marks: false, ..told })
     }
 
-    /// The driver of node `n` tells whether its store has room.
+    /// Measures the log of node `n`, and reports to the node when its store becomes full or has
+    /// space again.
     pub(crate) fn measure_store(&mut self, n: usize) {
         let host = &self.hosts[n];
         let room = host.overrides.store_bytes;

@@ -1,7 +1,8 @@
-//! The two lanes of a node: writes on their way to disk, entries on their way to the machine.
+//! The write queue and the apply queue of a node.
 //!
-//! Writes run side by side and become durable as a prefix; the machine takes one
-//! batch after another. Both take time by fate, and both end in an input to the process.
+//! Writes run concurrently, and a write becomes durable once all earlier writes have completed. The
+//! state machine applies one batch at a time. Both have simulated latencies and report their
+//! completion to the node.
 
 use raft_core::{Configuration, EntryKind, LogIndex};
 
@@ -67,7 +68,7 @@ impl World<'_> {
         self.push(at, Class::Storage, n as u64, sequence, event);
     }
 
-    /// Tells which configurations are about to be written.
+    /// Reports to the oracles the configuration entries in the writes among `effects`.
     pub(crate) fn report_configurations(&mut self, n: usize, effects: &[Effect<Erased>]) {
         for effect in effects {
             let Effect::Persist { entries, .. } = effect else { continue };
@@ -92,7 +93,8 @@ impl World<'_> {
         if op.kind == DiskOpId::WRITE { latency.max(self.strict.write_ns) } else { latency }
     }
 
-    /// A write is complete on the disk of node `n`.
+    /// Handles the completion of write `sequence` on the disk of node `n`, and acknowledges the
+    /// write unless the node is paused.
     pub(crate) fn on_write_done(&mut self, n: usize, sequence: u64) {
         let host = &mut self.hosts[n];
         if host.write_fails && host.paused_until <= self.watch.now {
@@ -117,7 +119,8 @@ impl World<'_> {
         }
     }
 
-    /// A write joined what every crash leaves: tell it and make it part of the disk.
+    /// Applies a write that has become durable to the disk contents of node `n`, and reports it to
+    /// the oracles.
     pub(crate) fn publish(&mut self, n: usize, write: Write<u64>) {
         self.watch.see(Observation::PersistDurable {
             node: self.hosts[n].id,
@@ -135,7 +138,8 @@ impl World<'_> {
         self.report(n, Fact::WriteDurable);
     }
 
-    /// Disks are quick from here on: what is under way on node `n` completes soon as well.
+    /// Reschedules the pending writes and the current apply batch of node `n` to complete soon,
+    /// because disks are fast after healing.
     pub(crate) fn speed_up_disk(&mut self, n: usize) {
         let host = &mut self.hosts[n];
         let boot = host.boot;
@@ -155,7 +159,7 @@ impl World<'_> {
         }
     }
 
-    /// Starts the next work of the apply lane.
+    /// Starts the next item in the apply queue of node `n`, unless one is in progress.
     pub(crate) fn run_apply_queue(&mut self, n: usize) {
         let host = &mut self.hosts[n];
         while !host.applying {
@@ -201,7 +205,8 @@ impl World<'_> {
         }
     }
 
-    /// The machine of node `n` has finished the batch at the head of its lane.
+    /// Completes the item at the head of the apply queue of node `n`, by applying its entries or
+    /// installing its snapshot.
     pub(crate) fn on_apply_done(&mut self, n: usize) {
         let host = &mut self.hosts[n];
         host.applying = false;
@@ -238,7 +243,8 @@ impl World<'_> {
             }
             self.apply_entry(n, entry, ticket, skipped);
             upto = entry.position.index;
-            // Those who were given up run what is theirs alone.
+            // Entries applied by nodes that an unsafe recovery excluded say nothing about the
+            // recovered cluster's log.
             if !skipped && !self.watch.in_old_epoch() {
                 self.poison.note_ran(upto);
             }
@@ -248,7 +254,7 @@ impl World<'_> {
         self.step(n, Input::Applied(upto), None);
     }
 
-    /// Answers confirmed reads that waited for the machine.
+    /// Responds to the confirmed reads whose read index node `n` has now applied.
     fn answer_ready(&mut self, n: usize) {
         if self.hosts[n].ready.is_empty() {
             return;

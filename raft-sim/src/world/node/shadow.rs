@@ -1,7 +1,8 @@
-//! Shadows: a second instance of a process, fed the same inputs.
+//! Shadow instances, which check that a node is deterministic.
 //!
-//! A process that draws on anything but its inputs soon says something else than its
-//! twin does. Some nodes of a run have one, and everything both say and show is compared.
+//! Some nodes have a second instance that receives the same inputs, and the outputs and states of
+//! the two are compared after every step. A node that depends on anything other than its inputs
+//! soon diverges from its shadow.
 
 use crate::{
     oracle::Observation,
@@ -9,7 +10,8 @@ use crate::{
     world::{World, observe::first_difference},
 };
 
-/// Room for what is compared.
+/// Reusable buffers for the determinism check, which compares a node with a second instance that
+/// receives the same inputs.
 #[derive(Debug, Default)]
 pub(crate) struct ShadowBuffers {
     twins: Vec<Effect<Erased>>,
@@ -17,7 +19,8 @@ pub(crate) struct ShadowBuffers {
     view: NodeView,
 }
 
-/// Whether two outputs are equal in every field. The frequent ones are compared as they are.
+/// Returns whether two outputs are equal. Frequent outputs are compared field by field, and the
+/// others by their `Debug` text.
 fn is_same(a: &Effect<Erased>, b: &Effect<Erased>) -> bool {
     match (a, b) {
         (Effect::Send { to, message }, Effect::Send { to: other_to, message: other }) => {
@@ -48,7 +51,8 @@ fn is_same(a: &Effect<Erased>, b: &Effect<Erased>) -> bool {
 }
 
 impl World<'_> {
-    /// Compares what node `n` and its shadow made of the same input.
+    /// Checks determinism by comparing the outputs `effects` and the state of node `n` with those
+    /// of a second instance that received the same input.
     pub(crate) fn compare_shadow(&mut self, n: usize, effects: &[Effect<Erased>]) {
         let host = &mut self.hosts[n];
         let (Some(process), Some(shadow)) = (&host.process, &mut host.shadow) else { return };
@@ -80,7 +84,8 @@ impl World<'_> {
         }
     }
 
-    /// Tells how many comparisons the shadow of node `n` has passed.
+    /// Reports to the determinism check in how many steps node `n` has matched the second instance
+    /// that receives the same inputs.
     pub(crate) fn report_shadow(&mut self, n: usize) {
         let host = &mut self.hosts[n];
         let steps = core::mem::take(&mut host.shadow_steps);

@@ -1,9 +1,9 @@
-//! Snapshots on their way: from the machine to disk, from a disk to a peer, into a machine.
+//! Takes, transfers and installs snapshots (thesis §5).
 //!
-//! A snapshot is captured in one moment of the apply lane and takes its time to become durable; it
-//! travels like a large message, which may be lost, late or doubled; the receiver stages it before
-//! its process hears of it. The bytes are the machine itself, so what oracles compare is the real
-//! state. Thesis §5.
+//! A snapshot is captured at one point in the apply queue and becomes durable after a delay. It is
+//! sent like a large message, which may be lost, delayed or duplicated, and the receiver stages it
+//! before reporting it to the node. A snapshot contains the actual state machine, so the oracles
+//! compare real state.
 
 use std::sync::Arc;
 
@@ -19,32 +19,32 @@ use crate::{
     world::{Event, World, phases::Stage, queue::Class},
 };
 
-/// Domain of keyed choices: does taking a snapshot fail?
+/// The key domain of the random choice whether taking a snapshot fails.
 const CHOOSE_TAKE: u64 = 0x21;
-/// Domain of keyed choices: is a receiver overloaded?
+/// The key domain of the random choice whether the receiver of a snapshot is overloaded.
 const CHOOSE_REFUSE: u64 = 0x22;
 
-/// A snapshot under way to a peer.
+/// A snapshot in flight to a peer.
 #[derive(Clone, Debug)]
 pub(crate) struct Shipment {
-    /// Sender, by position, and its boot.
+    /// The host index of the sender.
     pub(crate) from: u8,
     pub(crate) boot: u64,
-    /// Receiver, by position.
+    /// The host index of the receiver.
     pub(crate) to: u8,
-    /// The request.
+    /// The request that this attempt belongs to.
     pub(crate) id: u64,
-    /// The sender's term, cluster and epoch.
+    /// The sender's term.
     pub(crate) term: Term,
     pub(crate) origin: Origin,
-    /// It is an extra copy.
+    /// Whether this is a duplicate injected by the network.
     pub(crate) copy: bool,
     pub(crate) snapshot: Snapshot,
 }
 
 impl World<'_> {
-    /// The machine of node `n` stands where a snapshot is wanted: capture it and write it in the
-    /// background.
+    /// Captures the state machine of node `n` for the snapshot request `id`, and starts writing the
+    /// snapshot in the background.
     pub(crate) fn capture(&mut self, n: usize, id: u64, meta: &SnapshotMeta) {
         self.report(n, Fact::SnapshotDue(meta.index()));
         let host = &mut self.hosts[n];
@@ -69,7 +69,8 @@ impl World<'_> {
         self.push(at, Class::Storage, n as u64, id, event);
     }
 
-    /// The snapshot that node `n` wrote in the background is durable, or failed.
+    /// Completes the background write of a snapshot on node `n`, or injects a failure, and reports
+    /// the result to the node.
     pub(crate) fn on_snapshot_done(&mut self, n: usize, id: u64, snapshot: Snapshot) {
         let key = self.hosts[n].id.0 << 32 ^ self.hosts[n].boot << 16 ^ id;
         if self.injects_failure(CHOOSE_TAKE, key, self.schedule.plan.snapshots.fail_one_in) {
@@ -94,20 +95,21 @@ impl World<'_> {
         self.step(n, Input::SnapshotTaken { id, digest, size_bytes }, None);
     }
 
-    /// Whether node `n` has too much to do for the transfer that is offered under `key`.
+    /// Returns whether node `n` is too busy to accept the transfer that is offered under `key`, as
+    /// an injected fault.
     pub(crate) fn is_busy(&self, n: usize, key: u64) -> bool {
         let refuse = self.schedule.plan.snapshots.refuse_one_in;
         self.injects_failure(CHOOSE_REFUSE, self.hosts[n].id.0 << 48 ^ key, refuse)
     }
 
-    /// Whether one of the `one_in` snapshots that fail is this one. None is after healing: a sender
-    /// waits longer after each failure, and that would outlast the time to recover.
+    /// Returns `true` with a probability of one in `one_in`. Never does so after healing, because a
+    /// sender's backoff after failures would exceed the recovery deadline.
     fn injects_failure(&self, choice: u64, key: u64, one_in: u32) -> bool {
         let chance = u64::from(one_in);
         self.stage == Stage::Chaos && chance > 0 && self.fates.choose(choice, key, chance) == 0
     }
 
-    /// Node `n` wants its newest snapshot brought to `to`.
+    /// Starts sending the newest snapshot of node `n` to node `to`.
     pub(crate) fn ship(
         &mut self,
         n: usize,
@@ -125,7 +127,8 @@ impl World<'_> {
         }
         let held = host.disk.image.snapshot.clone();
         let Some(snapshot) = held.filter(|held| held.meta.position == meta.position) else {
-            // Another one was published since: that is a failure like any other.
+            // A newer snapshot has replaced the requested one, so report an ordinary transfer
+            // failure.
             let at = self.watch.now.saturating_add(1);
             self.push(
                 at,
@@ -152,7 +155,7 @@ impl World<'_> {
         };
         let fate = self.fates.message(&name, self.watch.now);
         self.count_axes(fate.axes);
-        // A transfer is many messages long.
+        // A snapshot transfer takes several times as long as a message.
         let long = |delay: Ns| delay.saturating_mul(4).saturating_add(1);
         if fate.lost || self.net.links.is_cut(n, usize::from(t)) {
             let at = self.watch.now.saturating_add(self.schedule.plan.knobs.election_ns);
@@ -177,7 +180,7 @@ impl World<'_> {
         self.push(at, Class::Network, link, id, Event::SnapshotArrives(Box::new(shipment)));
     }
 
-    /// The transfer `id` of node `n` has brought its snapshot.
+    /// Reports to node `n` that its transfer `id` has delivered the snapshot.
     pub(crate) fn report_sent(&mut self, n: usize, id: u64) {
         self.report(n, Fact::TransferEnded { id, delivered: true });
         self.step(n, Input::SnapshotSent { id }, None);
@@ -208,7 +211,8 @@ impl World<'_> {
         true
     }
 
-    /// A snapshot arrives at a peer, which stages it.
+    /// Delivers a snapshot: the receiver stores it for later installation, and both nodes are
+    /// notified. Returns whether the event reached a running node.
     pub(crate) fn on_snapshot_arrives(&mut self, shipment: Box<Shipment>) -> bool {
         let n = usize::from(shipment.to);
         if let Some(at) = self.paused_until(n) {
@@ -247,8 +251,8 @@ impl World<'_> {
         true
     }
 
-    /// The snapshot that a write publishes, with its data; without any, one that stands for what
-    /// is committed at its index and holds an empty machine.
+    /// Returns the snapshot that a write publishes, and whether the log is kept. A snapshot without
+    /// data gets an empty state machine and represents the committed entries up to its index.
     pub(crate) fn published(&mut self, n: usize, publish: Publish) -> Option<(Snapshot, bool)> {
         let Publish { stage, meta, keep_log } = publish;
 
@@ -274,7 +278,8 @@ impl World<'_> {
         Some((snapshot, keep_log))
     }
 
-    /// The snapshot that came to node `n` in a message and is `meta`, as it says.
+    /// Looks up the contents of the snapshot `meta`, which node `n` received in its own messages.
+    /// Reports a violation if no node took that snapshot.
     fn snapshot_from_message(&mut self, n: usize, meta: &SnapshotMeta) -> Option<Snapshot> {
         let same = |held: &&Snapshot| {
             held.meta.position == meta.position && held.meta.digest == meta.digest
@@ -286,7 +291,7 @@ impl World<'_> {
         held.map(|held| Snapshot { meta: meta.clone(), ..held })
     }
 
-    /// Node `n` needs its log no longer up to `index`.
+    /// Compacts the stored log of node `n` up to `index`.
     pub(crate) fn compact(&mut self, n: usize, index: LogIndex) {
         self.watch.note(|| format!("compact to {index}"));
         self.note_compaction(n, index);
@@ -300,7 +305,8 @@ impl World<'_> {
         }
     }
 
-    /// The machine of node `n` becomes the snapshot on its disk. Whether it did.
+    /// Restores the state machine of node `n` from the snapshot `meta` on its disk. Returns whether
+    /// the snapshot was installed.
     pub(crate) fn install(&mut self, n: usize, meta: &SnapshotMeta) -> bool {
         let host = &mut self.hosts[n];
         let (node, index) = (host.id, meta.index());
@@ -308,7 +314,8 @@ impl World<'_> {
         let held = newest.into_iter().chain(&host.disk.older);
         let Some(snapshot) = held.into_iter().find(|held| held.index() == index).cloned() else {
             if newest.is_some_and(|newest| newest.index() > index) {
-                // A newer one has taken its place while this waited, and is next.
+                // A newer snapshot has replaced this one while it was queued, and will be installed
+                // next.
                 return false;
             }
             self.report(n, Fact::SnapshotMissing(index));
@@ -320,7 +327,7 @@ impl World<'_> {
         host.machine_failed = false;
         host.condition.machine_replaced();
         host.condition.machine_lacks_data = meta.lacks_data();
-        // Without data there is no state to compare.
+        // A snapshot without data has no state to compare.
         let machine = (!meta.lacks_data()).then(|| host.machine.digest());
         self.snapshots_installed += 1;
         self.watch.see(Observation::Installed { node, index, machine });
@@ -329,8 +336,8 @@ impl World<'_> {
         true
     }
 
-    /// The ids of what stands below the base of node `n`'s log in memory, when a snapshot under
-    /// way or on disk has that position.
+    /// Returns the ids of the entries covered by the snapshot at `index`, if node `n` has such a
+    /// snapshot staged, in a pending write, or on disk.
     pub(crate) fn ids_below(&self, n: usize, index: LogIndex) -> Option<Arc<Vec<EntryId>>> {
         let disk = &self.hosts[n].disk;
         let staged = disk.staged.iter().map(|(_, snapshot)| snapshot);

@@ -1,9 +1,9 @@
-//! Founding: operators give the first voters their group, one after the other.
+//! Bootstraps the group during a run, one initial voter at a time.
 //!
-//! All first voters start from empty disks. To each an operator comes some time
-//! after its start, and after every further start until its disk belongs to a group, and founds
-//! the same group with the same words. Those who are founded elect and serve long before the last
-//! one is, which may find that the others have taken it in.
+//! All initial voters start with empty disks. Some time after each boot, until the node's disk
+//! belongs to a group, the simulated operator bootstraps the node with identical arguments. The
+//! first nodes may elect a leader and serve requests long before the last node is bootstrapped, and
+//! that node may already have joined through the leader.
 
 use raft_core::{ClusterId, LogIndex, LogPosition, Term};
 
@@ -15,13 +15,15 @@ use crate::{
     world::{Event, World, queue::Class},
 };
 
-/// Domain of keyed choices: how late is the operator?
+/// The key domain of the random choice of the delay before a node is bootstrapped.
 const CHOOSE_LATE: u64 = 0x23;
-/// What a position counts as that no entry ever stood at.
+/// The base of the placeholder hashes for the log positions before the bootstrap, at which no real
+/// entry exists.
 const NO_ENTRY: u64 = 0x666f_756e_6465_6421;
 
 impl FoundingPlan {
-    /// What the group begins after; `None` if it was founded before the run.
+    /// Returns the log position after which the group's log starts, or `None` if the group was
+    /// bootstrapped before the run.
     #[must_use]
     pub const fn begins_after(&self) -> Option<LogPosition> {
         if self.index == 0 {
@@ -32,12 +34,13 @@ impl FoundingPlan {
 }
 
 impl World<'_> {
-    /// Behind what the group of this run begins, if it is founded in it.
+    /// Returns the log position after which the group's log starts, if the group is bootstrapped
+    /// during this run.
     pub(crate) fn bootstrap_position(&self) -> Option<LogPosition> {
         self.schedule.plan.founding.begins_after().filter(|_| self.kind.promises.operable)
     }
 
-    /// Tells what is committed before anybody commits: the log begins behind it.
+    /// Reports the positions up to the bootstrap position to the oracles as committed.
     pub(crate) fn report_bootstrap(&mut self) {
         let Some(after) = self.bootstrap_position() else { return };
         let id = |index| EntryId {
@@ -49,7 +52,7 @@ impl World<'_> {
         self.watch.see(Observation::Founded { ids: &ids, machine });
     }
 
-    /// Node `n` has started: an operator comes if it belongs to no group.
+    /// Schedules the bootstrap of node `n` after a boot, if the node belongs to no group yet.
     pub(crate) fn schedule_bootstrap(&mut self, n: usize) {
         if self.bootstrap_position().is_none() || !self.needs_bootstrap(n) {
             return;
@@ -63,8 +66,8 @@ impl World<'_> {
         self.push(at, Class::World, 5 << 32 | n as u64, boot, Event::Found { node, boot });
     }
 
-    /// Whether node `n` is a first voter whose disk belongs to no group, and was not emptied: a
-    /// group is founded once.
+    /// Returns whether node `n` is an initial voter whose disk belongs to no group. A wiped or
+    /// replaced disk is never bootstrapped, because a group is bootstrapped only once.
     fn needs_bootstrap(&self, n: usize) -> bool {
         let host = &self.hosts[n];
         !host.condition.emptied
@@ -73,7 +76,7 @@ impl World<'_> {
             && host.disk.image.hard.cluster == ClusterId(0)
     }
 
-    /// The operator founds the group at node `n`.
+    /// Bootstraps the group on node `n`. Returns whether the request reached the node.
     pub(crate) fn on_bootstrap(&mut self, n: usize, boot: u64) -> bool {
         if !self.is_boot(n, boot) {
             return false;
@@ -101,7 +104,8 @@ impl World<'_> {
             );
             return true;
         }
-        // Whoever heard a leader before is taken in by the others.
+        // A node that a leader has already contacted rejects the bootstrap and joins through that
+        // leader.
         let mark = if self.operated { Mark::GroupFounded } else { Mark::FoundingCameLate };
         self.watch.see(Observation::Met { mark });
         true

@@ -1,8 +1,9 @@
-//! Forks: at the end of a run a copy of a disk begins a group of its own, and must know as much.
+//! Tests forks at the end of a run: a copy of a node's disk must start its own group with the same
+//! data.
 //!
-//! The copy is driven alone, by a loop as small as a driver can be: a quick disk, a
-//! quick machine, nobody to hear it. It elects itself, commits what it was given, and its machine
-//! must come through the very state that the node it was taken from is in.
+//! A minimal driver runs the copy in isolation, with instant writes and applies. The fork must
+//! elect itself and commit its log, and its state machine must pass through exactly the state of
+//! the original node.
 
 use raft_core::{Incarnation, LogIndex, SnapshotMeta};
 
@@ -18,10 +19,10 @@ use crate::{
     world::World,
 };
 
-/// Inputs after which a fork that has not come to its end never will.
+/// The number of steps after which a fork that has not caught up is considered stalled.
 const STEPS_MAX: u64 = 1 << 20;
 
-/// A copy that runs alone.
+/// A forked copy of a node that runs in isolation.
 struct ForkedNode {
     process: Running,
     disk: Disk<u64>,
@@ -30,7 +31,8 @@ struct ForkedNode {
 }
 
 impl World<'_> {
-    /// Forks the disk of node `n`, which has applied everything that is committed.
+    /// Forks the disk of node `n`, which must have applied all committed entries, and checks that
+    /// the fork reaches the same state.
     pub(crate) fn fork(&mut self, n: usize) {
         let host = &self.hosts[n];
         let (upto, state) = (host.machine.applied(), host.machine.digest());
@@ -43,7 +45,7 @@ impl World<'_> {
 }
 
 impl ForkedNode {
-    /// A fork of the disk that `start` names.
+    /// Forks the disk in `start` and boots a node from the copy.
     fn of(family: Family, start: &Start<'_>) -> Result<Self, String> {
         let (hard, decree) = (family.fork)(start, 1)?;
         let mut disk = Disk::new();
@@ -60,7 +62,8 @@ impl ForkedNode {
         Ok(Self { process, disk, machine, now })
     }
 
-    /// Runs until the machine stands at `upto`, and compares its state.
+    /// Runs the fork until it has applied index `upto`, and checks that its state digest equals
+    /// `state`.
     fn reaches(mut self, upto: LogIndex, state: u64) -> Result<(), String> {
         let mut steps = 0;
         while self.machine.applied() < upto {
@@ -95,7 +98,7 @@ impl ForkedNode {
                 Input::Persisted(ack)
             }
             Effect::Apply { entries, skipped, .. } => {
-                // Beyond is what only the fork has.
+                // Later entries exist only in the fork.
                 for entry in entries.iter().filter(|entry| entry.position.index <= upto) {
                     self.apply(entry, skipped);
                 }

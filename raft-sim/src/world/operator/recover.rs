@@ -1,11 +1,13 @@
-//! Lost majorities: an operator gives them up, and has the survivors go on by plan.
+//! Simulates the loss of a majority and the operator's unsafe recovery.
 //!
-//! The lost are dead, or only cut off and taken for dead; the operator cannot tell.
-//! After a while every survivor is stopped, its disk inspected, and one plan made for all. It is
-//! handed to each of them right after its start, again after every start until its disk says that
-//! it lives in the plan's epoch: a survivor that ran without it could move on and no longer fit.
-//! Clients turn to the survivors alone from then on. The lost may be heard again, as many as there
-//! are: nobody takes them back, and they may not disturb.
+//! The lost nodes are either dead or only partitioned, and the operator cannot tell which. After a
+//! delay, the operator stops all survivors, inspects their disks and makes one recovery plan. Each
+//! survivor gets the plan immediately after every boot until its disk is in the plan's epoch,
+//! because a survivor that ran without the plan could change its state so that the plan no longer
+//! fits.
+//!
+//! From then on, clients use only the survivors. The lost nodes may return, but they are not
+//! readmitted and must not disrupt the new group.
 
 use raft_core::{LogIndex, RecoveryPlan};
 
@@ -17,35 +19,37 @@ use crate::{
     world::{Event, World, phases::Stage, queue::Class},
 };
 
-/// How far the operator is with the one lost majority of a run.
+/// The state of the majority loss and its recovery. A run has at most one.
 #[derive(Debug, Default)]
 pub(crate) struct RecoveryState {
-    /// Who is lost, by position.
+    /// The host indexes of the lost nodes.
     lost: Vec<usize>,
-    /// The cut between them and the survivors, if they are alive.
+    /// The number of the partition between the lost nodes and the survivors, if the lost nodes are
+    /// still running.
     cut: Option<u32>,
     back_after: Ns,
-    /// What the survivors go on by.
+    /// The recovery plan, once the operator has made it.
     plan: Option<Box<RecoveryPlan>>,
-    /// Messages numbered below this are of the epoch before.
+    /// The sequence number of the first message sent after the recovery.
     sent_before: u64,
 }
 
 impl RecoveryState {
-    /// Whether a majority was lost in this run.
+    /// Returns whether a majority has been lost in this run.
     pub(crate) const fn has_begun(&self) -> bool {
         !self.lost.is_empty()
     }
 
-    /// Whether the survivors go on by a plan.
+    /// Returns whether the operator has made a recovery plan.
     pub(crate) const fn is_planned(&self) -> bool {
         self.plan.is_some()
     }
 }
 
 impl World<'_> {
-    /// `nodes` are lost, to be given up `plan_after` from now. Whether that leaves somebody, and
-    /// no quorum.
+    /// Loses `nodes`, by a partition if `alive` is set and by a crash otherwise, and schedules the
+    /// recovery after `plan_after`. Returns `false` if the fault does not apply, for example
+    /// because it would leave a quorum or no survivor.
     pub(crate) fn lose_majority(
         &mut self,
         nodes: &[u64],
@@ -57,10 +61,11 @@ impl World<'_> {
         lost.sort_unstable();
         lost.dedup();
         let (voters, first) = (self.voters.len(), !self.recovering.has_begun());
-        // Where members come and go, somebody might add the dead.
+        // In a run with membership changes, the operator might add a lost node again.
         let changes = self.schedule.plan.members_change() || self.hosts.len() > voters;
         let founded = self.schedule.plan.founding.begins_after().is_none();
-        // Clients of the layer are given to no epoch, and would take part in both.
+        // Clients of the state machine layer would talk to both the recovered cluster and the
+        // excluded nodes, so runs with that layer have no unsafe recovery.
         let steady = !changes && !self.replacing.is_open() && founded && self.layer.is_none();
         let fits = lost.len() < voters && 2 * lost.len() >= voters;
         if !(self.kind.promises.operable && first && steady && fits) {
@@ -89,13 +94,14 @@ impl World<'_> {
         self.push(at, Class::World, 4 << 32, u64::from(back), Event::Recovery { back });
     }
 
-    /// The operator gives up those who were lost.
+    /// Stops the survivors, makes a recovery plan without the lost nodes, and restarts the
+    /// survivors. Returns whether a recovery was due.
     pub(crate) fn on_recovery(&mut self) -> bool {
         if self.stage == Stage::Over || self.recovering.lost.is_empty() {
             return false;
         }
         self.watch.begin(self.event_code, "given-up", 0);
-        // A survivor that is out of service already is no help.
+        // A survivor that is disabled cannot take part, so it counts as lost.
         for n in 0..self.hosts.len() {
             if !self.is_lost(n) {
                 self.crash(n, false);
@@ -121,7 +127,7 @@ impl World<'_> {
         true
     }
 
-    /// Nobody is left to go on, so those who were lost are repaired after all.
+    /// Cancels the recovery and brings the lost nodes back, because no survivor is left.
     fn cancel_recovery(&mut self) {
         self.watch.note(|| String::from("nobody is left to go on; the lost are repaired"));
         self.recovering.lost.clear();
@@ -157,7 +163,8 @@ impl World<'_> {
         }
     }
 
-    /// Everybody of the epoch that ends is down or was given up, and every connection broken.
+    /// Switches the simulation to the cluster that the recovery `plan` creates from the surviving
+    /// nodes. All nodes must be stopped or lost, and all client connections are broken.
     fn begin_epoch(&mut self, plan: RecoveryPlan) {
         let last = plan.last.index;
         let lost = &self.recovering.lost;
@@ -181,7 +188,7 @@ impl World<'_> {
         }
     }
 
-    /// A client learns that the log ends at `last` and its connections are broken.
+    /// Breaks the connections of `client` and informs it that the recovered log ends at `last`.
     fn redirect_client(&mut self, client: usize, last: LogIndex) {
         let state = &mut self.clients[client];
         state.seen = state.seen.min(last);
@@ -190,7 +197,8 @@ impl World<'_> {
         let Some(open) = &state.open else { return };
         let (op, waiting) = (open.op, open.waiting);
         if open.call.is_read() {
-            // What it is owed begins anew.
+            // Report the read to the invariant checks as newly invoked, because it now only has to
+            // see the writes that survived the recovery.
             self.watch.see(Observation::OpInvoked { op, read: true });
             self.on_client_timeout(client, attempt);
         } else if waiting {
@@ -198,7 +206,8 @@ impl World<'_> {
         }
     }
 
-    /// Node `n` has started: it is given the plan until its disk is of that epoch.
+    /// Passes the recovery plan to node `n` after it starts, unless the node is lost or its disk
+    /// shows that it has already applied the plan.
     pub(crate) fn deliver_recovery_plan(&mut self, n: usize) {
         let Some(plan) = &self.recovering.plan else { return };
         let host = &self.hosts[n];
@@ -214,7 +223,7 @@ impl World<'_> {
         }
     }
 
-    /// Those who were given up are back.
+    /// Brings the lost nodes back, by ending their partition or restarting them.
     pub(crate) fn on_lost_nodes_return(&mut self) -> bool {
         if self.stage != Stage::Chaos {
             return false;
@@ -230,8 +239,8 @@ impl World<'_> {
         false
     }
 
-    /// Healing begins: who is lost for good. Those who were only cut off, and not given up yet,
-    /// are back with the others.
+    /// Returns the nodes that stay lost when healing starts. Nodes that were only partitioned
+    /// rejoin if no recovery plan has been made yet.
     pub(crate) fn permanently_lost(&mut self) -> Vec<usize> {
         if self.recovering.plan.is_none() && self.recovering.cut.is_some() {
             for n in core::mem::take(&mut self.recovering.lost) {
@@ -241,17 +250,18 @@ impl World<'_> {
         self.recovering.lost.clone()
     }
 
-    /// Whether node `n` was lost with its majority.
+    /// Returns whether node `n` is part of the lost majority.
     pub(crate) fn is_lost(&self, n: usize) -> bool {
         self.recovering.lost.contains(&n)
     }
 
-    /// Whether the others went on without node `n`.
+    /// Returns whether the group has been recovered without node `n`.
     pub(crate) fn is_abandoned(&self, n: usize) -> bool {
         self.recovering.plan.is_some() && self.is_lost(n)
     }
 
-    /// Whether message `number` from `from` to `to` passes from one epoch into another.
+    /// Returns whether the message with sequence `number` from `from` to `to` passes between the
+    /// old cluster and the one that an unsafe recovery created, in either direction.
     pub(crate) fn crosses_epochs(&mut self, from: usize, to: usize, number: u64) -> bool {
         if self.recovering.plan.is_none() {
             return false;

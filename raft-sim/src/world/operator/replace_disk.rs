@@ -1,10 +1,11 @@
-//! Lost disks: a node whose disk is gone is removed, started empty as a new life, and added again.
+//! Simulates the replacement of a lost disk: the node is removed, started empty with a new
+//! incarnation, and added again.
 //!
-//! A node that comes back empty under its old name has forgotten votes and
-//! acknowledgements, so nobody may take it for the one that gave them. The operator therefore
-//! leaves it down until its removal is committed, starts it with a new incarnation, and adds it
-//! with that incarnation stated. Nothing is lost by it: a dead voter is one that a quorum does
-//! without, and to the oracles the old life stays a dead node and the new one is another.
+//! A node that returns with an empty disk has forgotten its votes and acknowledgements, so it must
+//! not be mistaken for its former self. The operator therefore keeps it down until its removal is
+//! committed, and adds it with the new incarnation in the request. This is safe because a quorum
+//! tolerates one dead voter. The oracles treat the old incarnation as a dead node and the new one
+//! as a different node.
 
 use raft_core::{Incarnation, LogIndex, Membership, Term};
 
@@ -17,21 +18,24 @@ use crate::{
     world::{Event, World, phases::Stage, queue::Class},
 };
 
-/// Fewest voters with which one disk may be lost for good.
+/// The minimum number of voters with which the group tolerates the permanent loss of one disk.
 const VOTERS_MIN: u32 = 3;
-/// Election timeouts for which nobody notices a disk that was not announced.
+/// The number of election timeouts before the operator notices a disk that was replaced without
+/// announcement.
 const UNNOTICED: u64 = 8;
 
-/// How far the operator is with a node whose disk was lost.
+/// The operator's next step in replacing a lost disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// Its old life is to leave, once that is noticed.
+    /// Remove the old incarnation, once the loss has been noticed at the given time.
     Remove(Ns),
-    /// Its new life is to join, as the leader of this term was asked. The old one left at this index.
+    /// Add the new incarnation. Holds the term of the leader that was last asked to do so, and the
+    /// index at which the old incarnation was removed.
     Add(Term, LogIndex),
 }
 
-/// The node that is being replaced; one at a time, or two dead voters could be too many.
+/// The node whose disk is being replaced, and the next step. Only one disk is replaced at a time,
+/// because two dead voters could break the quorum.
 #[derive(Debug, Default)]
 pub(crate) struct DiskReplacement(Option<(usize, Step)>);
 
@@ -46,17 +50,18 @@ impl DiskReplacement {
 }
 
 impl World<'_> {
-    /// Node `n` loses its disk. Whether it did.
+    /// Destroys the disk of node `n` if the group can tolerate that, and returns whether it did.
     pub(crate) fn lose_disk(&mut self, n: usize) -> bool {
         if self.strict.on {
             return self.lose_any_disk(n);
         }
         let plan = &self.schedule.plan;
         let sound = self.kind.promises.operable && plan.voters >= VOTERS_MIN;
-        // Where members come and go anyway, somebody might add it without stating its life; and who
-        // was given up with a majority is not taken back.
+        // In a run with membership changes, the node might be added without its new incarnation. A
+        // node that was lost with a majority is never readmitted.
         let busy = plan.members_change() || self.replacing.is_open() || self.recovering.has_begun();
-        // Who came too late to its founding waits for a leader, and is no voter until then.
+        // An initial voter that missed the bootstrap cannot vote until a leader contacts it, so
+        // count only nodes with a log.
         let holds = |other: &usize| self.hosts[*other].disk.image.last() > LogIndex::ZERO;
         let left = (0..self.voters.len()).filter(|other| *other != n).filter(holds).count();
         let enough = 2 * left > self.voters.len();
@@ -67,7 +72,8 @@ impl World<'_> {
         true
     }
 
-    /// The same for a member of whatever configuration there is: one that a quorum does without.
+    /// Destroys the disk of node `n` if it is a member of the leader's current configuration and
+    /// the other voters are healthy. Returns whether it did.
     fn lose_any_disk(&mut self, n: usize) -> bool {
         let Some(leader) = self.operator_target(0) else { return false };
         let view = &self.hosts[leader].view;
@@ -116,13 +122,13 @@ impl World<'_> {
         self.call_operator();
     }
 
-    /// Somebody empties the disk of node `n`, which the group has removed for good, and starts it
-    /// again under its old life. Whether it was so.
+    /// Wipes the disk of node `n` and restarts the node with its old incarnation, provided that its
+    /// removal is committed. Returns whether it did.
     pub(crate) fn wipe_removed(&mut self, n: usize) -> bool {
         let Some(leader) = self.operator_target(0) else { return false };
         let (view, host) = (&self.hosts[leader].view, &self.hosts[n]);
         let named = [&view.voters, &view.outgoing, &view.members];
-        // A witness without a vote is in none of the lists.
+        // A non-voting witness appears in none of these lists.
         let standing = host.process.as_ref().and_then(|it| it.standing());
         let witness = standing.is_some_and(|it| it.membership == Membership::Witness);
         let gone = !witness && !named.iter().any(|list| list.contains(&host.id));
@@ -146,7 +152,8 @@ impl World<'_> {
         true
     }
 
-    /// The operator goes on with what is open.
+    /// Runs one visit of the operator, who continues any pending skip or disk replacement. Returns
+    /// whether a leader was available.
     pub(crate) fn on_operator(&mut self) -> bool {
         self.operator_called = false;
         if self.stage == Stage::Over || !(self.poison_is_open() || self.replacing.is_open()) {
@@ -161,7 +168,8 @@ impl World<'_> {
         true
     }
 
-    /// Asks the leader for the next step, once the one before is committed.
+    /// Asks `leader` for the next step of the disk replacement, once the previous step is
+    /// committed.
     fn replace(&mut self, leader: usize) {
         let Some((n, step)) = self.replacing.0 else { return };
         let (id, life) = (self.hosts[n].id, self.hosts[n].life);
@@ -174,13 +182,14 @@ impl World<'_> {
         let listed = member || voter || view.lives.iter().any(|(node, _)| *node == id);
         if !settled {
             if decided && self.stage != Stage::Chaos {
-                // Whoever was to end the joint configuration has gone home.
+                // After the fault phase, no scheduled request will end the joint configuration, so
+                // end it here.
                 self.operate(0, &Operation::LeaveJoint);
             }
             return;
         }
         match step {
-            // It had no vote, and was taken for the new disk that it is.
+            // The node had no vote, and has already been accepted under its new incarnation.
             Step::Remove(_) if voter && view.lives.contains(&(id, Incarnation(life))) => {
                 self.hosts[n].condition.unannounced = false;
                 self.replacing.0 = None;
@@ -196,17 +205,18 @@ impl World<'_> {
                 self.hosts[n].gone = false;
                 self.boot_soon(n);
             }
-            // A leader that was deposed and does not know it may still count the old one.
+            // Require a configuration newer than the removal, because a deposed leader may still
+            // list the old incarnation as a voter.
             Step::Add(_, left) if voter && index > left => {
                 self.replacing.0 = None;
                 self.progress = true;
                 self.watch.see(Observation::Met { mark: Mark::DiskReplaced });
             }
-            // It waits for its promotion, which is forgotten with the reign that was asked for it, and
-            // with a change of all voters: in the end it is asked for until it is there.
+            // Wait for the promotion. A leader change or a replacement of all voters cancels it, so
+            // after the fault phase the request is repeated until it succeeds.
             Step::Add(asked, _) if member && asked == term && self.stage == Stage::Chaos => {}
             Step::Add(_, left) => {
-                // Some leave it to the leader to hear which it is.
+                // In some runs, omit the incarnation so that the leader learns it from the node.
                 let unstated =
                     self.strict.demands(Demand::Endurance) && (id.0 + life).is_multiple_of(2);
                 let life = if unstated { 0 } else { life };
@@ -217,7 +227,8 @@ impl World<'_> {
         }
     }
 
-    /// The operator looks again in half an election timeout.
+    /// Schedules the operator's next visit after half an election timeout, unless one is already
+    /// scheduled.
     pub(crate) fn call_operator(&mut self) {
         if !core::mem::replace(&mut self.operator_called, true) {
             let at = self.watch.now.saturating_add(self.schedule.plan.knobs.election_ns / 2);

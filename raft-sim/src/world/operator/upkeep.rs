@@ -11,13 +11,13 @@ use crate::{
     world::{Event, World, phases::Stage, queue::Class},
 };
 
-/// Times an operator asks for what is refused.
+/// The maximum number of attempts for a maintenance request that is rejected.
 const TRIES: u32 = 4;
 
 /// The requests that the operator has yet to make.
 #[derive(Debug)]
 pub(crate) struct Upkeep {
-    /// What is left to do, and who is asked.
+    /// The remaining requests, each with the id of the node to ask, or 0 for the leader.
     requests: VecDeque<(u64, Operation)>,
     /// How often the first request has been rejected.
     tries: u32,
@@ -32,14 +32,15 @@ impl Upkeep {
         Self { requests: requests.collect(), tries: 0 }
     }
 
-    /// Whether somebody is still to join, or to get a part.
+    /// Returns whether a remaining request adds a member or gives one a new role.
     pub(crate) fn brings_in_members(&self) -> bool {
         self.requests.iter().any(|(_, what)| !what.newcomers().is_empty())
     }
 }
 
 impl World<'_> {
-    /// Everybody agrees: from here on everything is asked for.
+    /// Starts the maintenance phase after the cluster has converged. In this phase the operator
+    /// makes its requests one at a time.
     pub(crate) fn begin_upkeep(&mut self) {
         self.stage = Stage::Upkeep;
         self.monitors.borrow_mut().healthy.restart_deadline(self);
@@ -51,7 +52,8 @@ impl World<'_> {
         self.push(at, Class::World, 7 << 32, 0, Event::Look);
     }
 
-    /// The operator looks at the group. Whether that counts as an event.
+    /// Checks the group's health and, if it is healthy, makes the next maintenance request. Returns
+    /// whether this counts as an event.
     pub(crate) fn on_look(&mut self) -> bool {
         if self.stage != Stage::Upkeep {
             return false;
@@ -88,21 +90,23 @@ impl World<'_> {
         true
     }
 
-    /// Asks for the next thing. Whether there was one.
+    /// Makes the next maintenance request. Returns `false` if none is left.
     fn make_next_request(&mut self) -> bool {
-        // Who was given up with a majority is not taken back by a few words.
+        // After the loss of a majority, skip membership requests, because they cannot readmit the
+        // lost nodes.
         let members = |what: &Operation| {
             !matches!(what, Operation::TakeSnapshot | Operation::Settings { .. })
         };
         if self.recovering.has_begun() {
             self.upkeep.requests.retain(|(_, what)| !members(what));
         }
-        // Nor does anybody give work to a member that cannot do any.
+        // Skip requests that would give a role to a member that is permanently faulty.
         let hosts = &self.hosts;
         let faulty =
             |id: &u64| hosts.iter().any(|host| host.condition.unrepaired && host.id.0 == *id);
         self.upkeep.requests.retain(|(_, what)| !what.newcomers().iter().any(faulty));
-        // Nor takes one away whose vote is needed since another one's is lost.
+        // Skip requests that would remove a voter that is needed for a quorum because another voter
+        // is faulty.
         while let Some((_, what)) = self.upkeep.requests.front()
             && !self.leaves_a_quorum(what)
         {
@@ -121,7 +125,8 @@ impl World<'_> {
         true
     }
 
-    /// Whether the voters that would be left after `what` are a quorum without those that cannot work.
+    /// Returns whether the voters after `what` would still form a quorum without the nodes that are
+    /// faulty or lost.
     pub(crate) fn leaves_a_quorum(&self, what: &Operation) -> bool {
         let Some(leader) = self.operator_target(0) else { return true };
         let what = what.unconditional();
@@ -143,11 +148,11 @@ impl World<'_> {
         lost == 0 || 2 * (all - lost) > all
     }
 
-    /// Starts a copy of each member from a copy of its disk, and compares what follows from that
-    /// alone.
+    /// Boots a copy of each idle node from its disk, and checks that the copy recovers the same
+    /// persistent state as the running node has.
     fn compare_restarts(&mut self) {
         let Some(leader) = self.operator_target(0) else { return };
-        // Members first: what those who left know matters less.
+        // Check members first, because a violation on a removed node is less important.
         let mut order: Vec<usize> = (0..self.hosts.len()).collect();
         order.sort_by_key(|n| !self.hosts[leader].view.members.contains(&self.hosts[*n].id));
         for n in order {
@@ -159,7 +164,8 @@ impl World<'_> {
                 while copy.poll().is_some() {}
                 copy.lasting()
             });
-            // What a driver may leave out is unknown until a leader tells it.
+            // Ignore values that the driver omitted at boot, which the copy cannot know until a
+            // leader sends them.
             let mut omitted = Vec::new();
             omitted.extend(host.overrides.no_label.then_some("label"));
             omitted.extend((host.overrides.no_marks && standing.as_founded).then_some("settings"));
