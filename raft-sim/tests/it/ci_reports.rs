@@ -1,4 +1,4 @@
-//! What CI services show: JUnit, annotations and the summary of a step.
+//! Tests of the output for CI services: JUnit files, annotations and step summaries.
 
 use std::fs;
 
@@ -48,7 +48,7 @@ fn github_actions_is_told_without_being_asked() {
         "{summary}"
     );
 
-    // Standard output is the report's.
+    // With `--json`, stdout carries only the report, so the annotation goes to stderr.
     let ran = tell("--json");
     ran.json();
     assert_eq!(commands(&ran.err).len(), 1, "{ran:?}");

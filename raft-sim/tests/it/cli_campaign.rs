@@ -1,4 +1,5 @@
-//! Campaigns through the program: report, exit codes, interrupts, independence of jobs.
+//! Tests of the `fuzz` command: its report, exit codes, signal handling and independence of
+//! `--jobs`.
 
 use std::{
     fs,
@@ -10,7 +11,7 @@ use serde_json::Value;
 
 use crate::cli_run::{Ran, at, program, run};
 
-/// A bug that is found within a few events of most seeds.
+/// A system whose bug most seeds find within a few events.
 const BUGGY: &str = "naive+half-is-majority";
 
 #[test]
@@ -113,7 +114,7 @@ fn a_finding_is_told_kept_and_comes_again_from_its_files_alone() {
     assert_eq!(at(&again, "/files/0/fingerprint"), print);
     assert_eq!(at(&again, "/files/1/exact"), true);
 
-    // The command that was printed, word by word, in a shell.
+    // Run the printed command verbatim in a shell.
     if cfg!(unix) {
         let command = at(finding, "/command").as_str().unwrap();
         let shell =
@@ -195,13 +196,13 @@ fn an_interrupt_leaves_a_whole_report_of_what_was_done() {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        // The first finding shows that it is in the middle of its work.
+        // Wait for the first finding, which shows that the fuzz campaign is running.
         let mut line = String::new();
         BufReader::new(child.stderr.take().unwrap()).read_line(&mut line).unwrap();
         assert!(line.starts_with("FOUND"), "{line}");
         let killed = Command::new("sh")
             .arg("-c")
-            // Twice: `timeout` signals the process and then its group.
+            // Send the signal twice, as `timeout` does: once to the process and once to its group.
             .arg(format!("kill -{signal} {0}; kill -{signal} {0} || true", child.id()))
             .status()
             .unwrap();

@@ -1,4 +1,5 @@
-//! The command `check`: formats, levels, explanations, conversion, refusals.
+//! Tests of the `check` command: formats, consistency levels, explanations, conversion and invalid
+//! input.
 
 use std::{fs, path::Path};
 
@@ -9,7 +10,7 @@ const STALE: &str = "{:process 0, :type :invoke, :f :write, :value 1}\n\
                      {:process 1, :type :invoke, :f :read, :value nil}\n\
                      {:process 1, :type :ok, :f :read, :value nil}\n";
 
-/// A history of every format, with the model and the format it is recognised as.
+/// A sample history in each format, as its file name, expected model, expected format and contents.
 const FILES: [(&str, &str, &str, &str); 10] = [
     (
         "counter.edn",
@@ -153,7 +154,7 @@ fn what_is_converted_is_the_same_history_or_refused() {
             write(folder.path(), "converted", &ran.out);
             let words = format!("check converted --format {to} --model {model}");
             assert_eq!(run(folder.path(), &words).code, Some(0), "{name} as {to}: {}", ran.out);
-            // And back.
+            // Convert the history back to its original format.
             let words = format!("check converted --format {to} --model {model} --convert {own}");
             let back = run(folder.path(), &words);
             assert_eq!(back.code, Some(0), "{name} from {to}: {back:?}");

@@ -60,7 +60,8 @@ fn the_pages_mention_only_flags_and_commands_that_exist() {
     }
 }
 
-/// Whoever installed the program has no checkout.
+/// Help texts must not refer to repository files, because users who installed the binary have no
+/// checkout.
 #[test]
 fn no_help_names_a_file_of_the_repository() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");

@@ -1,4 +1,4 @@
-//! Commands on files and the smaller commands: run, replay, check, doctor, bench, selftest, zoo.
+//! Tests of the `run`, `replay`, `check`, `doctor`, `bench`, `selftest` and `zoo` commands.
 
 use std::fs;
 
@@ -47,7 +47,7 @@ fn a_folder_stands_for_its_only_finding() {
     run(folder.path(), &format!("{kept}/a"));
     let one = run(folder.path(), "explain findings");
     assert!(one.code == Some(0) && one.out.contains("BROKEN: "), "{one:?}");
-    // Nodes and times as that story names them.
+    // Nodes and times can be given in the notation that the explanation uses.
     let closer = run(folder.path(), "replay findings/a/schedule.json --node n1 --from 0.1s");
     assert!(closer.code == Some(0) && closer.out.contains("Debug output of n1"), "{closer:?}");
 
@@ -58,7 +58,7 @@ fn a_folder_stands_for_its_only_finding() {
     assert!(several.err.contains(listed), "{several:?}");
 }
 
-/// One variable names the place for every command.
+/// `RAFT_SIM_OUT` applies to every command, so `export` must accept a directory too.
 #[test]
 fn a_folder_takes_an_export_as_well() {
     let folder = tempfile::tempdir().unwrap();
@@ -73,7 +73,7 @@ fn a_folder_takes_an_export_as_well() {
 fn a_trace_of_another_run_is_told_apart_and_strict_fails() {
     let folder = tempfile::tempdir().unwrap();
     run(folder.path(), "run --system naive --seed 7 --out kept");
-    // The same schedule on a system with a bug that shows at once.
+    // Replay the same schedule on a system whose bug shows immediately.
     let words = "replay kept/trace.jsonl --system naive+commit-regress";
     let strict = run(folder.path(), &format!("{words} --strict"));
     assert_eq!(strict.code, Some(1), "{strict:?}");
@@ -121,7 +121,7 @@ fn the_worst_of_several_histories_decides() {
         "\n",
     );
     fs::write(folder.path().join("good.jsonl"), good).unwrap();
-    // The read no longer sees the write that ended before it began.
+    // In this version, the read misses a write that finished before the read started.
     fs::write(folder.path().join("bad.jsonl"), good.replace("[1]", "null")).unwrap();
     fs::write(folder.path().join("broken.jsonl"), good.replace("invoke", "invoked")).unwrap();
 

@@ -1,6 +1,7 @@
-//! Histories as people have them: every file of `testdata/lin/files`, and what `check` says of it.
+//! Runs `check` on every sample history in `testdata/lin/files`.
 //!
-//! What is expected has the command, the exit code and the words. Read its changes like code.
+//! The expected output contains each command, its exit code and its messages. Review changes to it
+//! as carefully as code.
 
 use std::{
     fs,
@@ -27,7 +28,7 @@ fn samples() -> Vec<String> {
     names
 }
 
-/// What was said, without how long it took.
+/// Returns the command's output with the timings removed.
 fn timeless(ran: &Ran) -> String {
     let lines = ran.out.lines().chain(ran.err.lines()).map(|line| {
         let (start, end) = line.rsplit_once(", ").unwrap_or((line, ""));
@@ -307,7 +308,7 @@ fn every_kind_of_file_gets_its_verdict_and_its_words() {
     "#]].assert_eq(&told);
 }
 
-/// The program's answer to `content` on standard input.
+/// Returns the output of `check` when it reads `content` from stdin.
 fn judged(content: &[u8]) -> String {
     let mut child = program(&folder())
         .args(["check", "-"])

@@ -1,4 +1,5 @@
-//! Bad arguments and bad files: a clear message, the right exit code, nothing on stdout.
+//! Tests that invalid arguments and files produce a clear message, the right exit code and no
+//! output on stdout.
 
 use std::fs;
 
@@ -107,7 +108,7 @@ fn a_place_is_refused_with_the_flag_that_names_it() {
     );
 }
 
-/// A folder that nobody may write, not even root.
+/// Uses a directory under `/proc`, which even root cannot create.
 #[cfg(target_os = "linux")]
 #[test]
 fn an_unwritable_folder_is_an_io_error_before_a_campaign_runs() {
@@ -119,7 +120,7 @@ fn an_unwritable_folder_is_an_io_error_before_a_campaign_runs() {
     }
 }
 
-/// A full disk behind stdout must not look like a pass.
+/// A failed write to stdout, as on a full disk, must not look like a pass.
 #[cfg(target_os = "linux")]
 #[test]
 fn results_that_cannot_be_printed_are_an_io_error() {

@@ -1,4 +1,4 @@
-//! How the other CLI tests call the program.
+//! Helpers for running the `raft-sim` binary in tests.
 
 use std::{
     path::Path,
@@ -7,8 +7,8 @@ use std::{
 
 use serde_json::Value;
 
-/// The program under test with nothing of our own environment: no `RAFT_SIM_` flags, and no CI service
-/// that would be told of findings made on purpose.
+/// Returns a command that runs the binary in `folder` without any `RAFT_SIM_` or `GITHUB_`
+/// variables, so that deliberate failures are not reported to the real CI service.
 pub(crate) fn program(folder: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_raft-sim"));
     command.current_dir(folder);
@@ -21,7 +21,7 @@ pub(crate) fn program(folder: &Path) -> Command {
     command
 }
 
-/// What a call left behind.
+/// The exit code and output of one invocation.
 #[derive(Debug)]
 pub(crate) struct Ran {
     pub(crate) code: Option<i32>,
@@ -43,12 +43,12 @@ impl Ran {
     }
 }
 
-/// Runs the program in `folder`; `words` are separated by blanks.
+/// Runs the binary in `folder` with the whitespace-separated arguments in `words`.
 pub(crate) fn run(folder: &Path, words: &str) -> Ran {
     Ran::of(&program(folder).args(words.split_whitespace()).output().unwrap())
 }
 
-/// A field by its path; panics with the path if it is missing.
+/// Returns the value at the JSON pointer `path`. Panics if it is missing.
 pub(crate) fn at<'a>(value: &'a Value, path: &str) -> &'a Value {
     value.pointer(path).unwrap_or_else(|| panic!("no {path} in {value:#}"))
 }

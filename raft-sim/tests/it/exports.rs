@@ -1,4 +1,4 @@
-//! Runs in the formats of other tools, held against what those tools ask for.
+//! Tests that exported runs satisfy the format requirements of the target tools.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::cli_run::run;
 
-/// What `export` says of a small run that breaks a rule.
+/// Runs `export` with the given arguments and returns its stdout.
 fn exported(words: &str) -> String {
     let folder = tempfile::tempdir().unwrap();
     let ran = run(folder.path(), &format!("export {words}"));
@@ -45,7 +45,7 @@ fn perfetto_can_nest_the_slices_and_bind_the_arrows() {
     for slices in slices.values_mut() {
         slices.sort_by(|one, other| one.partial_cmp(other).unwrap());
         for pair in slices.windows(2) {
-            // Times are floats in this format; a nanosecond is a thousandth.
+            // Times are floating-point microseconds, so allow an error of half a nanosecond.
             assert!(pair[0].1 <= pair[1].0 + 0.0005, "slices overlap: {pair:?}");
         }
     }
@@ -83,7 +83,8 @@ fn shiviz_finds_clocks_that_it_accepts() {
         own.push(clock);
     }
     assert!(heard > 50, "{heard} messages");
-    // Whoever is known has that many entries, and what they knew is known as well.
+    // Every event that a vector clock refers to must exist, and its own clock must not be ahead in
+    // any component.
     for clock in entries.values().flatten() {
         for (other, at) in clock {
             let theirs = &entries[other.as_str()][usize::try_from(*at).unwrap() - 1];
@@ -109,7 +110,8 @@ fn another_reader_of_edn_finds_registers_as_jepsen_has_them() {
         let Edn::Int(time) = *field("time") else { panic!("{line}") };
         assert!(time >= last, "{line}");
         last = time;
-        // A process ends one operation before it begins the next, with the same name and key.
+        // Each completion must match the process's pending invocation in function and key, and
+        // precede its next invocation.
         let Edn::Vector(value) = field("value") else { panic!("{line}") };
         let asked = (field("f").to_string(), value[0].to_string());
         let process = field("process").to_string();
@@ -126,7 +128,7 @@ fn another_reader_of_edn_finds_registers_as_jepsen_has_them() {
     let known = [":cas", ":fail", ":info", ":invoke", ":ok", ":read", ":write"];
     assert!(seen.iter().all(|word| known.contains(&word.as_str())), "{seen:?}");
     assert!(seen.len() >= 6, "{seen:?}");
-    // Beyond 64 bits with a sign, EDN wants to be told.
+    // An integer beyond the signed 64-bit range needs the `N` suffix in EDN.
     assert!(exported("--system naive --seed 4 --to edn").contains(" 9223372036854775890N],"));
     let checked = run(folder.path(), "check history.edn");
     assert_eq!(checked.code, Some(0), "{checked:?}");
@@ -134,7 +136,7 @@ fn another_reader_of_edn_finds_registers_as_jepsen_has_them() {
 
 #[test]
 fn the_rust_test_fails_as_long_as_the_bug_is_there() {
-    // `.ci/nightly/exports` has cargo run it in a crate of its own.
+    // `.ci/nightly/exports` compiles and runs the exported test in a separate crate.
     let text = exported("--system naive+vote-cleared --seed 5 --to rust-test");
     assert!(text.contains("fn one_vote_per_term() {"), "{text}");
     let system = "System::variant::<raft_sim::naive::Naive>(\"naive+vote-cleared\", 2)";

@@ -1,4 +1,4 @@
-//! Findings are one for each cause, and a known one hides no other.
+//! Tests that each cause produces one finding, and that muting a known finding hides no other.
 
 use std::{collections::BTreeMap, fs};
 
@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use crate::cli_run::{at, run};
 
-/// How often each fingerprint comes in the first `wanted` failures of `bug`.
+/// Counts the fingerprints of the first `wanted` failures of `bug`.
 fn causes(bug: Bug, wanted: u64) -> BTreeMap<String, u64> {
     let recipe = Recipe {
         system: bug.as_system(),
@@ -53,7 +53,8 @@ fn groups_that_do_not_recover_are_told_apart_by_why() {
 
 #[test]
 fn failing_seeds_of_one_bug_are_one_finding_and_two_bugs_are_two() {
-    // Two queues of the same rule, a panic, and a wrong answer to a client.
+    // These are two different queue overflows under one invariant, a panic, and a wrong reply to a
+    // client.
     let bugs = [Bug::KeptWithoutLimit, Bug::RequestsStayOpen, Bug::Panics, Bug::CommandGarbled];
     let mut mixed = BTreeMap::new();
     for (at, bug) in bugs.into_iter().enumerate() {
@@ -67,7 +68,8 @@ fn failing_seeds_of_one_bug_are_one_finding_and_two_bugs_are_two() {
 #[test]
 fn one_bug_seen_in_several_situations_is_one_finding() {
     let folder = tempfile::tempdir().unwrap();
-    // With Pre-Vote a candidate asks when it was answered, without it when its timer ends.
+    // The bug has two triggers: a candidate requests votes after a Pre-Vote response or, without
+    // Pre-Vote, after a timeout.
     let words = "fuzz --system naive+request-before-fsync --runs 40 --json --quiet";
     let report = run(folder.path(), words).json();
     let findings = at(&report, "/findings").as_array().unwrap();
@@ -137,7 +139,7 @@ fn a_known_finding_is_counted_and_mutes_no_other_of_its_oracle() {
     assert_eq!(at(&after, "/muted/0/fingerprint"), print.as_str());
     assert_eq!(at(&after, "/muted/0/count"), count);
 
-    // With all of them known, under another name of the file, there is nothing left to fail for.
+    // When a file passed with `--known` lists every finding, the fuzz campaign passes.
     let lines = all.iter().map(|(print, ..)| format!("{print} = \"too\"\n"));
     fs::write(folder.path().join("all.toml"), line + &lines.collect::<String>()).unwrap();
     let words = words.replace(" --json --quiet", " --known all.toml");
@@ -150,7 +152,7 @@ fn a_known_finding_is_counted_and_mutes_no_other_of_its_oracle() {
 #[test]
 fn names_of_old_files_mute_what_they_muted() {
     let folder = tempfile::tempdir().unwrap();
-    // What every group that did not recover was called once.
+    // This is the legacy fingerprint that all failures to recover after healing shared.
     fs::write(folder.path().join("known.toml"), "83d4cde7 = 'old'\n").unwrap();
     let words = "fuzz --system naive+sticky-for-ever --profile smoke --runs 60 --json --quiet";
     let ran = run(folder.path(), words);

@@ -1,8 +1,9 @@
-//! Stored runs of the core: the same digest in every build, and every schedule of the corpus clean.
+//! Checks that stored runs of `raft-core` keep their digests and that every schedule in the
+//! regression corpus passes.
 //!
-//! A seed must mean the same run with one release on any machine, in debug and in
-//! release. The stored traces are the witnesses: this test replays them in whatever build it is
-//! part of, and the checks replay them in release as well.
+//! Within one release, a seed must produce the same run on every host, in both debug and release
+//! builds. These tests replay stored traces in the current build, and CI also runs them in a
+//! release build.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +16,7 @@ use raft_sim::{
     trace::{document::read_schedule, read::read_trace, record::Trace, write::write_trace},
 };
 
-/// Profile and seed of each stored trace.
+/// The profile and seed of each stored trace.
 const STORED: &[(&str, u64)] = &[("smoke", 4), ("smoke", 6), ("smoke", 7)];
 
 fn root() -> PathBuf {
@@ -64,7 +65,7 @@ fn stored_traces_of_the_core_replay_to_their_digest() {
         assert_eq!(replayed.outcome.verdict, Verdict::Clean, "{}", path.display());
         assert_eq!(replayed.outcome.fates.applied, replayed.outcome.fates.listed);
         assert!(replayed.outcome.fates.listed > 0, "a run without trouble shows little");
-        // The seed itself still means the same run.
+        // The seed must also still generate the same run.
         assert_eq!(
             run(&drawn(profile, seed), &RunOptions::default()).digest,
             replayed.outcome.digest

@@ -1,4 +1,4 @@
-//! Systems that do not come back: the campaign does, and names seed and node.
+//! Tests that a fuzz campaign terminates when a system hangs, and reports the seed and the node.
 
 use std::{
     fs,
@@ -24,16 +24,16 @@ use raft_sim::{
     system::System,
 };
 
-/// Never runs out of work.
+/// The variant whose `poll` never runs out of work.
 const IN_POLL: u8 = 1;
-/// Never returns from a step, and says so.
+/// The variant that sets a global flag and then never returns from a step.
 const SEEN: u8 = 2;
-/// Alone a node never returns from a step; in company it panics.
+/// The variant that hangs in a single-node cluster and panics in a larger one.
 const ALONE: u8 = 3;
 
 static HANGS_NOW: AtomicBool = AtomicBool::new(false);
 
-/// Works for a second, and then does what its variant says.
+/// A process that works for one simulated second and then fails as its variant specifies.
 #[derive(Clone, Debug)]
 struct Hangs {
     now: Ns,
@@ -96,10 +96,10 @@ impl Process for Hangs {
     fn digest_message(_message: &(), _digest: &mut Digest) {}
 }
 
-/// Notes what it is told.
+/// An observer that records the findings of a fuzz campaign.
 struct Listener {
     told: Vec<String>,
-    /// Stops as soon as something hangs that says so.
+    /// Whether to stop the fuzz campaign as soon as a process signals that it is hanging.
     stops: bool,
 }
 
@@ -147,7 +147,8 @@ fn campaign(variant: u8, first: u64, jobs: usize, folder: &Path) -> (CampaignRes
     (result, listener.told.concat())
 }
 
-/// What was found beside a run that hangs counts, whatever the number of threads.
+/// Failures in other runs must be reported together with the hang, regardless of the number of
+/// threads.
 #[test]
 fn a_step_that_does_not_end_is_found_and_so_is_what_breaks_in_other_runs() {
     let voters = |seed| recipe(ALONE).plan(seed).unwrap().voters;

@@ -1,4 +1,5 @@
-//! The harsh profile: who is struck and when, and what a sound group owes in a strict run.
+//! Tests of the `harsh` profile: the targets and timing of its faults, and the checks of a strict
+//! run.
 
 use std::ops::Range;
 
@@ -19,7 +20,7 @@ fn drawn(profile: &str, seed: u64) -> Schedule {
     swarm::schedule(swarm::plan(profile, seed).unwrap(), seed, "core")
 }
 
-/// A run without trouble, and with `faults`.
+/// Returns a schedule of the `calm` profile with only `faults` added.
 fn with(seed: u64, faults: impl IntoIterator<Item = Fault>) -> Schedule {
     let mut schedule = drawn("calm", seed);
     let at_ns = schedule.heal_at_ns / 4;
@@ -104,7 +105,8 @@ fn a_sound_group_is_well_and_a_restart_changes_nothing() {
     }
 }
 
-/// Whether any of the seeds of the profile in which `plans` holds meets each of `marks`.
+/// Asserts that each coverage point in `marks` is hit by at least one `harsh` seed whose schedule
+/// satisfies `plans`.
 fn all_are_met(marks: &[Mark], seeds: Range<u64>, plans: impl Fn(&Schedule) -> bool) {
     let mut met = vec![0; marks.len()];
     for seed in seeds {

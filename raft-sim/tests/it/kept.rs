@@ -1,4 +1,5 @@
-//! Nothing that was found is lost, and what it is kept in stays as strong as the seed.
+//! Tests that findings are never lost, and that their saved schedules test as much as the original
+//! seed.
 
 use std::fs;
 
@@ -24,14 +25,14 @@ fn a_finding_is_told_also_where_it_cannot_be_written() {
     let (told, why) = (ran.err.find("FOUND "), ran.err.find("cannot write"));
     assert!(told.is_some() && told < why && ran.err.contains("rs1:smoke:"), "{ran:?}");
     assert!(ran.err.contains("BROKEN: ") && ran.out.contains("BROKEN: "), "{ran:?}");
-    // The command that is told needs no file.
+    // The suggested command must work without any saved file.
     let (_, again) = ran.out.split_once("reproduce with: ").unwrap();
     let (_, again) = again.lines().next().unwrap().split_once(' ').unwrap();
     assert!(again.starts_with("run --seed "), "{again}");
     assert_eq!(run(folder.path(), again).code, Some(1), "{again}");
 }
 
-/// A folder that nobody may write, not even root.
+/// Uses a directory under `/proc`, which even root cannot create.
 #[cfg(target_os = "linux")]
 #[test]
 fn what_came_of_a_run_is_told_where_nothing_can_be_written() {
@@ -74,7 +75,7 @@ fn two_campaigns_in_one_folder_keep_their_files_apart() {
     assert_eq!(at(&parse("report.json"), "/seeds/0/0"), 100);
     assert_eq!(at(&parse("report-2.json"), "/seeds/0/0"), 0);
 
-    // The first once more finds its own files again.
+    // Repeating the first fuzz campaign reuses its directory instead of creating a third.
     run(folder.path(), &format!("{fuzz} --seeds 0..30"));
     assert!(!folder.path().join(format!("out/findings/{print}-3")).exists());
 }
@@ -95,7 +96,8 @@ fn complete_means_that_all_runs_were_made() {
     }
 }
 
-/// A schedule that ended with the failure would say nothing of what comes after it.
+/// The saved schedule must keep injecting faults after the failure, or it would test nothing beyond
+/// that point once the bug is fixed.
 #[test]
 fn once_the_bug_is_mended_the_schedule_of_a_finding_is_as_hard_as_its_seed() {
     let folder = tempfile::tempdir().unwrap();
@@ -122,7 +124,7 @@ fn once_the_bug_is_mended_the_schedule_of_a_finding_is_as_hard_as_its_seed() {
     assert!(hard.stats.axes[Axis::Loss as usize].injected > 0);
     assert_eq!(kept.digest, hard.digest);
     assert!(kept.stats.events > at(finding, "/event").as_u64().unwrap());
-    // It is among the files that are replayed by folder.
+    // Replaying the finding's directory includes the unshrunk schedule.
     let again = run(folder.path(), &format!("replay findings/{print} --system naive --json"));
     assert_eq!(at(&again.json(), "/files").as_array().unwrap().len(), 3, "{again:?}");
 }
@@ -142,7 +144,7 @@ fn a_corpus_grows_replays_and_tells_its_score() {
     assert_eq!(at(&second, "/corpus/reached"), at(&second, "/corpus/kept_for"));
     assert_eq!(at(&second, "/runs"), 15, "they are no seeds of this campaign");
 
-    // A version that elects nobody for ever reaches less, and fails.
+    // A variant that can never elect a new leader reaches fewer coverage points and fails.
     let worse = fuzz.replace("naive", "naive+sticky-for-ever");
     let ran = run(folder.path(), &format!("{worse} --seeds 0..0 --no-vacuity-gate"));
     assert_eq!(ran.code, Some(1), "{ran:?}");

@@ -1,4 +1,4 @@
-//! Integration tests of the simulator: one binary, one module a topic.
+//! The integration tests of the simulator, built as one binary with one module per topic.
 
 mod ci_reports;
 mod cli_campaign;

@@ -19,7 +19,7 @@ fn the_manual_shows_what_its_commands_print() {
     let page = fs::read_to_string(&file).unwrap();
     let bless = std::env::var_os("UPDATE_EXPECT").is_some_and(|value| value == "1");
     let mut printed = 0;
-    // Every second part is inside a fence.
+    // The odd-numbered parts are the contents of code fences.
     let parts = page.split("```").enumerate().map(|(at, part)| {
         let block = part.strip_prefix("text\n$ raft-sim ").filter(|_| at % 2 == 1);
         let Some(command) = block.and_then(|block| block.lines().next()) else {

@@ -1,4 +1,4 @@
-//! The worked example of a model of one's own does what it says.
+//! Tests the `own_model` example.
 
 #[allow(unreachable_pub, reason = "it is a program of its own")]
 #[path = "../../examples/own_model.rs"]

@@ -1,4 +1,4 @@
-//! The worked example of a Raft of one's own, and what its host spares it.
+//! Tests the `own_raft` example, and the checks that its host relaxes.
 
 #[allow(unreachable_pub, reason = "it is a program of its own")]
 #[path = "../../examples/own_raft.rs"]
@@ -21,7 +21,7 @@ fn run(system: &System, seed: u64) -> RunOutcome {
     system.run(&drawn(system, seed), &RunOptions::default())
 }
 
-/// The first rule that `system` breaks.
+/// Returns the oracle that reports the first violation of `system`, if any seed has one.
 fn broken(system: &System) -> Option<OracleId> {
     (0..SEEDS).find_map(|seed| match run(system, seed).verdict {
         Verdict::Violation(violation) => Some(violation.oracle),
@@ -53,7 +53,8 @@ fn the_planted_bug_is_found() {
     assert_eq!(broken(&careless), Some(OracleId::LeaderCompleteness));
 }
 
-/// The same sound core would be accused of what it never promised.
+/// Without the `no_leases` deviation, the correct core would be reported for violating lease
+/// guarantees that it never made.
 #[test]
 fn a_core_without_leases_is_not_held_to_them() {
     let [small, _] = example::systems();

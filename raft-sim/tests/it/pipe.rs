@@ -1,4 +1,4 @@
-//! Systems that are a command to run: the toy in Python, and processes that misbehave.
+//! Tests of systems that run as a child process: the Python example, and processes that misbehave.
 
 use std::process::Command;
 
@@ -16,7 +16,7 @@ fn run(system: &System, seed: u64) -> RunOutcome {
     system.run(&swarm::schedule(plan, seed, system.name), &RunOptions::default())
 }
 
-/// The toy with `flags`, where there is a Python.
+/// Returns the Python example system with `flags`, or `None` if Python is not installed.
 fn toy(flags: &str) -> Option<System> {
     Command::new("python3").arg("--version").output().ok()?;
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/toy.py");
@@ -35,7 +35,8 @@ fn a_core_in_another_language_runs_like_any_other() {
     assert_eq!(found.oracle, OracleId::LeaderCompleteness);
 }
 
-/// What is said of a process that greets, hears one line, and then does `then`.
+/// Returns the failure message for a process that sends its greeting, reads one line, and then runs
+/// the shell command `then`.
 #[cfg(unix)]
 fn finding(then: &str) -> Violation {
     let hello = r#"{"raft_sim":1,"name":"bad","promises":[],"liberties":[]}"#;

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::cli_run::{Ran, at, program};
 
-/// Seeds instead of the many thousand of a recipe.
+/// The number of runs that replaces the thousands in each recipe.
 const RUNS: u64 = 24;
 
 /// Reads a file, given by its path relative to this package.
@@ -14,7 +14,7 @@ fn read(path: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect(path)
 }
 
-/// The commands that a file of a CI service runs.
+/// Returns the `cargo` commands in a CI configuration.
 fn steps(block: &str) -> Vec<String> {
     let lines = block.lines().map(str::trim_start);
     let commands =
@@ -22,7 +22,8 @@ fn steps(block: &str) -> Vec<String> {
     commands.filter(|line| line.starts_with("cargo")).map(str::to_owned).collect()
 }
 
-/// Runs `script` in `folder` with few seeds and these variables alone.
+/// Runs `script` in `folder` with a reduced number of runs and only the given environment
+/// variables.
 fn shell(folder: &Path, script: &str, variables: &[(&str, &str)]) -> Ran {
     let program = program(folder).get_program().to_string_lossy().into_owned();
     let mut words: Vec<String> = Vec::new();
@@ -50,7 +51,7 @@ fn shell(folder: &Path, script: &str, variables: &[(&str, &str)]) -> Ran {
     ran
 }
 
-/// All seeds were run once, from `first` on.
+/// Asserts that the merged report covers every seed from `first` exactly once.
 fn assert_whole(folder: &Path, first: u64) {
     let report = fs::read(folder.join("whole/report.json")).unwrap();
     let report: Value = serde_json::from_slice(&report).unwrap();
@@ -76,7 +77,7 @@ fn a_matrix_of_github_actions() {
         let machine = folder.path().join(format!("machine-{shard}"));
         fs::create_dir(&machine).unwrap();
         shell(&machine, &fuzz.replace("${{ matrix.shard }}", shard), &variables);
-        // As `upload-artifact` and `download-artifact` do.
+        // Move the files as `upload-artifact` and `download-artifact` would.
         fs::create_dir_all(folder.path().join("parts")).unwrap();
         let artifact = folder.path().join(format!("parts/fuzz-{shard}"));
         fs::rename(machine.join("fuzz"), artifact).unwrap();

@@ -1,4 +1,4 @@
-//! `--set` against docs/FORMATS.md: every field of a plan, with every seed.
+//! Checks that `--set` accepts every plan field in `docs/FORMATS.md`, for any seed.
 
 use std::{fs, path::PathBuf};
 
@@ -11,7 +11,8 @@ use raft_sim::{
 };
 use serde_json::Value;
 
-/// The paths in the first column of the plan's table; `a.b`, `c` is `a.b` and `a.c`.
+/// Returns the field paths in the first column of the plan table. In a row that lists `a.b` and
+/// `c`, the second path is `a.c`.
 fn documented() -> Vec<String> {
     let page = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/FORMATS.md");
     let text = fs::read_to_string(page).unwrap();
@@ -28,7 +29,7 @@ fn documented() -> Vec<String> {
             fields.push(if whole { name.to_owned() } else { format!("{group}.{name}") });
         }
     }
-    // These name a file of its own.
+    // These fields belong to the header of a standalone plan file.
     fields.retain(|field| !["format", "version"].contains(&field.as_str()));
     fields
 }
@@ -42,7 +43,7 @@ fn recipe(path: &str, value: &str) -> Recipe {
     }
 }
 
-/// A value for the field, as the program itself proposes it.
+/// Returns a valid value for the field, taken from the example in the error message.
 fn proposed(path: &str) -> String {
     match recipe(path, "?").plan(0) {
         Ok(_) => "calm".to_owned(),
@@ -103,13 +104,14 @@ fn a_number_out_of_range_is_refused_with_its_limits_and_one_that_fits() {
 
 #[test]
 fn nobody_is_blamed_for_what_a_setting_took_away() {
-    // Members have changed, and those who are healed are no majority of the present ones.
+    // In this run the membership has changed, so the healed nodes are no longer a majority.
     let recipe = recipe("heal_quorum_only", "true");
     let outcome = recipe.system.run(&recipe.schedule(10).unwrap(), &RunOptions::default());
     assert!(matches!(outcome.verdict, Verdict::Excused(_)), "{:?}", outcome.verdict);
 }
 
-/// Programs may write a plan out in full: what is new comes beside it, as a fault at the start.
+/// Users may construct `Plan` with a struct literal, so adding a field would break them. Add new
+/// settings as a fault at time 0 instead.
 #[test]
 fn a_plan_has_no_more_fields_than_programs_know() {
     let of = swarm::plan("smoke", 1).unwrap();

@@ -1,4 +1,4 @@
-//! Campaigns in parts: what is merged is what one process would have told.
+//! Tests that merging the shards of a fuzz campaign gives the same report as a single process.
 
 use std::{
     fs,
@@ -10,10 +10,10 @@ use serde_json::Value;
 
 use crate::cli_run::{at, run};
 
-/// Several findings in a few quick seeds.
+/// A fuzz command that produces several findings within a few fast seeds.
 const CAMPAIGN: &str = "fuzz --system naive+half-is-majority --profile smoke --shrink-events 3000";
 
-/// All files below `folder`, by their path in it.
+/// Returns the relative path and contents of every file under `folder`.
 fn files(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut found = Vec::new();
     let mut open = vec![folder.to_path_buf()];
@@ -32,7 +32,7 @@ fn files(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     found
 }
 
-/// A report without what the clock says.
+/// Parses a report and removes its wall-clock measurements.
 fn timeless(text: &[u8]) -> Value {
     let mut report: Value = serde_json::from_slice(text).unwrap();
     for clock in ["wall_s", "events_per_s", "runs_per_s"] {
@@ -50,7 +50,7 @@ fn sixteen_parts_are_the_whole_also_if_some_were_interrupted_or_made_twice() {
         let words = format!("{CAMPAIGN} --runs 50 --shard {shard}/16 --out parts/{shard} --quiet");
         run(many.path(), &words);
     }
-    // The fifth was stopped at its first finding, and the ninth was made on two machines.
+    // Add an interrupted copy of shard 5 and a complete duplicate of shard 9.
     for (shard, more) in [(5, "--fail-fast"), (9, "")] {
         let words = format!("{CAMPAIGN} --runs 50 --shard {shard}/16 --out again/{shard} --quiet");
         run(many.path(), &format!("{words} {more}"));
@@ -70,7 +70,7 @@ fn sixteen_parts_are_the_whole_also_if_some_were_interrupted_or_made_twice() {
             assert!(left == right, "{} differs", name.display());
         }
     }
-    // The same by the tool that people would take.
+    // Also compare with `diff`, as a user would.
     let (left, right) = (one.path().join("out"), many.path().join("out"));
     let diff = Command::new("diff")
         .args(["-r", "-I", r#""wall_s""#, "-I", r#"_per_s""#])
@@ -79,7 +79,7 @@ fn sixteen_parts_are_the_whole_also_if_some_were_interrupted_or_made_twice() {
     if let Ok(diff) = diff {
         assert!(diff.status.success(), "{}", String::from_utf8_lossy(&diff.stdout));
     }
-    // What was merged can be merged once more, with its own parts.
+    // A merged report can be merged again with its own shards.
     let again = run(many.path(), "merge out parts --json --quiet");
     assert_eq!(timeless(again.out.as_bytes())["seeds"], serde_json::json!([[0, 50]]));
     assert_eq!(at(&again.json(), "/runs"), 50);
@@ -109,7 +109,7 @@ fn a_missing_part_is_named_and_no_pass() {
     assert_eq!(timeless(merged.out.as_bytes()), timeless(single.out.as_bytes()));
 }
 
-/// Only the report was kept, as CI services do with small files.
+/// Simulates a CI job that kept only the report and not the findings directory.
 #[test]
 fn a_merged_finding_without_its_files_is_shown_by_its_seed() {
     let folder = tempfile::tempdir().unwrap();
@@ -134,7 +134,7 @@ fn reports_that_are_no_parts_of_one_campaign_are_refused_by_name() {
         ("overlap", "--seeds 2..6"),
     ];
     for (name, more) in made {
-        // A flag given twice is refused, so the system is given once.
+        // A repeated flag is rejected, so pass `--system` only once.
         let fuzz = if more.contains("--system") {
             fuzz.replace(" --system naive", "")
         } else {
@@ -168,12 +168,13 @@ fn reports_that_are_no_parts_of_one_campaign_are_refused_by_name() {
         assert_eq!(ran.code, Some(2), "{words}: {ran:?}");
         assert!(ran.err.contains(said), "{words}: {ran:?}");
     }
-    // Neighbours of one plan are one campaign, however they were cut.
+    // Adjacent seed ranges with the same settings merge into one fuzz campaign, wherever they were
+    // split.
     run(folder.path(), &format!("{fuzz} --seeds 4..6 --out b"));
     let merged = run(folder.path(), "merge b a --json --quiet").json();
     let single = run(folder.path(), &format!("{fuzz} --seeds 0..6 --json"));
     let mut merged = timeless(merged.to_string().as_bytes());
-    // Whoever begins a campaign runs its first seed twice.
+    // Each fuzz campaign runs its first seed twice to check determinism.
     assert_eq!(merged["determinism"]["rechecked"], 2);
     merged["determinism"]["rechecked"] = 1.into();
     assert_eq!(merged, timeless(single.out.as_bytes()));

@@ -1,4 +1,4 @@
-//! Failing runs are made small, by hand and by campaigns, and stay the same failure.
+//! Tests that shrinking, whether manual or during fuzzing, preserves the failure.
 
 use std::fs;
 
@@ -27,7 +27,7 @@ fn a_seed_shrinks_to_the_same_failure_whatever_the_number_of_jobs() {
     assert_eq!(at(&again.json(), "/files/0/fingerprint"), at(result, "/fingerprint"));
     assert_eq!(at(&again.json(), "/files/1/exact"), true);
 
-    // What it made is a schedule like any other, and can be shrunk no more.
+    // The result is an ordinary schedule, and shrinking it again changes nothing.
     let ran = run(folder.path(), "shrink 1 --json --quiet --out again");
     assert_eq!(at(&ran.json(), "/before"), at(result, "/after"), "{ran:?}");
     assert_eq!(at(&ran.json(), "/after"), at(result, "/after"), "{ran:?}");

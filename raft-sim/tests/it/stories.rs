@@ -1,4 +1,4 @@
-//! From a failing run to knowing why: explain, diff, view, and a closer look.
+//! Tests of the debugging commands: `explain`, `diff`, `view` and detailed `replay`.
 
 use std::fs;
 
@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::cli_run::run;
 
-/// A small run that breaks a rule, in the folder `one`.
+/// Returns a temporary directory whose subdirectory `one` holds a small failing run.
 fn small() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     let ran = run(folder.path(), "shrink --system naive+vote-cleared --seed 5 --out one --quiet");
@@ -40,7 +40,7 @@ fn schedules_and_traces_tell_the_same_story_which_ends_in_the_rule() {
     assert!(long.len() > told.out.len());
 }
 
-/// Some schedule, and events of n3 that are as `events` say.
+/// Returns an arbitrary schedule and a trace of the given `events` on node n3.
 fn trace_of_n3(events: &[(&str, serde_json::Value)]) -> (Schedule, Vec<Line>) {
     let schedule = swarm::schedule(swarm::plan("default", 1).unwrap(), 1, "core");
     let line = |(i, (ev, rest)): (u64, &(&str, serde_json::Value))| {
@@ -117,7 +117,8 @@ fn two_systems_part_where_the_bug_shows() {
     assert_eq!(ran.code, Some(1), "{ran:?}");
     assert!(ran.out.contains("The runs match for"), "{}", ran.out);
     assert!(ran.out.contains("now has forgotten that vote"), "{}", ran.out);
-    // Another implementation has other digests and writes otherwise: that is no difference yet.
+    // A different implementation has different digests and writes, which alone must not count as a
+    // divergence.
     let other = run(folder.path(), "diff one/schedule.json --system core");
     let (_, told) = other.out.split_once("The first run (naive+vote-cleared):\n").unwrap();
     let (first, second) = told.split_once("The second run (core):\n").unwrap();
@@ -187,7 +188,7 @@ fn every_log_is_told_as_it_was() {
         let mut cluster = Cluster::default();
         for (place, line) in outcome.trace.iter().enumerate() {
             cluster.take(place, line);
-            // What is committed is the same everywhere; 0 is unknown.
+            // Committed entries must match on all nodes. 0 means that the entry is unknown.
             let Some(own) = cluster.nodes.get(&line.n) else { continue };
             for (n, other) in &cluster.nodes {
                 let both = own.commit.min(other.commit) as usize;
@@ -226,7 +227,8 @@ fn lines_fit_the_page() {
     let longest = |text: &str| text.lines().map(|line| line.chars().count()).max().unwrap();
     for words in ["explain one --verbose", "replay one/schedule.json", "run --seed 5"] {
         let ran = run(folder.path(), words);
-        // The verdict of a replay is one line, for those who look for it by machine.
+        // Skip the first line, because the replay verdict is not wrapped so that scripts can match
+        // it.
         let (_, story) = ran.out.split_once("\n").unwrap();
         assert!(longest(story) <= 100, "{}", ran.out);
     }

@@ -1,7 +1,8 @@
-//! What readers rely on: documents lead somewhere, and modules import in one direction.
+//! Repository hygiene checks: documentation links resolve, and module dependencies point in one
+//! direction.
 //!
-//! Each check is a pure function from a [`tree::Tree`] to complaints, so it is shown to fail on a
-//! small bad tree before it is trusted with the real one.
+//! Each check is a pure function from a [`tree::Tree`] to a list of problems, so it can be tested
+//! on a small faulty tree as well as run on the real one.
 
 mod core_order;
 mod docs;
@@ -11,7 +12,7 @@ mod tree;
 
 use tree::Tree;
 
-/// Fails with all complaints and one line on what to do.
+/// Panics with all problems and a line of advice, unless there are none.
 #[track_caller]
 fn assert_none(complaints: &[String], advice: &str) {
     assert!(

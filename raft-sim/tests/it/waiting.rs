@@ -1,5 +1,5 @@
-//! What the core is known to break stands in `known.toml`, and its schedules wait in
-//! `testdata/waiting` until it is mended.
+//! Checks that each known defect in `known.toml` has a schedule in `testdata/waiting` that still
+//! fails.
 
 use std::{fs, path::Path};
 

@@ -1,27 +1,28 @@
-//! Links, anchors and paths in documents lead somewhere.
+//! Checks that the links, anchors and paths in the documentation exist.
 
 use super::tree::Tree;
 
-/// Where a path in a document may start.
+/// The prefixes that identify a code span as a repository path.
 const TOPS: [&str; 6] = ["raft-core/", "raft-sim/", "raft-proptest/", "docs/", ".ci/", ".github/"];
 
-/// Code spans of one line.
+/// Returns the inline code spans of one line.
 fn spans(line: &str) -> impl Iterator<Item = &str> {
     line.split('`').skip(1).step_by(2)
 }
 
-/// A name with a capital (`NAME`), a star or a brace stands for many; nothing to look up.
+/// Returns whether `path` is literal. A path with a wildcard, a brace or an uppercase placeholder
+/// such as `NAME` cannot be looked up.
 fn is_plain(path: &str) -> bool {
     let stem = path.split('/').map(|part| part.split('.').next().unwrap_or(part));
     let placeholder = |s: &str| s.len() > 1 && s.bytes().all(|b| b.is_ascii_uppercase());
     !path.contains(['*', '{', '<', ' ', '…']) && !stem.into_iter().any(placeholder)
 }
 
-/// Paths from the top of the repository in documents.
+/// Reports repository paths in Markdown files that do not exist.
 pub(crate) fn check_paths(tree: &Tree) -> Vec<String> {
     let mut complaints = Vec::new();
     for (page, text) in tree.with_extension("md") {
-        // What was there once may be told there.
+        // The changelog may mention files that have been removed.
         if page == "CHANGELOG.md" {
             continue;
         }
@@ -38,7 +39,7 @@ pub(crate) fn check_paths(tree: &Tree) -> Vec<String> {
     complaints
 }
 
-/// Lines of a page outside fenced blocks, with their 1-based numbers.
+/// Returns the lines outside code fences, with their 1-based line numbers.
 fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut fenced = false;
     text.lines().enumerate().filter_map(move |(at, line)| {
@@ -50,7 +51,7 @@ fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-/// The name a heading is linked by.
+/// Returns the anchor of a heading.
 fn slug(heading: &str) -> String {
     let kept = heading.trim().chars().filter_map(|c| match c {
         ' ' => Some('-'),
@@ -66,7 +67,7 @@ fn has_heading(text: &str, wanted: &str) -> bool {
         .any(|(_, line)| line.starts_with('#') && slug(line.trim_start_matches('#')) == wanted)
 }
 
-/// Targets of links in one line, code spans left out.
+/// Returns the link targets in one line, ignoring code spans.
 fn targets(line: &str) -> Vec<&str> {
     let mut found = Vec::new();
     for (at, _) in line.match_indices("](") {
@@ -80,7 +81,8 @@ fn targets(line: &str) -> Vec<&str> {
     found
 }
 
-/// `a/b.md` and `../c.md` → `c.md`. `None` if it leaves the repository.
+/// Resolves `target` relative to `page`: for example, `../c.md` from `a/b.md` is `c.md`. Returns
+/// `None` if the result is outside the repository.
 fn resolve(page: &str, target: &str) -> Option<String> {
     let mut parts: Vec<&str> = page.split('/').collect();
     parts.pop();
@@ -96,7 +98,7 @@ fn resolve(page: &str, target: &str) -> Option<String> {
     Some(parts.join("/"))
 }
 
-/// Every relative link of every page names a file, and its anchor a heading.
+/// Reports relative links whose file or heading does not exist.
 pub(crate) fn check_links(tree: &Tree) -> Vec<String> {
     let mut complaints = Vec::new();
     for (page, text) in tree.with_extension("md") {
@@ -121,7 +123,8 @@ pub(crate) fn check_links(tree: &Tree) -> Vec<String> {
     complaints
 }
 
-/// Every document is reachable, and every document a source names exists.
+/// Reports documents that nothing links to, and documents that a source file mentions but that do
+/// not exist.
 pub(crate) fn check_orphans(tree: &Tree) -> Vec<String> {
     let mut complaints = Vec::new();
     let linked: Vec<String> = ["README.md", "docs/ARCHITECTURE.md"]

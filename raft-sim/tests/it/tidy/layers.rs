@@ -1,8 +1,8 @@
-//! In the core only `node/` knows the node.
+//! Checks that, within `raft-core`, only the `node` module depends on `Node`.
 
 use super::tree::Tree;
 
-/// Methods on `Node`, and imports of it or of its module, outside `raft-core/src/node/`.
+/// Reports `impl Node` blocks and imports of `Node` or its module outside `raft-core/src/node/`.
 pub(crate) fn check(tree: &Tree) -> Vec<String> {
     let mut complaints = Vec::new();
     for (path, text) in tree.with_extension("rs") {

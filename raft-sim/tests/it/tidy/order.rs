@@ -1,8 +1,8 @@
-//! Modules of the simulator use only those below them.
+//! Checks that each module of the simulator imports only lower-level modules.
 
 use super::tree::Tree;
 
-/// From the bottom up. Modules of one line may use each other's values, not more.
+/// The module layers, from lowest to highest. Modules in the same layer must not import each other.
 const ORDER: &[&[&str]] = &[
     &["collections", "digest", "exit", "units"],
     &["error"],
@@ -31,7 +31,8 @@ fn height(module: &str) -> Option<usize> {
     ORDER.iter().position(|line| line.contains(&module))
 }
 
-/// The top-level modules that code imports; old paths that are kept (`pub use`) are no imports.
+/// Returns the top-level modules that `text` imports, ignoring comments, tests and `pub use`
+/// re-exports.
 fn imports(text: &str) -> Vec<&str> {
     let code = text.split("#[cfg(test)]").next().unwrap_or(text);
     let mut found = Vec::new();
@@ -71,7 +72,7 @@ fn first_name(path: &str) -> &str {
     &path[..end]
 }
 
-/// Every import that points upwards, and every module without a place.
+/// Reports imports from the same or a higher layer, and modules that have no layer.
 pub(crate) fn check(tree: &Tree) -> Vec<String> {
     let mut complaints = Vec::new();
     for (path, text) in tree.with_extension("rs") {

@@ -1,4 +1,4 @@
-//! The files of the repository as text, read once, or made up by a test.
+//! An in-memory copy of the repository's files, either read from disk or constructed by a test.
 
 use std::{
     collections::BTreeMap,
@@ -6,23 +6,26 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Paths relative to the repository, with `/`, and their text; `None` where it is not UTF-8.
+/// A map from `/`-separated repository paths to file contents. The contents are `None` if they are
+/// not UTF-8.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tree {
     files: BTreeMap<String, Option<String>>,
 }
 
-/// Hidden folders that belong to the repository; others (version control, editors) do not.
+/// The hidden directories that belong to the repository. Others, such as those of git or editors,
+/// are skipped.
 const HIDDEN_KEPT: [&str; 3] = [".ci", ".cargo", ".github"];
 
-/// The folder that holds all crates.
+/// Returns the workspace root directory.
 pub(crate) fn root() -> PathBuf {
     let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     crate_dir.parent().expect("raft-sim lies in the workspace's folder").to_path_buf()
 }
 
 impl Tree {
-    /// The repository this test was compiled in, without what `.gitignore` names.
+    /// Reads the repository in which this test was compiled, skipping the names listed in
+    /// `.gitignore`.
     pub(crate) fn read() -> Self {
         let root = root();
         let ignored: Vec<String> = fs::read_to_string(root.join(".gitignore"))
@@ -59,29 +62,30 @@ impl Tree {
         tree
     }
 
-    /// A made-up tree.
+    /// Builds a tree from the given paths and contents.
     pub(crate) fn of(files: &[(&str, &str)]) -> Self {
         let files = files.iter().map(|(path, text)| ((*path).to_owned(), Some((*text).to_owned())));
         Self { files: files.collect() }
     }
 
-    /// Whether there is such a file, or a folder with a file in it.
+    /// Returns whether `path` is a file, or a directory that contains a file.
     pub(crate) fn exists(&self, path: &str) -> bool {
         let folder = format!("{}/", path.trim_end_matches('/'));
         self.files.contains_key(path) || self.files.keys().any(|p| p.starts_with(&folder))
     }
 
-    /// The text of `path`; empty if it is not there, so that checks report what they miss in it.
+    /// Returns the text of `path`, or an empty string if it is missing so that the checks report
+    /// the missing content.
     pub(crate) fn text(&self, path: &str) -> &str {
         self.files.get(path).and_then(|text| text.as_deref()).unwrap_or("")
     }
 
-    /// Path and text of every text file, in the order of paths.
+    /// Returns the path and text of every text file, sorted by path.
     pub(crate) fn texts(&self) -> impl Iterator<Item = (&str, &str)> {
         self.files.iter().filter_map(|(path, text)| Some((path.as_str(), text.as_deref()?)))
     }
 
-    /// Path and text of every file whose name ends in `.extension`.
+    /// Returns the path and text of every file with the given extension.
     pub(crate) fn with_extension(&self, extension: &str) -> impl Iterator<Item = (&str, &str)> {
         let end = format!(".{extension}");
         self.texts().filter(move |(path, _)| path.ends_with(&end))
