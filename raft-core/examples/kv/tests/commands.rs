@@ -150,7 +150,7 @@ fn a_group_is_not_founded_with_one_node_named_twice() {
 fn operators_are_told_who_is_a_member() {
     let mut group = Group::start(3);
     check(group.kv(&["member", "remove", "9"]), 1, &["n9 is no member"]);
-    check(group.kv(&["member", "promote", "9"]), 2, &["n9: no member"]);
+    check(group.kv(&["member", "promote", "9"]), 2, &["n9: the node is not a member"]);
     check(group.kv(&["member", "add", "4", "--timeout", "2"]), 2, &["n4 does not run", "--join"]);
 
     let (four, book) = (NodeId(4), group.servers.book.clone());
