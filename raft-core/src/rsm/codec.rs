@@ -1,6 +1,7 @@
-//! Values as bytes, without serde: numbers have one spelling, lists begin with their length.
+//! A small binary serialization format that does not need serde.
 //!
-//! The layer writes its own records so, and machines that want no other crate can too.
+//! Integers are canonical varints, and lists are prefixed with their length. This module's own
+//! records use it, and so can state machines that want no further dependency.
 
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 
@@ -12,8 +13,12 @@ use crate::{
     types::{LogIndex, NodeId, Term},
 };
 
-/// A value that can be written and read back. What is read is equal to what was written, and equal
-/// values give equal bytes.
+/// A value with a deterministic binary encoding.
+///
+/// Decoding must return a value equal to the one encoded, and equal values must have equal
+/// encodings.
+///
+/// # Examples
 ///
 /// ```
 /// use raft_core::{rsm::{Codec, Reader}, wire::CursorError};
@@ -36,32 +41,33 @@ use crate::{
 /// assert_eq!(Transfer::from_bytes(&sent.to_bytes().into()), Ok(sent));
 /// ```
 pub trait Codec: Sized {
-    /// Appends the value's bytes, at least one.
+    /// Appends the value's encoding to `out`. It must be at least one byte long.
     fn write(&self, out: &mut Vec<u8>);
 
-    /// Takes the value from the front.
+    /// Decodes one value from the front of `from`.
     ///
     /// # Errors
-    /// [`CursorError`]: no such value was written.
+    /// Returns a [`CursorError`] if the input is truncated or invalid.
     fn read(from: &mut Reader<'_>) -> Result<Self, CursorError>;
 
-    /// Its bytes alone.
+    /// Encodes the value into a new vector.
     fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.write(&mut out);
         out
     }
 
-    /// Reads what [`Codec::to_bytes`] gave.
+    /// Decodes a value written by [`Codec::to_bytes`].
     ///
     /// # Errors
-    /// [`CursorError`], also if something is left.
+    /// Returns a [`CursorError`] if the input is truncated or invalid, or has trailing bytes.
     fn from_bytes(bytes: &Bytes) -> Result<Self, CursorError> {
         Reader::new(bytes).last()
     }
 }
 
-/// Bytes that are read from the front. Nothing is allocated for a length that they cannot hold.
+/// A cursor for decoding [`Codec`] values from a buffer. Lengths are checked against the remaining
+/// input before anything is allocated.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
     cursor: Cursor<&'a Bytes>,
@@ -74,7 +80,7 @@ pub struct Reader<'a> {
 const DEPTH_MAX: u32 = 2_048;
 
 impl<'a> Reader<'a> {
-    /// Of these bytes.
+    /// Creates a reader at the start of `bytes`. Decoded [`Bytes`] values share the buffer.
     #[must_use]
     pub fn new(bytes: &'a Bytes) -> Self {
         Self { cursor: Cursor::starting_at(bytes, 0), copies: false, levels: DEPTH_MAX }
@@ -111,26 +117,26 @@ impl<'a> Reader<'a> {
         value
     }
 
-    /// One byte, such as the number of a variant.
+    /// Reads one byte, such as the tag of an enum variant.
     ///
     /// # Errors
-    /// [`CursorError::Short`] at the end.
+    /// Returns [`CursorError::Short`] at the end of the input.
     #[inline]
     pub fn tag(&mut self) -> Result<u8, CursorError> {
         self.cursor.u8()
     }
 
-    /// The next value, which must be the last.
+    /// Decodes the next value, which must end the input.
     ///
     /// # Errors
-    /// [`CursorError`], also if something is left.
+    /// Returns a [`CursorError`] if the input is truncated or invalid, or has trailing bytes.
     #[inline]
     pub fn last<T: Codec>(&mut self) -> Result<T, CursorError> {
         let value = self.read()?;
         if self.cursor.is_empty() { Ok(value) } else { Err(CursorError::Trailing) }
     }
 
-    /// All that is left, to be looked at.
+    /// Returns the remaining input without consuming it.
     #[must_use]
     #[inline]
     pub fn as_slice(&self) -> &[u8] {
@@ -189,7 +195,7 @@ impl Codec for u128 {
     }
 }
 
-/// As a number whose lowest bit is the sign, so that small ones stay short.
+/// Uses zigzag encoding, so that small negative numbers stay short.
 impl Codec for i64 {
     fn write(&self, out: &mut Vec<u8>) {
         put_u64(out, (self.cast_unsigned() << 1) ^ (self >> 63).cast_unsigned());
@@ -211,7 +217,7 @@ impl Codec for bool {
     }
 }
 
-/// One byte, so that a list of them is as long as it says.
+/// Encodes as one byte, so that the length of a list of units can be checked against the input.
 impl Codec for () {
     fn write(&self, out: &mut Vec<u8>) {
         out.push(0);
@@ -270,7 +276,7 @@ impl<T: Codec> Codec for Vec<T> {
 
     fn read(from: &mut Reader<'_>) -> Result<Self, CursorError> {
         let count = from.cursor.count(1, usize::MAX)?;
-        // It grows as it is read: an item may take more memory than bytes.
+        // Do not preallocate, because an item may need much more memory than its encoding.
         (0..count).map(|_| from.read()).collect()
     }
 }
@@ -308,7 +314,8 @@ impl<A: Codec, B: Codec> Codec for (A, B) {
     }
 }
 
-/// Writes a codec for a struct, field by field, or for an enum, each variant under its number.
+/// Implements `Codec` for a struct as its fields in order, or for an enum as a tag byte followed by
+/// the variant's fields.
 macro_rules! codec {
     (struct $name:ident { $($field:ident),* $(,)? }) => {
         impl $crate::rsm::Codec for $name {

@@ -1,49 +1,50 @@
-//! Why a machine cannot start, and why it stops.
+//! Errors that prevent a replica from starting, or that stop its state machine.
 
 use core::fmt;
 
 use super::{format::FormatError, machine::HostFailure};
 use crate::{storage::recover::BootError, types::LogIndex, wire::CursorError};
 
-/// Why a machine stands still. The node goes on voting and replicating, refuses requests, and lets
-/// others lead.
+/// The reason why a state machine has stopped applying entries. The node continues to vote and
+/// replicate, but rejects requests and tries to leave leadership to others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Stop {
-    /// The group works at a version that this code does not know. Start newer code.
+    /// The group has moved to an application version that this code does not support. Upgrade the
+    /// application.
     NewerVersion {
-        /// The group's.
+        /// The group's application version.
         version: u32,
-        /// This code's.
+        /// The highest application version that this code supports.
         known: u32,
     },
-    /// A newer release of this crate wrote the entry. Start that.
+    /// The entry was written by a newer release of this crate. Upgrade to that release.
     UnknownEntry {
-        /// Where.
+        /// The index of the entry.
         index: LogIndex,
-        /// The number of its kind.
+        /// The numeric kind of the write in the entry.
         kind: u8,
     },
-    /// The host failed. Put it right and start the node again.
+    /// The state machine reported a failure of its environment. Fix the cause and restart the node.
     Host {
-        /// The entry that was not applied.
+        /// The index of the entry that was not applied.
         index: LogIndex,
-        /// What the machine said.
+        /// The failure that the state machine reported.
         failure: HostFailure,
     },
-    /// The machine panicked while it applied this entry. If that is the command's fault it happens
-    /// on every node, and the group can agree to pass over it: see [`Replica::skip_entry`].
+    /// The state machine panicked while applying an entry. If the command causes the panic on every
+    /// node, the group can skip it with [`Replica::skip_entry`].
     ///
     /// [`Replica::skip_entry`]: super::Replica::skip_entry
     Panicked {
-        /// The entry.
+        /// The index of the entry.
         index: LogIndex,
     },
-    /// Work for the machine was lost on its way, or came out of order. Start the node again.
+    /// A job for the state machine was lost or reordered. Restart the node.
     Gap {
-        /// The entry that is next.
+        /// The index of the next entry to apply.
         expected: LogIndex,
-        /// The one that came.
+        /// The index of the entry that was delivered.
         found: LogIndex,
     },
 }
@@ -86,36 +87,36 @@ impl fmt::Display for Stop {
 
 impl core::error::Error for Stop {}
 
-/// Why an image is not the one that is needed. Nothing was changed.
+/// The error returned when snapshot data cannot be loaded into a state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ImageError {
-    /// It is damaged, cut short, or no image.
+    /// The data is corrupt, truncated, or not a snapshot of a replica.
     Damaged,
-    /// It was written by a newer release of this crate, in this format.
+    /// The data has this format version, from a newer release of this crate.
     Format(u8),
-    /// It is of another machine: see [`Options::machine_id`](crate::Options::machine_id).
+    /// The snapshot has a different [`Options::machine_id`](crate::Options::machine_id).
     WrongMachine {
-        /// The image's.
+        /// The state machine id in the snapshot data.
         found: u64,
     },
-    /// It stands at another index.
+    /// The data belongs to a snapshot at a different index.
     WrongIndex {
-        /// The image's.
+        /// The index recorded in the data.
         found: LogIndex,
-        /// The snapshot's.
+        /// The index in the snapshot metadata.
         expected: LogIndex,
     },
-    /// Newer code of the application wrote it, or the group works at a newer version.
+    /// The snapshot requires a newer application version than this code supports.
     NewerVersion {
-        /// The image's.
+        /// The application version that the snapshot requires.
         version: u32,
-        /// This code's.
+        /// The highest application version that this code supports.
         known: u32,
     },
-    /// The application's part of it cannot be read.
+    /// The application's state in the snapshot cannot be decoded.
     State(FormatError),
-    /// Nobody waits for this image.
+    /// The state machine is not waiting for this snapshot.
     NotAskedFor,
 }
 
@@ -163,25 +164,25 @@ impl fmt::Display for ImageError {
 
 impl core::error::Error for ImageError {}
 
-/// Why a replica does not start.
+/// The error returned when a replica cannot start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The disk is not fit for a node.
+    /// The node rejected its options or boot state.
     Boot(BootError),
-    /// The newest snapshot has data, and no image was given.
+    /// The newest snapshot has data, but none was passed to `Replica::boot`.
     ImageMissing {
-        /// The snapshot's index.
+        /// The index of the snapshot.
         index: LogIndex,
     },
-    /// An image was given, and no snapshot has data.
+    /// Snapshot data was passed, but the boot state has no snapshot with data.
     NoSnapshot,
-    /// The image is not that of the newest snapshot.
+    /// The snapshot data is invalid, or does not belong to the newest snapshot.
     Image(ImageError),
-    /// The disk says that the machine is further than its snapshot. This machine lives in memory:
-    /// leave [`Boot::applied`](crate::Boot::applied) as it is.
+    /// [`Boot::applied`](crate::Boot::applied) is beyond the snapshot. A replica's state machine
+    /// lives in memory and starts from the snapshot, so do not set that field.
     Applied {
-        /// What the disk says.
+        /// The value of `Boot::applied`.
         applied: LogIndex,
     },
 }

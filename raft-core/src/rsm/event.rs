@@ -1,4 +1,4 @@
-//! What a replica hands out.
+//! The events that a replica emits.
 
 use alloc::boxed::Box;
 use core::fmt;
@@ -18,86 +18,91 @@ use crate::{
     LogIndex, Output, ReadLevel, ReadTicket, SnapshotId, SnapshotMeta, SnapshotTaken, Ticket,
 };
 
-/// One thing that happened, or that is to be done.
+/// A result or a piece of work, returned by `Replica::poll`.
 #[non_exhaustive]
 pub enum Event<M: Format> {
-    /// The node's own work, to be done as for a node alone. `Apply`, `TakeSnapshot` and
-    /// `InstallSnapshot` are never among it: the replica does them, or asks by another event.
+    /// An output of the Raft node, which the driver handles as it would for a bare node. The
+    /// replica handles `Apply`, `TakeSnapshot` and `InstallSnapshot` itself, so those never appear
+    /// here.
     Output(Output),
-    /// A write was committed and reached the machine.
+    /// A write proposed on this node was committed and applied.
     Written {
-        /// What `propose` or `write` gave.
+        /// The request handle that `propose` or `write` returned for this write.
         ticket: Ticket,
-        /// Its entry.
+        /// The log index of the write.
         index: LogIndex,
-        /// What became of it.
+        /// The result of the write.
         response: Response<M::Reply>,
     },
-    /// A read has its answer.
+    /// A read has been evaluated.
     Answered {
-        /// What `read` gave.
+        /// The request handle that `read` or `watch` returned for this read.
         ticket: ReadTicket,
-        /// How far the machine was.
+        /// The applied index at which the query was evaluated.
         index: LogIndex,
-        /// How fresh the answer is.
+        /// The read's consistency mode, such as linearizable, lease-based or local.
         level: ReadLevel,
-        /// Of a local read: the age of the state in nanoseconds, `None` if it is not known.
+        /// For a local read, the staleness of the state machine in nanoseconds, or `None` if
+        /// unknown.
         staleness_ns: Option<u64>,
-        /// The machine's answer.
+        /// The result of the query.
         answer: M::Answer,
     },
-    /// A read was not answered, because its watch cannot be armed.
+    /// A watch could not be registered, so its query was not evaluated.
     NotArmed {
-        /// What `watch` gave.
+        /// The request handle that `watch` returned for this watch.
         ticket: ReadTicket,
-        /// Why not.
+        /// The reason for the failure.
         why: NotArmed,
     },
-    /// A watch fired, and is armed no longer. Tell its session, in this order with the answers.
+    /// A watch has fired and is no longer registered. Notify its client, preserving the order
+    /// relative to read results.
     Fired {
-        /// Which.
+        /// The watch that fired.
         watch: WatchId,
-        /// Why.
+        /// The reason why it fired.
         fired: Fired,
     },
-    /// A command has run. Told where the group is led, to who asked for it by
-    /// [`Replica::tell_commands`](super::Replica::tell_commands).
+    /// A command has been applied. Emitted only on the leader, and only after
+    /// [`Replica::tell_commands`](super::Replica::tell_commands) was called.
     Ran(Box<Ran<M>>),
-    /// A session is over. Told where the group is led; after a change of leader it may come again, or
-    /// not at all.
+    /// A session has ended. Emitted only on the leader, so around a leader change it may be
+    /// reported twice or not at all.
     SessionEnded {
-        /// Which.
+        /// The session that ended.
         session: SessionId,
-        /// The entry at which it ended.
+        /// The log index at which it ended.
         index: LogIndex,
-        /// Why.
+        /// The reason why it ended.
         why: Ended,
     },
-    /// Write the image, on any thread, and make it durable. Then report it as after
+    /// Write this snapshot durably, on any thread. Then report the result as for
     /// `Output::TakeSnapshot`.
     Save(Box<Save<M>>),
-    /// The state cannot be written, so no snapshot is taken and the log grows. It is tried again.
+    /// The state could not be serialized, so no snapshot was taken and the log keeps growing. The
+    /// node retries later.
     Unwritable(FormatError),
-    /// A leader's snapshot takes the machine's place: give its image to `install`. Until then the
-    /// machine waits.
+    /// A received snapshot must replace the state machine. Read its data and pass it to `install`;
+    /// nothing is applied until then.
     Load(Box<SnapshotMeta>),
-    /// The machine stands still, and says why. This is told once.
+    /// The state machine has stopped applying entries. Emitted once per stop.
     Stopped(Stop),
 }
 
-/// A snapshot to be written.
+/// A snapshot that the driver must write.
 pub struct Save<M: Format> {
-    /// Comes back with the report.
+    /// The request id, to be passed back with the result.
     pub id: SnapshotId,
-    /// What it stands for; digest and size are known once the image is written.
+    /// The snapshot metadata, without the digest and size, which are known once `image` has been
+    /// written.
     pub meta: SnapshotMeta,
-    /// Its data.
+    /// The snapshot data.
     pub image: Image<M>,
 }
 
 impl<M: Format> Save<M> {
-    /// Writes the image in memory. Returns it with its whole description and with the report for when
-    /// it is durable.
+    /// Serializes the snapshot in memory. Returns the data, the completed metadata, and the report
+    /// to pass to the node once the data is durable.
     #[must_use]
     pub fn finish(self) -> (Bytes, SnapshotMeta, SnapshotTaken) {
         let image = self.image.into_bytes();

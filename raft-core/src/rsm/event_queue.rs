@@ -1,12 +1,15 @@
-//! Events that wait to be taken out.
+//! The queue of events that the driver has not polled yet.
 
 use alloc::{boxed::Box, collections::VecDeque};
 
 use super::{event::Event, format::Format, response::Response};
 use crate::{LogIndex, Ticket};
 
-/// A queue of events. Nearly all tell that a command was written, in a fraction of the bytes that the
-/// largest event has: moving those in and out would cost more than running the command.
+/// A queue of events, optimized for `Event::Written`.
+///
+/// Nearly all events report a completed write, which needs a fraction of the size of the largest
+/// `Event` variant. Those are stored compactly and all others are boxed, because moving full-size
+/// events through the queue would cost more than executing the command.
 pub(super) struct EventQueue<M: Format>(VecDeque<QueuedEvent<M>>);
 
 enum QueuedEvent<M: Format> {

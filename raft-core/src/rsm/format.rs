@@ -1,4 +1,4 @@
-//! The bytes of a machine: of its commands, its replies and its whole state.
+//! Serialization of a state machine's commands, replies and state.
 
 use alloc::vec::Vec;
 use core::{fmt, iter::Once};
@@ -12,66 +12,73 @@ use super::{
 };
 use crate::wire::CursorError;
 
-/// A machine that can be replicated: it says how its commands, replies and states are written.
+/// A state machine together with the serialization of its commands, replies and state, which
+/// replication requires.
 ///
-/// Wrap a machine in [`Plain`] if its types have a [`Codec`], or in `Serde` if they have serde's
-/// (feature `postcard`). Implement this trait by hand for a format of your own, and for a machine
-/// so large that its state must not be written while everything waits: then [`Format::capture`]
-/// takes a cheap copy, and the pieces are written from that on any thread.
+/// Wrap a state machine in [`Plain`] if its types implement [`Codec`], or in `Serde` (feature
+/// `postcard`) if they implement serde's traits. Implement this trait directly for a custom format,
+/// or if the state is too large to serialize while commands wait. In that case, make
+/// [`Format::capture`] take a cheap copy that is serialized later on another thread.
 pub trait Format: Machine + Sized {
-    /// The state as it stood at one moment, in pieces of any size.
+    /// A point-in-time copy of the state, which yields its serialized form in pieces of any size.
     type Capture: Iterator<Item = Bytes> + Send + 'static;
 
-    /// Appends a command.
+    /// Appends the encoding of `command` to `out`.
     ///
     /// # Errors
-    /// [`FormatError`] if it cannot be written; then it is never proposed.
+    /// Returns a [`FormatError`] if the command cannot be encoded. It is then not proposed.
     fn write_command(command: &Self::Command, out: &mut Vec<u8>) -> Result<(), FormatError>;
 
-    /// Reads a command, which is all that is left. Give the same answer on every replica.
+    /// Decodes a command from all the remaining input. The result must be the same on every
+    /// replica.
     ///
     /// # Errors
-    /// [`FormatError`] if it is none; then the entry has no effect.
+    /// Returns a [`FormatError`] if the input is not a valid command. The entry then has no effect.
     fn read_command(from: &mut Reader<'_>) -> Result<Self::Command, FormatError>;
 
-    /// Appends a reply, to be given again to whoever repeats the command.
+    /// Appends the encoding of `reply` to `out`, so that it can be cached for a client that retries
+    /// the command.
     ///
     /// # Errors
-    /// [`FormatError`] if it cannot be written: then it is given once only.
+    /// Returns a [`FormatError`] if the reply cannot be encoded. It is then delivered only once.
     fn write_reply(reply: &Self::Reply, out: &mut Vec<u8>) -> Result<(), FormatError>;
 
-    /// Reads a reply.
+    /// Decodes a reply.
     ///
     /// # Errors
-    /// [`FormatError`] if it is none.
+    /// Returns a [`FormatError`] if the input is not a valid reply.
     fn read_reply(from: &mut Reader<'_>) -> Result<Self::Reply, FormatError>;
 
-    /// Takes the state for a snapshot. The machine waits for this call, and for nothing after it.
+    /// Captures the current state for a snapshot. Commands wait for this call, but not for the
+    /// iteration over its result.
     ///
     /// # Errors
-    /// [`FormatError`] if the state cannot be written.
+    /// Returns a [`FormatError`] if the state cannot be serialized.
     fn capture(&self) -> Result<Self::Capture, FormatError>;
 
-    /// The same in the format of an older [`Machine::VERSION`], at which the group still works. `None` if
-    /// that cannot be had.
+    /// Captures the current state in the format of an older [`Machine::VERSION`] that the group
+    /// still uses. Returns `None` if that is not supported, in which case [`Format::capture`] is
+    /// used.
     fn capture_as(&self, _version: u32) -> Option<Self::Capture> {
         None
     }
 
-    /// Replaces the state by a captured one, which code of this [`Machine::VERSION`] wrote, or older.
+    /// Replaces the state with the serialized `state`, which is in the format of application
+    /// version `version`. That is at most this code's [`Machine::VERSION`].
     ///
     /// # Errors
-    /// [`FormatError`] if it cannot be read; the machine is not used any more then.
+    /// Returns a [`FormatError`] if the state cannot be decoded. The state machine is not used
+    /// again until a later restore succeeds.
     fn restore(&mut self, version: u32, state: Bytes) -> Result<(), FormatError>;
 }
 
-/// Why a value cannot be written, or bytes cannot be read.
+/// The error returned when a value cannot be encoded or decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FormatError {
-    /// The bytes are no such value.
+    /// The bytes are not a valid encoding.
     Bytes(CursorError),
-    /// The format cannot hold the value, as with some attributes of serde.
+    /// The format cannot represent the value, as happens with some serde attributes.
     Unsupported,
 }
 
@@ -95,11 +102,12 @@ impl fmt::Display for FormatError {
 
 impl core::error::Error for FormatError {}
 
-/// A machine whose types have a [`Codec`].
+/// A wrapper that implements [`Format`] for a state machine whose state, commands and replies
+/// implement [`Codec`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Plain<M>(pub M);
 
-/// Passes everything on to the machine inside.
+/// Implements the `Machine` items of a wrapper by forwarding to the inner state machine.
 macro_rules! wrapped {
     () => {
         type Command = M::Command;

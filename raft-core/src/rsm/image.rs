@@ -1,8 +1,8 @@
-//! The image of everything replicated, as the data of a snapshot.
+//! The format of a replica's snapshot data, called an image.
 //!
-//! It says of which machine it is, at which index and in which versions, and ends with a checksum of
-//! all before it. It is read as a whole or refused as a whole: a machine whose sessions were lost
-//! would run a command twice.
+//! An image contains a header (state machine id, index, versions and limits), the sessions, the
+//! application's state, and a final checksum. It is accepted or rejected as a whole, because a
+//! state machine restored without its sessions could execute a command twice.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -23,7 +23,7 @@ use crate::{
 };
 
 const MAGIC: &[u8; 8] = b"raft-rsm";
-/// Format written by this version.
+/// The version of the snapshot data format that this release writes.
 const FORMAT: u8 = 1;
 const SUM_BYTES: usize = 8;
 
@@ -31,17 +31,19 @@ struct Head {
     machine_id: u64,
     index: LogIndex,
     clock: u64,
-    /// In which version's format the machine's state is written.
+    /// The application version in whose format the state is serialized.
     written_by: u32,
-    /// The version that the group works at.
+    /// The group's application version.
     version: u32,
     limits: Limits,
 }
 
 codec!(struct Head { machine_id, index, clock, written_by, version, limits });
 
-/// The image of a machine and its sessions at one index: an iterator over its pieces, to be written
-/// one after the other. It is detached from the machine, which goes on meanwhile.
+/// The snapshot data of a state machine and its sessions at one index.
+///
+/// Iterate over it and write the pieces in order. It is independent of the live state machine,
+/// which keeps running meanwhile.
 pub struct Image<M: Format> {
     head: Option<(Head, SessionsSnapshot)>,
     state: M::Capture,
@@ -78,23 +80,24 @@ impl<M: Format> Image<M> {
         })
     }
 
-    /// The first image of a group that is founded with this machine's state, for the `stage` of a
-    /// [`Bootstrap`](crate::Bootstrap) at `index`.
+    /// Creates the initial snapshot data for a group that starts with the state of `machine`. Store
+    /// it as the `stage` of a [`Bootstrap`](crate::Bootstrap) whose position has `index`.
     ///
     /// # Errors
-    /// [`FormatError`] if the state cannot be written.
+    /// Returns a [`FormatError`] if the state cannot be serialized.
     pub fn founding(machine: M, machine_id: u64, index: LogIndex) -> Result<Self, FormatError> {
         Self::of(&State { index, ..State::new(machine) }, machine_id)
     }
 
-    /// What to report once all pieces are durable; `None` while some are still to come.
+    /// Returns the report to pass to the node once all pieces are durable, or `None` if the
+    /// iterator is not exhausted yet.
     #[must_use]
     pub fn taken(&self, id: SnapshotId) -> Option<SnapshotTaken> {
         let (digest, size_bytes) = (self.digest.finish(), self.digest.len_bytes());
         self.done.then_some(SnapshotTaken { id, digest, size_bytes })
     }
 
-    /// All pieces as one.
+    /// Concatenates the remaining pieces into one buffer.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {
         let mut whole = Vec::new();
@@ -127,8 +130,9 @@ impl<M: Format> Iterator for Image<M> {
 }
 
 impl<M: Format> State<M> {
-    /// Takes everything from the image of the snapshot `meta`. If it is refused, `self` must not be used any
-    /// more but for another image.
+    /// Replaces the whole state with the snapshot data `image`, whose metadata is `meta`. After an
+    /// error, the state may be partly overwritten, and must not be used except to load another
+    /// snapshot.
     pub(super) fn load(
         &mut self,
         image: Bytes,
@@ -165,7 +169,8 @@ impl<M: Format> State<M> {
         self.machine.restore(head.written_by, state).map_err(ImageError::State)?;
         (self.index, self.clock, self.version) = (head.index, head.clock, head.version);
         (self.limits, self.sessions) = (head.limits, sessions);
-        // A cluster's first snapshot has timestamp 0, so an image with a later clock is a backup.
+        // A cluster's first snapshot has timestamp 0, so snapshot data with a later clock comes
+        // from a backup.
         if meta.stamp == 0 && head.clock > 0 {
             self.restored_at = index;
         }

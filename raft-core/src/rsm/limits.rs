@@ -1,4 +1,4 @@
-//! Limits that all replicas of a machine agree on, since they decide what a command does.
+//! The limits on client sessions. They are replicated because they affect the results of commands.
 
 use core::fmt;
 
@@ -6,22 +6,37 @@ use super::codec::codec;
 
 const SECOND_NS: u64 = 1_000_000_000;
 
-/// What sessions may hold. Replicated: a group begins with the defaults, and
-/// [`Write::SetLimits`](super::Write::SetLimits) replaces them for all replicas at one index.
+/// The limits on client sessions.
+///
+/// A group starts with the defaults, and [`Write::SetLimits`](super::Write::SetLimits) replaces
+/// them on all replicas at the same log index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Limits {
-    /// Sessions open at once.
+    /// The maximum number of open sessions. Default: 10,000.
+    ///
+    /// Further attempts to open one are rejected. Each session takes space in memory and in every
+    /// snapshot. It must be at least 1.
     pub sessions_max: u64,
-    /// How far the serial of a write may be above the last one whose reply the client has.
+    /// The maximum distance between a write's serial number and the highest one that its client has
+    /// acknowledged. Default: 64.
+    ///
+    /// This bounds both a session's concurrent writes and its cached replies. It must be at least
+    /// 1.
     pub window: u64,
-    /// Bytes of replies that are kept for one session.
+    /// The maximum size of the cached replies of one session, in bytes. Default: 64 KiB.
+    ///
+    /// A reply that does not fit is not cached, so a retry of its write gets `Response::ReplyLost`.
     pub replies_bytes_max: u64,
-    /// Shortest time to live of a session; longer than any election takes
-    /// ([`Options::election_max_ns`](crate::Options::election_max_ns)).
+    /// The minimum time to live of a session, in nanoseconds. Default: 1 s.
+    ///
+    /// It must exceed the leader's [`Options::election_max_ns`](crate::Options::election_max_ns),
+    /// so that sessions survive an election.
     pub ttl_min_ns: u64,
-    /// Longest time to live of a session.
+    /// The maximum time to live of a session, in nanoseconds. Default: 1 hour.
+    ///
+    /// This bounds how long a dead client keeps its session, locks and ephemeral keys.
     pub ttl_max_ns: u64,
 }
 
@@ -40,10 +55,11 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Whether they agree with each other. A leader also compares them with its options.
+    /// Checks that the limits are consistent. A leader additionally compares them with its election
+    /// timeout.
     ///
     /// # Errors
-    /// [`LimitsError`] names the first relation that does not hold.
+    /// Returns a [`LimitsError`] for the first constraint that is violated.
     pub const fn check(&self) -> Result<(), LimitsError> {
         if self.sessions_max == 0 || self.window == 0 {
             return Err(LimitsError::Zero);
@@ -55,16 +71,16 @@ impl Limits {
     }
 }
 
-/// Why limits are none.
+/// The error returned when session [`Limits`] are invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum LimitsError {
-    /// There must be room for one session and one write of it.
+    /// `sessions_max` or `window` is 0.
     Zero,
-    /// The shortest time to live is 0 or above the longest.
+    /// `ttl_min_ns` is 0 or greater than `ttl_max_ns`.
     Ttl,
-    /// The shortest time to live is not above the leader's election timeout.
+    /// `ttl_min_ns` is not greater than the leader's maximum election timeout.
     Election,
 }
 

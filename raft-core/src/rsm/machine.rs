@@ -1,4 +1,4 @@
-//! What an application writes: a machine, typed from command to reply.
+//! The trait that an application's state machine implements.
 
 use alloc::{string::String, vec::Vec};
 use core::{cell::RefCell, fmt};
@@ -8,11 +8,13 @@ use bytes::Bytes;
 use super::watch::{Cause, Scope};
 use crate::types::{LogIndex, Term};
 
-/// A replicated value: every replica applies the same commands in the same order.
+/// A deterministic state machine. Every replica applies the same commands to it in the same order.
 ///
-/// `apply` must be a pure function of the state, the command and [`Applying`]: no clock, no
-/// randomness, no iteration over a hash map. Whatever can go wrong with a command is part of its
-/// reply. Four types and two functions are all that is needed; the rest has defaults.
+/// The effect of `apply` must depend only on the state, the command and [`Applying`]. It must not
+/// read a clock, use randomness or iterate over a hash map. Report an invalid command through the
+/// reply instead of panicking. Only the four associated types, `apply` and `query` are required.
+///
+/// # Examples
 ///
 /// ```
 /// use raft_core::rsm::{Applying, Machine};
@@ -35,40 +37,46 @@ use crate::types::{LogIndex, Term};
 /// }
 ///
 /// let mut total = Total::default();
-/// assert_eq!(total.apply(&Applying::default(), 3), 3); // a machine can be tested alone
+/// assert_eq!(total.apply(&Applying::default(), 3), 3); // a state machine can be tested on its own
 /// ```
 pub trait Machine {
-    /// What changes the state.
+    /// A request that may change the state.
     type Command;
-    /// What whoever proposed the command is told.
+    /// The result of a command.
     type Reply;
-    /// What asks about the state.
+    /// A read-only request.
     type Query;
-    /// What whoever asked is told.
+    /// The result of a query.
     type Answer;
 
-    /// Raise it by one when code that is older could not do the same with a command or a state that
-    /// this code writes. A group works at version 1 until [`Replica::raise_version`] is called.
+    /// The application version that this code implements.
+    ///
+    /// Increase it when older code could not process this code's commands or state in the same way.
+    /// A group stays at version 1 until [`Replica::raise_version`] is called.
     ///
     /// [`Replica::raise_version`]: super::Replica::raise_version
     const VERSION: u32 = 1;
 
-    /// Executes a command. It was committed, and every replica does the same.
+    /// Executes a committed command and returns its result. Every replica must compute the same
+    /// state and reply.
     fn apply(&mut self, at: &Applying, command: Self::Command) -> Self::Reply;
 
-    /// Answers a question. It cannot change the state, so any replica may answer alone.
+    /// Evaluates a query against the current state. It runs only on the replica that serves the
+    /// read.
     fn query(&self, query: Self::Query) -> Self::Answer;
 
-    /// The version that the group must work at before this command may be proposed.
+    /// Returns the application version that the group must have reached before this command is
+    /// accepted.
     fn needs(_command: &Self::Command) -> u32 {
         1
     }
 
-    /// The same as `apply`, for a machine that depends on its host, as on a disk of its own.
+    /// Executes a committed command, for a state machine that depends on external resources such as
+    /// its own disk. The default calls `apply`.
     ///
     /// # Errors
-    /// [`HostFailure`] if the *host* cannot do it, never because of what the command says: the
-    /// machine stops here and only here, and the node must be started again.
+    /// Return a [`HostFailure`] only if the environment fails, never because of the command's
+    /// content. This replica's state machine then stops, and the node must be restarted.
     fn try_apply(
         &mut self,
         at: &Applying,
@@ -77,7 +85,8 @@ pub trait Machine {
         Ok(self.apply(at, command))
     }
 
-    /// A session has ended; whatever lives only as long as its owner goes now.
+    /// Called when a session ends, so that the state machine can release what the session owned,
+    /// such as locks.
     fn session_ended(&mut self, _at: &Applying, _session: SessionId) {}
 
     /// Whether `command` may acquire something that [`Machine::session_ended`] releases, such as a
@@ -89,14 +98,14 @@ pub trait Machine {
         true
     }
 
-    /// What the answer to `query` depends on, for watches. One that depends on everything is watched by
-    /// every command that changes anything.
+    /// Returns the keys on which the result of `query` depends, which determines when a watch on it
+    /// fires. With the default, any command that changes anything fires the watch.
     fn scope(_query: &Self::Query) -> Scope {
         Scope::Everything
     }
 
-    /// Makes a machine from the state that an older [`Machine::VERSION`] wrote, if it was written
-    /// differently then. `None` if it reads like a state of today.
+    /// Decodes a state that was serialized by an older [`Machine::VERSION`] in a different format.
+    /// Return `None` to use the current decoder.
     fn from_older(_version: u32, _state: &[u8]) -> Option<Self>
     where
         Self: Sized,
@@ -104,43 +113,44 @@ pub trait Machine {
         None
     }
 
-    /// The state as code of this older [`Machine::VERSION`] wrote it, if it can be written so.
+    /// Serializes the state in the format of the older [`Machine::VERSION`] given, if possible.
     ///
-    /// Snapshots are, while the group works at that version: nodes that still run the old code can read
-    /// them, and the new code can be taken back. With `None` they are written as this code does it, and
-    /// older code refuses them.
+    /// Snapshots use this while the group is still at that version, so that nodes with the old code
+    /// can read them and the upgrade can be rolled back. With `None`, snapshots use the current
+    /// format, which older code rejects.
     fn to_older(&self, _version: u32) -> Option<Vec<u8>> {
         None
     }
 }
 
-/// Where a command stands: the only facts beside the state that `apply` may use.
+/// The context of the command being applied. Apart from the state and the command, it is the only
+/// input that `apply` may use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Applying {
-    /// Index of its entry: unique for ever, and higher for each later one.
+    /// The log index of the command. It is unique, and higher for each later command.
     pub index: LogIndex,
-    /// Term of its entry.
+    /// The term of the command's entry.
     pub term: Term,
-    /// Replicated time in nanoseconds: how long the group has had a working leader. It never goes
-    /// back, and no outage adds to it.
+    /// The replicated time in nanoseconds: how long the group has had a working leader. It never
+    /// decreases, and does not advance during outages.
     pub now_ns: u64,
-    /// The version that the group works at.
+    /// The group's current application version.
     pub version: u32,
-    /// The session that wrote it, if one did.
+    /// The session that submitted the command, if any.
     pub session: Option<SessionId>,
     pub(super) touched: RefCell<ChangedKeys>,
 }
 
-/// What an entry changed, as far as the machine said so.
+/// The keys that the state machine has reported as changed by the current entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum ChangedKeys {
-    /// Nobody watches here.
+    /// No watches are registered on this replica, so changes are not recorded.
     #[default]
     Unwatched,
-    /// It said nothing: everything may have changed.
+    /// The state machine has reported nothing, so any key may have changed.
     Unspecified,
-    /// These keys.
+    /// Exactly these keys have changed.
     Keys(Vec<(Bytes, Cause)>),
 }
 
@@ -151,30 +161,34 @@ impl ChangedKeys {
 }
 
 impl Applying {
-    /// A place in a log, for tests of a machine alone.
+    /// Creates a context with the given log index and replicated time, for unit tests of a state
+    /// machine.
     #[must_use]
     pub fn at(index: LogIndex, now_ns: u64) -> Self {
         Self { index, now_ns, version: 1, ..Self::default() }
     }
 
-    /// The same for a command of this session.
+    /// Sets the session that submitted the command, for unit tests of a state machine.
     #[must_use]
     pub fn by(self, session: SessionId) -> Self {
         Self { session: Some(session), ..self }
     }
 
-    /// Tells that this key was written, for watches. A machine that never tells of keys is taken to
-    /// change everything with every command; one that does tells of all, or says `unchanged`.
+    /// Reports that the command wrote `key`, which fires the watches on that key.
+    ///
+    /// If a command reports no keys, every watch fires. A command that reports any key must report
+    /// all that it changes. Use [`Applying::unchanged`] if it changed none.
     pub fn wrote(&self, key: &Bytes) {
         self.touch(key, Cause::Written);
     }
 
-    /// Tells that this key was removed.
+    /// Reports that the command removed `key`, which fires the watches on that key.
     pub fn removed(&self, key: &Bytes) {
         self.touch(key, Cause::Removed);
     }
 
-    /// Tells that the command changed nothing.
+    /// Reports that the command changed nothing apart from any keys that it has reported, so that
+    /// other watches do not fire.
     pub fn unchanged(&self) {
         let mut touched = self.touched.borrow_mut();
         if *touched == ChangedKeys::Unspecified {
@@ -204,7 +218,8 @@ impl fmt::Display for SessionId {
     }
 }
 
-/// The host of a machine could not do what a command needs: a full disk, a lost connection.
+/// A description of a failure in the state machine's environment, such as a full disk or a lost
+/// connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostFailure(pub String);
 

@@ -1,4 +1,5 @@
-//! The half of a replica that holds the machine. It may live on a thread of its own.
+//! The part of a replica that owns the state machine. It can run on a different thread from the
+//! Raft node.
 
 use alloc::{boxed::Box, collections::VecDeque};
 
@@ -21,12 +22,13 @@ use crate::{
     SnapshotMeta, Term, Ticket, UnknownReason,
 };
 
-/// Work for the machine half, to be done in the order handed out.
+/// A piece of work for the [`MachineHalf`], the part of a replica that owns the state machine. Jobs
+/// must be run in the order in which they were emitted.
 pub struct Job<M: Format>(pub(super) Task<M>);
 
 impl<M: Format> Job<M> {
-    /// The output of the node that it carries out, for whoever schedules or measures such work;
-    /// `None` if it is of the layer's own. Entries are shared, not copied.
+    /// Returns the node output that this job carries out, for scheduling or measurement, or `None`
+    /// for other jobs such as reads. Entries are shared, not copied.
     #[must_use]
     pub fn output(&self) -> Option<Output> {
         Some(match &self.0 {
@@ -46,13 +48,13 @@ pub(super) enum Task<M: Format> {
     },
     Install(Box<SnapshotMeta>),
     Answer(ReadyQuery<M>),
-    /// The node leads this term and takes requests, or it does not.
+    /// Sets the term in which the node is leader and accepts requests, or `None` if it does not.
     Lead(Option<Term>),
-    /// A watch was taken back.
+    /// Cancels a watch.
     Unwatch(WatchId),
 }
 
-/// A read that may be answered.
+/// A confirmed read whose query can now be evaluated.
 pub(super) struct ReadyQuery<M: Format> {
     pub(super) ticket: ReadTicket,
     pub(super) term: Term,
@@ -62,12 +64,12 @@ pub(super) struct ReadyQuery<M: Format> {
     pub(super) watch: Option<WatchRequest>,
 }
 
-/// A watch to be armed.
+/// A watch to register together with a read.
 #[derive(Clone, Copy)]
 pub(super) enum WatchRequest {
-    /// Refused if one of its name is armed.
+    /// Fail if a watch with this id is already registered.
     New(WatchId),
-    /// In the place of the one of its name, if that is still armed.
+    /// Replace any watch with this id.
     Again(WatchId),
 }
 
@@ -78,7 +80,7 @@ impl WatchRequest {
     }
 }
 
-/// What the machine is called for.
+/// The call into the application's state machine that is in progress.
 #[derive(Clone, Copy)]
 enum Call {
     Apply(LogIndex),
@@ -86,38 +88,42 @@ enum Call {
     Capture(SnapshotId),
 }
 
-/// How far the machine is, for the protocol half.
+/// A progress report from the part of a replica that owns the state machine, to be passed to the
+/// part that owns the Raft node (`ProtocolHalf`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Report {
     pub(super) applied: LogIndex,
-    /// Where the machine stands still, and whether the entry may be to blame.
+    /// The index at which the state machine has stopped, and whether it panicked, which suggests
+    /// that the entry is at fault.
     pub(super) failed: Option<(LogIndex, bool)>,
     pub(super) version: u32,
-    /// The replicated time that it knows.
+    /// The replicated time of the last applied entry.
     pub(super) clock: u64,
-    /// How much more of it the first session has left.
+    /// The replicated time remaining until the next session expires, in nanoseconds.
     pub(super) expires_in: Option<u64>,
-    /// A snapshot that was asked for and cannot be had.
+    /// A snapshot request that could not be fulfilled.
     pub(super) lost: Option<SnapshotId>,
     /// The number of queries that have been answered or have failed since the start.
     pub(super) queries_done: u64,
-    /// See [`State::restored_at`].
+    /// Whether the first seed was chosen at random.
     pub(super) restored_at: LogIndex,
 }
 
-/// The machine, its sessions, and what they wait for.
+/// The half of a replica that owns the state machine, its sessions and its watches.
 ///
-/// Give it each [`Job`] in order; then take out the events, and the report for the other half. If
-/// the machine panics, catch it and go on calling. After a panic in a command the machine is not
-/// touched again until a snapshot replaces its state; a question is answered by `Output::ReadFailed`, and
-/// a snapshot is tried again.
+/// Pass it each [`Job`] in order. Then collect its events with [`MachineHalf::poll`], and pass
+/// [`MachineHalf::report`] to the protocol half.
+///
+/// If the state machine panics, the caller may catch the panic and keep using this value. After a
+/// panic in a command, the state machine is not called again until a snapshot replaces it. A panic
+/// in a query produces `Output::ReadFailed`, and a snapshot that panicked is retried.
 pub struct MachineHalf<M: Format> {
     state: State<M>,
     machine_id: u64,
-    /// Only a panic leaves a call here.
+    /// The call in progress. If it is still set on entry to a method, that call panicked.
     active_call: Option<Call>,
     current: Option<Apply>,
-    /// The snapshot whose image is to come, and the work behind it.
+    /// The snapshot whose data is awaited. `queue` holds the jobs that arrived meanwhile.
     loading: Option<Box<SnapshotMeta>>,
     queue: VecDeque<Task<M>>,
     /// The index of the newest snapshot that a later one replaced while its data was being loaded.
@@ -126,13 +132,13 @@ pub struct MachineHalf<M: Format> {
     stopped: Option<Stop>,
     lead: Option<Term>,
     watches: Watches,
-    /// Only if the host wants to hear of commands.
+    /// The applied commands that have not been reported yet. `None` unless reporting is enabled.
     unreported: Option<Box<UnreportedCommands>>,
     events: EventQueue<M>,
     reported: Option<Report>,
-    /// Something was done since the last report.
+    /// Whether anything has happened since the last report.
     has_changed: bool,
-    /// A snapshot that could not be captured, not reported yet.
+    /// A failed snapshot request that has not been reported yet.
     lost: Option<SnapshotId>,
 }
 
@@ -158,7 +164,7 @@ impl<M: Format> MachineHalf<M> {
         }
     }
 
-    /// Does a piece of work, or keeps it until the image before it has come.
+    /// Runs a job, or queues it if the state machine is waiting for snapshot data.
     pub fn run(&mut self, job: Job<M>) {
         self.recover();
         self.has_changed = true;
@@ -169,13 +175,14 @@ impl<M: Format> MachineHalf<M> {
         }
     }
 
-    /// The next thing that happened, in order.
+    /// Returns the next event, if any.
     pub fn poll(&mut self) -> Option<Event<M>> {
         self.recover();
         self.events.pop_front()
     }
 
-    /// What the protocol half must know now, if there is news.
+    /// Returns a progress report for the part of the replica that owns the Raft node
+    /// (`ProtocolHalf`), or `None` if nothing has changed since the last one.
     pub fn report(&mut self) -> Option<Report> {
         self.recover();
         if !core::mem::take(&mut self.has_changed) {
@@ -200,11 +207,13 @@ impl<M: Format> MachineHalf<M> {
         Some(report)
     }
 
-    /// Replaces the machine by the image of the snapshot that [`Event::Load`] named, and goes on with
-    /// what waited for it. If a newer snapshot has been requested since, the call does nothing.
+    /// Replaces the state machine with the snapshot that [`Event::Load`] requested, and then runs
+    /// the jobs that were waiting for it. If a newer snapshot has been requested since, the call
+    /// does nothing.
     ///
     /// # Errors
-    /// [`ImageError`]: the machine goes on waiting for the right image.
+    /// Returns an [`ImageError`] if `image` is not the valid data of that snapshot. The state
+    /// machine then keeps waiting for the correct data.
     pub fn install(&mut self, meta: &SnapshotMeta, image: Bytes) -> Result<(), ImageError> {
         if self.loading.as_deref() != Some(meta) {
             let is_superseded = Some(meta.index()) <= self.superseded;
@@ -217,7 +226,7 @@ impl<M: Format> MachineHalf<M> {
         Ok(())
     }
 
-    /// Does what waited for an image, or was left behind by a panic in the midst of that.
+    /// Runs the jobs that were queued during a snapshot load, or that a panic left in the queue.
     fn run_queued(&mut self) {
         while self.loading.is_none()
             && let Some(task) = self.queue.pop_front()
@@ -226,28 +235,29 @@ impl<M: Format> MachineHalf<M> {
         }
     }
 
-    /// The machine as it stands, to be looked at.
+    /// Returns the state machine for inspection.
     #[must_use]
     pub const fn machine(&self) -> &M {
         &self.state.machine
     }
 
-    /// Everything replicated as it stands, as an image: equal at equal indexes on all replicas whose
-    /// machines write equal states equally.
+    /// Captures all replicated state as snapshot data. Replicas at the same index produce identical
+    /// bytes, provided that the state machine serializes deterministically.
     ///
     /// # Errors
-    /// [`FormatError`](super::FormatError) if the state cannot be written.
+    /// Returns a [`FormatError`](super::FormatError) if the state cannot be serialized.
     pub fn image(&self) -> Result<Image<M>, super::FormatError> {
         Image::of(&self.state, self.machine_id)
     }
 
-    /// The last entry that the machine holds.
+    /// Returns the index of the last applied entry.
     #[must_use]
     pub const fn applied(&self) -> LogIndex {
         self.state.index
     }
 
-    /// Why the machine stands still, if it does. A later snapshot of the group ends that.
+    /// Returns the reason why the state machine has stopped, if it has. Installing a later snapshot
+    /// restarts it.
     #[must_use]
     pub const fn stopped(&self) -> Option<&Stop> {
         self.stopped.as_ref()
@@ -256,8 +266,8 @@ impl<M: Format> MachineHalf<M> {
     fn execute(&mut self, task: Task<M>) {
         if self.stopped.is_some() {
             match task {
-                // The group went on without this machine. Another state takes the place of the one at
-                // which it stopped, so it works again.
+                // The group has moved on without this replica. The snapshot replaces the state at
+                // which it stopped, so it can resume.
                 Task::Install(meta) if meta.size_bytes > 0 => self.request_snapshot(meta),
                 task => self.fail_task(task),
             }
@@ -304,7 +314,8 @@ impl<M: Format> MachineHalf<M> {
         self.events.push_back(event);
     }
 
-    /// Arms a watch at the very index at which its question is answered.
+    /// Registers a watch at the same index at which its query is evaluated, so that no change is
+    /// missed.
     fn arm(
         &mut self,
         arming: WatchRequest,
@@ -330,12 +341,13 @@ impl<M: Format> MachineHalf<M> {
         Ok(())
     }
 
-    /// Takes a watch back: after this it does not fire. Whether it was armed.
+    /// Cancels a watch, so that it does not fire. Returns whether it was registered.
     pub fn cancel_watch(&mut self, watch: WatchId) -> bool {
         self.watches.cancel(watch)
     }
 
-    /// Tells the host of commands from here on; see [`Replica::tell_commands`](super::Replica::tell_commands).
+    /// Enables reporting of applied commands; see
+    /// [`Replica::tell_commands`](super::Replica::tell_commands).
     pub(super) fn tell_commands(&mut self, again: usize, begun: LogPosition) {
         self.unreported = Some(Box::new(UnreportedCommands::new(again, begun)));
     }
@@ -359,7 +371,8 @@ impl<M: Format> MachineHalf<M> {
         }
     }
 
-    /// Tells whom an entry concerns beside its proposer, and before him.
+    /// Emits the watch and session events caused by the entry at `index`. They precede the response
+    /// to the entry's proposer.
     fn notify_watchers(&mut self, index: LogIndex) {
         let effects = &mut self.state.effects;
         let (touched, ended) = (effects.touched.take(), core::mem::take(&mut effects.ended));
@@ -384,7 +397,7 @@ impl<M: Format> MachineHalf<M> {
         let mut stopped = None;
         let is_plain = !skipped && self.unreported.is_none();
         let mut at = Applying::default();
-        // For whoever waits, should the machine panic.
+        // Keep the batch, so that its proposals can be ended if the state machine panics.
         self.current = Some(apply);
         for entry in entries.iter() {
             let index = entry.position.index;
@@ -441,13 +454,13 @@ impl<M: Format> MachineHalf<M> {
         }
     }
 
-    /// A panic got out of the machine.
+    /// Cleans up after `call` panicked.
     #[cold]
     fn panicked(&mut self, call: Call) {
         self.has_changed = true;
         match call {
             Call::Apply(index) => {
-                // Also if it panicked only over writing its reply.
+                // Treat the entry as not applied, even if only the encoding of its reply panicked.
                 self.state.index = LogIndex(index.0.saturating_sub(1));
                 self.stop(Stop::Panicked { index });
             }
@@ -471,8 +484,8 @@ impl<M: Format> MachineHalf<M> {
         }
     }
 
-    /// A newer snapshot covers all commands that wait for an older one, and reads may be answered
-    /// from it.
+    /// Switches to a newer snapshot while an older one is still awaited. The queued commands are
+    /// dropped because it covers them, and the queued reads are served from it.
     fn install_newer(&mut self, meta: Box<SnapshotMeta>) {
         let (reads, rest) = core::mem::take(&mut self.queue)
             .into_iter()
@@ -483,7 +496,7 @@ impl<M: Format> MachineHalf<M> {
         self.request_snapshot(meta);
     }
 
-    /// Whoever waits for this will not hear it from here.
+    /// Abandons `task`, reporting a failure or an unknown outcome to any caller that waits for it.
     fn fail_task(&mut self, task: Task<M>) {
         let output = match task {
             Task::Apply(Apply { entries, first_ticket: Some(first), .. }) => {
@@ -512,8 +525,8 @@ impl<M: Format> MachineHalf<M> {
     }
 
     fn request_snapshot(&mut self, meta: Box<SnapshotMeta>) {
-        // A group that was founded without data begins with the machine as it was given, and a
-        // witness has none.
+        // No data needs loading for a witness, or for a group bootstrapped without data, which
+        // starts from the initial state machine.
         if meta.lacks_data() || meta.size_bytes == 0 && self.state.index == LogIndex::ZERO {
             self.state.begin_at(&meta);
             return;

@@ -1,7 +1,10 @@
-//! The layer that applications use: machines of your own, with writes that happen once.
+//! Replicated state machines with typed commands, snapshots and exactly-once writes.
 //!
-//! A [`Machine`] is a value with commands and queries. A [`Replica`] is a node that runs it: typed
-//! from the proposal to the reply, with snapshots, restarts and sessions seen to.
+//! Implement [`Machine`] for your application's state, and run it in a [`Replica`]. A replica wraps
+//! a Raft node, applies committed commands, serves reads, takes snapshots and manages client
+//! sessions. The driver still performs the I/O.
+//!
+//! # Example
 //!
 //! ```
 //! use raft_core::rsm::{Applying, Event, Machine, Plain, Replica, Response};
@@ -37,13 +40,13 @@
 //! let mut replica = Replica::boot(Options::default(), boot, machine, None, Instant(0))?;
 //! let mut reply = None;
 //! while reply.is_none() {
-//!     let now = replica.deadline().unwrap_or_default(); // really: wait for it, or for a message
+//!     let now = replica.deadline().unwrap_or_default(); // a real driver waits for this or a message
 //!     replica.step(now, Input::Tick)?;
 //!     let _refused_until_it_leads = replica.propose(now, 5);
 //!     while let Some(event) = replica.poll() {
 //!         match event {
 //!             Event::Output(Output::Persist(write)) => {
-//!                 replica.step(now, Input::Persisted(write.ack))?; // really: when it is durable
+//!                 replica.step(now, Input::Persisted(write.ack))?; // a real driver syncs first
 //!             }
 //!             Event::Written { response: Response::Reply(total), .. } => reply = Some(total),
 //!             _ => {}
@@ -56,22 +59,26 @@
 //!
 //! # Sessions
 //!
-//! A write whose answer is lost may have happened. In a session it can be repeated: it runs once, and
-//! whoever repeats it is told the first reply, by whatever leader. [`Write::Open`] begins a session;
-//! [`Write::InSession`] numbers its commands. It ends when nothing was heard of it for its time to
-//! live, counted while the group has a working leader.
+//! A client that gets no response cannot know whether its write took effect. Within a session it
+//! can safely retry: the command runs once, and any leader responds to a retry with the cached
+//! reply. [`Write::Open`] starts a session, and [`Write::InSession`] submits commands with serial
+//! numbers. A session expires if it is idle for its time to live, counting only time during which
+//! the group has a working leader.
 //!
 //! # Snapshots and restarts
 //!
-//! [`Event::Save`] brings the [`Image`] of everything replicated, to be kept as a snapshot's data.
-//! [`Replica::boot`] wants the newest back, and refuses to start from a snapshot without it.
+//! [`Event::Save`] delivers an [`Image`] of all replicated state, which the driver stores as the
+//! snapshot's data. Pass the newest snapshot's data to [`Replica::boot`], which fails without it.
 //!
 //! # Upgrades
 //!
-//! Raise [`Machine::VERSION`] with each release that does something older code cannot. Start it on all
-//! nodes, one by one; then let the group work at it by [`Replica::raise_version`]. Until then
-//! [`Applying::version`] is the old one, and commands that [`Machine::needs`] more are refused. A node
-//! that meets a newer version than its own stops and says so.
+//! 1. Increase [`Machine::VERSION`] in a release that does something that older code cannot.
+//! 2. Deploy that release to all nodes, one at a time.
+//! 3. Call [`Replica::raise_version`].
+//!
+//! Until the last step, [`Applying::version`] is the old version, and commands for which
+//! [`Machine::needs`] returns a higher one are rejected. A node whose code is older than the
+//! group's version stops its state machine with [`Stop::NewerVersion`].
 
 mod codec;
 mod error;

@@ -1,7 +1,8 @@
-//! A sorted map that is copied in no time.
+//! A sorted copy-on-write map for cheap snapshots.
 //!
-//! Entries stand in pages, and a copy shares them all. Only a page that is written afterwards is
-//! copied, so a snapshot holds up its machine by one count for each page, not by each entry.
+//! Entries are stored in reference-counted pages that a clone shares. A page is copied only when it
+//! is modified, so taking a snapshot costs one reference count per page instead of a copy of every
+//! entry.
 
 use alloc::{
     sync::Arc,
@@ -13,18 +14,18 @@ use bytes::Bytes;
 use super::codec::{Codec, Reader};
 use crate::wire::CursorError;
 
-/// Entries in a full page: an insertion moves half of them, and one in half as many moves the list of
-/// pages, which must stay short for that.
+/// The maximum number of entries per page. An insertion shifts about half a page, and about one
+/// insertion in 64 shifts the list of pages, so pages must be large enough to keep that list short.
 const PAGE: usize = 128;
-/// A piece of a captured map is at least so long, but for the last.
+/// The minimum size in bytes of each serialized piece of a captured map, except the last.
 const PIECE_BYTES: usize = 64 << 10;
 
 type Page<K, V> = Arc<Vec<(K, V)>>;
 
-/// A sorted map in shared pages. No page is empty.
+/// A sorted map stored in shared, non-empty pages.
 #[derive(Clone, Debug)]
 pub(super) struct Pages<K, V> {
-    /// Each with its first key.
+    /// The pages in key order, each with its first key.
     pages: Vec<(K, Page<K, V>)>,
     len: u64,
 }
@@ -40,7 +41,8 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         self.len
     }
 
-    /// The page that holds `key` if any does, and its place there.
+    /// Returns the index of the page where `key` belongs, and the result of a binary search within
+    /// that page.
     fn find(&self, key: &K) -> (usize, Result<usize, usize>) {
         let page = self.pages.partition_point(|(first, _)| first <= key).saturating_sub(1);
         let place = self
@@ -55,7 +57,7 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         self.pages.get(page)?.1.get(place.ok()?).map(|(_, value)| value)
     }
 
-    /// The value, to be changed. Copies its page if a copy of the map shares it.
+    /// Returns the value of `key` for modification, first copying its page if that is shared.
     pub(super) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let (page, place) = self.find(key);
         let place = place.ok()?;
@@ -67,7 +69,8 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         self.replace(key, |_| value);
     }
 
-    /// Writes what `make` makes of the old value, and returns that. The key is looked up once.
+    /// Sets `key` to the value that `make` computes from the old one, and returns the old value.
+    /// The key is looked up only once.
     pub(super) fn replace(&mut self, key: K, make: impl FnOnce(Option<&V>) -> V) -> Option<V> {
         let (at, place) = self.find(&key);
         let Some((first, page)) = self.pages.get_mut(at) else {
@@ -81,7 +84,7 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
             Ok(place) => {
                 let (name, old) = entries.get_mut(place)?;
                 let new = make(Some(old));
-                // The old one may share its memory with the old value.
+                // Replace the key too, because the old key may share a buffer with the old value.
                 if place == 0 {
                     *first = key.clone();
                 }
@@ -96,7 +99,7 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         entries.insert(place, (key, make(None)));
         self.len = self.len.saturating_add(1);
         if entries.len() > PAGE {
-            // What grows at its end leaves full pages behind.
+            // When appending at the end, split so that the old page stays full.
             let cut = if place >= PAGE { PAGE } else { PAGE / 2 };
             let upper = entries.split_off(cut);
             if let Some((first, _)) = upper.first() {
@@ -122,8 +125,8 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         Some(value)
     }
 
-    /// Joins a page with the next if both together are half full: what is removed bit by bit leaves
-    /// no trail of small pages.
+    /// Merges the page at `at` with the next one if together they fill at most half a page, so that
+    /// deletions do not leave many small pages.
     fn join(&mut self, at: usize) {
         let next = at.saturating_add(1);
         let len = |at: usize| self.pages.get(at).map(|(_, page)| page.len());
@@ -137,7 +140,7 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         }
     }
 
-    /// How many keys are below this one.
+    /// Returns the number of keys less than `key`.
     pub(super) fn rank(&self, key: &K) -> usize {
         let (page, place) = self.find(key);
         let (Ok(place) | Err(place)) = place;
@@ -145,7 +148,7 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         before.fold(place, usize::saturating_add)
     }
 
-    /// All entries from `from` on, ascending.
+    /// Iterates over the entries with keys from `from` onwards, in ascending order.
     pub(super) fn range_from(&self, from: &K) -> impl Iterator<Item = (&K, &V)> {
         let (at, place) = self.find(from);
         let (Ok(skip) | Err(skip)) = place;
@@ -153,20 +156,21 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         pages.iter().flat_map(|(_, page)| page.iter()).skip(skip).map(|(key, value)| (key, value))
     }
 
-    /// All entries, ascending.
+    /// Iterates over all entries in ascending order of key.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.pages.iter().flat_map(|(_, page)| page.iter()).map(|(key, value)| (key, value))
     }
 }
 
 impl<K: Codec + Ord + Clone, V: Codec + Clone> Pages<K, V> {
-    /// The map as it stands, to be written behind `head` while the map goes on.
+    /// Captures the map's current contents, to be serialized after the prefix `head` while the map
+    /// keeps changing.
     pub(super) fn capture(&self, mut head: Vec<u8>) -> Captured<K, V> {
         self.len.write(&mut head);
         Captured { head, pages: self.pages.clone().into_iter() }
     }
 
-    /// Reads what was captured, behind the head.
+    /// Decodes a captured map from the rest of the input. The caller must have consumed the prefix.
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, CursorError> {
         let mut map = Self::default();
         for _ in 0..from.read::<u64>()? {
@@ -181,7 +185,7 @@ impl<K: Codec + Ord + Clone, V: Codec + Clone> Pages<K, V> {
     }
 }
 
-/// A captured map, written in pieces.
+/// A point-in-time copy of a map, which yields its serialized form in pieces.
 pub struct Captured<K, V> {
     head: Vec<u8>,
     pages: vec::IntoIter<(K, Page<K, V>)>,
@@ -216,7 +220,7 @@ mod tests {
         let (mut map, mut model) = (Pages::default(), BTreeMap::new());
         let mut copies = Vec::new();
         for step in 0..20_000_u64 {
-            // Grows, shrinks, grows.
+            // Alternate between phases in which the map grows and shrinks.
             let key = mix(1, step) % 3_000;
             if mix(2, step) % 10 < if step / 5_000 % 2 == 0 { 8 } else { 2 } {
                 map.insert(key, step);

@@ -1,4 +1,5 @@
-//! The half of a replica that holds the node. Whatever the machine does, it goes on.
+//! The protocol half of a replica, which owns the Raft node and keeps running however slow the
+//! state machine is.
 
 use alloc::{
     collections::{BTreeMap, VecDeque},
@@ -28,37 +29,39 @@ use crate::{
 /// An id that no session has, because no entry has index 0.
 const NO_SESSION: SessionId = SessionId(0);
 
-/// What the protocol half hands out.
+/// A piece of work emitted by [`ProtocolHalf`], the part of a replica that owns the Raft node.
 pub enum Work<M: Format> {
-    /// For the host, as [`Event::Output`](super::Event::Output).
+    /// A node output for the driver, to be handled like [`Event::Output`](super::Event::Output).
     Output(Output),
-    /// For the machine half, in order.
+    /// A job to pass, in order, to the part of the replica that owns the state machine
+    /// (`MachineHalf`).
     Job(Job<M>),
 }
 
-/// Why a write was refused. Definite: nothing was appended, now or later.
+/// The error returned when a replica rejects a write. Nothing was appended, and the write will
+/// never take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WriteError {
-    /// The node does not take it now.
+    /// The Raft node rejected the proposal.
     Node(ProposeError),
-    /// The command cannot be written.
+    /// The command could not be encoded.
     Format(FormatError),
-    /// The group does not work at the version that the command needs, or this code does not know the
-    /// one that it is to be raised to.
+    /// The command needs a higher application version than the group's, or the version to raise the
+    /// group to is higher than this code supports.
     Version {
-        /// What is needed.
+        /// The application version required.
         needs: u32,
-        /// The group's version, or this code's.
+        /// The group's version or, when raising the version, this code's.
         version: u32,
     },
-    /// The node has just come to lead: its machine does not know yet whether the group works at the
-    /// version that the command needs. Ask again soon.
+    /// The node has only just become leader, and does not know yet whether the group has reached
+    /// the version that the command needs. Retry shortly.
     VersionUnknown {
-        /// What is needed.
+        /// The application version required.
         needs: u32,
     },
-    /// The limits contradict each other.
+    /// The new session limits are invalid.
     Limits(LimitsError),
 }
 
@@ -92,31 +95,41 @@ impl fmt::Display for WriteError {
 
 impl core::error::Error for WriteError {}
 
-/// The node, and who waits for the machine.
+/// The half of a replica that owns the Raft node and the queries of pending reads. Obtain it from
+/// `Replica::split`.
+///
+/// Pass each [`Work::Job`] that it emits to the state machine half, and pass that half's reports to
+/// [`ProtocolHalf::report`].
 pub struct ProtocolHalf<M: Format> {
     pub(super) node: RecordedNode,
     queries: BTreeMap<ReadTicket, (M::Query, Option<WatchRequest>)>,
-    /// The number of queries passed to the machine half, and of those that it has completed.
+    /// The number of queries passed to the state machine. `queries_done` counts those that it has
+    /// completed.
     queries_sent: u64,
     queries_done: u64,
     /// Sessions up to this index were opened in the cluster that this one was restored from.
     restored_at: LogIndex,
-    /// Watches that were taken back, for the machine half.
+    /// The cancelled watches that have yet to be reported to the part of the replica that owns the
+    /// state machine.
     cancelled: VecDeque<WatchId>,
-    /// The term in which the machine half may arm watches, as it was last told.
+    /// The term as leader that was last reported to the part of the replica that owns the state
+    /// machine. Watches may be registered in that term.
     lead: Option<Term>,
     applied: LogIndex,
     version: u32,
-    /// When to append an entry that only carries the time, so that sessions end in an idle group.
+    /// When to append a clock entry, which only advances replicated time so that sessions expire in
+    /// an idle group.
     clock_at: Option<Instant>,
-    /// From what that was worked out.
+    /// The replicated time and next session expiry from which `clock_at` was computed.
     expiry: (u64, Option<u64>),
-    /// The newest such entry; another one waits until it is applied, or the term is over.
+    /// The position of the latest clock entry. No other is appended until it is applied or the term
+    /// ends.
     clock_entry: Option<LogPosition>,
-    /// While it may not lead because its machine failed: whether the operator lets it otherwise.
+    /// While the node is ineligible to lead because its state machine has failed, the `can_lead`
+    /// value to restore afterwards.
     saved_can_lead: Option<bool>,
     now: Instant,
-    /// Where payloads are put together, so that each is allocated once and in its size.
+    /// A reusable encoding buffer, so that each payload needs one allocation of the exact size.
     scratch: Vec<u8>,
 }
 
@@ -143,34 +156,35 @@ impl<M: Format> ProtocolHalf<M> {
         }
     }
 
-    /// The node, to be asked.
+    /// Returns the Raft node for inspection.
     #[must_use]
     pub const fn node(&self) -> &Node {
         self.node.node()
     }
 
-    /// Keeps a list of all that reaches the node from now on, or no longer does.
+    /// Starts or stops recording the node's steps and polls for replay.
     pub fn record(&mut self, on: bool) {
         self.node.record(on);
     }
 
-    /// What reached the node since the last call, in its order. Ask often: it is kept in memory.
+    /// Returns the steps and polls recorded since the last call, in order. Call this regularly,
+    /// because they accumulate in memory.
     pub fn take_recorded(&mut self) -> Vec<Happened> {
         self.node.take_recorded()
     }
 
-    /// The version of the application that the group works at, as far as the machine is here.
+    /// Returns the group's application version as of this replica's applied index.
     #[must_use]
     pub const fn version(&self) -> u32 {
         self.version
     }
 
-    /// As [`Node::step`]. Writes go by [`ProtocolHalf::write`], and what the machine did by
-    /// [`ProtocolHalf::report`].
+    /// Passes an input to the node, like [`Node::step`]. Use [`ProtocolHalf::write`] for proposals
+    /// and [`ProtocolHalf::report`] for the state machine's progress.
     ///
     /// # Errors
-    /// [`Rejected`], as the node says; `Malformed` for a raw proposal and for a report that the
-    /// machine half did not make.
+    /// Returns the node's [`Rejected`] error, or `Malformed` for a raw proposal or for apply
+    /// progress that the state machine half has not reported.
     pub fn step(&mut self, now: Instant, input: Input) -> Result<Accepted, Rejected> {
         self.now = self.now.max(now);
         match input {
@@ -179,7 +193,7 @@ impl<M: Format> ProtocolHalf<M> {
             }
             Input::Applied(upto) if upto > self.applied => return Err(Rejected::Malformed),
             Input::Tick => self.tick_clock(now),
-            // It holds once the machine works again.
+            // Defer `can_lead` until the state machine works again.
             Input::SetEligibility { priority, can_lead } if self.saved_can_lead.is_some() => {
                 let input = Input::SetEligibility { priority, can_lead: false };
                 let accepted = self.node.step(now, input)?;
@@ -191,19 +205,19 @@ impl<M: Format> ProtocolHalf<M> {
         self.node.step(now, input)
     }
 
-    /// As [`Node::take_settled`].
+    /// Returns and clears the changes made by polling, like [`Node::take_settled`].
     pub fn take_settled(&mut self) -> Accepted {
         self.node.take_settled()
     }
 
-    /// When to call again with a tick.
+    /// Returns when to send the next `Input::Tick`.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let clock_at = self.clock_at.filter(|_| self.node.role() == Role::Leader);
         self.node.deadline().into_iter().chain(clock_at).min()
     }
 
-    /// The next piece of work.
+    /// Returns the next output or job, or `None` if there is none until the next input.
     pub fn poll(&mut self) -> Option<Work<M>> {
         let serving = self.serving();
         if serving != self.lead {
@@ -237,17 +251,19 @@ impl<M: Format> ProtocolHalf<M> {
         Some(Work::Job(Job(task)))
     }
 
-    /// Takes in how far the machine half is.
+    /// Processes a progress report from the part of the replica that owns the state machine
+    /// (`MachineHalf`).
     pub fn report(&mut self, now: Instant, report: Report) {
         self.now = self.now.max(now);
         self.version = report.version;
         (self.queries_done, self.restored_at) = (report.queries_done, report.restored_at);
         if report.applied > self.applied {
             self.applied = report.applied;
-            // Refused only by a node that has halted.
+            // Only a halted node rejects this.
             let _halted = self.node.step(self.now, Input::Applied(report.applied));
         }
-        // Not at every report: a read through the log moves no time, and must not put this off.
+        // Reset the timer only if the expiry changed. A read through the log does not advance the
+        // state machine's clock, and must not postpone session expiry.
         let expiry = (report.clock, report.expires_in);
         if expiry != self.expiry {
             self.expiry = expiry;
@@ -259,11 +275,12 @@ impl<M: Format> ProtocolHalf<M> {
         }
         match report.failed {
             Some((index, poison)) if self.node.apply_halted().is_none() => {
-                // Of a machine that is about to be replaced: no word about the snapshot.
+                // Do not report the failure during a snapshot install, where the node could mistake
+                // it for a failed install.
                 if !self.node.is_installing() {
                     let _halted = self.node.step(self.now, Input::ApplyFailed(index));
                 }
-                // Others can go on with this entry: let them lead.
+                // The failure is local to this replica, so leave leadership to the others.
                 if !poison && self.saved_can_lead.is_none() {
                     self.saved_can_lead = Some(self.node.options().can_lead);
                     self.set_can_lead(false);
@@ -294,18 +311,21 @@ impl<M: Format> ProtocolHalf<M> {
         let _halted = self.node.step(self.now, Input::SetEligibility { priority, can_lead });
     }
 
-    /// Proposes a write. Its ticket comes back with [`Event::Written`](super::Event::Written), or
-    /// with an `Output::Outcome` that says why not.
+    /// Proposes a write. The returned ticket later appears in
+    /// [`Event::Written`](super::Event::Written) if the write is applied, or otherwise in an
+    /// `Output::Outcome`.
     ///
     /// # Errors
-    /// [`WriteError`]: definite, nothing was appended.
+    /// Returns a [`WriteError`] if the write is invalid or the node rejects it. Nothing was
+    /// appended.
     pub fn write(&mut self, now: Instant, write: &Write<M::Command>) -> Result<Ticket, WriteError> {
         let payload = self.encode(write)?;
         self.now = self.now.max(now);
         Ok(self.node.propose(now, payload)?)
     }
 
-    /// Proposes an entry that rejects the write with this serial, unless that write has already run.
+    /// Proposes an entry that rejects the session's write with the given sequence number, unless
+    /// that write has already run.
     pub(crate) fn write_tombstone(
         &mut self,
         now: Instant,
@@ -329,10 +349,12 @@ impl<M: Format> ProtocolHalf<M> {
         session.0 <= self.restored_at.0
     }
 
-    /// The same with a priority, a deadline or a label; the payload of `how` is left out.
+    /// Proposes `write` like [`ProtocolHalf::write`], using the priority, deadline and label of
+    /// `how`. `how.payload` is ignored.
     ///
     /// # Errors
-    /// [`WriteError`]: definite, nothing was appended or kept.
+    /// Returns a [`WriteError`] if the write is invalid or the node rejects it. Nothing was
+    /// appended or queued.
     pub fn write_with(
         &mut self,
         now: Instant,
@@ -344,10 +366,11 @@ impl<M: Format> ProtocolHalf<M> {
         Ok(self.node.propose_with(now, Proposal { payload, ..how })?)
     }
 
-    /// Asks the machine, and arms a watch on what the answer depends on if one is given.
+    /// Requests a read that evaluates `query` at the level given by `how`. If `watch` is given,
+    /// also registers a watch on the keys that the result depends on.
     ///
     /// # Errors
-    /// [`ReadError`], as the node says.
+    /// Returns a [`ReadError`] if the node rejects the read.
     pub fn read(
         &mut self,
         now: Instant,
@@ -358,8 +381,8 @@ impl<M: Format> ProtocolHalf<M> {
         self.ask(now, how, query, watch.map(WatchRequest::New))
     }
 
-    /// The same for a watch that may be armed already, since its answer was lost or the question came
-    /// twice: it goes on without a gap.
+    /// Requests a linearizable read that registers `watch`, replacing any existing registration
+    /// without missing a change. Used for retried or duplicated watch requests.
     pub(crate) fn watch_again(
         &mut self,
         now: Instant,
@@ -377,7 +400,8 @@ impl<M: Format> ProtocolHalf<M> {
         watch: Option<WatchRequest>,
     ) -> Result<ReadTicket, ReadError> {
         self.now = self.now.max(now);
-        // The node stops counting a read once it is ready, but it may then wait for the machine half.
+        // The node stops counting a read once it is ready, but the read may then still wait for the
+        // state machine.
         let in_machine = self.queries_sent.saturating_sub(self.queries_done);
         let pending = in_machine.saturating_add(self.queries.len() as u64);
         if in_machine > 0 && pending >= self.node.options().reads_max.into() {
@@ -388,7 +412,8 @@ impl<M: Format> ProtocolHalf<M> {
         Ok(ticket)
     }
 
-    /// Takes a watch back, by a job for the machine half.
+    /// Cancels a watch asynchronously, by queueing a job for the part of the replica that owns the
+    /// state machine.
     pub fn cancel_watch(&mut self, watch: WatchId) {
         // The job overtakes reads that are not ready yet, so those must not arm the watch later.
         for (_, arming) in self.queries.values_mut() {
@@ -397,7 +422,7 @@ impl<M: Format> ProtocolHalf<M> {
         self.cancelled.push_back(watch);
     }
 
-    /// The term in which this node leads and takes requests.
+    /// Returns the current term if this node is the leader and is not transferring leadership.
     fn serving(&self) -> Option<Term> {
         let node = &self.node;
         let leads = node.role() == Role::Leader && node.transfer_status().is_none();
@@ -416,7 +441,7 @@ impl<M: Format> ProtocolHalf<M> {
             }
             Write::SetLimits(limits) => {
                 limits.check().map_err(WriteError::Limits)?;
-                // Replicas may differ in their options, so only the leader judges this.
+                // Only the leader checks this, because replicas may have different options.
                 if limits.ttl_min_ns <= self.node.options().election_max_ns {
                     let refusal = self.node.refusal().map(WriteError::Node);
                     return Err(refusal.unwrap_or(WriteError::Limits(LimitsError::Election)));
@@ -434,8 +459,9 @@ impl<M: Format> ProtocolHalf<M> {
         }
     }
 
-    /// Only a leader speaks for its group, and only once its machine has come to an entry of its own
-    /// term: below that the version may have been raised.
+    /// Returns the error for an unsupported version. It is definite only on a leader that has
+    /// applied an entry of its own term, because an earlier unapplied entry may have raised the
+    /// version.
     #[cold]
     fn version_error(&self, needs: u32, version: u32) -> WriteError {
         let node = &self.node;
@@ -448,10 +474,12 @@ impl<M: Format> ProtocolHalf<M> {
         }
     }
 
-    /// Appends the time if a session may be over and nothing else says so.
+    /// Appends a clock entry if a session may have expired and no other entry has advanced
+    /// replicated time.
     fn tick_clock(&mut self, now: Instant) {
         if self.node.role() == Role::Leader && self.clock_at.is_some_and(|at| at <= now) {
-            // The machine says when it is due again. If the entry is refused or lost, so long.
+            // The next report normally resets this timer. Until then, it retries an entry that was
+            // rejected or lost.
             let again_after = self.node.options().election_max_ns;
             self.clock_at = Some(now.plus(again_after));
             let open = |at: LogPosition| at.term == self.node.term() && at.index > self.applied;
@@ -463,8 +491,8 @@ impl<M: Format> ProtocolHalf<M> {
     }
 }
 
-/// A payload beside its own count of references: `Bytes` allocates a second time for that when it is
-/// first shared, and every entry is.
+/// A short payload stored in the same allocation as its reference count. A plain `Bytes` would
+/// allocate again when first shared, which happens to every entry.
 struct SmallPayload {
     length: u8,
     bytes: [u8; Self::BYTES_MAX],
@@ -473,13 +501,14 @@ struct SmallPayload {
 impl SmallPayload {
     const BYTES_MAX: usize = 39;
 
-    /// The payload that stands in `scratch`, which is free again afterwards.
+    /// Copies the contents of `scratch` into a new payload. The buffer can be reused afterwards.
     fn payload(scratch: &mut Vec<u8>) -> Bytes {
         let length = scratch.len();
         if length > Self::BYTES_MAX {
             return Bytes::copy_from_slice(scratch);
         }
-        // Copies of one known size are moves, and any other is a call.
+        // Pad to a fixed size, because a fixed-size copy is inlined and a variable-size one calls
+        // `memcpy`.
         scratch.extend_from_slice(&[0; Self::BYTES_MAX]);
         let bytes = scratch.first_chunk().copied().unwrap_or([0; Self::BYTES_MAX]);
         Bytes::from_owner(Self { length: u8::try_from(length).unwrap_or_default(), bytes })
@@ -492,20 +521,20 @@ impl AsRef<[u8]> for SmallPayload {
     }
 }
 
-/// What an operator asks of the node, as of a whole [`Replica`](super::Replica).
+/// Operator requests, as on a whole [`Replica`](super::Replica).
 impl<M: Format> ProtocolHalf<M> {
-    /// As [`Node::change`].
+    /// Requests a change of membership or settings, like [`Node::change`].
     ///
     /// # Errors
-    /// [`ChangeError`]: definite, nothing was appended.
+    /// Returns a [`ChangeError`] if the node rejects the change. Nothing was appended.
     pub fn change(&mut self, now: Instant, change: ConfigChange) -> Result<Change, ChangeError> {
         self.node.change(now, change)
     }
 
-    /// As [`Node::transfer`].
+    /// Starts a leadership transfer, like [`Node::transfer`].
     ///
     /// # Errors
-    /// [`TransferError`]: definite, nothing was begun.
+    /// Returns a [`TransferError`] if the transfer is not possible now.
     pub fn transfer(
         &mut self,
         now: Instant,
@@ -514,10 +543,10 @@ impl<M: Format> ProtocolHalf<M> {
         self.node.transfer(now, request)
     }
 
-    /// As [`Node::bootstrap`].
+    /// Bootstraps a new group, like [`Node::bootstrap`].
     ///
     /// # Errors
-    /// [`BootstrapError`]: nothing was changed.
+    /// Returns a [`BootstrapError`] if the disk is not empty or the arguments are invalid.
     pub fn bootstrap(
         &mut self,
         now: Instant,
@@ -526,10 +555,10 @@ impl<M: Format> ProtocolHalf<M> {
         self.node.bootstrap(now, bootstrap)
     }
 
-    /// As [`Node::take_snapshot`].
+    /// Requests a snapshot, like [`Node::take_snapshot`].
     ///
     /// # Errors
-    /// [`TakeSnapshotError`]: definite, nothing was begun.
+    /// Returns a [`TakeSnapshotError`] if no snapshot can be taken now.
     pub fn take_snapshot(&mut self, now: Instant) -> Result<(), TakeSnapshotError> {
         self.node.take_snapshot(now)
     }

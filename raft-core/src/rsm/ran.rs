@@ -1,8 +1,8 @@
-//! Commands that ran, for a host that acts on them: told by whoever leads.
+//! Reporting of applied commands on the leader, for applications with external side effects.
 //!
-//! A leader may fail before its host has heard of a command, when the others have run it already. So
-//! each node keeps the newest ones, and tells them should it come to lead. What it told once it never
-//! tells again in one boot.
+//! A leader may crash before reporting a command that its followers have already applied. Each
+//! follower therefore keeps its latest commands, and reports them if it becomes leader. A node
+//! reports each command at most once per boot.
 
 use alloc::{collections::VecDeque, vec::Vec};
 
@@ -16,18 +16,19 @@ use super::{
 };
 use crate::{LogIndex, LogPosition, Term};
 
-/// A command that ran, told where the group is led.
+/// An applied command, as reported on the leader by `Event::Ran`.
 #[non_exhaustive]
 pub struct Ran<M: Format> {
-    /// The term in which this node leads.
+    /// The term in which the reporting node is leader.
     pub term: Term,
-    /// The command's entry: unique for ever, so act once on each.
+    /// The log index of the command. It is the same on every node, so use it to deduplicate side
+    /// effects.
     pub index: LogIndex,
-    /// The session that wrote it, if one did.
+    /// The session that submitted the command, if any.
     pub session: Option<SessionId>,
-    /// The command.
+    /// The command that was applied.
     pub command: M::Command,
-    /// What its proposer is told.
+    /// The command's result.
     pub reply: M::Reply,
 }
 
@@ -37,13 +38,13 @@ struct AppliedCommand {
     reply: Bytes,
 }
 
-/// Commands that this node has run and not told.
+/// The commands that this node has applied but not yet reported.
 pub(super) struct UnreportedCommands {
     commands: VecDeque<AppliedCommand>,
-    /// Most that are kept while another node leads.
+    /// The maximum number of commands kept while this node is not the leader.
     capacity: usize,
-    /// The log went so far when this began: what is in it was told, or is told by nobody. What a later
-    /// leader put in the place of it is new.
+    /// The end of the log when reporting was enabled. Entries up to there are not reported, unless
+    /// a later leader has replaced them.
     log_end_at_start: LogPosition,
 }
 
@@ -52,7 +53,8 @@ impl UnreportedCommands {
         Self { commands: VecDeque::new(), capacity, log_end_at_start }
     }
 
-    /// An entry's command ran, and this is its reply. One whose reply cannot be written is not told.
+    /// Records an applied command and its reply for reporting. A command whose reply cannot be
+    /// encoded is dropped.
     pub(super) fn keep<M: Format>(
         &mut self,
         at: LogPosition,
@@ -76,7 +78,7 @@ impl UnreportedCommands {
         }
     }
 
-    /// The next one to tell in this term.
+    /// Removes and decodes the next command to report as leader of `term`.
     pub(super) fn next<M: Format>(&mut self, term: Term) -> Option<Ran<M>> {
         loop {
             let AppliedCommand { index, payload, reply } = self.commands.pop_front()?;

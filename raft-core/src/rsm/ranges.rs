@@ -1,7 +1,7 @@
-//! Watched ranges of keys, found by a key that they cover.
+//! An interval tree that finds the watched key ranges that contain a given key.
 //!
-//! A balanced tree by first keys (an AA tree), in which each node also says how far the ranges below it
-//! reach: a search passes over all that end before the key, however many they are.
+//! It is an AA tree ordered by the start of each range. Every node also stores the greatest range
+//! end in its subtree, so a search skips all subtrees that end before the key.
 
 use alloc::{boxed::Box, vec::Vec};
 
@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::watch::WatchId;
 
-/// Where a range ends.
+/// The exclusive upper bound of a range, which may be unbounded.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum End {
     Below(Bytes),
@@ -29,7 +29,7 @@ impl End {
     }
 }
 
-/// Ranges, each with the watch on it.
+/// A set of key ranges, each belonging to a watch.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ranges(Branch);
 
@@ -40,7 +40,7 @@ struct Fork {
     from: Bytes,
     watch: WatchId,
     to: End,
-    /// The farthest end in this branch.
+    /// The greatest range end in this subtree.
     reach: End,
     level: u8,
     lower: Branch,
@@ -59,7 +59,7 @@ impl Ranges {
         self.0 = remove(self.0.take(), (from, watch));
     }
 
-    /// The watches on ranges in which `key` lies.
+    /// Returns the watches whose range contains `key`.
     pub(super) fn covering(&self, key: &Bytes) -> Vec<WatchId> {
         let mut found = Vec::new();
         search(&self.0, key, &mut found);
@@ -87,14 +87,14 @@ impl Fork {
         (&self.from, self.watch)
     }
 
-    /// Its branches were changed.
+    /// Recomputes the greatest range end after the children have changed.
     fn measure(&mut self) {
         let below = [&self.lower, &self.upper].into_iter().flatten().map(|node| &node.reach);
         self.reach = below.fold(&self.to, Ord::max).clone();
     }
 }
 
-/// A lower node of the same level goes to the top.
+/// Performs the AA tree's skew: rotates right if the left child has the same level.
 fn skew(mut node: Box<Fork>) -> Box<Fork> {
     if level(&node.lower) != node.level {
         return node;
@@ -107,7 +107,8 @@ fn skew(mut node: Box<Fork>) -> Box<Fork> {
     top
 }
 
-/// Of three nodes of one level the middle one goes to the top.
+/// Performs the AA tree's split: rotates left if two consecutive right children have the same
+/// level.
 fn split(mut node: Box<Fork>) -> Box<Fork> {
     if node.upper.as_ref().map_or(0, |upper| level(&upper.upper)) != node.level {
         return node;
@@ -136,7 +137,7 @@ fn remove(branch: Branch, name: (&Bytes, WatchId)) -> Branch {
     } else if name > node.name() {
         node.upper = remove(node.upper.take(), name);
     } else {
-        // The next one takes its place.
+        // Replace the node with its in-order successor.
         let (lower, upper) = (node.lower.take(), node.upper.take());
         let Some(upper) = upper else { return lower };
         let (rest, mut next) = take_first(upper);
@@ -157,7 +158,7 @@ fn take_first(mut node: Box<Fork>) -> (Branch, Box<Fork>) {
     }
 }
 
-/// Something below the node was taken out.
+/// Rebalances a node after a deletion in its subtree.
 fn sink(mut node: Box<Fork>) -> Box<Fork> {
     let most = level(&node.lower).min(level(&node.upper)).saturating_add(1);
     node.level = node.level.min(most);
@@ -192,7 +193,7 @@ mod tests {
         let (mut ranges, mut model) = (Ranges::default(), BTreeMap::new());
         let key = |number: u64| Bytes::copy_from_slice(&number.to_be_bytes()[6..]);
         for step in 0..20_000_u64 {
-            // In order at first, which would make a list of a tree that is not balanced.
+            // Insert in ascending order at first, which would degenerate an unbalanced tree.
             let from = if step < 4_000 { step } else { mix(1, step) % 4_000 };
             let watch = WatchId { session: SessionId(1), number: step };
             let to = (!mix(2, step).is_multiple_of(50)).then(|| key(from + mix(3, step) % 40));

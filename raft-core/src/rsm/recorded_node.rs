@@ -1,4 +1,4 @@
-//! A node that keeps a list of what reaches it.
+//! A wrapper around `Node` that can record the node's inputs and polls for later replay.
 
 use alloc::{boxed::Box, vec::Vec};
 use core::ops::{Deref, DerefMut};
@@ -16,7 +16,8 @@ use crate::{
     types::{Instant, LogIndex, OperationTicket, ReadTicket, Term, Ticket},
 };
 
-/// A node, and the list if one is kept. Its functions shadow those of the node that matter to a replay.
+/// A node with an optional recording. Its methods shadow those `Node` methods that a replay has to
+/// repeat, and record each call before forwarding it.
 pub(crate) struct RecordedNode {
     node: Node,
     tape: Option<Vec<Happened>>,
@@ -44,12 +45,13 @@ impl RecordedNode {
         &self.node
     }
 
-    /// Begins a list, or ends it.
+    /// Starts a new, empty recording if `on` is true, and otherwise stops recording and discards
+    /// it.
     pub(crate) fn record(&mut self, on: bool) {
         self.tape = on.then(Vec::new);
     }
 
-    /// What happened since the last call.
+    /// Removes and returns everything recorded since the previous call.
     pub(crate) fn take_recorded(&mut self) -> Vec<Happened> {
         self.tape.as_mut().map(core::mem::take).unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! A node and its machine as one value.
+//! A Raft node combined with its state machine.
 
 use bytes::Bytes;
 
@@ -20,11 +20,14 @@ use crate::{
     TransferRequest,
 };
 
-/// A node with a machine of your own: typed from the command to the reply.
+/// A Raft node together with a typed state machine, its client sessions and its watches.
 ///
-/// It is driven like a [`Node`]: `step` a fact, `poll` until there is nothing, call again at
-/// `deadline`. What the machine is concerned with it does itself; the rest of the work comes out as
-/// [`Event::Output`].
+/// Drive it like a [`Node`]: call `step` for each input, `poll` until it returns `None`, and send a
+/// tick at `deadline`. The replica applies commands and serves reads itself, and emits the node's
+/// remaining work as [`Event::Output`]. Use [`Replica::split`] to run the state machine on its own
+/// thread.
+///
+/// The [module documentation](crate::rsm) has an example.
 pub struct Replica<M: Format> {
     protocol: ProtocolHalf<M>,
     machine: MachineHalf<M>,
@@ -32,12 +35,15 @@ pub struct Replica<M: Format> {
 }
 
 impl<M: Format> Replica<M> {
-    /// Starts a node with `machine` in its first state. `image` is the data of the newest snapshot
-    /// of this disk, or `None` if it has no snapshot with data: then the machine is made from the log
-    /// alone.
+    /// Starts a replica. `machine` is the state machine in its initial state.
+    ///
+    /// `image` is the data of the disk's newest snapshot, or `None` if there is no snapshot with
+    /// data. The entries after the snapshot are then applied again as they become known to be
+    /// committed.
     ///
     /// # Errors
-    /// [`StartError`]: the disk is not fit for a node, or the image is not the one it needs.
+    /// Returns a [`StartError`] if the boot state is invalid, or if the snapshot data is missing or
+    /// does not match it.
     pub fn boot(
         options: Options,
         boot: Boot,
@@ -68,40 +74,46 @@ impl<M: Format> Replica<M> {
         Ok(replica)
     }
 
-    /// The two halves, for two threads. Give each [`Work::Job`] of the first to the second, in order,
-    /// and each report of the second to the first.
+    /// Splits the replica so that the node and the state machine can run on separate threads.
+    ///
+    /// Pass each [`Work::Job`] of the protocol half to the state machine half in order, and pass
+    /// each report back.
     #[must_use]
     pub fn split(self) -> (ProtocolHalf<M>, MachineHalf<M>) {
         (self.protocol, self.machine)
     }
 
-    /// Tells the host of each command that runs while this node leads, by
-    /// [`Event::Ran`](super::Event::Ran), for effects outside of the group. Call it right after `boot`.
+    /// Enables an [`Event::Ran`](super::Event::Ran) for each command applied while this node is
+    /// leader, so that the application can trigger external side effects. Call this directly after
+    /// `boot`.
     ///
-    /// After a change of leader the new one also tells the newest `again` commands that it ran before:
-    /// the old one may have failed first. So a command may be told once by each node that leads, and
-    /// has one index everywhere. What was in the log when the node started it does not tell.
+    /// A new leader also reports the last `again` commands that it applied as a follower, because
+    /// the old leader may have crashed before reporting them. A command may therefore be reported
+    /// once by each leader, always with the same index. Commands that were already in the log at
+    /// boot are not reported.
     pub fn tell_commands(&mut self, again: usize) {
         let begun = self.node().last();
         self.machine.tell_commands(again, begun);
     }
 
-    /// The half with the node, for a desk that serves both.
+    /// Returns the part of the replica that owns the Raft node, so that the client request handler
+    /// works whether or not the state machine runs separately.
     pub(crate) const fn protocol_mut(&mut self) -> &mut ProtocolHalf<M> {
         &mut self.protocol
     }
 
-    /// Takes one fact, as [`Node::step`].
+    /// Passes an input to the node, like [`Node::step`].
     ///
     /// # Errors
-    /// [`Rejected`], as the node says; `Malformed` for a raw proposal, and for a report about the
-    /// machine, which is made here.
+    /// Returns the node's [`Rejected`] error, or `Malformed` for a raw proposal or an apply report,
+    /// which the replica generates itself.
     pub fn step(&mut self, now: Instant, input: Input) -> Result<Accepted, Rejected> {
         self.now = self.now.max(now);
         self.protocol.step(now, input)
     }
 
-    /// The next thing that happened or is to be done; `None` until the next step.
+    /// Returns the next event, or `None` if there is none until the next input. Committed commands
+    /// are applied during this call.
     pub fn poll(&mut self) -> Option<Event<M>> {
         loop {
             if let Some(event) = self.machine.poll() {
@@ -115,33 +127,39 @@ impl<M: Format> Replica<M> {
         }
     }
 
-    /// When to call again with a tick.
+    /// Returns when to send the next `Input::Tick`.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         self.protocol.deadline()
     }
 
-    /// Proposes a command. [`Event::Written`] brings the machine's reply under this ticket.
+    /// Proposes a command outside any session. When it is applied, [`Event::Written`] reports the
+    /// reply with the returned ticket.
     ///
     /// # Errors
-    /// [`WriteError`]: definite, nothing was appended.
+    /// Returns a [`WriteError`] if the command is invalid or the node rejects it. Nothing was
+    /// appended.
     pub fn propose(&mut self, now: Instant, command: M::Command) -> Result<Ticket, WriteError> {
         self.write(now, &Write::Run(command))
     }
 
-    /// Proposes any write, such as one of a session.
+    /// Proposes any kind of write, such as a command within a session. When it is applied,
+    /// [`Event::Written`] reports the result with the returned ticket.
     ///
     /// # Errors
-    /// [`WriteError`]: definite, nothing was appended.
+    /// Returns a [`WriteError`] if the write is invalid or the node rejects it. Nothing was
+    /// appended.
     pub fn write(&mut self, now: Instant, write: &Write<M::Command>) -> Result<Ticket, WriteError> {
         self.now = self.now.max(now);
         self.protocol.write(now, write)
     }
 
-    /// The same with a priority, a deadline or a label; the payload of `how` is left out.
+    /// Proposes `write` like [`Replica::write`], using the priority, deadline and label of `how`.
+    /// `how.payload` is ignored.
     ///
     /// # Errors
-    /// [`WriteError`]: definite, nothing was appended or kept.
+    /// Returns a [`WriteError`] if the write is invalid or the node rejects it. Nothing was
+    /// appended or queued.
     pub fn write_with(
         &mut self,
         now: Instant,
@@ -152,18 +170,20 @@ impl<M: Format> Replica<M> {
         self.protocol.write_with(now, write, how)
     }
 
-    /// Asks the machine; linearizable. [`Event::Answered`] brings the answer under this ticket.
+    /// Requests a linearizable read. [`Event::Answered`] reports the result of `query` with the
+    /// returned ticket.
     ///
     /// # Errors
-    /// [`ReadError`], as the node says.
+    /// Returns a [`ReadError`] if the node rejects the read.
     pub fn read(&mut self, now: Instant, query: M::Query) -> Result<ReadTicket, ReadError> {
         self.read_with(now, ReadRequest::default(), query)
     }
 
-    /// Asks the machine at a chosen level.
+    /// Requests a read at the level given by `how`. [`Event::Answered`] reports the result of
+    /// `query` with the returned ticket.
     ///
     /// # Errors
-    /// [`ReadError`], as the node says.
+    /// Returns a [`ReadError`] if the node rejects the read.
     pub fn read_with(
         &mut self,
         now: Instant,
@@ -174,12 +194,15 @@ impl<M: Format> Replica<M> {
         self.protocol.read(now, how, query, None)
     }
 
-    /// Asks the machine, and watches what the answer depends on: [`Event::Fired`] comes once, when that
-    /// may have changed, when this node leads no longer, or when the session ends. Linearizable, and
-    /// at the leader only.
+    /// Requests a linearizable read, and registers a watch on the keys that its result depends on.
+    /// Watches work only on the leader.
+    ///
+    /// [`Event::Fired`] is emitted once, when those keys may have changed, when this node loses
+    /// leadership, or when the watch's session ends.
     ///
     /// # Errors
-    /// [`ReadError`], as the node says. [`Event::NotArmed`] may still follow.
+    /// Returns a [`ReadError`] if the node rejects the read. An accepted request may still end in
+    /// [`Event::NotArmed`].
     pub fn watch(
         &mut self,
         now: Instant,
@@ -190,15 +213,16 @@ impl<M: Format> Replica<M> {
         self.protocol.read(now, ReadRequest::default(), query, Some(watch))
     }
 
-    /// Takes a watch back: after this it does not fire. Whether it was armed.
+    /// Cancels a watch, so that it does not fire. Returns whether it was registered.
     pub fn cancel_watch(&mut self, watch: WatchId) -> bool {
         self.machine.cancel_watch(watch)
     }
 
-    /// Gives the image that [`Event::Load`] asked for.
+    /// Installs the snapshot data `image` that [`Event::Load`] requested.
     ///
     /// # Errors
-    /// [`ImageError`]: the machine goes on waiting for the right image.
+    /// Returns an [`ImageError`] if the data is invalid or was not requested. The state machine
+    /// keeps waiting for the right data.
     pub fn install(
         &mut self,
         now: Instant,
@@ -211,54 +235,57 @@ impl<M: Format> Replica<M> {
         Ok(())
     }
 
-    /// Lets the group work at `version` of the application from now on. Do it when all nodes run code
-    /// that knows it: those that do not stop.
+    /// Proposes raising the group's application version to `version`. Do this only after all nodes
+    /// run code that supports it, because the state machines of the others stop.
     ///
     /// # Errors
-    /// [`WriteError`]: definite, nothing was appended.
+    /// Returns a [`WriteError`] if this code does not support `version` or the node rejects the
+    /// proposal. Nothing was appended.
     pub fn raise_version(&mut self, now: Instant, version: u32) -> Result<Ticket, WriteError> {
         self.write(now, &Write::RaiseVersion(version))
     }
 
-    /// Replaces the limits of sessions, for all replicas.
+    /// Proposes new session limits for all replicas.
     ///
     /// # Errors
-    /// [`WriteError`]: definite, nothing was appended.
+    /// Returns a [`WriteError`] if the limits are invalid or the node rejects the proposal. Nothing
+    /// was appended.
     pub fn set_limits(&mut self, now: Instant, limits: Limits) -> Result<Ticket, WriteError> {
         self.write(now, &Write::SetLimits(limits))
     }
 
-    /// The machine as it stands here, to be looked at. Requests of clients go by `read`.
+    /// Returns the local state machine for inspection. It may be stale, so serve clients with
+    /// `read` instead.
     #[must_use]
     pub const fn machine(&self) -> &M {
         self.machine.machine()
     }
 
-    /// The half with the machine, to be asked.
+    /// Returns the part of the replica that owns the state machine, for inspection.
     #[must_use]
     pub const fn machine_half(&self) -> &MachineHalf<M> {
         &self.machine
     }
 
-    /// The node, to be asked.
+    /// Returns the Raft node for inspection.
     #[must_use]
     pub const fn node(&self) -> &Node {
         self.protocol.node()
     }
 
-    /// The version of the application that the group works at, as far as it is known here.
+    /// Returns the group's application version as of this replica's applied index.
     #[must_use]
     pub const fn version(&self) -> u32 {
         self.protocol.version()
     }
 
-    /// The last entry that the machine holds.
+    /// Returns the index of the last applied entry.
     #[must_use]
     pub const fn applied(&self) -> LogIndex {
         self.machine.applied()
     }
 
-    /// Why the machine stands still, if it does.
+    /// Returns the reason why the state machine has stopped, if it has.
     #[must_use]
     pub const fn stopped(&self) -> Option<&Stop> {
         self.machine.stopped()
@@ -271,20 +298,20 @@ impl<M: Format> Replica<M> {
     }
 }
 
-/// What an operator asks of the node.
+/// Operator requests.
 impl<M: Format> Replica<M> {
-    /// As [`Node::change`].
+    /// Requests a change of membership or settings, like [`Node::change`].
     ///
     /// # Errors
-    /// [`ChangeError`]: definite, nothing was appended.
+    /// Returns a [`ChangeError`] if the node rejects the change. Nothing was appended.
     pub fn change(&mut self, now: Instant, change: ConfigChange) -> Result<Change, ChangeError> {
         self.protocol.node.change(now, change)
     }
 
-    /// As [`Node::transfer`].
+    /// Starts a leadership transfer, like [`Node::transfer`].
     ///
     /// # Errors
-    /// [`TransferError`]: definite, nothing was begun.
+    /// Returns a [`TransferError`] if the transfer is not possible now.
     pub fn transfer(
         &mut self,
         now: Instant,
@@ -293,19 +320,19 @@ impl<M: Format> Replica<M> {
         self.protocol.node.transfer(now, request)
     }
 
-    /// As [`Node::campaign`].
+    /// Starts an election, like [`Node::campaign`].
     ///
     /// # Errors
-    /// [`CampaignError`]: it may not now.
+    /// Returns a [`CampaignError`] if the node may not campaign now.
     pub fn campaign(&mut self, now: Instant, min_term: Term) -> Result<(), CampaignError> {
         self.protocol.node.campaign(now, min_term)
     }
 
-    /// As [`Node::bootstrap`]. The data of a machine that does not begin in its first state comes from
-    /// [`Image::founding`](super::Image::founding).
+    /// Bootstraps a new group, like [`Node::bootstrap`]. To start from a state other than the
+    /// initial one, create the snapshot data with [`Image::founding`](super::Image::founding).
     ///
     /// # Errors
-    /// [`BootstrapError`]: nothing was changed.
+    /// Returns a [`BootstrapError`] if the disk is not empty or the arguments are invalid.
     pub fn bootstrap(
         &mut self,
         now: Instant,
@@ -314,19 +341,20 @@ impl<M: Format> Replica<M> {
         self.protocol.node.bootstrap(now, bootstrap)
     }
 
-    /// As [`Node::take_snapshot`].
+    /// Requests a snapshot, like [`Node::take_snapshot`].
     ///
     /// # Errors
-    /// [`TakeSnapshotError`]: definite, nothing was begun.
+    /// Returns a [`TakeSnapshotError`] if no snapshot can be taken now.
     pub fn take_snapshot(&mut self, now: Instant) -> Result<(), TakeSnapshotError> {
         self.protocol.node.take_snapshot(now)
     }
 
-    /// As [`Node::skip_entry`]: the group passes over the command at which its machines panicked.
-    /// Then each node halts and is started again from its newest snapshot.
+    /// Proposes that the group skip the command at which its state machines panicked, like
+    /// [`Node::skip_entry`]. Each affected node then halts, and must be restarted from its newest
+    /// snapshot.
     ///
     /// # Errors
-    /// [`SkipError`]: definite, nothing was appended.
+    /// Returns a [`SkipError`] if the entry cannot be skipped now. Nothing was appended.
     pub fn skip_entry(
         &mut self,
         now: Instant,

@@ -1,83 +1,95 @@
-//! What a write is told.
+//! The results of committed writes.
 
 use core::fmt;
 
 use super::{limits::LimitsError, machine::SessionId};
 
-/// How a write ended that was committed and reached the machine. `R` is the machine's reply.
+/// The result of a write that was committed and processed by the replica. `R` is the state
+/// machine's reply type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Response<R> {
-    /// The command ran, and this is its reply.
+    /// The command was executed, with this reply.
     Reply(R),
-    /// The command of this serial had run before, and this was its reply. Nothing ran now.
+    /// The write was a retry of a command that had already been executed, with this reply. It was
+    /// not executed again.
     Replayed(R),
-    /// The command ran before, and its reply was too large to be kept.
+    /// The write was a retry of a command that had already been executed, but whose reply could not
+    /// be cached.
     ReplyLost {
-        /// The [`SnapshotDigest`](crate::chunk::SnapshotDigest) of its bytes; 0 if it has none.
+        /// The [`SnapshotDigest`](crate::chunk::SnapshotDigest) of the encoded reply, or 0 if the
+        /// reply could not be encoded.
         digest: u64,
     },
-    /// The session is open.
+    /// The session was opened.
     Opened {
-        /// Its name.
+        /// The id of the session.
         session: SessionId,
-        /// How long it outlives its last entry.
+        /// The granted time to live in nanoseconds: how long the session survives after its latest
+        /// write or keep-alive.
         ttl_ns: u64,
-        /// How far a serial may be above the last one that is acknowledged.
+        /// The limit on unacknowledged writes: how far a write's sequence number may exceed the
+        /// highest one that the client has acknowledged.
         window: u64,
     },
-    /// The session lives on.
+    /// The session was renewed.
     KeptAlive,
-    /// The session is over.
+    /// The session is closed.
     Closed {
-        /// Whether it was live until now.
+        /// Whether the session was still open before this write.
         was_live: bool,
     },
-    /// The version or the limits are in force.
+    /// The new application version or session limits have taken effect.
     Set,
-    /// The group has agreed to pass over the entry: no machine ran it, and none will.
+    /// The group decided to skip the entry, so it has no effect.
     Skipped,
-    /// The write did nothing.
+    /// The write was rejected and has no effect.
     Refused(Refusal),
 }
 
-/// Why a committed write did nothing. All replicas judge alike.
+/// The reason why a committed write had no effect. All replicas reach the same decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The session has expired or was closed. *This* write did nothing; earlier ones of the session
-    /// that are unknown stay so, and must not be repeated in another session without a look.
+    /// The session has expired or was closed.
+    ///
+    /// This write had no effect, but earlier attempts with an unknown outcome may have. Check the
+    /// state before repeating them in a new session.
     SessionEnded,
-    /// There never was such a session.
+    /// The session id has never existed.
     NoSuchSession,
-    /// The client said before that it has the reply to this serial.
+    /// The client has already acknowledged the reply to the session's write with this sequence
+    /// number (`serial`).
     AlreadyAcknowledged,
-    /// Serial 0, or one that is acknowledged in the same breath.
+    /// The write's sequence number (`serial`) is not greater than its `acknowledged` field. A
+    /// sequence number of 0 is therefore always invalid.
     InvalidSerial,
-    /// Wait for earlier replies.
+    /// The session has too many unacknowledged writes to accept one with this sequence number.
+    /// Acknowledge earlier replies first.
     WindowExceeded {
-        /// The highest serial that would be taken now.
+        /// The highest sequence number (`serial`) that the session would accept for a write now.
         highest: u64,
     },
-    /// [`Limits::sessions_max`](super::Limits::sessions_max) are open.
+    /// [`Limits::sessions_max`](super::Limits::sessions_max) sessions are already open.
     TooManySessions,
-    /// The bytes are no command of this machine.
+    /// The entry could not be decoded as a command of this state machine.
     Malformed,
-    /// The command needs a version that the group does not work at yet.
+    /// The command needs a higher application version than the group's.
     NeedsVersion {
-        /// The command's.
+        /// The application version that the command needs.
         needs: u32,
-        /// The group's.
+        /// The group's application version.
         version: u32,
     },
-    /// The limits contradict each other.
+    /// The new session limits are invalid.
     Limits(LimitsError),
 }
 
 impl<R> Response<R> {
-    /// The machine's reply, from now or from before.
+    /// Returns the state machine's reply, whether fresh or replayed, or `None` for any other
+    /// response.
     #[must_use]
     pub fn reply(self) -> Option<R> {
         match self {

@@ -1,4 +1,4 @@
-//! Machines whose types are written by serde, in the format of the crate `postcard`.
+//! Serialization of state machines with serde, in the `postcard` format.
 
 use alloc::vec::Vec;
 use core::iter::Once;
@@ -15,26 +15,27 @@ use super::{
 };
 use crate::wire::CursorError;
 
-/// A machine whose command, reply and state derive `Serialize` and `Deserialize`.
+/// Wraps a state machine whose command, reply and state implement `Serialize` and `Deserialize`,
+/// and encodes them with postcard.
 ///
-/// The format holds values without their names, one after the other. So variants may be added at
-/// the end of an enum, and nothing else may change without a new [`Machine::VERSION`]. And it cannot
-/// read what these attributes of serde write:
+/// The encoding stores values in order, without field names. You may therefore add variants at the
+/// end of an enum, but any other change requires a new [`Machine::VERSION`]. These serde attributes
+/// are not supported:
 ///
 /// | attribute | what happens |
 /// |---|---|
-/// | `flatten` | refused when it is written |
-/// | `untagged`, and `tag` with or without `content` | refused when it is read |
-/// | `skip_serializing_if`, `skip_serializing` without `skip_deserializing` | **read wrongly**, or refused |
-/// | `skip` on a variant that is not the last | **read wrongly**: later variants move |
-/// | `default` on a field that is missing | refused when it is read |
+/// | `flatten` | encoding fails |
+/// | `untagged`, and `tag` with or without `content` | decoding fails |
+/// | `skip_serializing_if`, `skip_serializing` without `skip_deserializing` | **decoded incorrectly**, or decoding fails |
+/// | `skip` on a variant that is not the last | **decoded incorrectly**, because later variants shift |
+/// | `default` on a field that is missing | decoding fails |
 ///
 /// Nesting is limited, so that a recursive type cannot overflow the stack. Each enum, `Some`,
 /// sequence and map counts as one level. A command with more than 256 levels is rejected before it
 /// enters the log, and a state with more than 4,096 levels cannot be written to a snapshot.
 ///
-/// Keep hash maps out of the state: equal ones are written differently on each node, so images
-/// could not be compared.
+/// Do not use hash maps in the state. Their iteration order differs between nodes, so equal states
+/// would produce different snapshots.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Serde<M>(pub M);
 

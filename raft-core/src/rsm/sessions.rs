@@ -1,8 +1,9 @@
-//! Sessions: which writes ran, what they were told, and when their owner is given up.
+//! Client sessions, which deduplicate retried writes (thesis §6.3).
 //!
-//! A retry must find the reply of the first try, on whatever replica, however late. So replies are
-//! part of the replicated state, kept until the client says that it has them. Time is that of the
-//! entries, so all replicas end a session at the same one. Thesis §6.3.
+//! A retry must get the reply of the first attempt from any replica, however late it arrives.
+//! Replies are therefore part of the replicated state, and are cached until the client acknowledges
+//! them. Sessions expire by the timestamps in the log, so all replicas expire a session at the same
+//! entry.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +21,8 @@ use super::{
 };
 use crate::{snapshot::chunk::SnapshotDigest, types::LogIndex, wire::CursorError};
 
-/// The number of low bits of a serial or watch number that count, above [`numbering_base`].
+/// The number of low bits that form the counter in a session's write and watch numbers. The higher
+/// bits come from [`numbering_base`].
 const COUNTER_BITS: u32 = 40;
 /// The two top bits of a number that starts from a [`numbering_base`].
 const DERIVED: u64 = 0b10;
@@ -37,17 +39,17 @@ pub(crate) const fn numbering_base(nonce: u128) -> u64 {
     DERIVED << 62 | hash << COUNTER_BITS
 }
 
-/// The reply to a write that ran.
+/// The cached result of a session's write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum CachedReply {
     Reply(Bytes),
-    /// It was too large; its digest, or 0 if it could not be written.
+    /// The reply was too large to cache. Contains its digest, or 0 if it could not be encoded.
     Lost(u64),
-    /// The group passed over the write.
+    /// The group skipped the write.
     Skipped,
-    /// It was no command.
+    /// The command could not be decoded.
     Malformed,
-    /// It came before its version.
+    /// The command needed a higher application version than the group's.
     NeedsVersion {
         needs: u32,
         version: u32,
@@ -63,7 +65,8 @@ codec!(enum CachedReply {
 });
 
 impl CachedReply {
-    /// Of a command that the machine did not get.
+    /// Returns the cached result for a command that was rejected before it reached the state
+    /// machine.
     pub(super) const fn refused(refusal: Refusal) -> Self {
         match refusal {
             Refusal::NeedsVersion { needs, version } => Self::NeedsVersion { needs, version },
@@ -85,7 +88,8 @@ struct Session {
     ttl_ns: u64,
     deadline: u64,
     acknowledged: u64,
-    /// By serial, ascending; all above `acknowledged`.
+    /// The cached results of the session's writes, in ascending order of sequence number, all above
+    /// `acknowledged`.
     replies: Vec<(u64, CachedReply)>,
 }
 
@@ -103,23 +107,23 @@ impl Session {
     }
 }
 
-/// What becomes of a session's write.
+/// Whether a session's write must be executed or is a retry with a cached result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Admission {
     Run,
     Replay(CachedReply),
 }
 
-/// All open sessions.
+/// The table of open sessions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sessions {
     table: Pages<SessionId, Session>,
-    /// Derived: deadlines, and who opened with which nonce.
+    /// An index of the sessions by expiry time. Like `nonces`, it is derived from the table.
     deadlines: BTreeSet<(u64, SessionId)>,
     nonces: BTreeMap<u128, SessionId>,
 }
 
-/// The table as it stood at one moment.
+/// A point-in-time copy of the session table, for a snapshot.
 #[derive(Clone, Debug)]
 pub(super) struct SessionsSnapshot(Pages<SessionId, Session>);
 
@@ -139,23 +143,24 @@ impl Sessions {
         number >> 62 == DERIVED && self.table.get(&id).is_some_and(differs)
     }
 
-    /// When the first session ends if nothing more is heard of it.
+    /// Returns the replicated time at which the next session expires unless it is renewed.
     pub(super) fn next_deadline(&self) -> Option<u64> {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
-    /// How many sessions are over at `clock`.
+    /// Returns the number of sessions that have expired at replicated time `clock`.
     pub(super) fn due(&self, clock: u64) -> usize {
         self.deadlines.iter().take_while(|(deadline, _)| *deadline <= clock).count()
     }
 
-    /// Takes out the next session that is over at `clock`.
+    /// Removes and returns the next session that has expired at replicated time `clock`, if any.
     pub(super) fn expire(&mut self, clock: u64) -> Option<SessionId> {
         let (deadline, id) = self.deadlines.first().copied()?;
         (deadline <= clock && self.close(id)).then_some(id)
     }
 
-    /// Opens a session at `index`, or finds the one with this nonce.
+    /// Opens a session whose id is `index`, or renews the open one that has the same `nonce`.
+    /// Returns the id and the granted time to live.
     pub(super) fn open(
         &mut self,
         (index, clock): (LogIndex, u64),
@@ -179,7 +184,8 @@ impl Sessions {
         Ok((id, ttl_ns))
     }
 
-    /// The session was heard of. `None` if it is not live.
+    /// Restarts a session's time to live and returns it, or returns `None` if the session is not
+    /// open.
     pub(super) fn renew(&mut self, id: SessionId, clock: u64) -> Option<u64> {
         let session = self.table.get_mut(&id)?;
         let deadline = clock.saturating_add(session.ttl_ns);
@@ -197,7 +203,7 @@ impl Sessions {
         }
     }
 
-    /// Judges a write of a live session. Changes nothing.
+    /// Decides whether to execute, replay or reject a session's write, without changing any state.
     pub(super) fn admit(
         &self,
         id: SessionId,
@@ -221,7 +227,8 @@ impl Sessions {
         if serial > highest { Err(Refusal::WindowExceeded { highest }) } else { Ok(Admission::Run) }
     }
 
-    /// Keeps the reply to a write that was judged to run.
+    /// Caches the result of a newly executed write, and drops the replies that the write
+    /// acknowledges.
     pub(super) fn cache_reply(
         &mut self,
         id: SessionId,
@@ -240,7 +247,7 @@ impl Sessions {
         session.replies.insert(at, (serial, cached));
     }
 
-    /// Ends a session. Whether it was live.
+    /// Closes a session, and returns whether it was open.
     pub(super) fn close(&mut self, id: SessionId) -> bool {
         let Some(session) = self.table.remove(&id) else { return false };
         self.deadlines.remove(&(session.deadline, id));

@@ -1,7 +1,8 @@
-//! Everything that is replicated, and what one entry does to it.
+//! The complete replicated state, and how one log entry changes it.
 //!
-//! Time, then expiry, then the command: entry by entry, never batch by batch, because each replica
-//! gets its log in other batches.
+//! Applying an entry first advances the replicated clock, then expires sessions, and then executes
+//! the command. These steps run for each entry rather than for each batch, because replicas receive
+//! the same log in different batches and must still reach the same state.
 
 use alloc::vec::Vec;
 
@@ -24,17 +25,18 @@ use crate::{
     types::LogIndex,
 };
 
-/// The version that every group begins at.
+/// The application version of a new group.
 pub(super) const FIRST_VERSION: u32 = 1;
 
-/// The replicated state at one index.
+/// The replicated state as of one log index: the state machine, clock, application version, limits
+/// and sessions.
 #[derive(Clone, Debug)]
 pub(super) struct State<M> {
     pub(super) machine: M,
-    /// The last entry that it holds.
+    /// The index of the last applied entry.
     pub(super) index: LogIndex,
     pub(super) clock: u64,
-    /// The version that the group works at.
+    /// The group's current application version.
     pub(super) version: u32,
     pub(super) limits: Limits,
     pub(super) sessions: Sessions,
@@ -45,7 +47,7 @@ pub(super) struct State<M> {
 }
 
 impl<M: Format> State<M> {
-    /// Before the first entry.
+    /// Creates the state as it is before the first entry is applied.
     pub(super) fn new(machine: M) -> Self {
         Self {
             machine,
@@ -59,12 +61,14 @@ impl<M: Format> State<M> {
         }
     }
 
-    /// The log begins behind a snapshot that has no data.
+    /// Advances the index and the clock to those of a snapshot that has no data, so that applying
+    /// continues after it.
     pub(super) fn begin_at(&mut self, meta: &SnapshotMeta) {
         (self.index, self.clock) = (meta.index(), self.clock.max(meta.stamp));
     }
 
-    /// Applies the next entry. The response is of a write; other entries have none.
+    /// Applies the next entry. Returns a response if the entry is a client write, and `None` for
+    /// any other entry.
     pub(super) fn apply(
         &mut self,
         entry: EntryRef<'_>,
@@ -75,7 +79,8 @@ impl<M: Format> State<M> {
             return Err(Stop::Gap { expected: self.index.next(), found: index });
         }
         let mut response = None;
-        // A read through the log changes nothing anywhere, not even the time.
+        // A read that goes through the log must not change any replicated state, including the
+        // clock.
         if entry.entry.kind != EntryKind::QUERY {
             let before = self.clock;
             self.clock = self.clock.max(entry.entry.stamp);
@@ -101,9 +106,10 @@ impl<M: Format> State<M> {
         Ok(response)
     }
 
-    /// Applies the next entry if it is what nearly all are: a command of no session, while no session is
-    /// over and nobody watches. `None` leaves it to [`apply`](Self::apply), which would do the same. `at`
-    /// serves many calls.
+    /// Applies the next entry on a fast path that covers the common case: the entry is a command
+    /// outside any session, no session is due to expire, and no watch is registered. Otherwise
+    /// returns `None` without changing anything, and the caller must use [`apply`](Self::apply),
+    /// which is equivalent but slower. The caller reuses `at` across calls.
     #[inline]
     pub(super) fn apply_fast(
         &mut self,
@@ -134,7 +140,8 @@ impl<M: Format> State<M> {
         self.sessions.next_deadline().is_some_and(|deadline| deadline <= clock)
     }
 
-    /// Ends the sessions that are over; one alone if a skipped entry left them, see below.
+    /// Ends the sessions that have expired. If some were already overdue at the previous clock
+    /// value `before`, a skipped entry deferred them, and only one is ended per entry.
     #[inline(never)]
     fn expire(&mut self, at: &Applying, before: u64) {
         let left = self.is_due(before);
@@ -146,10 +153,13 @@ impl<M: Format> State<M> {
         }
     }
 
-    /// At a skipped entry the machine is not called: it would panic again if a session's end made it.
-    /// So sessions that are over are left to the entries behind, one to each. That shows which one is
-    /// to blame, if any is: the only one at a skipped entry without a command. It ends without the
-    /// machine.
+    /// Handles expired sessions at a skipped entry without calling the state machine, which would
+    /// panic again if ending a session was the cause of the original panic.
+    ///
+    /// The expired sessions are normally deferred to the following entries, one session per entry,
+    /// which isolates the session that causes a panic, if any. When the skipped entry has no
+    /// command and only one session would end at it, that session must be the cause, so it is
+    /// removed without notifying the state machine.
     #[cold]
     fn expire_at_skipped_entry(&mut self, entry: &Entry, before: u64) {
         let command = entry.kind == EntryKind::COMMAND && calls_machine(&entry.payload);
@@ -193,7 +203,8 @@ impl<M: Format> State<M> {
                     skipped,
                 );
             }
-            // Only the end of this session can have made the machine panic.
+            // No session is due to expire, so only closing this one can have made the state machine
+            // panic. Close it without notifying the state machine.
             Write::Close { session } if skipped && !self.is_due(self.clock) => {
                 if self.sessions.close(session) {
                     self.effects.ended.push((session, Ended::Closed));
@@ -248,14 +259,16 @@ impl<M: Format> State<M> {
         self.effects.ended.push((session, why));
     }
 
-    /// The machine is about to be called.
+    /// Prepares for a call to the state machine. If watches exist, the call is assumed to change
+    /// everything unless the state machine reports specific keys.
     fn begin(&self, at: &Applying) {
         if self.effects.watched {
             at.touched.replace(ChangedKeys::Unspecified);
         }
     }
 
-    /// A session's entry reached the machine: it lives on, if it is live.
+    /// Renews a session because one of its entries is being applied. Fails if the session has ended
+    /// or never existed.
     fn renew_session(&mut self, session: SessionId, acknowledged: u64) -> Result<(), Refusal> {
         if self.sessions.is_foreign(session, acknowledged) {
             return Err(Refusal::NoSuchSession);
@@ -283,7 +296,8 @@ impl<M: Format> State<M> {
             Ok(Admission::Run) => {
                 at.session = Some(session);
                 match self.run(at, command)? {
-                    // Another copy of it, later in the log, must not run either.
+                    // Cache the rejection, so that a duplicate of this write later in the log is
+                    // not executed either.
                     Err(refusal) => (Response::Refused(refusal), CachedReply::refused(refusal)),
                     Ok(reply) => {
                         let mut bytes = Vec::new();

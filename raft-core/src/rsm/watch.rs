@@ -1,7 +1,8 @@
-//! Watches: whoever asked is told once when the answer may have changed.
+//! Watches: one-shot notifications that the answer to a query may have changed.
 //!
-//! They live at the leader that answered, and nowhere else: not in the log, not in snapshots. When it
-//! leads no longer it tells so, which is a reason to ask again and no promise that anything changed.
+//! A watch exists only in the memory of the leader that answered the query. It is not stored in the
+//! log or in snapshots. When that node loses leadership, it fires all its watches, which tells
+//! clients to query again but does not imply that anything changed.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -17,83 +18,88 @@ use super::{
 };
 use crate::types::LogIndex;
 
-/// Most watches at one node.
+/// The maximum number of watches registered on one node.
 const WATCHES_MAX: usize = 65_536;
 
-/// Names a watch: of which session, and the client's number for it.
+/// The identifier of a watch: a session and a number chosen by the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct WatchId {
-    /// Whose.
+    /// The session that owns the watch.
     pub session: SessionId,
-    /// One number for each watch.
+    /// A number chosen by the client, unique among the watches of the session.
     pub number: u64,
 }
 
-/// What an answer depends on.
+/// The part of the state that a query's answer depends on, and that a watch on the query therefore
+/// observes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// The whole state.
+    /// The entire state, so that any change fires the watch.
     Everything,
-    /// These keys, whether they are there or not.
+    /// The listed keys, whether or not they currently exist.
     Keys(Vec<Bytes>),
-    /// All keys from the first on, and below the second if there is one.
+    /// A range of keys, from an inclusive lower bound to an exclusive upper bound. `None` means
+    /// that there is no upper bound.
     Range(Bytes, Option<Bytes>),
 }
 
-/// What happened to a key.
+/// The kind of change to a watched key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Cause {
-    /// It was written, perhaps with an equal value.
+    /// The key was written, possibly with the value that it already had.
     Written,
-    /// It was removed.
+    /// The key was removed.
     Removed,
-    /// It went with the session that owned it.
+    /// The key was removed because the session that owned it ended.
     OwnerEnded,
 }
 
-/// Why a session is over.
+/// The reason why a session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Ended {
-    /// Nothing was heard of it for its time to live.
+    /// The group received nothing from the session for its whole time to live.
     Expired,
-    /// Its client closed it.
+    /// The client closed the session.
     Closed,
 }
 
-/// Why a watch fired.
+/// The reason why a watch fired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Fired {
-    /// What the answer depends on was changed.
+    /// State that the watched query depends on was changed.
     Changed {
-        /// By this entry.
+        /// The index of the log entry that made the change.
         index: LogIndex,
-        /// The first such key, if the machine tells of keys.
+        /// The smallest changed key that the watch covers, and how it changed. `None` if the state
+        /// machine does not report which keys it changes.
         key: Option<(Bytes, Cause)>,
     },
-    /// The node leads no longer: something may have been missed.
+    /// The node that held the watch is no longer the leader, or the client lost contact with it, so
+    /// a change may have been missed. Query again.
     LeaderChanged,
-    /// The session is over.
+    /// The session that owned the watch has ended.
     SessionEnded(Ended),
 }
 
-/// Why a watch is not armed. The question was not answered either.
+/// The reason why a watch could not be registered. In this case the accompanying query is not
+/// answered either.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum NotArmed {
-    /// The session is not live.
+    /// The watch's session is not open.
     NeedsSession,
-    /// Ask at the level `Linearizable` or `ThroughLog`.
+    /// The requested read consistency is too weak. A watch requires `Linearizable` or `ThroughLog`.
     NeedsStrongRead,
-    /// The node does not lead, or hands its leadership over.
+    /// The node is not the leader, or is transferring leadership.
     NotLeading,
-    /// A watch of this name is armed.
+    /// A watch with the same id is already registered.
     Exists,
-    /// Too many watches are armed here.
+    /// The node already has the maximum number of watches (65,536).
     TooMany,
 }
 
@@ -118,12 +124,13 @@ impl fmt::Display for NotArmed {
 
 impl core::error::Error for NotArmed {}
 
-/// What an entry did beside its response. Not replicated.
+/// The side effects of applying an entry that watches need to know about: changed keys and ended
+/// sessions. They are local to this node and not replicated.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Effects {
-    /// Whether anybody watches here.
+    /// Whether any watch is registered on this node.
     pub(super) watched: bool,
-    /// `Unwatched` also stands for nothing.
+    /// The changes so far. `Unwatched` also means that nothing has changed.
     pub(super) touched: ChangedKeys,
     pub(super) ended: Vec<(SessionId, Ended)>,
 }
@@ -133,7 +140,7 @@ impl Effects {
         self.touched != ChangedKeys::Unwatched || !self.ended.is_empty()
     }
 
-    /// Adds what the machine said of one call.
+    /// Merges in the changes that the state machine reported for one call.
     pub(super) fn add(&mut self, new: ChangedKeys) {
         match (&mut self.touched, new) {
             (_, ChangedKeys::Unwatched) | (ChangedKeys::Unspecified, _) => {}
@@ -143,14 +150,14 @@ impl Effects {
     }
 }
 
-/// All watches of one leader.
+/// The watches registered on a leader, indexed by the state that they observe.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Watches {
     armed: BTreeMap<WatchId, Scope>,
-    /// Who watches a key.
+    /// For each key, the watches that list it.
     keys: BTreeMap<Bytes, BTreeSet<WatchId>>,
     ranges: Ranges,
-    /// Who watches everything.
+    /// The watches that observe the entire state.
     broad: BTreeSet<WatchId>,
 }
 
@@ -198,7 +205,8 @@ impl Watches {
         true
     }
 
-    /// Takes out whom an entry concerns, in the order of their names; each with the first of its keys.
+    /// Removes and returns the watches that are affected by the changes of the entry at `index`,
+    /// ordered by watch id. Each is reported with the smallest changed key that it covers.
     pub(super) fn changed(
         &mut self,
         touched: ChangedKeys,
@@ -217,7 +225,7 @@ impl Watches {
                     let mut concerned = self.ranges.covering(&key);
                     concerned.extend(self.keys.get(&key).into_iter().flatten().chain(&self.broad));
                     for id in concerned {
-                        // So that the next key does not find it again.
+                        // Remove the watch now, so that a later key does not match it again.
                         self.cancel(id);
                         fired.insert(id, Some((key.clone(), cause)));
                     }
@@ -227,7 +235,7 @@ impl Watches {
         fired.into_iter().map(|(id, key)| (id, Fired::Changed { index, key })).collect()
     }
 
-    /// Takes out the watches of a session.
+    /// Removes and returns all watches of `session`.
     pub(super) fn of(&mut self, session: SessionId) -> Vec<WatchId> {
         let number = |number| WatchId { session, number };
         let range = number(0)..=number(u64::MAX);
@@ -236,7 +244,7 @@ impl Watches {
         ids
     }
 
-    /// Takes out all.
+    /// Removes and returns all watches.
     pub(super) fn clear(&mut self) -> Vec<WatchId> {
         core::mem::take(self).armed.into_keys().collect()
     }

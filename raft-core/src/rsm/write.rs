@@ -1,7 +1,8 @@
-//! What can be written, and how it stands in the log.
+//! Write requests and their encoding as log entries.
 //!
-//! A command's entry begins with one byte that says what it is. A replica that meets a number it
-//! does not know stops: to pass over it would make its state another one.
+//! The payload of a command entry starts with a tag byte that identifies the kind of write. A
+//! replica that encounters an unknown tag stops applying entries, because ignoring the entry would
+//! make its state diverge from that of replicas that understand it.
 
 use alloc::vec::Vec;
 
@@ -15,50 +16,55 @@ use super::{
 };
 use crate::{base::cursor::put_u64, wire::CursorError};
 
-/// A request that changes something. `C` is the machine's command.
+/// A request that changes the replicated state. `C` is the state machine's command type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Write<C> {
-    /// Run a command. Proposed twice, it runs twice.
+    /// Executes a command without deduplication. If it is proposed twice, it is executed twice.
     Run(C),
-    /// Run a command of a session once, however often this is proposed.
+    /// Executes a command within a session. It is executed at most once, however often it is
+    /// proposed.
     InSession {
-        /// Whose.
+        /// The session that the command belongs to.
         session: SessionId,
         /// The command's number in the session. The client counts upwards, for example from 1.
         ///
         /// Numbers whose two top bits are `10` are reserved for
         /// [`SessionClient`](crate::client::SessionClient), which derives them from the session's nonce.
         serial: u64,
-        /// The client has the replies to this serial and to all below; 0 at first.
+        /// The highest sequence number (`serial`) up to which the client has received the replies
+        /// to all its writes, initially 0. The group discards its cached replies up to this number.
         acknowledged: u64,
-        /// What to run.
+        /// The command to execute.
         command: C,
     },
-    /// Open a session, or find the one that was opened with the same nonce.
+    /// Opens a session. If a session with the same nonce is already open, that session is returned
+    /// instead, so the request is safe to retry.
     Open {
-        /// A random number, drawn once for each session.
+        /// A random number that the client generates once per session.
         nonce: u128,
-        /// How long it outlives its last entry; brought within the [`Limits`].
+        /// The requested time to live in nanoseconds: how long the session stays open after its
+        /// last log entry. It is clamped to the range set in the [`Limits`].
         ttl_ns: u64,
     },
-    /// Keep a session alive, and tell which replies are no longer needed.
+    /// Renews a session, and acknowledges replies so that the group can discard them.
     KeepAlive {
-        /// Which.
+        /// The session to renew.
         session: SessionId,
-        /// As with a command.
+        /// The highest sequence number (`serial`) up to which the client has received the replies
+        /// to all its writes.
         acknowledged: u64,
     },
-    /// End a session.
+    /// Closes a session.
     Close {
-        /// Which.
+        /// The session to close.
         session: SessionId,
     },
-    /// Let the group work at this version of the application. All nodes must run code that knows
-    /// it: those that do not stop here.
+    /// Raises the group's application version to the given value. Upgrade all nodes first, because
+    /// a node whose code does not support this version stops applying at this entry.
     RaiseVersion(u32),
-    /// Replace the limits.
+    /// Replaces the group's replicated [`Limits`].
     SetLimits(Limits),
 }
 
@@ -72,7 +78,7 @@ const SET_LIMITS: u8 = 7;
 const CLOCK: u8 = 8;
 
 impl<C> Write<C> {
-    /// The command in it.
+    /// Returns the state machine command in this write, or `None` if the write has none.
     #[must_use]
     pub const fn command(&self) -> Option<&C> {
         match self {
@@ -81,7 +87,8 @@ impl<C> Write<C> {
         }
     }
 
-    /// Appends the payload of its entry. A command comes last, behind the version that it needs.
+    /// Appends the log entry payload for this write to `out`. A command is encoded last, after the
+    /// application version that it requires.
     pub(super) fn encode<M>(&self, out: &mut Vec<u8>) -> Result<(), FormatError>
     where
         M: Format<Command = C>,
@@ -135,34 +142,37 @@ pub(super) fn tombstone(session: SessionId, (serial, acknowledged): (u64, u64)) 
     out.into()
 }
 
-/// Whether the machine is called for this record, and not only for sessions that are over.
+/// Returns whether the payload itself can cause a call to the state machine, apart from the calls
+/// for sessions that expire at its entry.
 pub(super) fn calls_machine(payload: &Bytes) -> bool {
     matches!(payload.first(), Some(&(RUN | IN_SESSION | CLOSE)))
 }
 
-/// The payload of an entry that only carries the time.
+/// Returns the payload of an entry whose only purpose is to advance the replicated clock.
 pub(super) const fn clock_entry() -> Bytes {
     Bytes::from_static(&[CLOCK])
 }
 
-/// A command as it stands in the log: not decoded, since a skipped one must not be.
+/// A command in its encoded form, with the application version that it requires. Decoding is
+/// deferred, because a skipped command must not be decoded.
 pub(super) struct EncodedCommand<'a> {
     pub(super) needs: u32,
     pub(super) from: Reader<'a>,
 }
 
-/// An entry's payload, read.
+/// The parsed payload of a command entry.
 pub(super) enum Record<'a> {
     Write(Write<EncodedCommand<'a>>),
     Clock,
 }
 
-/// Why a payload is no record.
+/// The reason why a payload could not be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RecordError {
-    /// Newer code wrote it.
+    /// The tag is unknown, so the entry was written by a newer release.
     Unknown(u8),
-    /// It was written by nobody; all replicas see the same.
+    /// The payload is not a valid encoding. All replicas reach the same conclusion, so the write
+    /// can be rejected safely.
     Malformed,
 }
 
@@ -176,7 +186,8 @@ impl<'a> Record<'a> {
     pub(super) fn read(payload: &'a Bytes) -> Result<Self, RecordError> {
         let mut from = Reader::copying_from(payload, 0);
         let write = match from.tag()? {
-            // A command is all that is left, and is judged by the machine.
+            // The rest of the payload is the command, which the state machine's format validates
+            // later.
             RUN => return Ok(Self::Write(Write::Run(command(from)?))),
             IN_SESSION => {
                 let (session, serial, acknowledged) = (from.read()?, from.read()?, from.read()?);
@@ -200,9 +211,10 @@ impl<'a> Record<'a> {
     }
 }
 
-/// The command of a plain write, the commonest record; `None` leaves the payload to [`Record::read`].
-// The reader is made where it is used: one that was moved after its first step costs more than all
-// that it reads.
+/// Returns the command of a write without a session, which is the most common payload. Returns
+/// `None` if the payload needs the general parser, [`Record::read`].
+// The reader is constructed directly at the command's offset, because moving a reader that has
+// already been advanced costs more than all its reads.
 #[inline]
 pub(super) fn plain_command(payload: &Bytes) -> Option<EncodedCommand<'_>> {
     match payload.get(..2) {

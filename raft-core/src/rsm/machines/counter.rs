@@ -1,24 +1,24 @@
-//! One number.
+//! A replicated counter.
 
 use crate::rsm::{Applying, Machine, codec::codec};
 
-/// A number that commands add to. Replicate it as `Plain<Counter>`.
+/// A state machine that holds one integer. Replicate it as `Plain<Counter>`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Counter {
-    /// It.
+    /// The current value.
     pub value: i64,
 }
 
 codec!(struct Counter { value });
 
-/// What changes a counter.
+/// A command for a [`Counter`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum CounterCommand {
-    /// Add this; it stops at the ends of its range.
+    /// Adds this amount, saturating at the bounds of `i64`.
     Add(i64),
-    /// Replace it by this.
+    /// Sets the counter to this value.
     Set(i64),
 }
 
@@ -26,7 +26,7 @@ codec!(enum CounterCommand { 0 Add(amount), 1 Set(value) });
 
 impl Machine for Counter {
     type Command = CounterCommand;
-    /// Its value after the command.
+    /// The value of the counter after the command.
     type Reply = i64;
     type Query = ();
     type Answer = i64;

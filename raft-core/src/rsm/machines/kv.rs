@@ -1,4 +1,4 @@
-//! Keys with versioned values.
+//! A replicated key-value store with versioned values.
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
@@ -13,7 +13,10 @@ use crate::rsm::{
     pages::{Captured, Pages},
 };
 
-/// A key-value machine.
+/// A key-value state machine with versioned values, compare-and-swap, transactions, range queries
+/// and ephemeral keys.
+///
+/// # Examples
 ///
 /// ```
 /// use raft_core::rsm::{Applying, Machine, machines::*};
@@ -29,13 +32,13 @@ use crate::rsm::{
 #[derive(Clone, Debug, Default)]
 pub struct Kv {
     items: Pages<Bytes, Item>,
-    /// Derived: the keys that go with a session.
+    /// An index of the ephemeral keys by owning session, derived from `items`.
     owned: BTreeSet<(SessionId, Bytes)>,
     limits: KvLimits,
 }
 
-/// Which of `shards` groups keeps a key: the same for ever and in any language. It is the FNV-1a hash
-/// of 64 bits, modulo the number of groups.
+/// Returns which of `shards` groups stores `key`: its 64-bit FNV-1a hash modulo `shards`. The
+/// function will not change, and clients in other languages can reproduce it.
 #[must_use]
 pub fn shard(key: &[u8], shards: core::num::NonZeroU64) -> u64 {
     let hash = key.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
@@ -56,7 +59,7 @@ impl Kv {
         }
     }
 
-    /// Whether a change is allowed at all; nothing is changed before all of a command are.
+    /// Validates one change. A command applies none of its changes unless all are valid.
     fn validate(&self, at: &Applying, change: &Change) -> Result<(), KvRefusal> {
         let (value_bytes, ephemeral) = match change {
             Change::Put { value, meta, ephemeral, .. } => {
@@ -79,7 +82,7 @@ impl Kv {
                 at.wrote(&key);
                 let owner = at.session.filter(|_| ephemeral);
                 let index = at.index;
-                // A second hold on the key costs an allocation; few keys need it.
+                // Cloning the key may allocate, so do it only if ownership may need updating.
                 let name = (owner.is_some() || !self.owned.is_empty()).then(|| key.clone());
                 let old = self.items.replace(key, |old| Item {
                     value,
@@ -179,7 +182,7 @@ impl Machine for Kv {
                 KvReply::LimitsSet
             }
         };
-        at.unchanged(); // but for what was told above
+        at.unchanged(); // Only the keys reported above have changed.
         reply
     }
 

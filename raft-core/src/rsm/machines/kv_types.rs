@@ -1,4 +1,4 @@
-//! What a key-value machine is told, and what it says.
+//! The commands, queries and results of the key-value state machine.
 
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use core::fmt;
@@ -10,60 +10,61 @@ use crate::{
     rsm::{SessionId, codec::codec},
 };
 
-/// The value of a key, with its history.
+/// The value of a key, with its metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Item {
-    /// The value.
+    /// The stored value.
     pub value: Bytes,
-    /// Whatever else the writer wants to keep beside it.
+    /// Application-defined attributes stored with the value.
     pub meta: BTreeMap<String, String>,
-    /// The entry that created the key; another one after it was removed and written again.
+    /// The log index at which the key was created. Deleting and rewriting the key resets it.
     pub created: LogIndex,
-    /// The entry that wrote it last.
+    /// The log index of the latest write to the key.
     pub modified: LogIndex,
-    /// 1 when it was created, and one more with each write.
+    /// The number of writes since the key was created, starting at 1.
     pub version: u64,
-    /// The session that it goes with.
+    /// The session that owns the key, if it is ephemeral.
     pub owner: Option<SessionId>,
 }
 
 codec!(struct Item { value, meta, created, modified, version, owner });
 
-/// One change of one key.
+/// A write to or deletion of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Change {
-    /// Write it.
+    /// Writes a key, creating it if necessary.
     Put {
-        /// Which.
+        /// The key to write.
         key: Bytes,
-        /// Its new value.
+        /// The new value.
         value: Bytes,
-        /// What stands beside it.
+        /// The attributes to store with the value.
         meta: BTreeMap<String, String>,
-        /// Whether it goes when the writing session ends. The last writer decides.
+        /// Whether the key is deleted when the writing session ends. Each write replaces the key's
+        /// previous ownership.
         ephemeral: bool,
     },
-    /// Remove this key.
+    /// Deletes this key.
     Delete(Bytes),
 }
 
 codec!(enum Change { 0 Put { key, value, meta, ephemeral }, 1 Delete(key) });
 
-/// What a key must be like for a change to happen.
+/// A condition on the current state of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Expect {
-    /// Not there.
+    /// The key does not exist.
     Absent,
-    /// There.
+    /// The key exists.
     Present,
-    /// Of this [`Item::version`].
+    /// The key exists and has this [`Item::version`].
     Version(u64),
-    /// Last written by this entry: [`Item::modified`].
+    /// The key exists and has this [`Item::modified`] index.
     Modified(LogIndex),
-    /// Of this value.
+    /// The key exists and has this value.
     Value(Bytes),
 }
 
@@ -75,41 +76,41 @@ codec!(enum Expect {
     4 Value(value),
 });
 
-/// A condition on one key.
+/// One condition of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Guard {
-    /// Which.
+    /// The key to check.
     pub key: Bytes,
-    /// What it must be like.
+    /// The condition that the key must satisfy.
     pub expect: Expect,
 }
 
 codec!(struct Guard { key, expect });
 
-/// What changes keys.
+/// A command for the key-value state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum KvCommand {
-    /// Change a key.
+    /// Applies a change unconditionally.
     Set(Change),
-    /// Change a key if it is as expected.
+    /// Applies a change if its key satisfies a condition (compare-and-swap).
     Cas {
-        /// What it must be like.
+        /// The condition that the changed key must satisfy.
         expect: Expect,
-        /// How to change it.
+        /// The change to apply.
         change: Change,
     },
-    /// Change several keys at once, one way if all guards hold, the other if one does not.
+    /// Atomically applies `then` if all guards hold, and `otherwise` if any does not.
     Transact {
-        /// The conditions.
+        /// The conditions to check.
         guards: Vec<Guard>,
-        /// What to do if all hold.
+        /// The changes to apply if all guards hold.
         then: Vec<Change>,
-        /// What to do otherwise.
+        /// The changes to apply if any guard fails.
         otherwise: Vec<Change>,
     },
-    /// Replace the limits.
+    /// Replaces the store's size limits.
     SetLimits(KvLimits),
 }
 
@@ -121,19 +122,19 @@ codec!(enum KvCommand {
 });
 
 impl KvCommand {
-    /// Writes a key.
+    /// Creates a command that writes `value` to `key`.
     #[must_use]
     pub fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
         Self::Set(Change::put(key, value))
     }
 
-    /// Removes a key.
+    /// Creates a command that deletes `key`.
     #[must_use]
     pub fn delete(key: impl Into<Bytes>) -> Self {
         Self::Set(Change::Delete(key.into()))
     }
 
-    /// Makes a change if the key is as expected.
+    /// Creates a command that applies `change` if its key satisfies `expect`.
     #[must_use]
     pub const fn cas(expect: Expect, change: Change) -> Self {
         Self::Cas { expect, change }
@@ -141,21 +142,22 @@ impl KvCommand {
 }
 
 impl Change {
-    /// Writes a key that stays.
+    /// Creates a change that writes a persistent key.
     #[must_use]
     pub fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
         let (key, value) = (key.into(), value.into());
         Self::Put { key, value, meta: BTreeMap::new(), ephemeral: false }
     }
 
-    /// Writes a key that goes when the session of the command ends.
+    /// Creates a change that writes an ephemeral key, which is deleted when the command's session
+    /// ends.
     #[must_use]
     pub fn put_ephemeral(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
         let (key, value) = (key.into(), value.into());
         Self::Put { key, value, meta: BTreeMap::new(), ephemeral: true }
     }
 
-    /// The key that it changes.
+    /// Returns the key that this change affects.
     #[must_use]
     pub const fn key(&self) -> &Bytes {
         match self {
@@ -164,49 +166,49 @@ impl Change {
     }
 }
 
-/// What a change did.
+/// The effect of one [`Change`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Changed {
     /// The key was written.
     Put {
-        /// Its version before; `None` if it was not there.
+        /// The key's previous version, or `None` if it did not exist.
         previous: Option<u64>,
-        /// Its version now.
+        /// The key's new version.
         version: u64,
-        /// [`Item::modified`].
+        /// The key's new [`Item::modified`] index.
         modified: LogIndex,
     },
-    /// The key is not there.
+    /// The key was deleted, or did not exist.
     Deleted {
-        /// Its version before; `None` if it was not there either.
+        /// The key's previous version, or `None` if it did not exist.
         previous: Option<u64>,
     },
 }
 
 codec!(enum Changed { 0 Put { previous, version, modified }, 1 Deleted { previous } });
 
-/// What whoever changes keys is told.
+/// The result of a [`KvCommand`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum KvReply {
-    /// The key was changed.
+    /// The change was applied.
     Done(Changed),
-    /// The key was not as expected, and nothing was changed.
+    /// The condition of a compare-and-swap did not hold, so nothing was changed.
     Mismatch {
-        /// Its version and the entry that wrote it last; `None` if it is not there.
+        /// The key's current version and last-modified index, or `None` if it does not exist.
         current: Option<(u64, LogIndex)>,
     },
-    /// The transaction was carried out.
+    /// One branch of the transaction was applied.
     Transacted {
-        /// Whether all guards held.
+        /// Whether all guards held, so that the `then` branch was applied.
         held: bool,
-        /// What each change of the side taken did.
+        /// The effect of each change in the applied branch.
         changed: Vec<Changed>,
     },
-    /// The limits are in force.
+    /// The new limits have taken effect.
     LimitsSet,
-    /// Nothing was changed.
+    /// The command was invalid, so nothing was changed.
     Refused(KvRefusal),
 }
 
@@ -246,29 +248,31 @@ impl fmt::Display for KvReply {
     }
 }
 
-/// Why no key was changed.
+/// The reason why a [`KvCommand`] was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum KvRefusal {
-    /// An ephemeral key needs a command of a session.
+    /// An ephemeral key can be written only within a session.
     NeedsSession,
-    /// A key, or a value with what stands beside it, is larger than [`KvLimits`] say.
+    /// A key, or a value with its attributes, exceeds the [`KvLimits`].
     TooLarge,
-    /// The transaction has more guards and changes than [`KvLimits`] say.
+    /// The transaction has more guards and changes than the [`KvLimits`] allow.
     TooMany,
 }
 
 codec!(enum KvRefusal { 0 NeedsSession {}, 1 TooLarge {}, 2 TooMany {} });
 
-/// What keys and values may be like. Replicated, as they decide what a command does.
+/// The size limits of the key-value store. They are replicated because they affect the results of
+/// commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct KvLimits {
-    /// Bytes of a key.
+    /// The maximum size of a key in bytes. Default: 4 KiB.
     pub key_bytes_max: u64,
-    /// Bytes of a value and what stands beside it.
+    /// The maximum size of a value and its attributes together, in bytes. Default: 1 MiB.
     pub value_bytes_max: u64,
-    /// Guards and changes of a transaction, and items of an answer.
+    /// The maximum number of guards and changes in one transaction, and of items in one query
+    /// result. Default: 1,000.
     pub items_max: u64,
 }
 
@@ -280,48 +284,49 @@ impl Default for KvLimits {
     }
 }
 
-/// What asks for keys.
+/// A query for the key-value state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum KvQuery {
-    /// One key.
+    /// Reads one key.
     Get(Bytes),
-    /// Several keys at one moment.
+    /// Reads several keys atomically.
     GetMany(Vec<Bytes>),
-    /// All keys from the first on, and below `to` if there is one.
+    /// Reads the keys in a range, in ascending order.
     Range {
-        /// The first.
+        /// The inclusive lower bound.
         from: Bytes,
-        /// The first that is too high.
+        /// The exclusive upper bound, or `None` for no bound.
         to: Option<Bytes>,
-        /// Most items; [`KvLimits::items_max`] holds too.
+        /// The maximum number of items to return, capped at [`KvLimits::items_max`].
         limit: u64,
     },
-    /// How many keys there are.
+    /// Counts all keys.
     Count,
 }
 
 impl KvQuery {
-    /// One key.
+    /// Creates a query that reads `key`.
     #[must_use]
     pub fn get(key: impl Into<Bytes>) -> Self {
         Self::Get(key.into())
     }
 }
 
-/// What whoever asks for keys is told.
+/// The result of a [`KvQuery`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum KvAnswer {
-    /// Of one key; `None` if it is not there.
+    /// The result of `Get`: the item, or `None` if the key does not exist.
     Item(Option<Item>),
-    /// Of several, ascending or as asked. Those that are not there are left out.
+    /// The result of `GetMany` in request order, or of `Range` in key order. Keys that do not exist
+    /// are omitted.
     Items {
-        /// Keys and what they hold.
+        /// The keys found, with their items.
         items: Vec<(Bytes, Item)>,
-        /// Whether there are more than may be told at once.
+        /// Whether the result was cut short by a limit.
         more: bool,
     },
-    /// How many there are.
+    /// The result of `Count`: the number of keys.
     Count(u64),
 }

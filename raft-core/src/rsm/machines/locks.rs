@@ -1,4 +1,4 @@
-//! Locks that are handed on when their holder's session ends.
+//! A replicated lock service whose locks are released when their holder's session ends.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
@@ -10,11 +10,12 @@ use crate::{
     wire::CursorError,
 };
 
-/// Named locks. A session holds or awaits them, and whoever waited longest is next. Replicate them as
-/// `Plain<Locks>`.
+/// A state machine of named locks, which sessions hold or wait for. A released lock goes to the
+/// session that has waited longest. Replicate it as `Plain<Locks>`.
 ///
-/// A holder that was given up may not know it yet. So each grant has a token, higher than all before
-/// it: give it along to whatever the lock protects, which refuses lower ones than it has seen.
+/// A client whose session has expired may still believe that it holds a lock. Each grant therefore
+/// has a fencing token that is higher than all earlier ones. Pass the token to the protected
+/// resource, which should reject any token lower than the highest that it has seen.
 ///
 /// Each grant is reported as [`LockReply::Held`] only once, so two callers that share a session
 /// cannot both acquire a lock. A further attempt of the holding session returns
@@ -22,11 +23,13 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 pub struct Locks {
     locks: BTreeMap<Bytes, Lock>,
-    /// Derived: what each session holds or awaits, and its place in the queue for it.
+    /// An index of the locks that each session holds or waits for, with its queue number. Derived
+    /// from `locks`.
     wanted: BTreeMap<(SessionId, Bytes), u64>,
 }
 
-/// A lock as it is kept: whoever leaves the queue moves nobody else.
+/// The state of one held lock. Queue numbers are stable, so removing a waiter does not renumber the
+/// others.
 #[derive(Clone, Debug)]
 struct Lock {
     holder: SessionId,
@@ -34,7 +37,7 @@ struct Lock {
     /// Whether the grant has been reported as [`LockReply::Held`]. This is `false` after the lock
     /// passes to a waiting session, until that session acquires it again.
     is_claimed: bool,
-    /// By their places, which count up.
+    /// The waiting sessions by queue number, which increases with arrival.
     waiting: Pages<u64, SessionId>,
     last_place: u64,
 }
@@ -44,7 +47,7 @@ impl Lock {
         Self { holder, token, is_claimed: true, waiting: Pages::default(), last_place: 0 }
     }
 
-    /// Lets a session wait behind all others. Its place.
+    /// Adds `session` to the end of the queue, and returns its queue number.
     fn wait(&mut self, session: SessionId) -> u64 {
         self.last_place = self.last_place.saturating_add(1);
         self.waiting.insert(self.last_place, session);
@@ -57,57 +60,58 @@ impl Lock {
     }
 }
 
-/// Who has a lock, and who is to have it.
+/// The holder and the waiters of a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct LockState {
-    /// Who has it.
+    /// The session that holds the lock.
     pub holder: SessionId,
-    /// The token of the grant: the index of the entry that made it.
+    /// The holder's fencing token, which is the log index at which the lock was granted.
     pub token: LogIndex,
-    /// Who waits, the next first.
+    /// The waiting sessions, starting with the next holder.
     pub waiting: Vec<SessionId>,
 }
 
 codec!(struct LockState { holder, token, waiting });
 
-/// What changes locks. All of them are commands of a session.
+/// A command for [`Locks`]. It must be submitted within a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum LockCommand {
-    /// Take the lock of this name, or wait for it. Watch its name to hear when it changes hands.
+    /// Acquires the named lock, or joins its queue. Watch the name to learn when the holder
+    /// changes.
     Acquire(Bytes),
-    /// Take the lock of this name if it is free.
+    /// Acquires the named lock only if it is free.
     TryAcquire(Bytes),
-    /// Give the lock of this name back, or wait for it no longer.
+    /// Releases the named lock, or leaves its queue.
     Release(Bytes),
 }
 
 codec!(enum LockCommand { 0 Acquire(name), 1 TryAcquire(name), 2 Release(name) });
 
-/// What whoever wants a lock is told.
+/// The result of a [`LockCommand`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum LockReply {
-    /// The session has it.
+    /// The session holds the lock.
     Held {
-        /// The grant's token.
+        /// The fencing token of the grant.
         token: LogIndex,
     },
-    /// Others have it first.
+    /// Another session holds the lock, and this session is in the queue.
     Waiting {
-        /// How many wait before it.
+        /// The number of sessions ahead in the queue.
         before: u64,
     },
     /// The lock was already held, by another session or by another caller of this session. The
     /// command did not join the queue.
     Taken,
-    /// The session neither has it nor waits for it now.
+    /// The session no longer holds or waits for the lock.
     Released {
-        /// Whether it did until now.
+        /// Whether the session held or waited for the lock before this command.
         had: bool,
     },
-    /// The command is of no session.
+    /// The command was not submitted within a session.
     NeedsSession,
 }
 
@@ -155,7 +159,8 @@ impl Locks {
         LockReply::Waiting { before }
     }
 
-    /// Whether the session had the lock or waited for it.
+    /// Removes `session` as holder or waiter of the lock `name`, passing the lock on if necessary.
+    /// Returns whether it was either.
     fn release(&mut self, at: &Applying, name: &Bytes, session: SessionId) -> bool {
         let Some(place) = self.wanted.remove(&(session, name.clone())) else { return false };
         let Some(lock) = self.locks.get_mut(name) else { return false };
@@ -180,9 +185,9 @@ impl Locks {
 impl Machine for Locks {
     type Command = LockCommand;
     type Reply = LockReply;
-    /// The name of a lock.
+    /// The name of the lock to look up.
     type Query = Bytes;
-    /// Who has it; `None` if it is free.
+    /// The lock's holder and waiters, or `None` if it is free.
     type Answer = Option<LockState>;
 
     fn apply(&mut self, at: &Applying, command: LockCommand) -> LockReply {
@@ -196,7 +201,7 @@ impl Machine for Locks {
                 LockReply::Released { had: self.release(at, &name, session) }
             }
         };
-        at.unchanged(); // but for what was told above
+        at.unchanged(); // Only the locks reported above have changed.
         reply
     }
 
@@ -224,7 +229,7 @@ impl Machine for Locks {
 /// The marker has token 0, which no grant has. Earlier releases read it as a lock of the same session.
 const UNCLAIMED: &[u8] = b"\xff\xffunclaimed\xff";
 
-/// As a map of [`LockState`].
+/// Encodes the locks as a map from name to [`LockState`].
 impl Codec for Locks {
     fn write(&self, out: &mut Vec<u8>) {
         let mut states = BTreeMap::new();

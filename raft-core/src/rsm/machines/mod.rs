@@ -1,14 +1,15 @@
-//! Machines that are ready to use.
+//! Ready-made state machines.
 //!
-//! | machine | is |
+//! | State machine | Description |
 //! |---|---|
-//! | [`Kv`] | keys with versioned values: compare-and-set, ranges, small transactions, keys that go with their session |
-//! | [`Queue`] | items that are taken in the order in which they came |
-//! | [`Counter`] | one number |
-//! | [`Locks`] | locks that are handed on when their holder's session ends |
+//! | [`Kv`] | A key-value store with versions, compare-and-swap, ranges, small transactions and ephemeral keys. |
+//! | [`Queue`] | A FIFO queue. |
+//! | [`Counter`] | A single integer. |
+//! | [`Locks`] | Locks that are released when their holder's session ends. |
 //!
-//! The states of [`Kv`] and [`Queue`] are captured in no time, whatever their size. [`Counter`] and
-//! [`Locks`] are small; replicate them in a [`Plain`](super::Plain).
+//! [`Kv`] and [`Queue`] capture snapshots with copy-on-write, so a large state barely delays
+//! commands. [`Counter`] and [`Locks`] are expected to be small; replicate them wrapped in
+//! [`Plain`](super::Plain).
 
 mod counter;
 mod kv;

@@ -1,4 +1,4 @@
-//! Items that are taken in the order in which they came.
+//! A replicated FIFO queue.
 
 use alloc::vec::Vec;
 
@@ -10,58 +10,59 @@ use crate::rsm::{
     pages::{Captured, Pages},
 };
 
-/// A queue of byte strings.
+/// A state machine that holds a FIFO queue of byte strings.
 #[derive(Clone, Debug, Default)]
 pub struct Queue {
-    /// By the number of each: those that came count up from 1.
+    /// The items by sequence number, which counts pushes from 1.
     items: Pages<u64, Bytes>,
     newest: u64,
 }
 
-/// What changes a queue.
+/// A command for a [`Queue`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum QueueCommand {
-    /// Add this item at the end.
+    /// Adds this item at the back.
     Push(Bytes),
-    /// Take the first item. In a session, or a lost answer loses an item.
+    /// Removes and returns the front item. Submit it within a session, because otherwise a lost
+    /// reply loses the item.
     Pop,
 }
 
 codec!(enum QueueCommand { 0 Push(item), 1 Pop {} });
 
-/// What whoever changes a queue is told.
+/// The result of a [`QueueCommand`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum QueueReply {
-    /// The item was added, and this many are there now.
+    /// The item was added.
     Pushed {
-        /// Length of the queue.
+        /// The new length of the queue.
         len: u64,
     },
-    /// The first item; `None` if there is none.
+    /// The item that was removed, or `None` if the queue was empty.
     Popped(Option<Bytes>),
 }
 
 codec!(enum QueueReply { 0 Pushed { len }, 1 Popped(item) });
 
-/// What asks about a queue.
+/// A query for a [`Queue`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum QueueQuery {
-    /// How many items there are.
+    /// Reads the number of items.
     Len,
-    /// Which is first.
+    /// Reads the front item without removing it.
     Peek,
 }
 
-/// What whoever asks about a queue is told.
+/// The result of a [`QueueQuery`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum QueueAnswer {
-    /// How many items there are.
+    /// The number of items.
     Len(u64),
-    /// The first; `None` if there is none.
+    /// The front item, or `None` if the queue is empty.
     Item(Option<Bytes>),
 }
 

@@ -24,7 +24,8 @@ macro_rules! scalars {
     )*};
 }
 
-/// Forwards methods that read a compound value, which uses up `$cost` levels.
+/// Forwards methods that read a compound value, which counts as `$cost` levels against the nesting
+/// limit.
 macro_rules! compounds {
     ($($cost:literal $method:ident($($name:ident: $type:ty),*);)*) => {$(
         fn $method<V: Visitor<'de>>(self, $($name: $type,)* inner: V) -> Result<V::Value, D::Error> {
@@ -46,7 +47,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Limited<D> {
     }
 
     compounds! {
-        0 deserialize_option(); // `visit_some` counts the level
+        0 deserialize_option(); // `visit_some` counts this level of nesting
         0 deserialize_newtype_struct(name: Name);
         0 deserialize_tuple(len: usize);
         0 deserialize_tuple_struct(name: Name, len: usize);

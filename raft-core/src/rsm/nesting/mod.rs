@@ -26,7 +26,8 @@ struct Limited<T> {
 }
 
 impl<T> Limited<T> {
-    /// The levels that remain inside an enum, `Some`, sequence or map; `None` at the limit.
+    /// Returns how many more levels of nesting are allowed inside an enum, `Some`, sequence or map,
+    /// or `None` if the limit is reached.
     const fn deeper(&self) -> Option<u32> {
         self.levels.checked_sub(1)
     }

@@ -24,7 +24,8 @@ macro_rules! scalars {
     )*};
 }
 
-/// Forwards methods that begin a compound value, which uses up `$cost` levels.
+/// Forwards methods that begin a compound value, which counts as `$cost` levels against the nesting
+/// limit.
 macro_rules! compounds {
     ($($cost:literal $method:ident($($name:ident: $type:ty),*) -> $compound:ident;)*) => {$(
         type $compound = Limited<S::$compound>;
