@@ -1,4 +1,4 @@
-//! What clients and servers say to each other.
+//! The requests that clients send to servers, and the answers that they get back.
 
 use alloc::{boxed::Box, vec::Vec};
 use core::fmt;
@@ -9,96 +9,108 @@ use crate::{
     rsm::{Fired, NotArmed, Response, WatchId, Write, WriteError},
 };
 
-/// What a server is asked. Send it in any format; serde's traits come with the feature `serde`.
+/// A request from a client to a server. `C` and `Q` are the state machine's command and query
+/// types.
+///
+/// It can be sent in any serialization format. The `serde` feature provides `Serialize` and
+/// `Deserialize`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Request<C, Q> {
-    /// Change something.
+    /// A write to the replicated state.
     Write(Write<C>),
-    /// Ask the machine, as fresh as this says.
+    /// A query to the state machine, with the consistency that the `ReadRequest` specifies.
     Read(ReadRequest, Q),
-    /// Ask the machine, and be told once when the answer may have changed. Answered twice: by `Read`,
-    /// then by `Fired`.
+    /// A query that also registers a one-shot watch on its result. The server answers twice: with
+    /// `Read` first, and with `Fired` when the result may have changed.
     Watch(WatchId, Q),
-    /// Take a watch back.
+    /// Cancels a watch.
     Unwatch(WatchId),
-    /// Change the group's members or settings.
+    /// Changes the group's membership or settings.
     Change(Box<ConfigChange>),
-    /// Ask which of these watches are armed no longer, each with the index of its answer. So a client
-    /// finds out that an event was lost.
+    /// Asks which of the listed watches are no longer registered, so that a client can detect a
+    /// lost notification. Each watch is paired with the log index at which its query was answered.
     CheckWatches(Vec<(WatchId, LogIndex)>),
-    /// Ask who the group's members are.
+    /// Asks for the list of the group's members.
     Members,
 }
 
-/// What a server answers. From `NotLeader` to `Never` it says that nothing happened.
+/// A server's answer to a [`Request`]. `R` and `A` are the state machine's reply and query answer
+/// types.
+///
+/// `NotLeader`, `Busy`, `OutOfService` and `Never` guarantee that this attempt had no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Answer<R, A> {
-    /// The write reached the machine.
+    /// The write was committed and processed, with this response.
     Written(Response<R>),
-    /// The machine's answer.
+    /// The result of a query.
     Read {
-        /// What it said.
+        /// The state machine's answer.
         answer: A,
-        /// The entry that it had reached: give it as `min_index`, and no later read is older.
+        /// The state machine's applied index when it answered. Pass it as `min_index` in later
+        /// reads to ensure that they do not see older state.
         index: LogIndex,
     },
-    /// What was watched may have changed, or the watch is over.
+    /// A watch fired, because the watched state may have changed or because the watch has ended.
     Fired(Fired),
-    /// The watch is taken back.
+    /// The watch was cancelled.
     Unwatched {
-        /// Whether it was armed until now.
+        /// Whether the watch was still registered when the request arrived.
         was_armed: bool,
     },
-    /// The watch cannot be armed, and the question was not answered.
+    /// The watch could not be registered, and its query was not answered.
     NotArmed(NotArmed),
-    /// The members or settings are as wanted.
+    /// The group now has the requested membership or settings.
     Changed {
-        /// Where the log says so.
+        /// The index of the log entry that established them.
         index: LogIndex,
-        /// Whether they were before it was asked.
+        /// Whether they were already in effect before this request.
         already: bool,
     },
-    /// It does not lead. Perhaps it knows who does, in which term.
+    /// The server is not the leader. Contains the leader and its term, if the server knows them.
     NotLeader(Option<(NodeId, Term)>),
-    /// It has too much to do; ask again soon.
+    /// The server is overloaded or temporarily unable to serve the request. Retry after a short
+    /// delay.
     Busy,
-    /// It is out of service; ask another.
+    /// The server cannot serve requests, for example because it has halted or is not a member. Try
+    /// another server.
     OutOfService,
-    /// No server will ever take this.
+    /// The request is permanently rejected, so retrying it on any server is pointless.
     Never(Never),
-    /// The write may have taken effect, or may still.
+    /// The outcome is unknown: the write may have taken effect, or may still do so.
     Unknown,
-    /// Of the watches asked about, these are armed no longer.
+    /// The answer to `CheckWatches`: those of the listed watches that are no longer registered.
     WatchesOver(Vec<WatchId>),
-    /// The members in force, the leader first: for [`Peers::members`](super::Peers::members).
+    /// The members of the current configuration, with the leader first. Pass them to
+    /// [`Peers::members`](super::Peers::members).
     Members(Vec<NodeId>),
 }
 
-/// Why no server takes a request.
+/// The reason why a request is permanently rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Never {
-    /// The command is larger than this.
+    /// The encoded command exceeds the size limit. This is also reported when the answer is too
+    /// large for a frame.
     TooLarge {
-        /// Bytes.
+        /// The size limit, in bytes.
         max: u64,
     },
-    /// It cannot be written in the machine's format.
+    /// The command cannot be encoded in the state machine's format.
     Unwritable,
-    /// The group works at an older version of the application.
+    /// The command requires a higher application version than the group's.
     Version {
-        /// What is needed.
+        /// The application version that the command requires.
         needs: u32,
-        /// What there is.
+        /// The group's current application version.
         version: u32,
     },
-    /// The limits contradict each other.
+    /// The requested limits are inconsistent with each other.
     Limits,
-    /// The group cannot be changed so.
+    /// The requested membership or settings change is invalid.
     Change(Box<ChangeError>),
 }
 
@@ -130,22 +142,25 @@ impl fmt::Display for Never {
 impl core::error::Error for Never {}
 
 impl<C, Q> Request<C, Q> {
-    /// Lets a node join the group: it listens first, and votes when it has caught up. It may be asked
-    /// any number of times. `incarnation` is that of its disk.
+    /// Creates a request to add `node` to the group. The node joins as a learner and becomes a
+    /// voter when it has caught up. `incarnation` identifies the node's disk. The request is
+    /// idempotent.
     #[must_use]
     pub fn join(node: NodeId, incarnation: Incarnation) -> Self {
         let action = ConfigAction::AddVoter { node, incarnation, witness: false };
         Self::Change(Box::new(ConfigChange { expect: None, action, force: false }))
     }
 
-    /// Whether it changes nothing, however often it is asked.
+    /// Returns whether the request leaves the replicated state unchanged, which makes it always
+    /// safe to retry.
     pub(super) const fn is_read(&self) -> bool {
         !matches!(self, Self::Write(_) | Self::Change(_))
     }
 }
 
 impl<R, A> Answer<R, A> {
-    /// Whether it is the end of a request rather than a reason to ask again.
+    /// Returns whether this answer completes a request successfully or with a result for the
+    /// caller, as opposed to an error that the retry logic handles.
     pub(super) const fn is_final(&self) -> bool {
         match self {
             Self::NotArmed(why) => !matches!(why, NotArmed::NotLeading),
@@ -160,7 +175,8 @@ impl<R, A> Answer<R, A> {
         }
     }
 
-    /// A refusal by a node whose term is `term`.
+    /// Converts the error for a rejected write into the answer for the client. `term` is the
+    /// rejecting node's current term.
     #[must_use]
     pub fn of_write_error(error: WriteError, term: Term) -> Self {
         match error {
@@ -178,7 +194,7 @@ impl<R, A> Answer<R, A> {
         match error {
             ProposeError::NotLeader { hint } => Self::NotLeader(hint.map(|id| (id, term))),
             ProposeError::ElectionInProgress { .. } => Self::NotLeader(None),
-            // It leads the next term, if all goes well.
+            // If the transfer succeeds, its target is the leader of the next term.
             ProposeError::Transferring { to } => Self::NotLeader(to.zip(term.next())),
             ProposeError::TooLarge { max } => Self::Never(Never::TooLarge { max }),
             ProposeError::ApplyQueueFull { .. }
@@ -195,7 +211,8 @@ impl<R, A> Answer<R, A> {
         }
     }
 
-    /// A refusal of a read by a node whose term is `term`.
+    /// Converts the error for a rejected read into the answer for the client. `term` is the
+    /// rejecting node's current term.
     #[must_use]
     pub fn of_read_error(error: ReadError, term: Term) -> Self {
         match error {
@@ -207,7 +224,8 @@ impl<R, A> Answer<R, A> {
             | ReadError::CommitStalled
             | ReadError::LeaseUnavailable(_)
             | ReadError::DeadlinePassed
-            // The index is the caller's, who may have made it up: nothing is wrong with the server.
+            // The client supplied the index and it may be bogus, so this does not mean that the
+            // server is out of service.
             | ReadError::IndexTooFarAhead { .. } => Self::Busy,
             ReadError::NoData
             | ReadError::NotInGroup
@@ -218,7 +236,8 @@ impl<R, A> Answer<R, A> {
         }
     }
 
-    /// A refusal of a change by a node whose term is `term`.
+    /// Converts the error for a rejected configuration change into the answer for the client.
+    /// `term` is the rejecting node's current term.
     #[must_use]
     pub fn of_change_error(error: ChangeError, term: Term) -> Self {
         match error {
@@ -228,7 +247,7 @@ impl<R, A> Answer<R, A> {
             ChangeError::NotInGroup | ChangeError::OutOfService | ChangeError::Halted => {
                 Self::OutOfService
             }
-            // It never gets ready under this incarnation.
+            // The node's disk was wiped, so it will never be ready under this incarnation.
             ChangeError::NotReady(Readiness::Emptied) => {
                 Self::Never(Never::Change(Box::new(error)))
             }

@@ -1,4 +1,5 @@
-//! A client that does one thing at a time and waits for it, as tools and tests do.
+//! A synchronous client that sends one request at a time and waits for its result. It is intended
+//! for tools and tests.
 
 use alloc::{boxed::Box, collections::BTreeSet, string::String, vec::Vec};
 use core::fmt;
@@ -19,14 +20,14 @@ use crate::{
 
 type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
 
-/// A server that does not lead is left alone for so long. An election takes longer, but a lead that is
-/// handed over is there at once.
+/// How long to avoid a server after it reports that it is not the leader, in nanoseconds. This is
+/// shorter than an election, because a leadership transfer completes almost immediately.
 const ELECTION_NS: u64 = 100_000_000;
-/// Longest wait for one answer, before another server is asked.
+/// How long to wait for an answer before trying another server, in nanoseconds.
 const ANSWER_NS: u64 = 2_000_000_000;
-/// A session outlives its client for so long.
+/// The session's time to live, in nanoseconds.
 const TTL_NS: u64 = 10_000_000_000;
-/// Longest wait for the end of a session, and for what a server says of itself.
+/// The timeout for closing the session and for a status request, in nanoseconds.
 const SHORT_NS: u64 = 1_000_000_000;
 /// The difference between the nonces of a client's consecutive sessions. It is large and odd, so
 /// that the nonces differ from those of clients that were given consecutive numbers.
@@ -34,15 +35,15 @@ const NONCE_STEP: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
 /// The tag of a request whose response is ignored. No call has this id.
 const PROBE: Tag = Tag { call: CallId(0), attempt: 0 };
 
-/// The clock and the connections of a [`BlockingClient`].
+/// The I/O that a [`BlockingClient`] needs: a clock and connections to the servers.
 pub trait Wires<M: Machine> {
-    /// The time, by a clock that never goes back.
+    /// Returns the current time of a monotonic clock.
     fn now(&self) -> Instant;
 
-    /// Who can be reached.
+    /// Returns the addresses of the known servers.
     fn book(&self) -> &Book;
 
-    /// Sends a frame. `false` if the server cannot be reached.
+    /// Sends a frame to server `to`. Returns `false` if the server is unreachable.
     fn send(&mut self, to: NodeId, frame: FrameOf<M>) -> bool;
 
     /// Checks whether `frame` can be sent at all. The default implementation accepts every frame.
@@ -54,35 +55,39 @@ pub trait Wires<M: Machine> {
         Ok(())
     }
 
-    /// The next frame that comes, or who has hung up. Waits for it until this instant; if that is over,
-    /// takes what is there.
+    /// Blocks until a frame arrives, a connection closes, or the time `until` is reached.
+    ///
+    /// Returns the server and its frame, or the server and `None` if the connection to it closed.
+    /// Returns `None` on timeout. If `until` is in the past, this must return a frame that has
+    /// already arrived, if any, without blocking.
     fn receive(&mut self, until: Instant) -> Option<(NodeId, Option<FrameOf<M>>)>;
 }
 
-/// Why a [`BlockingClient`] has no answer.
+/// The error returned by the methods of [`BlockingClient`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NoAnswer {
-    /// How the request ended.
+    /// The request failed. The [`Failure`] says whether it may have taken effect.
     Failed(Failure),
-    /// The session is over.
+    /// The session has ended.
     Ended(SessionEnd),
-    /// The command did nothing.
+    /// The command was rejected and had no effect.
     Refused(Refusal),
-    /// The group agreed to pass over the command: it did nothing.
+    /// The group skipped the command's log entry, so the command had no effect.
     Skipped,
-    /// The command ran, and nobody knows any more what it replied.
+    /// The command was executed, but its reply is no longer available.
     ReplyLost,
-    /// Nothing can be watched.
+    /// The watch could not be registered.
     NotArmed(NotArmed),
-    /// This server cannot be reached, or does not answer in time.
+    /// The given server is unreachable or did not answer in time.
     Silent(NodeId),
-    /// A server says no to an operator.
+    /// The server rejected an operator request, for the given reason.
     TurnedDown(String),
 }
 
 impl NoAnswer {
-    /// Whether the request may have taken effect.
+    /// Returns whether the outcome is unknown, meaning that the request may or may not have taken
+    /// effect.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
         matches!(self, Self::Failed(Failure::Unknown) | Self::ReplyLost)
@@ -113,7 +118,8 @@ impl fmt::Display for NoAnswer {
 
 impl core::error::Error for NoAnswer {}
 
-/// A [`SessionClient`] for one caller, who waits. What he writes happens once, however often it is sent.
+/// A blocking wrapper of [`SessionClient`] for a single caller. Each write is applied at most once,
+/// however often it is retried.
 ///
 /// The client sends keep-alives only while one of its methods runs. If none is called for the
 /// session's time to live, the session expires and the next write or watch opens a new one. If the
@@ -132,7 +138,7 @@ impl core::error::Error for NoAnswer {}
 /// }
 /// ```
 pub struct BlockingClient<M: Machine, W> {
-    /// Its connections.
+    /// The client's clock and connections.
     pub wires: W,
     session: SessionClient<M, ()>,
     nonce: u128,
@@ -147,11 +153,11 @@ pub struct BlockingClient<M: Machine, W> {
     operation: u64,
     patience_ns: u64,
     seen: LogIndex,
-    /// How the newest request ended.
+    /// The result of the most recent request, once it has completed.
     done: Option<Result<AnswerOf<M>, Failure>>,
     fired: bool,
     ended: Option<SessionEnd>,
-    /// Who was asked for what only he knows, and under which number.
+    /// The server and the request number of the pending operator request.
     pending_operation: Option<(NodeId, u64)>,
     operation_result: Option<Operated>,
 }
@@ -161,11 +167,14 @@ where
     M::Command: Clone,
     M::Query: Clone,
 {
-    /// Each request is given so much time. `nonce` is a random number, drawn for this client alone; it opens
-    /// a session when the first request needs one.
+    /// Creates a client for the servers in the address book of `wires`.
+    ///
+    /// `patience_ns` is the timeout for each request in nanoseconds, including all retries. `nonce`
+    /// must be a random number that no other client uses. A session is opened when the first write
+    /// or watch needs one.
     ///
     /// # Errors
-    /// [`NoPeers`]: nobody is in the book.
+    /// Returns [`NoPeers`] if the address book is empty.
     pub fn new(wires: W, nonce: u128, patience_ns: u64) -> Result<Self, NoPeers> {
         let peers = Peers::new(wires.book().keys().copied(), ELECTION_NS)?;
         let mut session = SessionClient::new(peers, ANSWER_NS, (nonce, TTL_NS), patience_ns);
@@ -221,10 +230,12 @@ where
         Ok(())
     }
 
-    /// Runs a command once.
+    /// Executes a command exactly once and returns its reply.
     ///
     /// # Errors
-    /// [`NoAnswer`], after the client's patience at the latest.
+    /// Returns [`NoAnswer`] if the command is rejected or skipped, its reply is lost, the session
+    /// ends, or no answer arrives within the client's timeout. [`NoAnswer::is_unknown`] tells
+    /// whether the outcome is unknown.
     pub fn write(&mut self, command: M::Command) -> Result<M::Reply, NoAnswer> {
         self.renew_session()?;
         let binds = M::binds_to_session(&command);
@@ -239,31 +250,33 @@ where
         }
     }
 
-    /// Asks the machine; linearizable.
+    /// Runs a linearizable query on the state machine and returns its answer.
     ///
     /// # Errors
-    /// [`NoAnswer`], after the client's patience at the latest.
+    /// Returns [`NoAnswer`] if no server answers the query within the client's timeout.
     pub fn read(&mut self, query: M::Query) -> Result<M::Answer, NoAnswer> {
         self.session.read((), ReadRequest::default(), query, self.deadline());
         self.answer()
     }
 
-    /// Asks the machine, and watches what the answer depends on: [`BlockingClient::changed`] says when
-    /// that may have changed.
+    /// Runs a query and registers a watch on its result. Call [`BlockingClient::changed`] to wait
+    /// until the result may have changed.
     ///
     /// # Errors
-    /// [`NoAnswer`], after the client's patience at the latest.
+    /// Returns [`NoAnswer`] if the watch cannot be registered, the session has ended, or no answer
+    /// arrives within the client's timeout.
     pub fn watch(&mut self, query: M::Query) -> Result<M::Answer, NoAnswer> {
         self.renew_session()?;
         self.session.watch((), query, self.deadline());
         self.answer()
     }
 
-    /// Keeps the session alive until something that is watched may have changed, but not for longer
-    /// than `wait_ns`. Whether it may have.
+    /// Waits up to `wait_ns` nanoseconds for a watch to fire, and keeps the session alive in the
+    /// meantime. Returns `true` if a watch fired, which means that its result may have changed, and
+    /// `false` on timeout.
     ///
     /// # Errors
-    /// [`NoAnswer::Ended`]: the session is over.
+    /// Returns [`NoAnswer::Ended`] if the session has ended.
     pub fn changed(&mut self, wait_ns: u64) -> Result<bool, NoAnswer> {
         let until = self.wires.now().plus(wait_ns);
         self.run(until, |client| client.fired || client.ended.is_some());
@@ -273,29 +286,31 @@ where
         }
     }
 
-    /// As [`SessionClient::certain_until`].
+    /// Returns the time until which the session is guaranteed not to expire, or `None` if no
+    /// session is open. See [`SessionClient::certain_until`].
     pub const fn certain_until(&self) -> Option<Instant> {
         self.session.certain_until()
     }
 
-    /// The newest entry that an answer held.
+    /// Returns the highest log index at which any query of this client has been answered.
     pub const fn seen(&self) -> LogIndex {
         self.seen
     }
 
-    /// Changes the group's members or settings. Asked twice, it is done once.
+    /// Changes the group's membership or settings. Repeating the request has no further effect.
     ///
     /// # Errors
-    /// [`NoAnswer`], after the client's patience at the latest.
+    /// Returns [`NoAnswer`] if the change is rejected or does not complete within the client's
+    /// timeout.
     pub fn change(&mut self, change: ConfigChange) -> Result<(), NoAnswer> {
         self.session.change((), change, self.deadline());
         self.finish().map(drop)
     }
 
-    /// Who the members are, the leader first.
+    /// Returns the group's members, with the leader first.
     ///
     /// # Errors
-    /// [`NoAnswer`], after the client's patience at the latest.
+    /// Returns [`NoAnswer`] if no leader answers within the client's timeout.
     pub fn members(&mut self) -> Result<Vec<NodeId>, NoAnswer> {
         self.session.members((), self.deadline());
         match self.finish()? {
@@ -304,7 +319,7 @@ where
         }
     }
 
-    /// Asks one server something, as an operator.
+    /// Sends an operator request to the server `to`, and waits for its response.
     ///
     /// # Errors
     /// [`NoAnswer::TurnedDown`] if the server rejects the request, and [`NoAnswer::Silent`] if it
@@ -331,7 +346,8 @@ where
         }
     }
 
-    /// Who leads in the newest term, as the servers say themselves.
+    /// Asks every known server for its status, and returns the one that claims to be the leader in
+    /// the highest term, if any.
     pub fn leader(&mut self) -> Option<NodeId> {
         let nodes = self.wires.book().clone().into_keys();
         let leads = nodes.filter_map(|node| match self.operate(node, Operate::Status, SHORT_NS) {
@@ -341,8 +357,9 @@ where
         leads.max().map(|(_, node)| node)
     }
 
-    /// Ends the session: what belongs to it goes at once. If nobody hears of it for a second, it ends by
-    /// itself some time later.
+    /// Closes the session, which immediately releases everything that it owns. Waits up to one
+    /// second for confirmation. If the request does not get through, the session expires after its
+    /// time to live.
     pub fn close(mut self) {
         self.session.close();
         let until = self.wires.now().plus(SHORT_NS);
@@ -364,16 +381,18 @@ where
         }
     }
 
-    /// Waits for the end of the request, which has a deadline of its own.
+    /// Blocks until the current request completes. No timeout is needed here, because the request
+    /// has its own deadline.
     fn finish(&mut self) -> Result<AnswerOf<M>, NoAnswer> {
         self.run(Instant(u64::MAX), |client| client.done.is_some());
         self.done.take().unwrap_or(Err(Failure::Unknown)).map_err(NoAnswer::Failed)
     }
 
-    /// Does what the session wants, until it is enough or the time is over.
+    /// Drives the session until `enough` returns true or the time `until` is reached.
     fn run(&mut self, until: Instant, is_done: impl Fn(&Self) -> bool) {
         loop {
-            // What has come counts before the time that has passed: this process may have been stopped.
+            // Process frames that have already arrived before checking timeouts, because this
+            // process may have been suspended.
             while let Some((from, frame)) = self.wires.receive(Instant(0)) {
                 self.on_frame(from, frame);
             }

@@ -1,64 +1,75 @@
-//! Creating a group over several servers, so that a failure leaves nothing that nobody knows of.
+//! Creation of a group across several servers, ordered so that a failure leaves no unreported nodes
+//! behind.
 //!
-//! Nothing is started before every server was found empty, and nothing is founded before every one was
-//! started. What was begun with a nonce may be begun again with it, and goes on where it stood.
+//! No node is started until every server has been found to be empty, and the group is not
+//! bootstrapped until every node has been started. An interrupted creation can be run again with
+//! the same nonce, and resumes where it stopped.
 
 use alloc::{collections::VecDeque, vec::Vec};
 
 use crate::types::NodeId;
 
-/// What the creator wants done at a server. Report how it went by [`GroupCreator::done`].
+/// An action that the [`GroupCreator`] needs its host to perform on a server. Report the result of
+/// `Look` with [`GroupCreator::found`], and of any other step with [`GroupCreator::done`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CreateStep {
-    /// See what is there, and answer with a [`Found`].
+    /// Inspect the server, and report its state as a [`Found`].
     Look,
-    /// Start a node on an empty disk, and keep the nonce beside it.
+    /// Start a node on an empty disk, and store with it the nonce that identifies this attempt to
+    /// create the group, so that a retry recognizes the node.
     Start,
-    /// Stop the node and wipe its disk, but only if it belongs to no group.
+    /// Stop the node and wipe its disk, but only if the node is not a member of any group.
     Remove,
-    /// Found the group with this node alone: [`Replica::bootstrap`](crate::rsm::Replica::bootstrap).
+    /// Bootstrap the group with this node as its only member, using
+    /// [`Replica::bootstrap`](crate::rsm::Replica::bootstrap).
     Bootstrap,
-    /// Let this node join, by [`Request::join`](super::Request::join) at the first one.
+    /// Add this node to the group, by sending [`Request::join`](super::Request::join) to the first
+    /// node.
     Join,
 }
 
-/// What is at a server before anything is done.
+/// The state of a server before the group creator changes anything on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// Nothing.
+    /// The server has no node.
     Nothing,
-    /// A node on an empty disk, started with this nonce.
+    /// The server has a node with an empty disk. Contains the nonce that identifies the group
+    /// creation that started the node.
     Started(u128),
-    /// A member of the group that was founded with this nonce.
+    /// The server has a node that is a member of a group. Contains the nonce that identifies the
+    /// creation of that group.
     Member(u128),
-    /// Something else.
+    /// The server is in any other state, so it cannot be used.
     Other,
 }
 
-/// How the creation of a group ended. `E` is the host's error.
+/// The outcome of creating a group. `E` is the host's error type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Created<E> {
-    /// All are members.
+    /// The group exists and all nodes are members.
     Complete,
-    /// Some servers were not empty (`None`) or did not answer; nothing was done.
+    /// Nothing was changed, because the listed servers were not empty (`None`) or could not be
+    /// inspected (`Some` with the error). The list is empty if no servers were given.
     NotBegun(Vec<(NodeId, Option<E>)>),
-    /// A node could not be started. Those that were have been removed, but for these.
+    /// A node could not be started. The nodes that had been started were removed again, except
+    /// those in `left`.
     NotStarted {
-        /// Which.
+        /// The node that failed to start.
         node: NodeId,
-        /// Why.
+        /// The error from starting the node.
         error: E,
-        /// What is still there.
+        /// The nodes that could not be removed and may still exist.
         left: Vec<NodeId>,
     },
-    /// All were started, and the first could not found the group, or it is not known whether it did.
-    /// Begin again with the same nonce.
+    /// All nodes were started, but bootstrapping the first one failed or had an unknown outcome. To
+    /// resume, run the group creation again with the same identifying nonce.
     NotFounded(E),
-    /// The group is there, and this node did not join it. Begin again with the same nonce.
+    /// The group exists, but a node could not be added to it. To resume, run the group creation
+    /// again with the same identifying nonce.
     NotJoined {
-        /// Which.
+        /// The node that failed to start.
         node: NodeId,
-        /// Why.
+        /// The error from starting or adding the node.
         error: E,
     },
 }
@@ -70,29 +81,34 @@ enum State {
     Member,
 }
 
-/// Creates a group over several servers, the first of which founds it. It has no clock and no socket:
-/// give up on a step by reporting an error.
+/// Coordinates the creation of a group across several servers. The first node bootstraps the group,
+/// and the others then join it.
+///
+/// The creator performs no I/O and has no clock. The host polls it for the next step, performs that
+/// step and reports the result. To time out a step, report an error.
 #[derive(Clone, Debug)]
 pub struct GroupCreator<E> {
     nonce: u128,
     nodes: Vec<(NodeId, State)>,
     todo: VecDeque<(NodeId, CreateStep)>,
     in_flight: Option<(NodeId, CreateStep)>,
-    /// While looking: who stands in the way.
+    /// The servers found to be unusable during the inspection phase.
     unusable: Vec<(NodeId, Option<E>)>,
-    /// While removing: why, and what could not be removed.
+    /// During a rollback, the node that failed to start and its error. The next field lists the
+    /// nodes that could not be removed.
     failed: Option<(NodeId, E)>,
     left: Vec<NodeId>,
     created: Option<Created<E>>,
 }
 
 impl<E> GroupCreator<E> {
-    /// Begins, or goes on with what was begun with the same nonce: a random number for this group.
+    /// Starts creating a group from `nodes`, or resumes an earlier attempt that used the same
+    /// `nonce`. The nonce is a random number that identifies this group's creation.
     #[must_use]
     pub fn new(nodes: impl IntoIterator<Item = NodeId>, nonce: u128) -> Self {
         let nodes: Vec<_> = nodes.into_iter().map(|id| (id, State::Nothing)).collect();
         let todo = nodes.iter().map(|(id, _)| (*id, CreateStep::Look)).collect();
-        // Of nobody there is no group, and nothing to wait for.
+        // A group cannot be created from zero nodes, so finish immediately.
         let created = nodes.is_empty().then(|| Created::NotBegun(Vec::new()));
         Self {
             nonce,
@@ -106,7 +122,8 @@ impl<E> GroupCreator<E> {
         }
     }
 
-    /// What to do next, one step at a time. `None` while one is under way, and at the end.
+    /// Returns the next step and the server to perform it on. Only one step runs at a time, so this
+    /// returns `None` while a step is in progress, and also when the creation has finished.
     pub fn poll(&mut self) -> Option<(NodeId, CreateStep)> {
         if self.in_flight.is_some() {
             return None;
@@ -115,12 +132,13 @@ impl<E> GroupCreator<E> {
         self.in_flight
     }
 
-    /// How it ended, once it has.
+    /// Returns the outcome, or `None` if the creation has not finished yet.
     pub const fn created(&self) -> Option<&Created<E>> {
         self.created.as_ref()
     }
 
-    /// What a look found.
+    /// Reports the result of a [`CreateStep::Look`] step. The call is ignored if no such step is in
+    /// progress.
     pub fn found(&mut self, found: Result<Found, E>) {
         let Some((node, CreateStep::Look)) = self.in_flight else { return };
         self.in_flight = None;
@@ -143,7 +161,8 @@ impl<E> GroupCreator<E> {
         }
     }
 
-    /// How a step other than a look went. `Ok` if the server is as wanted, whoever made it so.
+    /// Reports the result of the current step, other than [`CreateStep::Look`]. Pass `Ok` if the
+    /// server is now in the desired state, even if it already was or something else put it there.
     pub fn done(&mut self, result: Result<(), E>) {
         let Some((node, step)) = self.in_flight.filter(|(_, step)| *step != CreateStep::Look)
         else {
@@ -176,8 +195,9 @@ impl<E> GroupCreator<E> {
         }
     }
 
-    /// One could not be started: the others go too, unless the group is there already. It may have
-    /// been started after all, so it is among them.
+    /// Rolls back after `node` failed to start, by scheduling the removal of all started nodes.
+    /// That includes `node` itself, because it may have started despite the error. Nothing is
+    /// removed if the group already exists.
     fn roll_back(&mut self, node: NodeId, error: E) {
         self.todo.clear();
         if self.nodes.iter().any(|(_, state)| *state == State::Member) {
@@ -190,7 +210,7 @@ impl<E> GroupCreator<E> {
         self.failed = Some((node, error));
     }
 
-    /// The next phase.
+    /// Queues the steps of the next phase, or sets the outcome if none remain.
     fn start_next_phase(&mut self) {
         if let Some((node, error)) = self.failed.take() {
             let left = core::mem::take(&mut self.left);

@@ -1,4 +1,5 @@
-//! The server's side: requests of clients go to a replica, and the answers back to whoever asked.
+//! The server side of the client protocol: passes client requests to a replica and routes the
+//! answers back to the callers.
 
 use alloc::{
     collections::{BTreeMap, VecDeque},
@@ -15,15 +16,15 @@ use crate::{
 
 type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
 
-/// What somebody waits for.
+/// The kind of result that a caller is waiting for.
 #[derive(Clone, PartialEq, Eq)]
 enum Expectation {
-    /// An answer, however long it takes.
+    /// A single answer, which needs no special handling.
     Plain,
-    /// An answer and an event.
+    /// The answer to a query, followed later by a notification from this watch.
     Watch(WatchId),
-    /// An answer of the leader by a time of his own choice: if there is none, that says nothing of the
-    /// leader.
+    /// The answer to a read on the leader with a deadline that the client chose. Missing that
+    /// deadline does not suggest that the node has lost leadership.
     ResponseByDeadline,
     /// The rejection of a session's write, once the log has made it final.
     Rejection(Never),
@@ -39,14 +40,19 @@ impl Expectation {
     }
 }
 
-/// Who waits for which answer of a replica, in one boot. `C` is whatever names a client's request: a
-/// connection and a number, a channel.
+/// The request handler of a server. It submits client requests to a replica and matches the
+/// replica's events to the callers that wait for them.
 ///
-/// Give it each request by [`Desk::ask`] and each event by [`Desk::pass`]; what comes back is for the
-/// driver. Then send the answers.
+/// `C` is any value that identifies where to send an answer, such as a connection and a request
+/// number, or a channel. A `Desk` is valid for one boot of the replica.
+///
+/// Pass each client request to [`Desk::ask`], and each event from the replica to [`Desk::pass`],
+/// which returns the events that the driver must still handle. Then call [`Desk::poll`] and send
+/// out the answers.
 pub struct Desk<M: Machine, C> {
     callers: Callers<(C, Expectation)>,
-    /// Of each armed watch: who is to be told, and since which index.
+    /// For each registered watch, the caller to notify and the log index since which the watch has
+    /// been registered.
     watchers: BTreeMap<WatchId, (C, LogIndex)>,
     /// For each watch that has not been cancelled, the number of pending requests to arm it.
     arming: BTreeMap<WatchId, u32>,
@@ -54,7 +60,7 @@ pub struct Desk<M: Machine, C> {
 }
 
 impl<M: Format, C: Clone> Desk<M, C> {
-    /// Nobody waits yet. Make a new one for each boot of the replica.
+    /// Creates a handler with no pending requests. Create a new one each time the replica boots.
     #[must_use]
     pub fn new(options: &Options) -> Self {
         Self {
@@ -65,7 +71,9 @@ impl<M: Format, C: Clone> Desk<M, C> {
         }
     }
 
-    /// Passes a request on. The caller is answered once, perhaps at once.
+    /// Submits a client request to `replica`. The answer for `caller` becomes available from
+    /// [`Desk::poll`], possibly immediately. Each request is answered once, and a registered watch
+    /// is answered again when it fires.
     pub fn ask(
         &mut self,
         now: Instant,
@@ -76,8 +84,11 @@ impl<M: Format, C: Clone> Desk<M, C> {
         self.ask_half(now, replica.protocol_mut(), caller, request);
     }
 
-    /// The same for a replica whose machine works on another thread ([`Replica::split`]). Pass what
-    /// the protocol's half hands out as [`Event::Output`], and all events of the machine's.
+    /// Submits a client request like [`Desk::ask`], but to a replica whose state machine runs on
+    /// another thread (see [`Replica::split`]).
+    ///
+    /// Give [`Desk::pass`] every output of the protocol half, wrapped in [`Event::Output`], and
+    /// every event of the state machine half.
     pub fn ask_half(
         &mut self,
         now: Instant,
@@ -87,7 +98,7 @@ impl<M: Format, C: Clone> Desk<M, C> {
     ) {
         let term = replica.node().term();
         let cannot_read = |replica: &ProtocolHalf<M>, error| match error {
-            // The leader is less behind.
+            // Redirect the client to the leader, which is further ahead than this node.
             ReadError::IndexTooFarAhead { .. } if !is_leader(replica.node()) => {
                 Err(not_leader(replica.node()))
             }
@@ -98,7 +109,8 @@ impl<M: Format, C: Clone> Desk<M, C> {
                 Ok(ticket) => Ok((AnyTicket::from(ticket), Expectation::Plain)),
                 Err(error) => reject(now, replica, &write, Answer::of_write_error(error, term)),
             },
-            // It could wait for ever, and the client would take the leader for silent.
+            // The index is beyond the leader's log, so the read could wait forever and the client
+            // would consider the leader unresponsive.
             Request::Read(how, _)
                 if is_leader(replica.node()) && how.min_index > replica.node().last().index =>
             {
@@ -129,7 +141,8 @@ impl<M: Format, C: Clone> Desk<M, C> {
                 Ok(Change::Unchanged(index)) => Err(Answer::Changed { index, already: true }),
                 Err(error) => Err(Answer::of_change_error(error, term)),
             },
-            // Others keep no watches, and may have missed who left.
+            // Only the leader holds watches, and another node may not know that a member was
+            // removed.
             Request::CheckWatches(_) | Request::Members if !is_leader(replica.node()) => {
                 Err(not_leader(replica.node()))
             }
@@ -167,7 +180,8 @@ impl<M: Format, C: Clone> Desk<M, C> {
         Some(*watch)
     }
 
-    /// Those that are not armed since their answer without a gap.
+    /// Returns those of `watches` that have not been registered continuously since their query was
+    /// answered.
     fn unarmed(&self, watches: Vec<(WatchId, LogIndex)>) -> Vec<WatchId> {
         let is_over = |(id, answered): &(WatchId, LogIndex)| {
             self.watchers.get(id).is_none_or(|(_, since)| since > answered)
@@ -176,8 +190,12 @@ impl<M: Format, C: Clone> Desk<M, C> {
         over.map(|(id, _)| id).collect()
     }
 
-    /// Takes the answers out of an event. What it gives back is for the driver, also the ends of
-    /// requests that were not made here.
+    /// Processes an event from the replica, and queues the answers for any requests that it
+    /// completes.
+    ///
+    /// Returns the event if the driver still has to handle it. That is the case for every
+    /// [`Event::Output`], for events that are not answers, and for the results of requests that
+    /// were not submitted through this handler.
     pub fn pass(&mut self, event: Event<M>) -> Option<Event<M>> {
         match event {
             Event::Written { ticket, index, response } => match self.callers.take(ticket) {
@@ -198,7 +216,8 @@ impl<M: Format, C: Clone> Desk<M, C> {
                     return Some(Event::Answered { ticket, index, level, staleness_ns, answer });
                 };
                 if let Some(watch) = self.end_arming(&expectation) {
-                    // Asked again while it is armed, it goes on without a gap.
+                    // If the watch is still registered from an earlier attempt, it has had no gap,
+                    // so keep its original index.
                     let since = self.watchers.get(&watch).map_or(index, |(_, since)| *since);
                     self.watchers.insert(watch, (caller.clone(), since));
                 }
@@ -227,12 +246,14 @@ impl<M: Format, C: Clone> Desk<M, C> {
         None
     }
 
-    /// The next answer, and who is to have it.
+    /// Returns the next answer to send and the caller to send it to, or `None` if no answer is
+    /// ready.
     pub fn poll(&mut self) -> Option<(C, AnswerOf<M>)> {
         self.answers.pop_front()
     }
 
-    /// Everybody who still waits when a replica ends without having halted.
+    /// Queues a final answer for every pending request. Call this when a replica is shut down or
+    /// dropped without having halted.
     pub fn end(&mut self) {
         for ((caller, expectation), end) in self.callers.end_all() {
             self.answers.push_back((caller, answer(end, &expectation)));
@@ -269,14 +290,15 @@ fn not_leader<R, A>(node: &Node) -> Answer<R, A> {
     Answer::NotLeader(node.leader_hint().map(|leader| (leader, node.term())))
 }
 
-/// All members, this one first.
+/// Returns the members of the current configuration, with this node first and the rest ordered by
+/// id.
 fn members(node: &Node) -> Vec<NodeId> {
     let mut members = node.configuration_in_force_ref().members();
     members.sort_by_key(|id| (*id != node.id(), *id));
     members
 }
 
-/// How a request ended that never reached the machine here.
+/// Returns the answer for a request that ended without a result from the local state machine.
 fn answer<R, A>(end: End, expectation: &Expectation) -> Answer<R, A> {
     match end {
         End::Unreadable(ReadFailure::DeadlinePassed)

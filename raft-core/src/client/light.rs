@@ -1,8 +1,9 @@
-//! Requests that stand alone: each finds the leader, is repeated where that is safe, and ends once.
+//! A client without a session. It sends each request to the leader, retries where that is safe, and
+//! reports exactly one result per request.
 //!
-//! What may be repeated depends on the request. A read may always, and so may a write that has the
-//! same effect twice. Any other write is repeated only while it is certain that nothing happened;
-//! after that its end is unknown, and the caller is told so.
+//! Reads and idempotent writes can always be retried. Any other write is retried only while it is
+//! certain that no earlier attempt had an effect. Once that is no longer certain, the caller is
+//! told that the outcome is unknown.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -26,45 +27,48 @@ const OVERDUE_MAX: usize = 8;
 type RequestOf<M> = Request<<M as Machine>::Command, <M as Machine>::Query>;
 type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
 
-/// Names a request of a client.
+/// The identifier of a request, unique within one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct CallId(pub u64);
 
-/// Names one sending of a request. It travels with it and comes back with the answer.
+/// The identifier of one attempt to send a request. It is sent with the request, and the server
+/// returns it with the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Tag {
-    /// The request.
+    /// The request that this attempt belongs to.
     pub call: CallId,
     /// Increases by one each time the request is sent. The first value is unspecified.
     pub attempt: u32,
 }
 
-/// Whether a request may be sent again when it is not known what became of it.
+/// Whether a request may be retried when the outcome of an earlier attempt is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repeat {
-    /// Its effect is the same if it happens twice.
+    /// The request is idempotent, so it may always be retried.
     Safe,
-    /// Only while it is certain that nothing happened.
+    /// The request is not idempotent, so it is retried only while it is certain that no earlier
+    /// attempt had an effect.
     Unsafe,
 }
 
-/// Why a request ended without an answer.
+/// The reason why a request failed. Every variant except `Unknown` guarantees that the request had
+/// no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Failure {
-    /// It may have taken effect, or may still.
+    /// The outcome is unknown: the request may have taken effect, or may still do so.
     Unknown,
-    /// Its deadline passed, and it had no effect.
+    /// The deadline passed, and the request had no effect.
     TimedOut,
-    /// No server answers; it had no effect.
+    /// Every server has failed, each for the listed reason. The request had no effect.
     AllFailed(Vec<(NodeId, Trouble)>),
-    /// No server takes it; it had no effect.
+    /// The request was permanently rejected and had no effect.
     Never(Never),
-    /// Too many requests of this client are open; it had no effect.
+    /// The client has too many pending requests (1,024). The request was not sent.
     QueueFull,
-    /// The session was over before it was sent; it had no effect.
+    /// The session ended before the request was sent, so it had no effect.
     SessionOver,
 }
 
@@ -101,24 +105,27 @@ impl fmt::Display for Failure {
 
 impl core::error::Error for Failure {}
 
-/// What a client wants done, or has to tell.
+/// An output of a [`LightSession`]: a request to send, or the result of a request.
 pub enum Action<M: Machine> {
-    /// Send this to a server.
+    /// Send a request to a server.
     Send {
-        /// Which.
+        /// The server to send the request to.
         to: NodeId,
-        /// Goes along, and comes back with the answer.
+        /// The identifier of this attempt. Send it with the request, and pass it back to the client
+        /// with the answer.
         tag: Tag,
-        /// What to ask.
+        /// The request to send.
         request: RequestOf<M>,
     },
-    /// A request has ended. An `Ok` is never a reason to ask again.
+    /// A request has completed. Redirects and other retryable answers are handled internally, so
+    /// they never appear as an `Ok` result.
     Done {
-        /// Which.
+        /// The request that completed.
         call: CallId,
-        /// How.
+        /// The server's final answer, or the reason for the failure.
         result: Result<AnswerOf<M>, Failure>,
-        /// Whether an earlier sending of it may have taken effect apart from this result.
+        /// Whether an earlier attempt had an unknown outcome, and so may have taken effect in
+        /// addition to this result.
         repeated: bool,
     },
 }
@@ -145,14 +152,15 @@ struct Call<M: Machine> {
     attempts: Option<(u32, u32)>,
     /// The number of attempts that the transport did not report as unsendable.
     transmissions: u32,
-    /// When it left for the first time, and when for the last.
+    /// The send times of the first attempt and of the latest attempt.
     sent_at: (Instant, Instant),
-    /// To whom it is on its way, and until when an answer is waited for.
+    /// For the attempt in flight, if any, the server that it was sent to and the time at which it
+    /// times out.
     sent: Option<(NodeId, Instant)>,
     overdue: Vec<Overdue>,
-    /// Not to be sent before.
+    /// The earliest time for the next attempt.
     not_before: Instant,
-    /// An earlier attempt may have had an effect.
+    /// Whether an earlier attempt may have taken effect.
     repeated: bool,
     /// The time under which the call is listed in [`LightSession::timers`].
     timer: Instant,
@@ -182,12 +190,18 @@ impl<M: Machine> Call<M> {
     }
 }
 
-/// A client without a session: finds the leader and asks it. It has no clock and no socket.
+/// A client without a session, which finds the leader, sends requests to it and retries them where
+/// that is safe.
+///
+/// It performs no I/O and has no clock. Submit requests with [`LightSession::ask`], carry out the
+/// actions from [`LightSession::poll`], and report each answer with [`LightSession::answer`].
+/// Writes are not deduplicated. Use a [`SessionClient`](super::SessionClient) for exactly-once
+/// writes.
 pub struct LightSession<M: Machine> {
     peers: Peers,
-    /// Longest wait for one answer.
+    /// The timeout for a single attempt, in nanoseconds.
     answer_ns: u64,
-    /// How long a server that is busy is left alone.
+    /// The delay before retrying a request that a server was too busy for, in nanoseconds.
     backoff_ns: u64,
     calls: BTreeMap<CallId, Call<M>>,
     /// Every call, ordered by [`Call::due`].
@@ -197,9 +211,10 @@ pub struct LightSession<M: Machine> {
     has_nonce: bool,
     /// An estimate of the response time. Only a response that arrives after a retry raises it.
     latency_ns: u64,
-    /// Who gave the newest answer, if it ended a request and it is known who that was.
+    /// The server that sent the latest answer, if that answer completed a request and its sender is
+    /// known.
     answered_by: Option<NodeId>,
-    /// When the request left that the newest answer ended.
+    /// The send time of the request that the latest answer completed.
     answered_since: Instant,
     actions: VecDeque<Action<M>>,
 }
@@ -250,8 +265,10 @@ where
         self.next = mix(self.next, salt) >> 1;
     }
 
-    /// Begins a request. It has until `deadline` over all attempts; without one it ends only with an
-    /// answer, however long no server is there.
+    /// Submits a request and returns its id. The result is reported later as [`Action::Done`].
+    ///
+    /// `deadline` covers all attempts. Without a deadline, the client keeps retrying for as long as
+    /// no server is available. `repeat` is ignored for reads, which are always safe to retry.
     pub fn ask(
         &mut self,
         request: Request<M::Command, M::Query>,
@@ -266,7 +283,9 @@ where
         id
     }
 
-    /// The same for what a session needs for itself, which is never much: there is always room for it.
+    /// Starts a request that the session makes for itself, such as a keep-alive. These requests are
+    /// few, so they are exempt from the limit on pending calls.
+    ///
     /// The request is retried until `deadline`, at intervals of at most `timeout_max_ns` on a
     /// link that is fast enough for that.
     pub(super) fn start_internal(
@@ -315,22 +334,24 @@ where
         id
     }
 
-    /// Whether callers may ask for more.
+    /// Returns whether the number of pending requests is below the limit.
     pub(super) fn has_room(&self) -> bool {
         self.calls.len() < CALLS_MAX
     }
 
-    /// Gives a request up. Whether it may have had an effect; `None` if it has ended.
+    /// Abandons a request, so that no result is reported for it. Returns whether the request may
+    /// have taken effect, or `None` if it has already completed.
     pub fn cancel(&mut self, call: CallId) -> Option<bool> {
         self.remove(call).map(|call| call.repeated || call.sent.is_some() || call.may_take_effect())
     }
 
-    /// Takes a request out that is to be asked in another form later.
+    /// Removes a pending request and returns it, so that it can be resubmitted later in a different
+    /// form.
     pub(super) fn withdraw(&mut self, call: CallId) -> Option<RequestOf<M>> {
         self.remove(call).map(|call| call.request)
     }
 
-    /// A server has answered.
+    /// Handles a server's answer to the attempt identified by `tag`.
     pub fn answer(&mut self, now: Instant, tag: Tag, answer: AnswerOf<M>) {
         self.answered_by = None;
         let Some(call) = self.calls.get_mut(&tag.call) else { return };
@@ -342,7 +363,8 @@ where
         let from = call.sent.filter(|_| is_latest).map(|(to, _)| to);
         if answer.is_final() {
             let overdue = call.overdue.iter().find(|it| it.attempt == tag.attempt);
-            // Good from any attempt: it was asked after the request began.
+            // A final answer to any attempt is valid, because every attempt was sent after the
+            // request was submitted.
             if let Some(from) = from {
                 self.peers.success(from);
                 self.answered_by = Some(from);
@@ -373,7 +395,8 @@ where
             Answer::NotArmed(_) => self.peers.redirect(now, from, None),
             Answer::OutOfService => self.peers.failure(now, from, Trouble::OutOfService),
             Answer::Never(never) => {
-                // To ask again is of no use, but another server took it earlier, perhaps.
+                // Retrying is pointless, but an earlier attempt may have been accepted by another
+                // server.
                 let sure = call.request.is_read() || !call.repeated;
                 self.end(
                     tag.call,
@@ -392,7 +415,8 @@ where
         self.reschedule(tag.call);
     }
 
-    /// Nothing could be sent.
+    /// Reports that the attempt identified by `tag` could not be sent at all. The attempt had no
+    /// effect, so the request can be retried on another server.
     pub fn unreachable(&mut self, now: Instant, tag: Tag) {
         if let Some(to) = self.take_sent(tag) {
             self.peers.failure(now, to, Trouble::Unreachable);
@@ -402,7 +426,8 @@ where
         }
     }
 
-    /// It was sent, and no answer will come: the connection broke.
+    /// Reports that the attempt identified by `tag` was sent but will not be answered, for example
+    /// because the connection broke. The outcome of the attempt is unknown.
     pub fn lost(&mut self, now: Instant, tag: Tag) {
         if let Some(to) = self.take_sent(tag) {
             self.peers.failure(now, to, Trouble::Silent);
@@ -410,7 +435,8 @@ where
         }
     }
 
-    /// The connection to this server broke: no answer will come to anything that was sent there.
+    /// Reports that the connection to server `from` broke. Every attempt in flight to that server
+    /// is treated as lost.
     pub fn hung_up(&mut self, now: Instant, from: NodeId) {
         let sent_there = |call: &Call<M>| call.sent.is_some_and(|(to, _)| to == from);
         let lost = self.calls.iter().filter(|(_, call)| sent_there(call));
@@ -420,8 +446,8 @@ where
         lost.into_iter().for_each(|tag| self.lost(now, tag));
     }
 
-    /// The next thing to do. Call it until there is none: after each call of another function, and at
-    /// [`LightSession::deadline`].
+    /// Returns the next action, or `None` if there is nothing to do. Call this repeatedly until it
+    /// returns `None`, after every other method call and at [`LightSession::deadline`].
     pub fn poll(&mut self, now: Instant) -> Option<Action<M>> {
         if self.actions.is_empty() {
             self.advance(now);
@@ -429,7 +455,8 @@ where
         self.actions.pop_front()
     }
 
-    /// When to poll again if nothing happens before.
+    /// Returns the time at which the client must be polled again if nothing else happens first, or
+    /// `None` if no request is pending.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         self.timers.first().map(|(at, _)| *at)
@@ -446,17 +473,19 @@ where
         attempts.map_or(0, |(first, latest)| latest.saturating_sub(first))
     }
 
-    /// Who gave the newest answer, if it ended a request and it is known who that was.
+    /// Returns the server that sent the latest answer, if that answer completed a request and its
+    /// sender is known.
     pub(super) const fn answered_by(&self) -> Option<NodeId> {
         self.answered_by
     }
 
-    /// When the request left that the newest answer ended, or earlier.
+    /// Returns a lower bound on the send time of the attempt that the latest answer completed.
     pub(super) const fn answered_since(&self) -> Instant {
         self.answered_since
     }
 
-    /// The request that the newest answer ended, if it ended one.
+    /// Removes and returns the result of the request that the latest answer completed, if it
+    /// completed one.
     pub(super) fn take_done(&mut self) -> Option<(CallId, Result<AnswerOf<M>, Failure>)> {
         match self.actions.pop_back()? {
             Action::Done { call, result, .. } => Some((call, result)),
@@ -467,13 +496,14 @@ where
         }
     }
 
-    /// What is known of the servers.
+    /// Returns the client's view of the servers.
     #[must_use]
     pub const fn peers(&self) -> &Peers {
         &self.peers
     }
 
-    /// The same, to tell of members that came and went.
+    /// Returns the client's view of the servers mutably, for example to update it after a
+    /// membership change.
     pub const fn peers_mut(&mut self) -> &mut Peers {
         &mut self.peers
     }
@@ -500,7 +530,8 @@ where
         Some(call)
     }
 
-    /// It is not known what became of the last attempt.
+    /// Handles an attempt with an unknown outcome. An idempotent request stays pending for a retry,
+    /// and any other request fails as unknown.
     fn on_unknown_outcome(&mut self, id: CallId) {
         let Some(call) = self.calls.get_mut(&id) else { return };
         match call.repeat {
@@ -509,7 +540,8 @@ where
         }
     }
 
-    /// There is a leader of a newer term: whatever waits for an older one is sent to it, once.
+    /// Makes the idempotent requests in flight eligible for one immediate resend, because a leader
+    /// of a newer term is now known.
     fn resend_to_new_leader(&mut self) {
         for call in self.calls.values_mut().filter(|call| call.repeat == Repeat::Safe) {
             call.repeated |= call.sent.take().is_some();
@@ -525,7 +557,7 @@ where
         }
     }
 
-    /// Does what is due.
+    /// Times out overdue requests and attempts, and sends the requests that are ready.
     fn advance(&mut self, now: Instant) {
         let due = self.timers.iter().take_while(|(at, _)| *at <= now);
         let mut due: Vec<CallId> = due.map(|(_, id)| *id).collect();
@@ -589,7 +621,7 @@ where
                 self.actions.push_back(Action::Send { to, tag, request });
             }
             Target::Wait(until) => call.not_before = until,
-            // Whoever has all the time waits for one of them.
+            // A request without a deadline waits until some server may be tried again.
             Target::AllFailed if call.outlasts_outage => {
                 call.not_before = self.peers.next_usable();
             }

@@ -1,17 +1,18 @@
-//! Clients of a group, and the desk at which its servers answer them. Values without clock or socket.
+//! Clients for a replicated state machine, and the request handler that serves them. None of these
+//! types performs I/O or reads a clock itself.
 //!
-//! | value | for |
+//! | Type | Purpose |
 //! |---|---|
-//! | [`LightSession`] | requests that stand alone: reads, and writes that may happen twice or whose end may stay unknown |
-//! | [`SessionClient`] | writes that happen once, of many callers |
-//! | [`BlockingClient`] | the same for one caller, who waits for each answer |
-//! | [`Desk`] | a server: who waits for which answer of its replica |
-//! | [`Peers`] | whom to ask next |
-//! | [`GroupCreator`] | a tool: creates a group over several servers |
+//! | [`LightSession`] | A client without a session, for reads and for writes that are idempotent or may have an unknown outcome. |
+//! | [`SessionClient`] | A client with a session, for exactly-once writes from many concurrent callers. |
+//! | [`BlockingClient`] | A session client for a single caller, which blocks until each answer arrives. |
+//! | [`Desk`] | The server's request handler, which matches a replica's results to the waiting callers. |
+//! | [`Peers`] | A client's view of the servers, which selects the one to try next. |
+//! | [`GroupCreator`] | A coordinator for tools that create a group across several servers. |
 //!
-//! A client says what to send, with a [`Tag`]; the server gives the tag back with its [`Answer`].
-//! Anything in between may be lost, late or come twice; a write that has no session and may not run
-//! twice must not.
+//! A client outputs each request together with a [`Tag`], and the server returns that tag with its
+//! [`Answer`]. The transport may lose, delay or duplicate messages, with one exception: it must not
+//! duplicate a non-idempotent write that has no session, because both copies would be executed.
 
 mod answer;
 mod blocking;

@@ -1,32 +1,34 @@
-//! Whom to ask next: what a client knows of the servers.
+//! A client's view of the servers, used to select the server to try next.
 //!
-//! A server that does not lead is no broken server. The two are marked apart, each for its own time,
-//! so an election never makes a client give up.
+//! A server that is not the leader is tracked separately from a server that has failed, and each
+//! state has its own backoff period. An election therefore never makes a client conclude that all
+//! servers have failed.
 
 use alloc::vec::Vec;
 use core::fmt;
 
 use crate::{Instant, NodeId, Term};
 
-/// What is wrong with a server.
+/// The way in which a server failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// Nothing could be sent to it.
+    /// A request could not be sent to the server.
     Unreachable,
-    /// It did not answer in time.
+    /// The server did not answer in time.
     Silent,
-    /// It says that it is out of service.
+    /// The server reported that it is out of service.
     OutOfService,
 }
 
-/// Whom to ask now.
+/// The server selection returned by [`Peers::target`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// This one.
+    /// Send the request to this server.
     Use(NodeId),
-    /// Nobody before then: those that work are looking for a leader.
+    /// Wait until this time. Some servers are working, but each of them recently reported that it
+    /// is not the leader.
     Wait(Instant),
-    /// None of them answers.
+    /// Every server has recently failed.
     AllFailed,
 }
 
@@ -52,19 +54,20 @@ impl Peer {
     }
 }
 
-/// The servers of a group, as a client sees them.
+/// A client's view of a group's servers: the one that is probably the leader, and those to avoid
+/// for a while.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peers {
-    /// In the order given: a ring.
+    /// The servers in the order given, which are tried round-robin.
     ring: Vec<Peer>,
     current: usize,
-    /// Of the newest hint that was followed.
+    /// The term of the newest accepted leader hint.
     term: Term,
     fail_window_ns: u64,
     election_window_ns: u64,
 }
 
-/// A client needs at least one server.
+/// The error returned when a client is created with an empty list of servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoPeers;
 
@@ -77,14 +80,17 @@ impl fmt::Display for NoPeers {
 impl core::error::Error for NoPeers {}
 
 impl Peers {
-    /// These servers, in the order in which they are to be tried. `election_ns` is the group's
-    /// longest election timeout: one that does not lead is left alone for so long, one that does not
-    /// answer for twice that.
+    /// Creates a list of servers, which are tried in the given order.
+    ///
+    /// `election_ns` is the group's maximum election timeout, in nanoseconds. A server that reports
+    /// that it is not the leader is avoided for that long, and a server that fails is avoided for
+    /// twice as long.
     ///
     /// # Errors
-    /// [`NoPeers`] if there is none.
+    /// Returns [`NoPeers`] if `peers` is empty.
     pub fn new(peers: impl IntoIterator<Item = NodeId>, election_ns: u64) -> Result<Self, NoPeers> {
-        // Left alone for no time at all, a server would be asked again and again at one moment.
+        // With a backoff of zero, the same server would be retried endlessly without any time
+        // passing.
         let election_ns = election_ns.max(1);
         let mut sut = Self {
             ring: Vec::new(),
@@ -97,7 +103,8 @@ impl Peers {
         if sut.ring.is_empty() { Err(NoPeers) } else { Ok(sut) }
     }
 
-    /// Whom to ask. Asking this changes nothing.
+    /// Returns the server to try at time `now`, or the reason why there is none. This does not
+    /// change any state.
     #[must_use]
     pub fn target(&self, now: Instant) -> Target {
         let (before, from) = self.ring.split_at_checked(self.current).unwrap_or((&[], &self.ring));
@@ -111,12 +118,13 @@ impl Peers {
         Target::Wait(self.next_usable())
     }
 
-    /// The first time at which somebody may be asked again.
+    /// Returns the earliest time at which any server may be tried again.
     pub(super) fn next_usable(&self) -> Instant {
         self.ring.iter().map(Peer::usable_at).min().unwrap_or_default()
     }
 
-    /// It answered.
+    /// Records that server `id` served a request. This clears its backoff and makes it the
+    /// preferred server.
     pub fn success(&mut self, id: NodeId) {
         let at = self.find(id);
         self.current = at;
@@ -125,8 +133,9 @@ impl Peers {
         }
     }
 
-    /// It does not lead; perhaps it knows who does, and in which term. A hint from an older term than
-    /// one that was followed is not followed.
+    /// Records that server `id` is not the leader. `leader` is that server's hint about the leader
+    /// and its term, if it gave one. A hint is ignored if its term is lower than that of a hint
+    /// accepted earlier.
     pub fn redirect(&mut self, now: Instant, id: NodeId, leader: Option<(NodeId, Term)>) {
         let until = now.plus(self.election_window_ns);
         let at = self.find(id);
@@ -134,11 +143,12 @@ impl Peers {
             (peer.failed_until, peer.not_leader_until) = (None, Some(until));
         }
         let Some((leader, term)) = leader.filter(|(leader, _)| *leader != id) else { return };
-        // Even an old hint adds the server to the ring, because terms start again from 1 when the
-        // cluster is bootstrapped again.
+        // Even an outdated leader hint adds its server to the list of servers to try, because terms
+        // start again from 1 when the cluster is bootstrapped again.
         let at = self.find(leader);
         let Some(peer) = self.ring.get_mut(at).filter(|_| term >= self.term) else { return };
-        // A newer term is news of it: what it said before does not count.
+        // The hinted server won a newer term, so its own earlier "not the leader" answer is
+        // obsolete.
         if term > self.term {
             peer.not_leader_until = None;
         }
@@ -148,7 +158,8 @@ impl Peers {
         }
     }
 
-    /// It does not answer, or is out of service.
+    /// Records that server `id` is unreachable, unresponsive or out of service, so that it is
+    /// avoided for a while.
     pub fn failure(&mut self, now: Instant, id: NodeId, trouble: Trouble) {
         let until = now.plus(self.fail_window_ns);
         let at = self.find(id);
@@ -161,20 +172,23 @@ impl Peers {
     /// Tries the other servers before `id`, without marking `id` as failed.
     pub(super) fn skip(&mut self, id: NodeId) {
         let at = self.find(id);
-        // The others first: by the time that they are through, this one may be asked again.
+        // Move on to the next server. Otherwise this one's backoff could end while others time out,
+        // and it would be retried before the rest were tried.
         if self.current == at {
             self.current = at.saturating_add(1).checked_rem(self.ring.len()).unwrap_or_default();
         }
     }
 
-    /// Forgets all that was heard, and begins with the smallest id.
+    /// Clears all backoffs and leader hints, and makes the server with the lowest id the next one
+    /// to try.
     pub fn reset(&mut self) {
         self.ring.iter_mut().for_each(|peer| *peer = Peer::new(peer.id));
         let smallest = self.ring.iter().enumerate().min_by_key(|(_, peer)| peer.id);
         (self.current, self.term) = (smallest.map_or(0, |(at, _)| at), Term::ZERO);
     }
 
-    /// The group has these members now. Others are forgotten; nothing changes if there are none.
+    /// Replaces the set of servers with `members`, keeping the state of those that were already
+    /// known. Does nothing if `members` is empty.
     pub fn members(&mut self, members: &[NodeId]) {
         if members.is_empty() {
             return;
@@ -186,25 +200,27 @@ impl Peers {
         self.current = place.unwrap_or_default();
     }
 
-    /// Who has failed, and how.
+    /// Returns the servers that are considered failed at time `now`, each with the kind of failure.
     #[must_use]
     pub fn troubles(&self, now: Instant) -> Vec<(NodeId, Trouble)> {
         let failed = self.ring.iter().filter(|peer| peer.has_failed(now));
         failed.filter_map(|peer| Some((peer.id, peer.trouble?))).collect()
     }
 
-    /// The newest term of which a leader was heard.
+    /// Returns the highest term in which this client has accepted a server's report of which node
+    /// is the leader.
     #[must_use]
     pub const fn term(&self) -> Term {
         self.term
     }
 
-    /// Those who are known.
+    /// Returns an iterator over the ids of all known servers.
     pub fn iter(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.ring.iter().map(|peer| peer.id)
     }
 
-    /// Its place in the ring; added if it is new.
+    /// Returns the position of server `id` in the list, and appends the server first if it is
+    /// unknown.
     fn find(&mut self, id: NodeId) -> usize {
         if let Some(at) = self.ring.iter().position(|peer| peer.id == id) {
             return at;
@@ -245,7 +261,8 @@ mod tests {
         assert_eq!(Peers::new([], E), Err(NoPeers));
     }
 
-    /// All sequences of what three servers may say: an election alone is never a failure.
+    /// Checks every sequence of six redirects and failures from three servers. `AllFailed` must be
+    /// reported only when all servers have failed, never because of an election alone.
     #[test]
     fn only_failures_of_all_are_a_failure_of_all() {
         let events = |peer: u64| {
@@ -287,7 +304,8 @@ mod tests {
         assert!(seen > 3_000_000 && waits > 100_000, "{seen} {waits}");
     }
 
-    /// Waiting for several silent ones takes longer than any of them is left alone.
+    /// Timing out on several unresponsive servers takes longer than the backoff of any one of them.
+    /// The client must still reach the server that works.
     #[test]
     fn those_that_are_silent_do_not_hide_one_that_answers() {
         let mut sut = Peers::new(ids(&[1, 2, 3, 4, 5]), E).unwrap();

@@ -1,9 +1,11 @@
-//! What goes over a connection: between nodes, and between a node and clients or operators.
+//! The framing protocol for connections between nodes, and between a node and its clients or
+//! operators.
 //!
-//! Each side begins with a [`Hello`]. Then come [`Frame`]s; what they mean is known to a
-//! [`Server`](crate::driver::Server) and a [`BlockingClient`](super::BlockingClient). Their bytes are a
-//! byte that says what it is, the length of the rest, the rest. Lists that grow do so at their end, so
-//! releases understand each other.
+//! Each side first sends a [`Hello`], followed by any number of [`Frame`]s.
+//! [`Server`](crate::driver::Server) and [`BlockingClient`](super::BlockingClient) implement the
+//! two ends. A frame is encoded as one byte for its kind, the length of its body as a little-endian
+//! `u32`, and the body. New variants and fields are only ever appended, so that different releases
+//! can interoperate.
 
 use alloc::{boxed::Box, collections::BTreeMap, string::String};
 use core::fmt;
@@ -16,35 +18,35 @@ use super::{
 };
 use crate::{Incarnation, LogIndex, NodeId, Role, StageId, Term, rsm::Machine};
 
-/// Where nodes can be reached, as far as somebody knows.
+/// An address book: the known network address of each node.
 pub type Book = BTreeMap<NodeId, String>;
 
 /// The bit that marks the number of a [`Frame::Operate`] as random, and so unique among all clients.
 pub(crate) const RANDOM_NUMBER: u64 = 1 << 63;
 
-/// Who is there.
+/// The handshake message with which each side of a connection identifies itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Hello {
-    /// The name of the cluster: hang up on others.
+    /// The name of the sender's cluster. Close the connection if it differs from the local one.
     pub cluster: String,
-    /// The node; a client is none.
+    /// The sender's node id, or `None` if the sender is a client.
     pub node: Option<NodeId>,
-    /// Whom it knows.
+    /// The node addresses that the sender knows.
     pub book: Book,
-    /// Which disks it knows, its own among them.
+    /// The disk incarnation of each node that the sender knows, including its own.
     pub disks: BTreeMap<NodeId, Incarnation>,
-    /// Its term: above that of the founding once anybody led.
+    /// The sender's current term. It exceeds the bootstrap term once the group has had a leader.
     pub term: Term,
 }
 
-/// Somebody else than was called.
+/// The error returned when the other end of a connection is not the expected node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Stranger {
-    /// He belongs to the cluster of this name.
+    /// The other end belongs to a different cluster, which has this name.
     OtherCluster(String),
-    /// He is this node, or a client.
+    /// The other end is a different node, or a client if this is `None`.
     OtherNode(Option<NodeId>),
 }
 
@@ -70,11 +72,13 @@ impl fmt::Display for Stranger {
 impl core::error::Error for Stranger {}
 
 impl Hello {
-    /// Whether who answers is this node, or any node if `node` is `None`, of the own cluster. Returns
-    /// which.
+    /// Checks the handshake `theirs` from the other end of a connection, and returns that node's
+    /// id. It must belong to the same cluster as `self`, and must be `node`. If `node` is `None`,
+    /// any node is accepted.
     ///
     /// # Errors
-    /// [`Stranger`]: hang up.
+    /// Returns [`Stranger`] if the other end is in another cluster, is another node, or is a
+    /// client. Close the connection in that case.
     pub fn meets(&self, theirs: &Self, node: Option<NodeId>) -> Result<NodeId, Stranger> {
         if theirs.cluster != self.cluster {
             return Err(Stranger::OtherCluster(theirs.cluster.clone()));
@@ -84,63 +88,69 @@ impl Hello {
     }
 }
 
-/// What an operator asks a node for. He is answered at once.
+/// An administrative request from an operator to one node. The node answers it immediately.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Operate {
-    /// How it is.
+    /// Asks for the node's status.
     Status,
-    /// Begin to hand the lead over, to somebody or to a certain node.
+    /// Starts a leadership transfer to the given node, or to any suitable node if this is `None`.
     Transfer(Option<NodeId>),
-    /// A snapshot that holds this entry.
+    /// Asks for a snapshot that includes the entry at this index.
     Snapshot(LogIndex),
-    /// A piece of that snapshot: its file, where it begins, its length.
+    /// Reads part of a snapshot's data. The fields are the snapshot's file, the offset and the
+    /// length in bytes.
     Piece(StageId, u64, u32),
-    /// Which disk it knows of this node.
+    /// Asks which disk incarnation the server knows for the given node.
     Disk(NodeId),
 }
 
-/// What the operator is told.
+/// A node's answer to an operator's [`Operate`] request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Operated {
-    /// The node's role, its term, and everything worth seeing in a line.
+    /// The node's role, its term, and a one-line status summary for humans.
     Status(Role, Term, String),
-    /// It has begun; ask again to see the end.
+    /// The operation has started. Ask again to find out whether it has finished.
     Begun,
-    /// It is not done, and why.
+    /// The request was rejected, for the given reason.
     Refused(String),
-    /// The snapshot is there: its file, and its description as a record.
+    /// The snapshot is available. The fields are its file and its encoded metadata record.
     Snapshot(StageId, Bytes),
-    /// A piece of it.
+    /// The requested part of a snapshot's data.
     Piece(Bytes),
-    /// The disk's number, or 0, and the server's term.
+    /// The disk incarnation that the server knows for the node, or 0 if it knows none, and the
+    /// server's term.
     Disk(Incarnation, Term),
 }
 
-/// What is said. The place in this list is the frame's kind, for ever.
+/// A message on a connection. `C`, `Q`, `R` and `A` are the state machine's command, query, reply
+/// and answer types.
+///
+/// The position of a variant is its kind byte on the wire, so variants must never be reordered or
+/// removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Frame<C, Q, R, A> {
-    /// The first frame of each side.
+    /// The handshake, which each side sends as its first frame.
     Hello(Hello),
-    /// Somebody new can be reached.
+    /// An updated address book, sent when a new node's address becomes known.
     Book(Book),
-    /// Messages of nodes, in the format of [`crate::wire`].
+    /// Raft messages between nodes, encoded in the format of [`crate::wire`].
     Raft(Bytes),
-    /// A piece of a snapshot on its way to another node, as a [`crate::chunk::ChunkMessage`].
+    /// Part of a snapshot transfer between nodes, as an encoded [`crate::chunk::ChunkMessage`].
     Chunk(Bytes),
-    /// A client asks.
+    /// A client's request, with the tag that identifies the attempt.
     Ask(Tag, Box<Request<C, Q>>),
-    /// A server answers.
+    /// A server's answer to the client request with the same tag.
     Answer(Tag, Box<Answer<R, A>>),
-    /// An operator asks, under a number of his own.
+    /// An operator's request, with a request number chosen by the operator.
     Operate(u64, Operate),
-    /// A server answers.
+    /// A server's answer to the operator request with the same number.
     Operated(u64, Box<Operated>),
 }
 
-/// The frames of a machine's servers and clients.
+/// The [`Frame`] type for the servers and clients of state machine `M`.
 pub type FrameOf<M> = Frame<
     <M as Machine>::Command,
     <M as Machine>::Query,
@@ -148,13 +158,14 @@ pub type FrameOf<M> = Frame<
     <M as Machine>::Answer,
 >;
 
-/// Why bytes are no frame. Close the connection: what follows cannot be understood.
+/// The error returned when a frame cannot be encoded or decoded. After a decoding error, close the
+/// connection, because the rest of the stream cannot be interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Garbage {
-    /// It is longer than this side takes.
+    /// The frame's body has this many bytes, which exceeds the local limit.
     TooLong(usize),
-    /// It means nothing, or only to a newer release.
+    /// The frame is malformed, or was sent by a newer release and is not understood by this one.
     Meaningless,
 }
 
@@ -174,7 +185,8 @@ impl fmt::Display for Garbage {
 impl core::error::Error for Garbage {}
 
 impl<C, Q, R, A> Frame<C, Q, R, A> {
-    /// Whether this is said to a server by a node, or by a client.
+    /// Returns whether a server may accept this frame, after the handshake, from the given sender:
+    /// a node if `node` is `Some`, or a client if it is `None`.
     #[must_use]
     pub const fn is_said_by(&self, node: Option<NodeId>) -> bool {
         match self {
@@ -195,7 +207,7 @@ mod bytes_of_frames {
     use super::{super::answer::Never, Answer, Bytes, Frame, Garbage};
     use crate::rsm::{Fired, Response, nesting};
 
-    /// Kind and length.
+    /// The size of a frame header: one byte for the kind and four for the length.
     const HEADER_BYTES: usize = 5;
     const HELLO: u8 = 0;
     /// The nesting limit of a frame: that of a cached reply, plus the enums that enclose the reply.
@@ -208,8 +220,8 @@ mod bytes_of_frames {
         /// write that is [`Response::ReplyLost`], because the write has been applied.
         ///
         /// # Errors
-        /// [`Garbage::Meaningless`] if a type of the machine's cannot be written, and
-        /// [`Garbage::TooLong`].
+        /// [`Garbage::Meaningless`] if a value of the state machine cannot be serialized, and
+        /// [`Garbage::TooLong`] if the body exceeds `bytes_max`.
         pub fn encode(&self, bytes_max: usize) -> Result<Vec<u8>, Garbage> {
             self.encode_exactly(bytes_max).or_else(|error| {
                 let Self::Answer(tag, answer) = self else { return Err(error) };
@@ -257,10 +269,12 @@ mod bytes_of_frames {
         R: DeserializeOwned,
         A: DeserializeOwned,
     {
-        /// Cuts the first frame off what has come; `None` if it is not whole yet.
+        /// Removes the first frame from the received bytes in `stream` and decodes it. Returns
+        /// `None` if the frame is not complete yet.
         ///
         /// # Errors
-        /// [`Garbage`], as soon as it is seen.
+        /// Returns [`Garbage`] if the frame cannot be decoded, or if its body is longer than
+        /// `bytes_max` bytes. The length is checked as soon as the header has arrived.
         pub fn cut(stream: &mut BytesMut, bytes_max: usize) -> Result<Option<Self>, Garbage> {
             let Some([kind, length @ ..]) = stream.first_chunk::<HEADER_BYTES>() else {
                 return Ok(None);
@@ -279,10 +293,12 @@ mod bytes_of_frames {
                 2 => Self::Raft(Bytes::copy_from_slice(frame.get(1..).unwrap_or_default())),
                 3 => Self::Chunk(frame.freeze().slice(1..)),
                 _ => {
-                    // Together again with its kind it is what `encode` began with.
+                    // Put the kind byte back in front of the body, which restores the postcard
+                    // encoding that `encode` started from.
                     frame.iter_mut().take(1).for_each(|first| *first = kind);
                     if kind == HELLO {
-                        frame.extend_from_slice(&[0, 0]); // what older releases do not say
+                        // defaults for fields that older releases omit
+                        frame.extend_from_slice(&[0, 0]);
                     }
                     nesting::take_from_bytes(&frame, DEPTH_MAX).map_err(|_| Garbage::Meaningless)?.0
                 }

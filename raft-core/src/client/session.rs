@@ -1,14 +1,14 @@
-//! A session as its client sees it: many callers, each write once.
+//! The client side of a session, which applies each write of its callers at most once.
 //!
 //! A command gets its serial when it is first sent and keeps it through every repetition, until its
 //! reply is known or the session ends, even if its caller gives up. Only a command that blocks the
 //! window and has no caller is acknowledged without a reply; replicas then reject all further
 //! copies of it. Thesis §6.3.
 //!
-//! What a session holds is somebody else's once it is over, so its client must not be the last to
-//! know. The group counts the time to live from when it heard of the session, by a clock that never
-//! runs ahead. The client counts from when it sent what was answered, which was earlier: so it is
-//! through first, even if nobody can tell it.
+//! When a session ends, its locks and keys go to other clients, so its own client must notice the
+//! end first. The cluster measures the time to live from when it received a request, with a clock
+//! that never runs fast. The client measures it from when it sent that request, which is earlier,
+//! so the session expires at the client before it expires in the cluster.
 
 use alloc::{
     boxed::Box,
@@ -38,7 +38,7 @@ const CANCELLED_MAX: usize = 65_536;
 /// The number of retries after which a write without a caller may no longer block the window.
 const BLOCKER_RETRIES_MAX: u32 = 2;
 
-/// What is asked on behalf of the session itself, or of a caller.
+/// The purpose of a pending request: maintaining the session itself, or serving a caller.
 enum Purpose<K> {
     Open,
     KeepAlive,
@@ -50,34 +50,42 @@ enum Purpose<K> {
     Unwatch,
 }
 
-/// A watch that waits for the session.
+/// A watch request that is queued until the session is open.
 struct QueuedWatch<M: Machine, K> {
     number: u64,
     caller: K,
-    /// The same: who asked is told the answer, and the watch stays his.
+    /// A copy of `caller`. The caller is consumed when the query is answered, whereas the owner
+    /// stays with the watch.
     owner: K,
     deadline: Instant,
     query: M::Query,
 }
 
 enum State {
-    /// Nothing needs a session yet. How it will be opened: the nonce, and how long that is tried.
+    /// No request has needed a session yet. Holds the nonce and the timeout in nanoseconds for
+    /// opening one later.
     Idle(u128, u64),
-    /// Until then.
+    /// The session is being opened, and the attempt fails at this deadline.
     Opening(Instant),
     Live(SessionId),
     Closing(SessionId),
     Ended(Ended),
 }
 
-/// A client with a session: many callers share it, and each of their commands runs once or is said to
-/// be unknown. It has no clock and no socket.
+/// A client with a session, which many concurrent callers can share. Each command is executed
+/// exactly once, or its caller is told that it failed or that its outcome is unknown.
+///
+/// `K` is any value that identifies a caller, and is returned with that caller's result. The client
+/// performs no I/O and has no clock. Submit requests with methods such as [`SessionClient::write`],
+/// carry out the actions from [`SessionClient::poll`], and report each answer with
+/// [`SessionClient::answer`].
 pub struct SessionClient<M: Machine, K> {
     light: LightSession<M>,
     state: State,
     ttl_ns: u64,
     purposes: BTreeMap<CallId, Purpose<K>>,
-    /// The pending keep-alive or close request. In an outage one is enough.
+    /// The pending keep-alive or close request. There is at most one, so that they do not pile up
+    /// during an outage.
     lifecycle_call: Option<CallId>,
     /// Whether a `CheckWatches` request is pending.
     is_checking: bool,
@@ -89,7 +97,7 @@ pub struct SessionClient<M: Machine, K> {
     unwatch_calls: usize,
     queued_watches: Vec<QueuedWatch<M, K>>,
     watches: WatchTable<K>,
-    /// When it was last asked what is armed still.
+    /// The time of the last check for watches that are no longer registered.
     checked_at: Instant,
     /// When the latest keep-alive was due.
     keep_alive_sent_at: Instant,
@@ -103,8 +111,11 @@ where
     M::Command: Clone,
     M::Query: Clone,
 {
-    /// Begins to open a session. `nonce` is a random number, drawn for this session alone; `until` is
-    /// how long it is tried.
+    /// Creates a client and starts opening its session immediately.
+    ///
+    /// `answer_ns` is the timeout for a single attempt and `ttl_ns` is the requested time to live
+    /// of the session, both in nanoseconds. `nonce` must be a random number that is used only for
+    /// this session. Opening fails if it has not succeeded by `until`.
     #[must_use]
     pub fn open(
         peers: Peers,
@@ -117,8 +128,12 @@ where
         client
     }
 
-    /// The same, but the session is opened when the first write or watch needs it, and that is tried
-    /// for `open_ns`. Whoever only reads costs the group no session.
+    /// Creates a client that opens its session lazily, when the first write or watch needs it. A
+    /// client that only reads therefore never uses up a session.
+    ///
+    /// `answer_ns` is the timeout for a single attempt, `ttl_ns` is the requested time to live of
+    /// the session, and `open_ns` is the timeout for opening it, all in nanoseconds. `nonce` must
+    /// be a random number that is used only for this session.
     #[must_use]
     pub const fn new(
         peers: Peers,
@@ -158,8 +173,9 @@ where
         self.start_internal(Purpose::Open, open, Some(until.plus(self.ttl_ns)));
     }
 
-    /// Runs a command once. The caller is told by the deadline at the latest; the command may still
-    /// run after that.
+    /// Submits a command for exactly-once execution. The result is reported as
+    /// [`SessionAction::Done`], by `deadline` at the latest. If the result is [`Failure::Unknown`],
+    /// the command may still be executed after that.
     pub fn write(&mut self, caller: K, command: M::Command, deadline: Option<Instant>) {
         if matches!(self.state, State::Closing(_) | State::Ended(_)) {
             self.complete(caller, Err(Failure::SessionOver));
@@ -170,27 +186,32 @@ where
         }
     }
 
-    /// Asks the machine. It needs no session, and goes on after its end.
+    /// Submits a query with the consistency given by `how`. Reads do not need a session, so they
+    /// also work after the session has ended.
     pub fn read(&mut self, caller: K, how: ReadRequest, query: M::Query, deadline: Instant) {
         let call = self.light.ask(Request::Read(how, query), Repeat::Safe, Some(deadline));
         self.purposes.insert(call, Purpose::Read(Some(caller)));
     }
 
-    /// Changes the group's members or settings. Asked twice, it is done once; it needs no session.
+    /// Submits a change to the group's membership or settings. Repeating the change has no further
+    /// effect, so it does not need a session.
     pub fn change(&mut self, caller: K, change: ConfigChange, deadline: Instant) {
         let request = Request::Change(Box::new(change));
         let call = self.light.ask(request, Repeat::Safe, Some(deadline));
         self.purposes.insert(call, Purpose::Read(Some(caller)));
     }
 
-    /// Asks who the group's members are; it needs no session.
+    /// Submits a request for the list of the group's members. It does not need a session.
     pub fn members(&mut self, caller: K, deadline: Instant) {
         let call = self.light.ask(Request::Members, Repeat::Safe, Some(deadline));
         self.purposes.insert(call, Purpose::Read(Some(caller)));
     }
 
-    /// Asks the machine, and watches what the answer depends on. [`SessionAction::Fired`] comes once
-    /// under the number returned, after the answer; not at all if the answer is none.
+    /// Submits a query and registers a one-shot watch on its result. Returns the number of the
+    /// watch.
+    ///
+    /// After the answer has been reported, [`SessionAction::Fired`] is reported once with this
+    /// number when the result may have changed. If the query fails, the watch never fires.
     pub fn watch(&mut self, caller: K, query: M::Query, deadline: Instant) -> u64
     where
         K: Clone,
@@ -219,12 +240,13 @@ where
         self.watches.asked(number, owner, call);
     }
 
-    /// Takes a watch back: after this it does not fire.
+    /// Cancels the watch with the given number, so that it does not fire after this call. Its query
+    /// is still answered if it is pending.
     pub fn unwatch(&mut self, _now: Instant, number: u64) {
         if let Some(at) =
             self.queued_watches.iter().position(|queued_watch| queued_watch.number == number)
         {
-            // The question is still to be answered.
+            // The caller still expects an answer to the query, so send it as a plain read.
             let QueuedWatch { caller, deadline, query, .. } = self.queued_watches.remove(at);
             return self.read(caller, ReadRequest::default(), query, deadline);
         }
@@ -237,7 +259,8 @@ where
         if self.watches.is_armed(number) {
             self.cancel_at_leader(number);
         }
-        // Also while the session closes: its end would fire what is left.
+        // Remove the watch even while the session is closing, because the end of the session fires
+        // all remaining watches.
         self.watches.remove(number);
     }
 
@@ -251,21 +274,24 @@ where
         while self.unwatch_calls < UNWATCH_CALLS_MAX
             && let Some(number) = self.cancelled.pop_front()
         {
-            // If nobody answers, it fires there some day and is dropped here.
+            // If this request is lost, the server eventually fires the watch and the client ignores
+            // the notification.
             let request = Request::Unwatch(WatchId { session, number });
             self.start_internal(Purpose::Unwatch, request, Some(now.plus(self.ttl_ns)));
             self.unwatch_calls = self.unwatch_calls.saturating_add(1);
         }
     }
 
-    /// The connection to this server broke: no answer will come to anything that was sent there, and
-    /// what it would have told of watches is lost.
+    /// Reports that the connection to server `from` broke. Requests in flight to that server are
+    /// retried, and the watches registered there fire with `LeaderChanged` because their
+    /// notifications may be lost.
     pub fn hung_up(&mut self, now: Instant, from: NodeId) {
         self.light.hung_up(now, from);
         self.disconnected(from);
     }
 
-    /// What this server would have told of watches is lost. Requests go on.
+    /// Reports that watch notifications from server `from` may have been lost, so the watches
+    /// registered there fire with `LeaderChanged`. Pending requests are not affected.
     pub fn disconnected(&mut self, from: NodeId) {
         self.leader_changed(|at| at == from);
         self.on_connection_failed();
@@ -287,7 +313,8 @@ where
         }
     }
 
-    /// Ends the session. What is under way ends with it, so wait for the callers before.
+    /// Closes the session. Its pending writes and watches end with it, so wait for their results
+    /// first.
     ///
     /// If no server responds, the session ends as expired at the time that
     /// [`SessionClient::certain_until`] last returned.
@@ -302,7 +329,9 @@ where
         }
     }
 
-    /// This caller is gone: it is told nothing any more, and its watches are taken back.
+    /// Abandons all requests of `caller`, for example because it has disconnected. The caller gets
+    /// no more results and its watches are cancelled. Commands that were already sent may still be
+    /// executed.
     pub fn forget(&mut self, caller: &K)
     where
         K: PartialEq,
@@ -319,7 +348,7 @@ where
         reads.filter(|it| it.as_ref() == Some(caller)).for_each(|it| *it = None);
     }
 
-    /// A server has answered.
+    /// Handles a server's answer to the attempt identified by `tag`, including watch notifications.
     pub fn answer(&mut self, now: Instant, tag: Tag, answer: AnswerOf<M>) {
         if let Answer::Fired(fired) = answer {
             if let Some((watch, fired)) = self.watches.fired(tag.call, fired) {
@@ -332,29 +361,31 @@ where
         }
         let write = matches!(answer, Answer::Written(_));
         self.light.answer(now, tag, answer);
-        // Only a leader answers writes.
+        // Only the leader answers writes, so watches registered on any other node are lost.
         if let Some(leader) = self.light.answered_by().filter(|_| write) {
             self.leader_changed(|at| at != leader);
         }
-        // At once, while it is known who answered: he keeps the watch, if it was one.
+        // Finish the request now, while the answering server is known. If the request was a watch,
+        // that server holds it.
         if let Some((call, result)) = self.light.take_done() {
             self.finish(call, result);
         }
     }
 
-    /// Nothing could be sent.
+    /// Reports that the attempt identified by `tag` could not be sent at all.
     pub fn unreachable(&mut self, now: Instant, tag: Tag) {
         self.light.unreachable(now, tag);
         self.on_connection_failed();
     }
 
-    /// It was sent, and no answer will come: the connection broke.
+    /// Reports that the attempt identified by `tag` was sent but will not be answered, for example
+    /// because the connection broke.
     pub fn lost(&mut self, now: Instant, tag: Tag) {
         self.light.lost(now, tag);
         self.on_connection_failed();
     }
 
-    /// The session, while it is live.
+    /// Returns the id of the session, or `None` if it is not open.
     #[must_use]
     pub const fn session(&self) -> Option<SessionId> {
         match self.state {
@@ -363,13 +394,14 @@ where
         }
     }
 
-    /// What is known of the servers, to tell of members that came and went.
+    /// Returns the client's view of the servers mutably, for example to update it after a
+    /// membership change.
     pub const fn peers_mut(&mut self) -> &mut Peers {
         self.light.peers_mut()
     }
 
-    /// The next thing to do. Call it until there is none: after each call of another function, and at
-    /// [`SessionClient::deadline`].
+    /// Returns the next action, or `None` if there is nothing to do. Call this repeatedly until it
+    /// returns `None`, after every other method call and at [`SessionClient::deadline`].
     pub fn poll(&mut self, now: Instant) -> Option<SessionAction<M, K>> {
         while self.actions.is_empty() {
             self.advance(now);
@@ -384,7 +416,8 @@ where
         self.actions.pop_front()
     }
 
-    /// When to poll again if nothing happens before.
+    /// Returns the time at which the client must be polled again if nothing else happens first, or
+    /// `None` if no timer is pending.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let own = match self.state {
@@ -408,19 +441,24 @@ where
         self.lifecycle_call.is_none().then(|| since.plus(self.keep_alive_interval_ns()))
     }
 
-    /// When to ask next what is armed still.
+    /// Returns the time of the next check for watches that are no longer registered, or `None` if
+    /// there are no watches.
     fn check_at(&self) -> Option<Instant> {
         (!self.watches.is_empty()).then(|| self.checked_at.plus(self.keep_alive_interval_ns()))
     }
 
-    /// Between two requests of the session's own. Never 0, or the next one would be due at once.
+    /// Returns the interval between keep-alives and between watch checks, in nanoseconds. It is
+    /// never 0, because the next request would then always be due immediately.
     fn keep_alive_interval_ns(&self) -> u64 {
         (self.ttl_ns / 3).max(1)
     }
 
-    /// While the session is live: the group keeps it until then, whatever happens. After that the
-    /// client ends it, at the next [`SessionClient::poll`]. If that may be late, look at this time to
-    /// stop what relies on the session.
+    /// Returns the time until which the group is guaranteed not to expire the session, or `None` if
+    /// the session is not open.
+    ///
+    /// After that time, the next call to [`SessionClient::poll`] ends the session on the client. If
+    /// polling can be delayed, check this time directly, and stop any work that relies on the
+    /// session, such as holding a lock, when it is reached.
     #[must_use]
     pub const fn certain_until(&self) -> Option<Instant> {
         match self.state {
@@ -430,7 +468,8 @@ where
     }
 
     const fn expires_at(&self) -> Instant {
-        // The rest is for clocks that drift, and for the stopping.
+        // One sixteenth of the time to live is a margin for clock drift and for the application to
+        // stop its work.
         self.renewed_at.plus(self.ttl_ns.saturating_sub(self.ttl_ns / 16))
     }
 
@@ -471,7 +510,8 @@ where
         self.actions.push_back(SessionAction::Done { caller, result });
     }
 
-    /// Does what is due.
+    /// Performs the work that is due: timeouts, opening the session, sending queued commands,
+    /// keep-alives and watch checks.
     fn advance(&mut self, now: Instant) {
         self.expire_deadlines(now);
         match self.state {
@@ -506,7 +546,8 @@ where
         }
     }
 
-    /// Callers whose time is over are told so; their commands keep their places.
+    /// Reports a failure to every caller whose deadline has passed. Commands that already have a
+    /// sequence number in the session stay pending.
     fn expire_deadlines(&mut self, now: Instant) {
         while let Some(write) = self.writes.pop_expired(now) {
             // A command that never left, for example because it is too large for the transport,
@@ -534,7 +575,8 @@ where
     }
 
     fn may_be_applied(&self, write: &Abandoned<K>) -> bool {
-        // A server that did not take it may have got another copy later.
+        // Once a command was sent, its outcome is unknown, because even a server that rejected it
+        // may have received a duplicate later.
         write.was_held || write.call.is_some_and(|call| self.light.was_sent(call))
     }
 
@@ -544,7 +586,8 @@ where
         self.complete(write.caller, Err(failure));
     }
 
-    /// An event may be lost though no connection breaks. Who keeps the watches knows what is armed.
+    /// Asks the leader which watches are no longer registered, because a notification can be lost
+    /// even if no connection breaks.
     fn check_watches(&mut self, session: SessionId) {
         if self.is_checking {
             return;
@@ -558,7 +601,8 @@ where
         }
     }
 
-    /// Sends commands in the order in which they came, as far as the window goes.
+    /// Numbers the queued commands and sends them in submission order, up to the session's limit on
+    /// unacknowledged writes.
     fn send_writes(&mut self, session: SessionId) {
         // The transport may drop one write every time, for example because of its size.
         while let Some((serial, call)) = self.writes.blocker()
@@ -576,8 +620,8 @@ where
         }
     }
 
-    /// The group's window became narrower. The command keeps its serial, and is sent again when the
-    /// replies before it are there.
+    /// Holds back a command that was rejected because the group reduced its window. The command
+    /// keeps its serial number, and is resent when enough earlier replies have arrived.
     fn hold(&mut self, call: CallId, highest: u64) {
         if let Some(Purpose::Write(serial)) = self.purposes.get(&call)
             && let Some(Request::Write(write)) = self.light.withdraw(call)
@@ -655,7 +699,7 @@ where
         self.end_watches();
     }
 
-    /// What was said of these did not arrive.
+    /// Fires watches that the server no longer has and whose notifications never arrived.
     fn on_watches_lost(&mut self, over: &[WatchId]) {
         for watch in over.iter().map(|watch| watch.number) {
             if self.watches.remove(watch) {
@@ -664,7 +708,8 @@ where
         }
     }
 
-    /// Nobody else tells the watches of a session that is over.
+    /// Fires all registered watches if the session has ended, because no server can be relied on to
+    /// do so.
     fn end_watches(&mut self) {
         let State::Ended(ended) = self.state else { return };
         for watch in self.watches.lost(|_| true) {
@@ -686,7 +731,7 @@ where
                     self.send_watch(session, queued_watch);
                 }
             }
-            // Nobody wants it any more.
+            // The client gave up before the session opened, so close it.
             (Ok(Answer::Written(Response::Opened { session, ttl_ns, .. })), _) => {
                 let close = Request::Write(Write::Close { session });
                 self.start_internal(Purpose::Close, close, Some(self.renewed_at.plus(ttl_ns)));
@@ -698,12 +743,13 @@ where
         }
     }
 
-    /// The fate of a command is known.
+    /// Reports the final result of a command to its caller, and advances the sequence number up to
+    /// which all of the session's replies have arrived.
     fn on_write_done(&mut self, serial: u64, result: Result<AnswerOf<M>, Failure>) {
         let over = ends_session(&result);
         let result = match result {
-            // This copy of it came too late. An earlier one may have run, if only one that the network
-            // made.
+            // This copy arrived after the session had ended. An earlier copy may have been
+            // executed, even if it was only a duplicate made by the network.
             Ok(_) if over => Err(Failure::Unknown),
             other => other,
         };
@@ -727,7 +773,8 @@ where
         for queued_watch in core::mem::take(&mut self.queued_watches) {
             self.complete(queued_watch.caller, Err(Failure::SessionOver));
         }
-        // Reads go on, and a session that is still opened must be closed.
+        // Reads continue without a session. A pending open request also continues, so that the
+        // session it creates can be closed.
         self.purposes.retain(|call, purpose| {
             let stays = matches!(purpose, Purpose::Read(_) | Purpose::Watch(..) | Purpose::Open);
             if !stays {
@@ -741,7 +788,8 @@ where
     }
 }
 
-/// Whether the group has heard of the session by this request.
+/// Returns whether the result shows that the group applied the request, and therefore renewed the
+/// session.
 fn renewed_session<R, A>(result: &Result<Answer<R, A>, Failure>) -> bool {
     match result {
         Ok(Answer::Written(response)) => !matches!(response, Response::Skipped),
@@ -749,7 +797,7 @@ fn renewed_session<R, A>(result: &Result<Answer<R, A>, Failure>) -> bool {
     }
 }
 
-/// Whether a server says that there is no such session.
+/// Returns whether the result says that the session has ended or does not exist.
 fn ends_session<R, A>(result: &Result<Answer<R, A>, Failure>) -> bool {
     matches!(
         result,

@@ -1,4 +1,4 @@
-//! What a session's client hands out.
+//! The outputs of a session client.
 
 use core::fmt;
 
@@ -14,18 +14,19 @@ use crate::{
 type RequestOf<M> = Request<<M as Machine>::Command, <M as Machine>::Query>;
 type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
 
-/// Why a session is over.
+/// The reason why a client's session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SessionEnd {
-    /// The group heard nothing of it for its time to live, or nobody has answered for so long that
-    /// this may be so. What the session held may be somebody else's now.
+    /// The group received nothing from the session for its time to live, or the client has had no
+    /// answer for so long that this may be the case. Anything that the session owned may now belong
+    /// to another client.
     Expired,
-    /// Its client closed it.
+    /// The client closed the session.
     Closed,
-    /// No server opened it in time.
+    /// The session could not be opened before the deadline.
     NotOpened,
-    /// The group has as many sessions as it takes.
+    /// The session could not be opened, because the group has reached its session limit.
     TooMany,
 }
 
@@ -46,33 +47,37 @@ impl fmt::Display for SessionEnd {
     }
 }
 
-/// What a session's client wants done, or has to tell. `K` names a caller.
+/// An output of a [`SessionClient`](super::SessionClient): a request to send, or an event to
+/// report. `K` identifies a caller.
 pub enum SessionAction<M: Machine, K> {
-    /// Send this to a server.
+    /// Send a request to a server.
     Send {
-        /// Which.
+        /// The server to send the request to.
         to: NodeId,
-        /// Goes along, and comes back with the answer.
+        /// The identifier of this attempt. Send it with the request, and pass it back to the client
+        /// with the answer.
         tag: Tag,
-        /// What to ask.
+        /// The request to send.
         request: RequestOf<M>,
     },
-    /// The session is open.
+    /// The session was opened and has this id.
     Opened(SessionId),
-    /// A request has ended.
+    /// A caller's request has completed.
     Done {
-        /// Whose.
+        /// The caller that submitted the request.
         caller: K,
-        /// How. [`Failure::Unknown`] says that a command may have run.
+        /// The server's answer, or the reason for the failure. [`Failure::Unknown`] means that a
+        /// command may have been executed.
         result: Result<AnswerOf<M>, Failure>,
     },
-    /// A watch fired, and is over. Ask again to see what changed.
+    /// A watch fired and is no longer registered. Query again to see what changed.
     Fired {
-        /// What [`SessionClient::watch`](super::SessionClient::watch) gave.
+        /// The number that [`SessionClient::watch`](super::SessionClient::watch) returned.
         watch: u64,
-        /// Why.
+        /// The reason why the watch fired.
         fired: Fired,
     },
-    /// The session is over, and every request of it has ended.
+    /// The session has ended, and all its writes have completed. Reads continue, because they do
+    /// not need a session.
     Ended(SessionEnd),
 }

@@ -1,9 +1,10 @@
-//! The watches of one client: each fires once, whoever says so first.
+//! Client-side tracking of watches, which ensures that each watch fires exactly once.
 //!
-//! The leader says it if it can. If it was lost, the client finds out when another one answers, and
-//! says it itself; what the old leader sends after that is dropped. So is a change that the answer
-//! had in it already: a question that was sent twice was armed twice. An event may be lost as well,
-//! so the client asks from time to time what is armed still.
+//! Normally the leader sends the notification. If the leader changes, the client notices when
+//! another node answers, fires the watch itself, and ignores any later notification from the old
+//! leader. It also ignores a notification for a change that the query's answer already reflects,
+//! which can happen because a retried query registers the watch twice. Notifications can be lost
+//! too, so the client periodically asks which watches are still registered.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -14,21 +15,22 @@ use core::ops::Bound;
 use super::light::CallId;
 use crate::{LogIndex, NodeId, rsm::Fired};
 
-/// Most watches that are asked about at once.
+/// The maximum number of watches in one check request.
 const CHECKED_MAX: usize = 1_024;
 
 struct Watch<K> {
     owner: K,
     call: CallId,
-    /// The state that the question was answered from.
+    /// The log index at which the query was answered, or `None` until the answer arrives.
     since: Option<LogIndex>,
-    /// Who keeps it, as far as known.
+    /// The node on which the watch is registered, if known.
     armed_at: Option<NodeId>,
-    /// What was said of it before the answer came: the one that most answers do not know of.
+    /// A notification that arrived before the answer. Of several, the one with the highest index is
+    /// kept, because the answer is least likely to reflect it.
     early: Option<Fired>,
 }
 
-/// An answer from this state on knows of it.
+/// Returns the lowest log index at which an answer already reflects this notification.
 const fn visible_from(fired: &Fired) -> LogIndex {
     match fired {
         Fired::Changed { index, .. } => *index,
@@ -36,7 +38,7 @@ const fn visible_from(fired: &Fired) -> LogIndex {
     }
 }
 
-/// By the client's number for each.
+/// The watches of one client, keyed by watch number.
 pub(super) struct WatchTable<K> {
     watches: BTreeMap<u64, Watch<K>>,
     /// The number of the watch that each call registers.
@@ -44,7 +46,7 @@ pub(super) struct WatchTable<K> {
     /// The armed watches, by [`Watch::armed_at`].
     by_server: BTreeMap<Option<NodeId>, BTreeSet<u64>>,
     newest: u64,
-    /// The last one that was asked about.
+    /// The number of the last watch in the previous check, where the next check resumes.
     checked: u64,
 }
 
@@ -75,7 +77,7 @@ impl<K> WatchTable<K> {
             .insert(number, Watch { owner, call, since: None, armed_at: None, early: None });
     }
 
-    /// All of one caller.
+    /// Returns the numbers of all watches that belong to `owner`.
     pub(super) fn of(&self, owner: &K) -> Vec<u64>
     where
         K: PartialEq,
@@ -84,7 +86,8 @@ impl<K> WatchTable<K> {
         own.map(|(number, _)| *number).collect()
     }
 
-    /// Those to ask about next, each with the state of its answer. In time all have their turn.
+    /// Returns the next batch of watches to check, each with the index at which its query was
+    /// answered. Successive calls cycle through all watches.
     pub(super) fn next_to_check(&mut self) -> Vec<(u64, LogIndex)> {
         let next = self.watches.range((Bound::Excluded(self.checked), Bound::Unbounded));
         let armed = next.filter_map(|(number, watch)| Some((*number, watch.since?)));
@@ -99,7 +102,9 @@ impl<K> WatchTable<K> {
         self.checked > 0
     }
 
-    /// The question was answered by this node. Returns what happened already.
+    /// Records that node `at` answered a watch's query at index `since`. If a notification arrived
+    /// early and is newer than the answer, removes the watch and returns its number and the
+    /// notification.
     pub(super) fn armed(
         &mut self,
         call: CallId,
@@ -133,7 +138,8 @@ impl<K> WatchTable<K> {
         true
     }
 
-    /// A server says that it fired.
+    /// Handles a notification from a server. Returns the watch's number and the notification if the
+    /// watch should fire now.
     pub(super) fn fired(&mut self, call: CallId, fired: Fired) -> Option<(u64, Fired)> {
         let number = *self.by_call.get(&call)?;
         let watch = self.watches.get_mut(&number)?;
@@ -150,7 +156,8 @@ impl<K> WatchTable<K> {
         Some((number, fired))
     }
 
-    /// All that are kept by a node for which `lost` holds will not be told by it any more.
+    /// Removes and returns the answered watches that can no longer expect a notification: those on
+    /// a node for which `lost` returns true, and those on an unknown node.
     pub(super) fn lost(&mut self, lost: impl Fn(NodeId) -> bool) -> Vec<u64> {
         let mut numbers = Vec::new();
         self.by_server.retain(|server, armed| {

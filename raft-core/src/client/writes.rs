@@ -1,4 +1,5 @@
-//! The writes of one session: those that wait for a serial, and those that wait for a reply.
+//! The pending writes of one client session: those that wait for a sequence number (their
+//! *serial*), and those that wait for a reply.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +24,7 @@ struct PendingWrite<C, K> {
 /// A write that ended without a response.
 pub(super) struct Abandoned<K> {
     pub(super) caller: K,
-    /// The write's serial, if it has one.
+    /// The write's sequence number in its session, if one has been assigned.
     pub(super) serial: Option<u64>,
     /// The call that carries the write, if it is in flight.
     pub(super) call: Option<CallId>,
@@ -31,11 +32,12 @@ pub(super) struct Abandoned<K> {
     pub(super) was_held: bool,
 }
 
-/// Identifies a write. Writes with a serial sort first, because they are older.
+/// Identifies a pending write. Writes that have a sequence number in the session sort before those
+/// still queued, because they are older.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Serial(u64),
-    /// The position in the queue of writes that have no serial yet.
+    /// The position in the queue of writes that have no sequence number yet.
     Queued(u64),
 }
 
@@ -47,12 +49,14 @@ pub(super) struct Writes<C, K> {
     queued: usize,
     last_position: u64,
     window: u64,
-    /// The highest serial given.
+    /// The highest sequence number assigned to a write of this session so far.
     serial: u64,
-    /// The replies to this serial and to all below are known; above it, to these.
+    /// The highest serial number up to which all replies have arrived. The next field holds the
+    /// higher serial numbers whose replies arrived out of order.
     acknowledged: u64,
     known: BTreeSet<u64>,
-    /// Commands whose serials are beyond a window that became narrower.
+    /// The sequence numbers of commands that are held back because the group has lowered its limit
+    /// on a session's unacknowledged writes.
     held: BTreeSet<u64>,
 }
 
@@ -72,7 +76,7 @@ impl<C, K> Writes<C, K> {
         }
     }
 
-    /// The number of writes that wait for a serial.
+    /// Returns the number of queued writes, which have no sequence number yet.
     pub(super) const fn queued(&self) -> usize {
         self.queued
     }
@@ -97,7 +101,8 @@ impl<C, K> Writes<C, K> {
         self.insert(Key::Queued(self.last_position), write);
     }
 
-    /// Takes the next command that fits into the window, with its serial.
+    /// Takes the next command to send and its sequence number, if the session's limit on
+    /// unacknowledged writes allows one.
     pub(super) fn next_command(&mut self) -> Option<(u64, C)> {
         let highest = self.acknowledged.saturating_add(self.window);
         if self.held.is_empty() && self.serial < highest {
@@ -128,14 +133,15 @@ impl<C, K> Writes<C, K> {
         Some((serial, self.writes.get_mut(&Key::Serial(serial))?.command.take()?))
     }
 
-    /// Records that `call` carries the command with this serial.
+    /// Records that the command with sequence number `serial` was sent in the request `call`.
     pub(super) fn sent(&mut self, serial: u64, call: CallId) {
         if let Some(write) = self.writes.get_mut(&Key::Serial(serial)) {
             write.call = Some(call);
         }
     }
 
-    /// Keeps a command that a server rejected until the window has room for its serial.
+    /// Keeps a command that a server rejected, to resend it once its sequence number is within the
+    /// session's limit on unacknowledged writes.
     pub(super) fn hold(&mut self, serial: u64, command: C) {
         if let Some(write) = self.writes.get_mut(&Key::Serial(serial)) {
             (write.command, write.call, write.was_held) = (Some(command), None, true);
@@ -143,7 +149,8 @@ impl<C, K> Writes<C, K> {
         }
     }
 
-    /// Frees the window slot of a write whose outcome is final. Returns the caller, if it waits.
+    /// Removes a write whose outcome is final, and advances the acknowledged sequence number if
+    /// possible. Returns the write's caller, if it is still waiting.
     pub(super) fn complete(&mut self, serial: u64) -> Option<K> {
         let write = self.remove(Key::Serial(serial))?;
         self.known.insert(serial);
@@ -153,7 +160,8 @@ impl<C, K> Writes<C, K> {
         write.caller
     }
 
-    /// Takes the next caller whose deadline has passed. A write with a serial stays pending.
+    /// Takes the next caller whose deadline has passed. Its write stays pending if it already has a
+    /// sequence number.
     pub(super) fn pop_expired(&mut self, now: Instant) -> Option<Abandoned<K>> {
         let (_, key) = *self.deadlines.first().filter(|(at, _)| *at <= now)?;
         self.abandon(key)
@@ -168,7 +176,8 @@ impl<C, K> Writes<C, K> {
         abandoned
     }
 
-    /// Drops the queued writes of `caller`, and detaches it from those that have a serial.
+    /// Drops the queued writes of `caller`. Its writes that already have a sequence number stay
+    /// pending, without a caller to notify.
     pub(super) fn forget(&mut self, caller: &K)
     where
         K: PartialEq,
