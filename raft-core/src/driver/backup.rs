@@ -1,4 +1,4 @@
-//! Backups: a snapshot's description and its data in one file.
+//! The backup file format, which stores a snapshot's metadata and data together.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -7,12 +7,12 @@ use bytes::Bytes;
 
 use crate::snapshot::{chunk::SnapshotDigest, meta::SnapshotMeta};
 
-/// Why a file is no backup.
+/// The error returned when a file is not a valid backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoBackup {
-    /// It does not begin as it should.
+    /// The file does not start with the expected magic bytes.
     Unknown,
-    /// It is damaged, or not whole.
+    /// The file is corrupt or truncated.
     Damaged,
 }
 
@@ -28,7 +28,8 @@ impl fmt::Display for NoBackup {
 impl core::error::Error for NoBackup {}
 
 impl SnapshotMeta {
-    /// What stands before the data in a backup, behind `magic`, which says whose it is.
+    /// Returns the header of a backup file: the application's `magic` bytes, followed by this
+    /// metadata. Append the snapshot data to complete the file.
     ///
     /// ```
     /// # use raft_core::{Configuration, LogIndex, LogPosition, NodeId, SnapshotMeta, Term};
@@ -42,14 +43,16 @@ impl SnapshotMeta {
     #[must_use]
     pub fn backup_head(&self, magic: &[u8]) -> Vec<u8> {
         let meta = self.encode();
-        let length = u32::try_from(meta.len()).unwrap_or(u32::MAX); // some hundred bytes
+        // The metadata is only a few hundred bytes.
+        let length = u32::try_from(meta.len()).unwrap_or(u32::MAX);
         [magic, &length.to_le_bytes(), &meta].concat()
     }
 
-    /// Reads a whole backup, and checks its data.
+    /// Parses a complete backup file, and returns the snapshot's metadata and data after verifying
+    /// its size and digest.
     ///
     /// # Errors
-    /// [`NoBackup`].
+    /// Returns [`NoBackup`] if the file does not start with `magic`, or is corrupt or truncated.
     pub fn read_backup(magic: &[u8], file: Bytes) -> Result<(Self, Bytes), NoBackup> {
         let rest = file.strip_prefix(magic).ok_or(NoBackup::Unknown)?;
         let (length, rest) = rest.split_first_chunk().ok_or(NoBackup::Damaged)?;

@@ -1,8 +1,8 @@
-//! Callers: who waits for which ticket, and what each of them is told, once.
+//! Matching of request results to the callers that wait for them (thesis §6.3).
 //!
-//! A node ends every ticket exactly once, but in many ways: applied, skipped, superseded, unknown,
-//! under another ticket than the first one, one by one or a thousand in a range. Here they all come
-//! down to a caller and how his request ended. Thesis §6.3 (one answer for each request).
+//! A node ends each ticket exactly once, but through several kinds of output, sometimes for a whole
+//! range of tickets or under a replacement ticket. This module reduces all of them to a caller and
+//! one result.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::fmt;
@@ -16,15 +16,17 @@ use crate::{
     types::{LogIndex, OperationTicket, ReadTicket, Ticket},
 };
 
-/// A ticket of any kind: what `propose`, `read`, `change` and the like give for an accepted request.
+/// The handle (ticket) that identifies an accepted request of any kind until its result is
+/// reported, as returned by `propose`, `read`, `change` and similar methods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum AnyTicket {
-    /// Of a proposal, deferred or not.
+    /// The handle of a proposal, whether it is already in the log or still queued.
     Proposal(Ticket),
-    /// Of a read.
+    /// The handle of an accepted read.
     Read(ReadTicket),
-    /// Of a change, a transfer, or another operation.
+    /// The handle of an administrative operation, such as a configuration change or a leadership
+    /// transfer.
     Operation(OperationTicket),
 }
 
@@ -46,32 +48,37 @@ impl From<OperationTicket> for AnyTicket {
     }
 }
 
-/// How a request ended that was accepted. A command that was applied is not among them: its caller
-/// gets the machine's answer, from [`Callers::applied`].
+/// The result of an accepted request, as returned by [`Callers::ended`].
+///
+/// There is no variant for an applied command, because its result comes from the state machine. Use
+/// [`Callers::applied`] for those.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum End {
-    /// The read may be answered now, from the machine as it stands or any later state of it.
+    /// The read may be served now, from the current or any later state of the state machine.
     Readable {
-        /// The lowest index that may answer it.
+        /// The lowest applied index at which the read may be served.
         index: LogIndex,
-        /// How it was confirmed.
+        /// The read's consistency mode, such as linearizable, lease-based or local.
         level: ReadLevel,
-        /// Of a local read: the age of the state in nanoseconds, `None` if it is not known.
+        /// For a local read, the staleness of the state machine in nanoseconds, or `None` if
+        /// unknown.
         staleness_ns: Option<u64>,
     },
-    /// The read ends without an answer.
+    /// The read failed.
     Unreadable(ReadFailure),
-    /// The command was committed, and the group has agreed to pass over it: no machine ran it.
+    /// The command was committed, but the group decided to skip it, so it has no effect.
     Skipped,
-    /// The command was not applied here.
+    /// The command was not applied on this node. The outcome says whether it may still have taken
+    /// effect.
     NotApplied(Outcome),
-    /// The operation succeeded, at this index.
+    /// The operation succeeded at this log index.
     Done(LogIndex),
-    /// The operation did not succeed.
+    /// The operation failed, or its outcome is unknown.
     Failed(OperationFailure),
-    /// The node has gone without another word: the request may have taken effect, or may still.
+    /// The node stopped without reporting a result. The request may have taken effect, or may still
+    /// do so.
     Gone,
 }
 
@@ -101,18 +108,20 @@ impl fmt::Display for End {
     }
 }
 
-/// Why somebody cannot wait. The request was accepted all the same: tell the caller that nobody
-/// will hear how it ends.
+/// The error returned when [`Callers::wait`] cannot register a caller. The node has still accepted
+/// the request, so tell the caller that its outcome will be unknown.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct TurnedAway<C> {
-    /// Who.
+    /// The caller that was not registered.
     pub caller: C,
-    /// What he wanted to wait for.
+    /// The handle of the request whose result the caller wanted to wait for.
     pub ticket: AnyTicket,
-    /// Somebody waits for this ticket already, perhaps since an earlier boot: make a new [`Callers`]
-    /// for each boot. Otherwise more wait than a node accepts: their commands were applied and
-    /// nobody took them out by [`Callers::applied`].
+    /// Whether another caller is already waiting for this ticket, which usually means that a
+    /// [`Callers`] was reused across boots.
+    ///
+    /// If `false`, the map is full, which usually means that the driver is not calling
+    /// [`Callers::applied`].
     pub taken: bool,
 }
 
@@ -136,8 +145,12 @@ impl<C> fmt::Display for TurnedAway<C> {
 
 impl<C> core::error::Error for TurnedAway<C> {}
 
-/// Who waits for the end of which request at one node, in one boot. `C` is whatever a driver needs
-/// to answer: a channel, a socket and a request id.
+/// A map from the tickets of pending requests to the callers that wait for them.
+///
+/// `C` is whatever the driver needs in order to respond, such as a channel, or a connection and a
+/// request id. Create a new map for each boot of a node, because tickets restart.
+///
+/// # Examples
 ///
 /// ```
 /// use raft_core::driver::Callers;
@@ -164,7 +177,7 @@ impl<C> core::error::Error for TurnedAway<C> {}
 ///     match output {
 ///         Output::Apply(apply) => {
 ///             for (command, caller) in callers.applied(&apply) {
-///                 let answer = command.entry.payload.len(); // the machine's
+///                 let answer = command.entry.payload.len(); // the state machine's result
 ///                 answers.extend(caller.map(|caller| format!("{caller}: {answer}")));
 ///             }
 ///             node.step(now, Input::Applied(apply.entries.last().unwrap_or_default().index))?;
@@ -185,10 +198,12 @@ pub struct Callers<C> {
 }
 
 impl<C> Callers<C> {
-    /// Nobody waits yet. At most as many can as a node with these options accepts.
+    /// Creates an empty map with room for as many callers as a node with these `options` can have
+    /// pending requests.
     #[must_use]
     pub fn new(options: &Options) -> Self {
-        // Operations are few; proposals are handed out before they are applied.
+        // Include proposals that are emitted but not yet applied, and a fixed allowance for
+        // operations.
         let limits = [
             options.proposals_max,
             options.apply_inflight_entries_max,
@@ -200,23 +215,24 @@ impl<C> Callers<C> {
         Self { waiting: BTreeMap::new(), max: usize::try_from(max).unwrap_or(usize::MAX) }
     }
 
-    /// How many wait.
+    /// Returns the number of waiting callers.
     #[must_use]
     pub fn len(&self) -> usize {
         self.waiting.len()
     }
 
-    /// Whether nobody waits.
+    /// Returns whether no caller is waiting.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    /// From now on `caller` waits for the end of the request that was given `ticket`. Call it before
-    /// the node is polled.
+    /// Registers `caller` as waiting for the request with `ticket`. Call this before polling the
+    /// node again.
     ///
     /// # Errors
-    /// [`TurnedAway`] gives the caller back, and says why.
+    /// Returns the caller in a [`TurnedAway`] if the ticket is already registered or the map is
+    /// full.
     pub fn wait(&mut self, ticket: impl Into<AnyTicket>, caller: C) -> Result<(), TurnedAway<C>> {
         let ticket = ticket.into();
         let taken = self.waiting.contains_key(&ticket);
@@ -227,13 +243,16 @@ impl<C> Callers<C> {
         Ok(())
     }
 
-    /// Who waits for `ticket`; he does no longer.
+    /// Removes and returns the caller that is waiting for the result of the request identified by
+    /// `ticket`, if any.
     pub fn take(&mut self, ticket: impl Into<AnyTicket>) -> Option<C> {
         self.waiting.remove(&ticket.into())
     }
 
-    /// Everybody whose request ends with this output, and how: call it for each output, before it is
-    /// carried out. Callers of commands that are to be applied stay for [`Callers::applied`].
+    /// Removes and returns the callers whose requests `output` ends, each with its result.
+    ///
+    /// Call this for every output before executing it. Callers of commands that are about to be
+    /// applied remain registered for [`Callers::applied`].
     pub fn ended(&mut self, output: &Output) -> Vec<(C, End)> {
         match *output {
             Output::Admitted { deferred, ticket, .. } => {
@@ -260,8 +279,9 @@ impl<C> Callers<C> {
         }
     }
 
-    /// The commands of `apply` that the machine runs, in order, each with who waits for its answer.
-    /// He is told by you; here he is gone.
+    /// Iterates over the commands that the state machine must execute for `apply`, each with its
+    /// waiting caller, if any. Each caller is removed from the map, and the driver must send it the
+    /// state machine's result.
     pub fn applied<'a>(
         &'a mut self,
         apply: &'a Apply,
@@ -269,8 +289,8 @@ impl<C> Callers<C> {
         apply.commands().map(|(ticket, entry)| (entry, ticket.and_then(|ticket| self.take(ticket))))
     }
 
-    /// Everybody who still waits when a node ends without having halted, as after an error of the
-    /// driver. A node that halts or is shut down ends all requests itself.
+    /// Removes and returns all waiting callers with [`End::Gone`]. Use this when dropping a node
+    /// that has not halted, for example after a driver error.
     pub fn end_all(&mut self) -> Vec<(C, End)> {
         core::mem::take(&mut self.waiting).into_values().map(|caller| (caller, End::Gone)).collect()
     }

@@ -1,7 +1,7 @@
-//! What a driver did wrong, and what is wrong with a journal's file.
+//! Errors for incorrect use of the log and journal types, and for unreadable journal files.
 //!
-//! Neither ever panics or changes anything: a mistake is for whoever writes the driver, a broken
-//! file for whoever runs the server.
+//! Neither kind of error changes any state. A [`Mistake`] indicates a bug in the driver, and a
+//! [`JournalError`] needs an operator's attention.
 
 use core::fmt;
 
@@ -10,64 +10,68 @@ use crate::{
     wire::RecordError,
 };
 
-/// A mistake of the driver. Nothing changed; the message says what to do instead.
+/// The error returned when a driver uses a `Journal` or `MemoryLog` incorrectly. The call had no
+/// effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Mistake {
-    /// The write is of another node, or of an earlier boot: keep one log for each node, and make
-    /// the node's `Boot` from it.
+    /// The write belongs to a different node or boot. Keep one log per node, and create the node's
+    /// `Boot` from that log.
     OtherNode,
-    /// Writes take effect in the order handed out, each once.
+    /// A write was skipped, repeated or reordered. Pass each write exactly once, in the order
+    /// emitted.
     Order {
-        /// Number of the write that is next.
+        /// The sequence number of the next expected write.
         expected: u64,
-        /// Number of the one given.
+        /// The sequence number of the write that was passed.
         found: u64,
     },
-    /// The entries do not follow the log's last one: a write was left out.
+    /// The write's entries do not directly follow the end of the log, so an earlier write is
+    /// missing.
     Gap {
-        /// Where the log ends.
+        /// The position of the log's last entry.
         after: LogPosition,
-        /// Where the entries begin.
+        /// The position of the write's first entry.
         found: LogPosition,
     },
-    /// The cut reaches below a snapshot.
+    /// The write would truncate entries that a snapshot covers.
     Cut {
-        /// The first index to go.
+        /// The first index to truncate.
         from: LogIndex,
-        /// The newest snapshot's.
+        /// The index of the newest snapshot.
         covered: LogIndex,
     },
-    /// Log and snapshot do not connect: the log holds another entry at its position, or none.
+    /// The snapshot does not fit the log: the log has a different entry at its position, or none.
     Snapshot {
-        /// The snapshot's position.
+        /// The position of the snapshot.
         position: LogPosition,
     },
-    /// Size and digest of the snapshot are not filled in.
+    /// The size and digest in the snapshot metadata have not been filled in.
     SizeUnknown,
-    /// The hard state is older than the durable one.
+    /// The write's hard state has a lower term than the stored one.
     OldTerm {
-        /// Its term.
+        /// The term of the stored hard state.
         durable: Term,
-        /// The one given.
+        /// The term of the hard state in the write.
         found: Term,
     },
-    /// No snapshot covers what is to be dropped: tell of each with `snapshot_taken` before the node
-    /// hears of it.
+    /// No known snapshot covers the entries to compact. Report each snapshot with `snapshot_taken`
+    /// before the node learns of it.
     NotCovered {
-        /// How far the log was to go.
+        /// The index up to which compaction was requested.
         upto: LogIndex,
-        /// The newest snapshot's index; 0 if there is none.
+        /// The index of the newest known snapshot, or 0 if there is none.
         snapshot: LogIndex,
     },
-    /// The number of this boot is not durable: write the first batch before the node starts, and
-    /// before snapshots get numbers, or the next boot would give the same ones.
+    /// The journal's first batch, which records the boot id, is not durable yet. Write it before
+    /// booting the node or allocating stage ids, or the next boot would reuse the same ids.
     BootNotDurable,
-    /// A node was started from this journal already. Open it again from its file: what is in memory
-    /// may not be durable, and the number of a boot is used once.
+    /// A node has already been booted from this journal. Open the journal from its file again,
+    /// because the in-memory state may not be durable and each boot needs a new id.
     BootedAlready,
-    /// The batch is not the one under way here: give back each to the journal it came from, once.
+    /// The batch is not this journal's pending batch. Return each batch exactly once, to the
+    /// journal that produced it.
     OtherBatch,
 }
 
@@ -140,38 +144,41 @@ impl fmt::Display for Mistake {
 
 impl core::error::Error for Mistake {}
 
-/// Why a file cannot be opened as a journal. Nothing was changed, and nothing must be: what it
-/// holds may be a vote or an acknowledgement that others count on.
+/// The error returned when a file cannot be opened as a journal.
+///
+/// Do not modify or truncate the file, because it may contain a vote or an acknowledgement that
+/// other nodes rely on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum JournalError {
-    /// It is empty, as no journal ever is: the disk lost it. Remove the node from its group and add
-    /// it again as a new incarnation.
+    /// The file is empty, which a journal never is, so the disk has lost it. Remove the node from
+    /// its group and add it again with a new incarnation.
     Empty,
-    /// What was durable is damaged. Put back what the disk held, or remove the node from its group
-    /// and add it again as a new incarnation.
+    /// A record that was durable is corrupt. Restore the file's exact contents, or remove the node
+    /// from its group and add it again with a new incarnation.
     Damaged {
-        /// The first byte of the damaged record.
+        /// The byte offset of the corrupt record.
         at: u64,
     },
-    /// The record is whole and cannot be read here: start the release that wrote it.
+    /// A record is intact, but this release cannot decode it. Run the release that wrote it.
     Unreadable {
-        /// Its first byte.
+        /// The byte offset of the record.
         at: u64,
-        /// Why.
+        /// The decoding error.
         why: RecordError,
     },
-    /// The record is whole and is not the next one: the file was put together from others.
+    /// A record is intact but out of sequence, so the file was probably assembled from several
+    /// others.
     OutOfOrder {
-        /// Its first byte.
+        /// The byte offset of the record.
         at: u64,
     },
-    /// The record is whole and does not fit what comes before it: the file was written by something
-    /// else than a journal.
+    /// A record is intact but inconsistent with the preceding ones, so the file was not written by
+    /// a correct journal.
     Contradiction {
-        /// Its first byte.
+        /// The byte offset of the record.
         at: u64,
-        /// How.
+        /// The inconsistency.
         why: Mistake,
     },
 }

@@ -1,9 +1,9 @@
-//! The journal: what makes a node's disk durable, as one file of records.
+//! A write-ahead log format for a node's durable state (thesis §3.8, §5.1).
 //!
-//! It takes what the node asks for, gathers it into batches, and only when a batch is durable does
-//! it hand out what the node may be told. So nothing can be acknowledged too early, any number of
-//! writes share one sync, and a driver does to its file one of two things: it appends, or puts a new
-//! file in the place of the old one. Thesis §3.8 (persisted state), §5.1 (snapshots and the log).
+//! The journal collects the node's writes into batches, and releases their acknowledgements only
+//! when the driver reports a batch as durable. A write therefore cannot be acknowledged too early,
+//! and many writes share one sync. The driver needs only two file operations: appending, and
+//! atomically replacing the file.
 
 use alloc::{sync::Arc, vec, vec::Vec};
 
@@ -32,82 +32,88 @@ use crate::{
     wire::journal::{JournalHead, JournalRecord, JournalWrite},
 };
 
-/// Most payload bytes of one record, and of one piece of a batch, unless a single entry has more.
+/// The maximum payload of one record and of one piece of a batch, in bytes, unless a single entry
+/// is larger.
 const PIECE_BYTES: u64 = 1 << 20;
-/// Most entries of one record.
+/// The maximum number of entries in one record.
 const PIECE_ENTRIES: u64 = 1 << 16;
-/// What a record costs beside its entries, roughly.
+/// The approximate size of a record in bytes, excluding its entries.
 const RECORD_BYTES: u64 = 64;
-/// Each boot has so many numbers for snapshots, as a power of two, and a receiver of chunks so many
-/// of them.
+/// The base-2 logarithm of the number of snapshot file ids available to each boot. The next
+/// constant is the number reserved for one receiver of snapshot chunks.
 const STAGES_BITS: u32 = 36;
 const STAGES_OF_RECEIVER: u64 = 1 << 20;
-/// Tells a node's seed from the number of the next file.
+/// The salt that makes the node's random seed differ from the next file id.
 const SEED: u64 = u64::MAX;
-/// A file is not written anew for less than this.
+/// The allowance in bytes that keeps a small file from being rewritten just to reclaim space.
 const WASTE_BYTES_MIN: u64 = 1 << 16;
 
-/// What one node keeps on its disk, and the records that make it durable.
+/// A node's log, hard state and snapshot list, together with the file format that makes them
+/// durable.
 ///
-/// It is a plain value and knows no files. Keep one file for it, and do three things:
+/// The journal performs no I/O, and keeps the uncompacted log in memory. The driver stores it in
+/// one file, as follows:
 ///
-/// 1. At the start, [`Journal::open`] the file, or make a [`Journal::new`] for a disk that never had
-///    one. Write the first batch, then boot from [`Journal::boot`].
-/// 2. Hand it every [`Persist`], every snapshot taken, every [`ReadEntries`] and every
-///    `CompactTo`.
-/// 3. After polling the node empty, write the [`Journal::next_batch`], make it durable, and tell the
-///    node what [`Journal::synced`] says.
+/// 1. At startup, pass the file's contents to [`Journal::open`], or call [`Journal::new`] for a new
+///    disk. Write the first batch, and then start the node from [`Journal::boot`].
+/// 2. Pass the journal every [`Persist`], [`ReadEntries`] and `CompactTo` output, and every
+///    snapshot taken.
+/// 3. When the node has no more outputs, write and sync the [`Journal::next_batch`]. Then pass the
+///    inputs that [`Journal::synced`] returns to the node.
 ///
-/// The whole loop is in the description of [the module](crate::driver).
+/// The [module documentation](crate::driver) has a complete example.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Journal {
     log: MemoryLog,
     snapshots: Snapshots,
-    /// The newest snapshot that is durable, and the newest of which the node knows that.
+    /// The index of the newest durable snapshot. `told` is the newest that the node knows to be
+    /// durable.
     durable: LogIndex,
     #[cfg_attr(feature = "serde", serde(rename = "told"))]
     reported: LogIndex,
-    /// No crash leaves a log that begins further below than this index.
+    /// The compaction point that is safe after any crash: no recovered log needs a snapshot below
+    /// this index.
     base: LogIndex,
-    /// The machine has passed this index: no older snapshot will be installed.
+    /// An index that the state machine has reached, so no older snapshot will be installed.
     passed: LogIndex,
     boot: BootId,
-    /// The number of the file. The next one's is made of it.
+    /// The pseudo-random id of the current file, from which the next file's id is derived.
     file: u64,
-    /// The next number for a snapshot.
+    /// The next unused id for a file of snapshot data.
     stages: u64,
-    /// Carried out in memory, and not yet part of a batch.
+    /// The writes that have been applied in memory but are not yet in a batch.
     #[cfg_attr(feature = "serde", serde(rename = "fresh"))]
     unbatched: Vec<JournalWrite>,
-    /// What the node is told when they are durable.
+    /// The inputs to pass to the node once the next batch is durable.
     reports: Vec<Input>,
-    /// The next batch begins a new file.
+    /// Whether the next batch starts a new file.
     #[cfg_attr(feature = "serde", serde(rename = "anew"))]
     needs_new_file: bool,
-    /// Batches so far, and the one that is being written.
+    /// The number of batches created so far. The next field is the number of the batch being
+    /// written.
     batches: u64,
     #[cfg_attr(feature = "serde", serde(rename = "under_way"))]
     in_flight: Option<u64>,
     #[cfg_attr(feature = "serde", serde(skip))]
     instance: InstanceId,
-    /// Number of the last record of the file, the batch under way included.
+    /// The sequence number of the file's last record, including the batch being written.
     number: u64,
     #[cfg_attr(feature = "serde", serde(rename = "begun"))]
     boot_phase: BootPhase,
-    /// About how large the file is.
+    /// The approximate size of the current file in bytes.
     file_bytes: u64,
     torn_bytes: u64,
-    /// From this size on the next file goes on where this one ends; 0 if there is one file.
+    /// The file size at which a new segment is started, or 0 if the journal is a single file.
     #[cfg_attr(feature = "serde", serde(default))]
     segment_bytes: u64,
-    /// The log is in the files up to here, as it is now.
+    /// The index up to which the files match the in-memory log.
     #[cfg_attr(feature = "serde", serde(default))]
     written: LogIndex,
-    /// The file holds what came into the log above this index.
+    /// The index after which the current file's entries start.
     #[cfg_attr(feature = "serde", serde(default))]
     file_base: LogIndex,
-    /// How often received data was not wanted.
+    /// The number of unpublished snapshot files that were discarded since the node started.
     #[cfg_attr(feature = "serde", serde(default))]
     discards: u64,
     /// The snapshot files that are being sent to peers.
@@ -115,45 +121,43 @@ pub struct Journal {
     sending: Vec<SnapshotFile>,
 }
 
-/// What is to be made durable next, as one: in the order of its pieces, with one sync at the end.
+/// A group of journal records to write in order and make durable with one sync.
 ///
-/// After the sync give it back to [`Journal::synced`]. Meanwhile the node goes on, and what it asks
-/// for gathers for the batch after this one, so a batch may well be written by another thread. If it
-/// cannot be written, do not try again: tell the node what [`Batch::failed`] says, and start it anew
-/// from the file.
+/// After the sync, pass the batch to [`Journal::synced`]. The node can keep running meanwhile, with
+/// its writes collecting for the next batch, so another thread may do the I/O. If writing fails, do
+/// not retry. Pass [`Batch::failed`] to the node, and restart from the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[must_use = "write it, sync the file, and give it back to `Journal::synced`"]
 pub struct Batch {
     head: Option<JournalHead>,
-    /// The new file needs those before it.
+    /// Whether a new file is a segment that depends on the preceding ones.
     #[cfg_attr(feature = "serde", serde(default))]
     goes_on: bool,
     writes: Vec<JournalWrite>,
     reports: Vec<Input>,
-    /// The log went on above this index.
+    /// The log's compaction point when the batch was created.
     base: LogIndex,
-    /// The newest snapshot with it.
+    /// The index of the newest snapshot when the batch was created.
     snapshot: LogIndex,
     number: u64,
     #[cfg_attr(feature = "serde", serde(skip))]
     instance: InstanceId,
 }
 
-/// How far the start of the node has come.
+/// The progress of the node's startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 enum BootPhase {
     No,
-    /// The number of this boot is durable.
+    /// The first batch, which records the boot id, is durable.
     Durable,
-    /// A node has it.
+    /// A node has been booted from the journal.
     Booted,
 }
 
-/// Tells the journals of one process apart, also two of the same file: a writer may still have a
-/// batch of the one before. It is no part of what they hold, and those that serde brings back have
-/// none.
+/// Identifies one in-memory journal, so that a batch from an earlier instance on the same file is
+/// rejected. It is ignored by comparisons, and is absent after deserialization.
 #[derive(Clone, Debug, Default)]
 struct InstanceId(Option<Arc<()>>);
 
@@ -175,29 +179,33 @@ impl PartialEq for InstanceId {
 impl Eq for InstanceId {}
 
 impl Batch {
-    /// Whether the pieces make a new file, which then takes the place of the old one: write it under
-    /// another name, sync it, rename it, sync the folder. Until the rename the old file is the
-    /// journal, so no crash loses anything. Otherwise the pieces go to the end of the file.
+    /// Returns whether the batch must be written to a new file instead of being appended.
+    ///
+    /// To replace a single-file journal, write the pieces to a temporary file, sync it, rename it
+    /// over the old file, and sync the directory. The old file stays valid until the rename, so a
+    /// crash loses nothing.
     #[must_use]
     pub const fn is_new_file(&self) -> bool {
         self.head.is_some()
     }
 
-    /// Of a journal [in segments](Journal::in_segments): whether the new file goes on where the one
-    /// before it ends, and above which index. That one, and those before it, are needed until
-    /// [`Batch::log_begins_above`] has come that far. `None` if the new file stands alone.
+    /// For a journal [in segments](Journal::in_segments), returns the index after which this
+    /// batch's new file continues the previous one. The earlier files must be kept until
+    /// [`Batch::log_begins_above`] has reached that index.
+    ///
+    /// Returns `None` if the batch starts no new file, or starts one that is complete in itself.
     #[must_use]
     pub fn goes_on_above(&self) -> Option<LogIndex> {
         self.head.as_ref().filter(|_| self.goes_on).map(|head| head.base)
     }
 
-    /// Once this batch is durable, nothing up to this index is needed.
+    /// Returns the index up to which no entries are needed once this batch is durable.
     #[must_use]
     pub const fn log_begins_above(&self) -> LogIndex {
         self.base
     }
 
-    /// The bytes, in pieces of about a megabyte. Each is encoded when it is asked for.
+    /// Iterates over the bytes to write, in pieces of about 1 MiB that are encoded on demand.
     pub fn pieces(&self) -> impl Iterator<Item = Vec<u8>> + '_ {
         let mut head = self.head.as_ref();
         let mut writes = self.writes.iter();
@@ -214,8 +222,8 @@ impl Batch {
         })
     }
 
-    /// What to tell the node if the batch could not be written. It halts, and ends whatever it had
-    /// accepted. What the file holds now is for [`Journal::open`] to say.
+    /// Returns the input to pass to the node if the batch could not be written. The node then halts
+    /// and ends all pending requests. Use [`Journal::open`] to recover what the file contains.
     #[must_use]
     pub fn failed(self) -> Input {
         let first = self.reports.iter().find_map(|report| match report {
@@ -227,50 +235,60 @@ impl Batch {
 }
 
 impl Journal {
-    /// The journal of a disk that never had one. `configuration` names the members of a group that
-    /// is started by [`Boot::new`]; it is blank for a disk that will be founded or joins a group.
-    /// `secret` is a random number, drawn once for each disk: whoever could guess it could write
-    /// commands that look like the journal's own records after a crash.
+    /// Creates the journal of a new disk.
     ///
-    /// A disk that lost its journal is no new disk: under its old incarnation it could vote twice.
+    /// Pass a blank `configuration` for a node that will be bootstrapped or will join a group, or
+    /// the members of a group started as with [`Boot::new`]. `secret` must be a random number
+    /// generated once per disk. A client that could guess it could craft commands that look like
+    /// journal records after a crash.
+    ///
+    /// If a node has lost its journal, give it a new incarnation, because under the old one it
+    /// could vote twice in a term.
     #[must_use]
     pub fn new(hard_state: HardState, configuration: Configuration, secret: u64) -> Self {
         let log = MemoryLog::new(hard_state, configuration);
         Self::begin(log, Snapshots::default(), BootId(1), secret)
     }
 
-    /// Reads the journal's file, as a whole; of several, one behind the other. A write that power loss cut short at its end was never
-    /// acknowledged and is left out; the first batch writes the file anew without it.
+    /// Recovers a journal from the complete contents of its file, or of its segments concatenated
+    /// in order.
     ///
-    /// It is told from damage by what is missing of it: the file ends early, or sectors that were
-    /// never written read as zeros, as on any filesystem that does not show what others deleted.
-    /// In one case nothing tells them apart: the last batch was durable, a sector of it holds nothing
-    /// but zeros because a payload does, and the same write is damaged. Then that is left out too.
+    /// A torn write at the end was never acknowledged, so it is ignored, and the first batch
+    /// rewrites the file without it. A write counts as torn only if the file ends inside it or one
+    /// of its sectors is all zeros, which is how unwritten sectors read on common file systems. Any
+    /// other invalid record is reported as corruption.
+    ///
+    /// One case is indistinguishable from a torn write and is also ignored: the last batch was
+    /// durable, a write in it is corrupt, and that write's payload contains a whole sector of
+    /// zeros.
     ///
     /// # Errors
-    /// [`JournalError`]: do not boot from this disk, and leave it as it is. Each variant says what
-    /// helps.
+    /// Returns a [`JournalError`] if the file is empty, corrupt or unreadable. Do not boot from the
+    /// disk or modify it; each variant describes the remedy.
     pub fn open(file: &[u8]) -> Result<Self, JournalError> {
         let Replay { file, boot, log, snapshots, torn_bytes } = replay(file)?;
         let boot = BootId(boot.0.saturating_add(1));
         Ok(Self { torn_bytes, ..Self::begin(log, snapshots, boot, file) })
     }
 
-    /// Makes of the journal of a copied disk that of a new group of one, before it is booted:
-    /// see [`MemoryLog::fork`]. The first batch makes it durable.
+    /// Turns the journal of a copied disk into that of a new single-voter group, as
+    /// [`MemoryLog::fork`] does. Call this before booting. The first batch makes the change
+    /// durable.
     ///
     /// # Errors
-    /// [`ForkError`]: this disk cannot be forked so, and the journal is gone; the file is as it was.
+    /// Returns a [`ForkError`] if the disk cannot be forked. The journal is consumed, but its file
+    /// is unchanged.
     pub fn fork(mut self, options: &Options, to: Fork) -> Result<Self, ForkError> {
         self.log.fork(options, to)?;
-        // The original goes on too.
+        // Diverge from the file ids of the original journal, which may still be in use.
         self.file = mix(self.file, to.plan_id);
         self.needs_new_file = true;
         Ok(self)
     }
 
-    /// A file that was read may never have been synced, and a failed sync may have left pages that
-    /// only look durable. So each boot writes its file anew, with its own number.
+    /// Creates a journal whose first batch rewrites the whole file under a new id. Every boot does
+    /// so, because the file that was read may never have been synced, or a failed sync may have
+    /// left pages that only appear durable.
     fn begin(log: MemoryLog, snapshots: Snapshots, boot: BootId, file: u64) -> Self {
         Self {
             durable: LogIndex::ZERO,
@@ -300,47 +318,47 @@ impl Journal {
         }
     }
 
-    /// Keeps the journal in several files, so that what is of no use goes without writing the rest
-    /// anew: a file of about `bytes` is followed by one that [goes on](Batch::goes_on_above) where it
-    /// ends. Only the first batch of a boot writes all of it. [`Journal::open`] takes the files that
-    /// are left as one, the oldest first. With 0 there is one file again.
+    /// Splits the journal into segment files of about `bytes` each, so that compaction deletes old
+    /// files instead of rewriting the log. 0 selects a single file.
+    ///
+    /// Each new segment [continues](Batch::goes_on_above) the previous one, and only the first
+    /// batch of a boot rewrites everything. To recover, pass the remaining segments to
+    /// [`Journal::open`] concatenated, oldest first.
     #[must_use]
     pub const fn in_segments(mut self, bytes: u64) -> Self {
         self.segment_bytes = bytes;
         self
     }
 
-    /// How many bytes at the end of the file that was opened belong to a write that power loss cut
-    /// short. What stands before them is whole.
+    /// Returns the number of bytes at the end of the opened file that were ignored as a torn write.
     #[must_use]
     pub const fn torn_bytes(&self) -> u64 {
         self.torn_bytes
     }
 
-    /// What the node starts from, everything included. The number of the boot is the journal's own
-    /// count, and durable. If the machine has a disk of its own, add [`Boot::with_applied`] and
-    /// [`Boot::with_skipped`].
+    /// Returns the state from which to boot the node, including a durable boot id and a random
+    /// seed. For a persistent state machine, add [`Boot::with_applied`] and [`Boot::with_skipped`].
     ///
     /// # Errors
-    /// [`Mistake::BootNotDurable`] before the first batch is durable: what a node says in a boot
-    /// that nobody remembers could be taken for an answer to the next one. [`Mistake::BootedAlready`]
-    /// the second time.
+    /// Returns [`Mistake::BootNotDurable`] until the first batch is durable, because the next boot
+    /// would otherwise reuse this boot's id. Returns [`Mistake::BootedAlready`] on a second call.
     pub fn boot(&mut self) -> Result<Boot, Mistake> {
         match self.boot_phase {
             BootPhase::No => return Err(Mistake::BootNotDurable),
             BootPhase::Durable => self.boot_phase = BootPhase::Booted,
             BootPhase::Booted => return Err(Mistake::BootedAlready),
         }
-        // The file's number is random and anew in each boot: groups whose members have the same ids, and
-        // restarted together, would else draw the same election timeouts.
+        // Derive the seed from the file id, which is random and changes with each boot. Otherwise
+        // groups with the same node ids that restart together would use the same election timeouts.
         Ok(self.log.boot(self.boot, mix(self.file, SEED)))
     }
 
-    /// Carries out a write in memory. It is durable, and the node may be told, once the next batch
-    /// is. Call it for every [`crate::Output::Persist`], in the order they are handed out.
+    /// Applies a write to the in-memory log and queues it for the next batch. Call this for every
+    /// [`crate::Output::Persist`], in order. [`Journal::synced`] later returns the acknowledgement.
     ///
     /// # Errors
-    /// [`Mistake`]: nothing changed. The write is of another node or out of its turn.
+    /// Returns a [`Mistake`] if the write belongs to another node, is out of order, or does not fit
+    /// the log. The journal is unchanged.
     pub fn write(&mut self, write: &Persist) -> Result<(), Mistake> {
         let change = JournalWrite::of(write);
         self.log.apply_in_order(write.ack, &change)?;
@@ -349,7 +367,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Something was carried out, and is for the next batch.
+    /// Queues a change that has been applied in memory for the next batch.
     fn add(&mut self, change: JournalWrite) {
         if let Some(snapshot) = &change.snapshot {
             self.snapshots.add(snapshot.clone());
@@ -362,12 +380,15 @@ impl Journal {
         self.unbatched.push(change);
     }
 
-    /// A snapshot of the own machine is durable in the file of `stage`, a [`Journal::new_stage`]. Call
-    /// it instead of reporting [`Input::SnapshotTaken`]: `meta` is what came with [`crate::Output::TakeSnapshot`]; `taken` adds digest and size, and
-    /// is what the node is told once the next batch is durable.
+    /// Records a snapshot of the local state machine whose data is durable in the file of `stage`,
+    /// an id from [`Journal::new_stage`].
+    ///
+    /// Call this instead of passing [`Input::SnapshotTaken`] to the node; [`Journal::synced`]
+    /// returns that input once the record is durable. `meta` is the metadata from
+    /// [`crate::Output::TakeSnapshot`], and `taken` supplies the digest and size.
     ///
     /// # Errors
-    /// [`Mistake`]: nothing changed, and the snapshot does not fit this log.
+    /// Returns a [`Mistake`] if the snapshot does not fit the log. The journal is unchanged.
     pub fn snapshot_taken(
         &mut self,
         stage: StageId,
@@ -380,7 +401,7 @@ impl Journal {
         let snapshot = StoredSnapshot { stage: Some(stage), meta };
         let newest = self.log.snapshot().map(SnapshotMeta::index);
         if newest.is_some_and(|newest| newest >= snapshot.meta.index()) {
-            // A leader's was published while this one was written.
+            // A newer snapshot from a leader was published while this one was being taken.
             self.snapshots.add(snapshot);
         } else {
             let change = JournalWrite { snapshot: Some(snapshot), ..JournalWrite::default() };
@@ -392,40 +413,44 @@ impl Journal {
         Ok(())
     }
 
-    /// What to tell the node that asked for entries. If it refuses that as stale, all is well: what
-    /// it asked for was cut or compacted since.
+    /// Returns the input that responds to a [`ReadEntries`] request. The node may reject it as
+    /// stale if the range has since been truncated or compacted, which is harmless.
     #[must_use]
     pub fn answer(&self, ask: &ReadEntries) -> Input {
         self.log.answer(ask)
     }
 
-    /// Drops the log up to and including `upto`, as [`crate::Output::CompactTo`] asks. When more than
-    /// half of the file is of no use, the next batch is a new file.
+    /// Drops the entries up to and including `upto`, as [`crate::Output::CompactTo`] allows. Once
+    /// more than half of the file is obsolete, the next batch rewrites it.
     ///
     /// # Errors
-    /// [`Mistake::NotCovered`] if no snapshot known here covers it. Nothing changed.
+    /// Returns [`Mistake::NotCovered`] if no recorded snapshot covers `upto`. The journal is
+    /// unchanged.
     pub fn compact_to(&mut self, upto: LogIndex) -> Result<(), Mistake> {
         self.log.compact_to(upto)?;
-        // A durable snapshot covers it, and the machine has applied it.
+        // `CompactTo` implies that a durable snapshot covers `upto` and that the state machine has
+        // applied it.
         (self.base, self.passed) = (self.base.max(upto), self.passed.max(upto));
         Ok(())
     }
 
-    /// What is to be made durable next: everything that was told here since the last batch. `None`
-    /// if there is nothing, or if a batch is still under way: they are written one after the other.
+    /// Returns a batch with all changes since the previous one. Returns `None` if there are no
+    /// changes, or if the previous batch has not been passed to [`Journal::synced`] yet.
     #[must_use = "write it, sync the file, and give it back to `Journal::synced`"]
     pub fn next_batch(&mut self) -> Option<Batch> {
         if self.in_flight.is_some() {
             return None;
         }
-        // The reports of the last batch were passed on before another one is asked for.
+        // The driver passes the previous batch's reports to the node before it requests another
+        // batch.
         self.reported = self.durable;
         let goes_on = self.segment_bytes > 0 && self.boot_phase != BootPhase::No;
         self.needs_new_file |= if goes_on {
-            // No file changes what another one holds.
+            // Also start a new segment if a truncation reaches into an earlier one, because a
+            // segment never modifies another.
             self.file_bytes >= self.segment_bytes || self.written < self.file_base
         } else {
-            // More than half of the file is of no use.
+            // Rewrite the file when more than half of it is obsolete.
             let live = self.log.bytes().saturating_add(WASTE_BYTES_MIN);
             self.file_bytes >= live.saturating_mul(2)
         };
@@ -474,7 +499,8 @@ impl Journal {
         Some(Batch { head, goes_on, writes, reports, base, snapshot, number, instance })
     }
 
-    /// Numbers the records of a batch. Everything before it is durable.
+    /// Assigns sequence numbers to the records of a batch, and marks all earlier records as durable
+    /// in them.
     fn count(&mut self, writes: &mut [JournalWrite]) {
         let after = self.number;
         for write in writes {
@@ -486,11 +512,12 @@ impl Journal {
         }
     }
 
-    /// The batch is durable: it was written to its end and synced. Returns what to tell the node
-    /// now, in order.
+    /// Records that `batch` has been completely written and synced. Returns the inputs to pass to
+    /// the node, in order.
     ///
     /// # Errors
-    /// [`Mistake::OtherBatch`] if it is not the one under way here; nothing changed.
+    /// Returns [`Mistake::OtherBatch`] if `batch` is not this journal's pending batch. The journal
+    /// is unchanged.
     pub fn synced(&mut self, batch: Batch) -> Result<Vec<Input>, Mistake> {
         if self.in_flight != Some(batch.number) || !self.instance.is(&batch.instance) {
             return Err(Mistake::OtherBatch);
@@ -504,34 +531,37 @@ impl Journal {
         Ok(batch.reports)
     }
 
-    /// The newest snapshot, from which the machine is made at the start.
+    /// Returns the newest snapshot, from which the driver loads the state machine at startup.
     #[must_use]
     pub fn snapshot(&self) -> Option<&StoredSnapshot> {
         self.snapshots.known.last()
     }
 
-    /// The snapshot that [`crate::Output::InstallSnapshot`] or [`crate::Output::SendSnapshot`] names.
-    /// `None` if it is gone because a newer one took its place meanwhile: then a send has failed, and
-    /// an install is no longer needed.
+    /// Looks up the snapshot that an [`crate::Output::InstallSnapshot`] or
+    /// [`crate::Output::SendSnapshot`] refers to.
+    ///
+    /// Returns `None` if a newer snapshot has replaced it. In that case, report a send as failed
+    /// and skip an install.
     #[must_use]
     pub fn snapshot_of(&self, meta: &SnapshotMeta) -> Option<&StoredSnapshot> {
         self.snapshots.known.iter().find(|known| known.meta == *meta)
     }
 
-    /// The machine was replaced by the snapshot that [`crate::Output::InstallSnapshot`] names. Returns
-    /// what to tell the node. Older snapshots are garbage from now on.
+    /// Records that the snapshot from an [`crate::Output::InstallSnapshot`] has been installed,
+    /// which makes older snapshots garbage. Returns the input to pass to the node.
     #[must_use]
     pub fn installed(&mut self, meta: &SnapshotMeta) -> Input {
         self.passed = self.passed.max(meta.index());
         Input::Applied(meta.index())
     }
 
-    /// The newest snapshot turned out to be damaged or missing, before the node was started: go on
-    /// from the one before it, which [`Journal::snapshot`] then names.
+    /// Falls back to the previous snapshot because the newest one is corrupt or missing. Call this
+    /// before booting the node, and then load [`Journal::snapshot`] again.
     ///
     /// # Errors
-    /// [`ChooseError`] if that one and the log do not hold all that the damaged one stood for. The
-    /// disk has lost something: add the node again as a new incarnation. Nothing changed.
+    /// Returns a [`ChooseError`] if the previous snapshot and the log do not cover everything that
+    /// the corrupt one did. The journal is unchanged, and the node must be added again with a new
+    /// incarnation.
     pub fn snapshot_is_damaged(&mut self) -> Result<(), ChooseError> {
         let newest = self.snapshots.known.len().saturating_sub(1);
         let found: Vec<_> = (self.snapshots.known.iter().enumerate())
@@ -549,20 +579,22 @@ impl Journal {
         Ok(())
     }
 
-    /// A number for a snapshot that is taken, begins to come in, or is staged for a founding. It was
-    /// never used before on this disk, so nothing that is deleted late hits other data. The data goes
-    /// to the [`SnapshotFile`] of this number.
+    /// Allocates a stage id for a snapshot that is being taken, received or used for a bootstrap.
+    /// Write the data to the [`SnapshotFile`] of that id.
+    ///
+    /// Ids never repeat on a disk, so a delayed deletion cannot remove another snapshot.
     ///
     /// # Errors
-    /// [`Mistake::BootNotDurable`] before the first batch is durable.
+    /// Returns [`Mistake::BootNotDurable`] until the first batch is durable.
     pub fn new_stage(&mut self) -> Result<StageId, Mistake> {
         self.take_stages(1).map(StageId)
     }
 
-    /// Where a [`crate::chunk::ChunkReceiver`] begins to count: a million numbers are its own.
+    /// Reserves 2^20 consecutive ids under which a [`crate::chunk::ChunkReceiver`] can store
+    /// incoming snapshots, and returns the first.
     ///
     /// # Errors
-    /// [`Mistake::BootNotDurable`] before the first batch is durable.
+    /// Returns [`Mistake::BootNotDurable`] until the first batch is durable.
     pub fn new_stages(&mut self) -> Result<u64, Mistake> {
         self.take_stages(STAGES_OF_RECEIVER)
     }
@@ -576,9 +608,10 @@ impl Journal {
         Ok(first)
     }
 
-    /// Tells of a file that lies in the folder at the start. If it is a snapshot that was never
-    /// finished or published, or one that is no longer needed, it is garbage; but see
-    /// [`Journal::keep`].
+    /// Reports a file called `name` that exists in the data directory at startup.
+    ///
+    /// A snapshot file that is incomplete, unpublished or obsolete becomes garbage, unless it is
+    /// protected with [`Journal::keep`]. Other files are ignored.
     pub fn found(&mut self, name: &str) {
         if let Ok(file) = name.parse()
             && !self.snapshots.kept.contains(&file)
@@ -587,22 +620,23 @@ impl Journal {
         }
     }
 
-    /// A transfer goes on with what an earlier boot received of a snapshot, a
-    /// [`crate::chunk::Partial`]: its file is no garbage. Say so before you ask for that.
+    /// Protects the file of a partly received snapshot ([`crate::chunk::Partial`]) from garbage
+    /// collection, so that its transfer can resume. Call this before [`Journal::take_garbage`].
     pub fn keep(&mut self, stage: StageId) {
         let file = SnapshotFile(stage);
         self.snapshots.garbage.retain(|garbage| *garbage != file);
         self.snapshots.kept.push(file);
     }
 
-    /// The data of this number is not needed: [`crate::Output::DiscardSnapshot`] or a receiver of
-    /// chunks says so, or the node refused it. Its file is garbage, unless the journal names it.
+    /// Marks the file of `stage` as garbage, unless the journal refers to it. Call this for
+    /// [`crate::Output::DiscardSnapshot`], for a chunk receiver's `Discard`, and for a snapshot
+    /// that the node rejected.
     pub fn discard(&mut self, stage: StageId) {
         self.discards = self.discards.wrapping_add(1);
         self.snapshots.discard(SnapshotFile(stage));
     }
 
-    /// How often something was discarded in this boot.
+    /// Returns the number of unpublished snapshot files that were discarded since the node started.
     pub(super) const fn discards(&self) -> u64 {
         self.discards
     }
@@ -613,10 +647,12 @@ impl Journal {
         self.sending.extend(files);
     }
 
-    /// Files that nobody needs any more: delete them. After a restart it names files that you deleted
-    /// before: a missing file is no error. A file that [`Transfers`](super::Transfers) is sending is
-    /// returned only after the transfer has ended. If you send snapshots yourself, keep the file
-    /// open or report that the send failed.
+    /// Returns the snapshot files that are no longer needed, which the driver should delete.
+    ///
+    /// After a restart, the list may include files that were already deleted, so ignore missing
+    /// files. A file that [`Transfers`](super::Transfers) is sending is returned only after the
+    /// transfer has ended. If you send snapshots yourself, keep the file open or report that the
+    /// send failed.
     pub fn take_garbage(&mut self) -> Vec<SnapshotFile> {
         self.snapshots.drop_unneeded(self.reported, self.base, self.passed);
         let garbage = core::mem::take(&mut self.snapshots.garbage).into_iter();
@@ -625,14 +661,14 @@ impl Journal {
         unused
     }
 
-    /// The log and the hard state, as they are in memory: the batches to come included.
+    /// Returns the in-memory log and hard state, including changes that are not yet durable.
     #[must_use]
     pub const fn log(&self) -> &MemoryLog {
         &self.log
     }
 }
 
-/// Entries in pieces that fit a record.
+/// Splits `runs` into groups of entries that each fit in one record.
 fn pieces(runs: impl Iterator<Item = Run>) -> impl Iterator<Item = Entries> {
     let mut out = vec![Entries::EMPTY];
     let (mut bytes, mut count) = (0_u64, 0_u64);
@@ -656,7 +692,7 @@ fn pieces(runs: impl Iterator<Item = Run>) -> impl Iterator<Item = Entries> {
     out.into_iter().filter(|entries| !entries.is_empty())
 }
 
-/// Appends `write` in as many records as it needs.
+/// Appends `write` to `out`, split into as many records as its entries need.
 fn split(mut write: JournalWrite, out: &mut Vec<JournalWrite>) {
     let entries = core::mem::take(&mut write.entries);
     let mut pieces = pieces(entries.runs().iter().cloned()).peekable();

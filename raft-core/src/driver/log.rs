@@ -1,9 +1,8 @@
-//! The log in memory, as it is on disk: it carries out writes, gives entries back, and boots.
+//! An in-memory copy of a node's durable log and hard state (thesis §3.8, §5.1).
 //!
-//! What a write changes is judged as a whole before anything moves, so a driver's mistake is told
-//! and has done nothing. Entries stay in the runs they came in and are shared with the node, the
-//! messages and the machine: holding the log costs hardly more than its payloads. Thesis §3.8
-//! (persisted state), §5.1 (a log that goes on above a snapshot).
+//! Each write is validated completely before it is applied, so an invalid one has no effect.
+//! Entries are shared with the node, its messages and the state machine instead of being copied, so
+//! the log needs little memory beyond the payloads.
 
 use alloc::{boxed::Box, collections::VecDeque};
 
@@ -24,19 +23,23 @@ use crate::{
     wire::journal::JournalWrite,
 };
 
-/// What an entry costs in a file beside its payload, roughly.
+/// The approximate size of an entry in a file in bytes, excluding its payload.
 const ENTRY_BYTES: u64 = 8;
 
-/// About how much of a file the run takes.
+/// Returns the approximate size of `run` in a file, in bytes.
 pub(super) fn run_bytes(run: &Run) -> u64 {
     run.len_bytes().saturating_add(run.len().saturating_mul(ENTRY_BYTES))
 }
 
-/// The log and the hard state of one disk, held in memory.
+/// An in-memory copy of a node's log, hard state and newest snapshot metadata.
 ///
-/// [`crate::driver::Journal`] has one and makes it durable as a file. Alone it serves a driver whose
-/// store is a database, and tests: tell it each write that the store carries out, and it answers
-/// [`ReadEntries`] and makes the [`Boot`] of the next start.
+/// [`crate::driver::Journal`] uses one internally. On its own, it suits tests and drivers that
+/// persist to a database: pass it every write, and it responds to [`ReadEntries`] and builds the
+/// [`Boot`] for the next start.
+///
+/// Two logs are equal if they have the same contents, however the entries are batched.
+///
+/// # Examples
 ///
 /// ```
 /// use raft_core::{ClusterId, Configuration, GroupId, HardState, Incarnation, Input, Instant};
@@ -46,10 +49,10 @@ pub(super) fn run_bytes(run: &Run) -> u64 {
 /// let mut log = MemoryLog::new(me, Configuration::new([NodeId(1)])?);
 /// let mut node = Node::boot(Options::default(), log.boot(BootId(1), 42), Instant(0))?;
 /// let now = node.deadline().unwrap_or_default();
-/// node.step(now, Input::Tick)?; // it campaigns
+/// node.step(now, Input::Tick)?; // starts an election
 /// while let Some(output) = node.poll() {
 ///     if let Output::Persist(write) = output {
-///         log.write(&write)?; // and the database, as one transaction
+///         log.write(&write)?; // also write it to the database, as one transaction
 ///         node.step(now, Input::Persisted(write.ack))?;
 ///     }
 /// }
@@ -57,23 +60,21 @@ pub(super) fn run_bytes(run: &Run) -> u64 {
 /// assert_eq!((again.term(), again.vote()), (node.term(), Some(NodeId(1))));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-///
-/// Equal if they hold the same, whatever runs it comes in.
 #[derive(Clone, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct MemoryLog {
     hard_state: HardState,
-    /// What the disk was born with.
+    /// The disk's initial configuration.
     configuration: Configuration,
-    /// The newest durable one.
+    /// The metadata of the newest durable snapshot.
     snapshot: Option<Box<SnapshotMeta>>,
-    /// The log goes on above this index; never above the snapshot's.
+    /// The index before the first entry. It is never above the snapshot's index.
     base: LogIndex,
-    /// Without a hole, from `base` on.
+    /// The entries after `base`, without gaps.
     runs: VecDeque<Run>,
-    /// The [`run_bytes`] of them all.
+    /// The sum of [`run_bytes`] over all runs.
     bytes: u64,
-    /// The newest write of this boot.
+    /// The token of the latest write of this boot.
     newest: Option<PersistAck>,
 }
 
@@ -88,8 +89,8 @@ impl PartialEq for MemoryLog {
 impl Eq for MemoryLog {}
 
 impl MemoryLog {
-    /// The log of an empty disk. `configuration` names the members of a group that is started by
-    /// [`Boot::new`]; it is blank for a disk that will be founded or joins a group.
+    /// Creates the log of a new disk. Pass a blank `configuration` for a node that will be
+    /// bootstrapped or will join a group, or the members of a group started as with [`Boot::new`].
     #[must_use]
     pub const fn new(hard_state: HardState, configuration: Configuration) -> Self {
         Self {
@@ -103,12 +104,12 @@ impl MemoryLog {
         }
     }
 
-    /// The log of a disk that holds this: `snapshot` is the newest that is whole, `entries` are all
-    /// there are.
+    /// Rebuilds a log from a disk's contents: its hard state, initial configuration, newest intact
+    /// snapshot and all its entries.
     ///
     /// # Errors
-    /// [`Mistake::Snapshot`] if the entries do not reach up to the snapshot, or begin above it:
-    /// something of the disk is missing.
+    /// Returns [`Mistake::Snapshot`] if the entries end before the snapshot, leave a gap after it,
+    /// or conflict with it.
     pub fn restore(
         hard_state: HardState,
         configuration: Configuration,
@@ -122,7 +123,8 @@ impl MemoryLog {
         log.check().map(|()| log)
     }
 
-    /// A log without entries yet, which [`MemoryLog::check`] may find wanting.
+    /// Creates an empty log that continues after `base`, without validating it against the
+    /// snapshot. Call [`MemoryLog::check`] once it is filled.
     pub(super) fn based(
         hard_state: HardState,
         configuration: Configuration,
@@ -133,15 +135,16 @@ impl MemoryLog {
         Self { snapshot, base, ..Self::new(hard_state, configuration) }
     }
 
-    /// Another file goes on above `base`, with this hard state and newest snapshot. What is missing
-    /// below is found by [`MemoryLog::check`].
+    /// Continues with a journal segment that starts after `base` and has the given hard state and
+    /// snapshot. [`MemoryLog::check`] later detects any missing entries.
     pub(super) fn continue_with_segment(
         &mut self,
         hard_state: HardState,
         snapshot: Option<SnapshotMeta>,
         base: LogIndex,
     ) {
-        // A log that contradicted a snapshot was emptied, and goes on above it.
+        // If the log conflicts with a snapshot at `base`, it was reset when that snapshot was
+        // published.
         let newest = snapshot.as_ref().map(|meta| meta.position).filter(|at| at.index == base);
         let fits = newest.is_none_or(|newest| self.position_at(base) == Some(newest));
         if fits && self.base <= base && base <= self.last().index {
@@ -152,7 +155,7 @@ impl MemoryLog {
         }
     }
 
-    /// Whether log and snapshot connect.
+    /// Checks that the log connects to the snapshot.
     pub(super) fn check(&self) -> Result<(), Mistake> {
         let snapshot = self.snapshot_position();
         let held = self.position_at(snapshot.index);
@@ -160,16 +163,17 @@ impl MemoryLog {
         if fits { Ok(()) } else { Err(Mistake::Snapshot { position: snapshot }) }
     }
 
-    /// Carries out a write: snapshot, cut, entries and hard state, in this order and as one. Call
-    /// it for every [`crate::Output::Persist`], in the order they are handed out.
+    /// Applies a write atomically: its snapshot, truncation, entries and hard state, in that order.
+    /// Call this for every [`crate::Output::Persist`], in order.
     ///
     /// # Errors
-    /// [`Mistake`]: nothing changed. The write is of another node or out of its turn.
+    /// Returns a [`Mistake`] if the write belongs to another node, is out of order, or does not fit
+    /// the log. The log is unchanged.
     pub fn write(&mut self, write: &Persist) -> Result<(), Mistake> {
         self.apply_in_order(write.ack, &JournalWrite::of(write))
     }
 
-    /// Refuses a write of another node or boot, and one out of its turn; else it is carried out.
+    /// Applies `write` after checking that `ack` is the next token of the same boot.
     pub(super) fn apply_in_order(
         &mut self,
         ack: PersistAck,
@@ -188,7 +192,7 @@ impl MemoryLog {
         Ok(())
     }
 
-    /// Carries out all parts of `write`, or none.
+    /// Validates `write` and applies all of it, or nothing.
     pub(super) fn apply(&mut self, write: &JournalWrite) -> Result<(), Mistake> {
         self.validate(write)?;
         if let Some(snapshot) = &write.snapshot {
@@ -242,12 +246,13 @@ impl MemoryLog {
         let Some(position) = write.snapshot.as_ref().map(|snapshot| snapshot.meta.position) else {
             return Ok(());
         };
-        // The entries that it covers may come with the same write.
+        // The same write may append the entries that the snapshot covers.
         let held = if position.index > tip.index {
             let mut runs = write.entries.runs().iter();
             runs.any(|run| run.term() == position.term && run.get(position.index).is_some())
         } else {
-            // Where the files below the base are gone, a later snapshot stands for them.
+            // During recovery, the segments below the base may have been deleted because a later
+            // snapshot covers them.
             let gone = self.snapshot_position().index < self.base && position.index <= self.base;
             gone || write.empty_log || self.position_at(position.index) == Some(position)
         };
@@ -261,13 +266,13 @@ impl MemoryLog {
         self.runs.extend(runs.cloned());
     }
 
-    /// Counts only what goes, so that no entry is looked at twice.
+    /// Subtracts the size of the removed entries, so that the remaining ones need not be recounted.
     fn subtract_bytes(&mut self, gone: Option<Run>) {
         let bytes = gone.as_ref().map_or(0, run_bytes);
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 
-    /// Removes `from` and everything above it.
+    /// Removes the entry at `from` and all later entries.
     fn cut(&mut self, from: LogIndex) {
         while let Some(run) = self.runs.pop_back() {
             self.subtract_bytes(run.suffix(from));
@@ -278,12 +283,13 @@ impl MemoryLog {
         }
     }
 
-    /// A snapshot of the own machine is durable. One that is older than what is known already is of
-    /// no use and changes nothing.
+    /// Records a durable snapshot of the local state machine. Does nothing if it is not newer than
+    /// the current snapshot.
     ///
     /// # Errors
-    /// [`Mistake::SizeUnknown`] if digest and size are not filled in, [`Mistake::Snapshot`] if the
-    /// log does not hold its position. Nothing changed.
+    /// Returns [`Mistake::SizeUnknown`] if the size has not been filled in, or
+    /// [`Mistake::Snapshot`] if the log does not contain the snapshot's position. The log is
+    /// unchanged.
     pub fn snapshot_taken(&mut self, meta: SnapshotMeta) -> Result<(), Mistake> {
         if meta.index() <= self.snapshot_position().index && self.snapshot.is_some() {
             return Ok(());
@@ -292,10 +298,10 @@ impl MemoryLog {
         self.apply(&JournalWrite { snapshot, ..JournalWrite::default() })
     }
 
-    /// Drops everything up to and including `upto`, as [`crate::Output::CompactTo`] asks.
+    /// Drops the entries up to and including `upto`, as [`crate::Output::CompactTo`] allows.
     ///
     /// # Errors
-    /// [`Mistake::NotCovered`] if no snapshot that was told here covers it. Nothing changed.
+    /// Returns [`Mistake::NotCovered`] if no recorded snapshot covers `upto`. The log is unchanged.
     pub fn compact_to(&mut self, upto: LogIndex) -> Result<(), Mistake> {
         let snapshot = self.snapshot_position().index;
         if upto > snapshot {
@@ -312,14 +318,16 @@ impl MemoryLog {
         Ok(())
     }
 
-    /// Goes on from an older snapshot, or from none.
+    /// Replaces the current snapshot with an older one, or with none.
     pub(super) fn fall_back_to(&mut self, snapshot: Option<SnapshotMeta>) {
         self.snapshot = snapshot.map(Box::new);
     }
 
-    /// What to tell the node that asked for entries: [`Input::EntriesRead`] with as many as its
-    /// limit allows, or [`Input::EntriesReadFailed`]. If the node refuses it as stale, all is well:
-    /// what it asked for was cut or compacted since.
+    /// Returns the input that responds to a [`ReadEntries`] request: [`Input::EntriesRead`] or
+    /// [`Input::EntriesReadFailed`].
+    ///
+    /// The node may reject it as stale if the range has since been truncated or compacted, which is
+    /// harmless.
     #[must_use]
     pub fn answer(&self, ask: &ReadEntries) -> Input {
         match self.read(ask.first, ask.last, ask.bytes_max) {
@@ -328,12 +336,12 @@ impl MemoryLog {
         }
     }
 
-    /// The entries from `first` on: up to `last`, the end of the log or `bytes_max` payload bytes,
-    /// whichever comes first, but one always. They share the memory of the log.
+    /// Returns the entries from `first` to `last` without copying them. The result stops early at
+    /// the end of the log or at `bytes_max` payload bytes, but has at least one entry.
     ///
     /// # Errors
-    /// [`FetchFailure::Compacted`] if `first` was dropped, [`FetchFailure::Broken`] if it was never
-    /// written, or cut.
+    /// Returns [`FetchFailure::Compacted`] if `first` has been compacted, or
+    /// [`FetchFailure::Broken`] if it is beyond the end of the log.
     pub fn read(
         &self,
         first: LogIndex,
@@ -363,30 +371,30 @@ impl MemoryLog {
         if out.is_empty() { Err(FetchFailure::Broken) } else { Ok(out) }
     }
 
-    /// What a node starts from: everything that this disk holds, for a machine that is made anew
-    /// from the snapshot. If the machine has a disk of its own, add [`Boot::with_applied`] and
-    /// [`Boot::with_skipped`].
+    /// Returns the state from which to boot a node whose state machine is loaded from the snapshot.
+    /// For a persistent state machine, add [`Boot::with_applied`] and [`Boot::with_skipped`].
     ///
-    /// `boot_id` must never have been used for this disk before; `seed` is another one on each node.
+    /// `boot_id` must never have been used for this disk, and `seed` should differ between nodes.
     pub fn boot(&mut self, boot_id: BootId, seed: u64) -> Boot {
         self.newest = None;
         self.summary(boot_id, seed)
     }
 
-    /// What an operator wants to know of this disk, as [`inspect`] tells it, without a start.
+    /// Summarizes the log as [`inspect`] does, without starting a node.
     ///
     /// # Errors
-    /// [`BootError::Mark`] if a configuration in the log cannot be read.
+    /// Returns [`BootError::Mark`] if a configuration entry cannot be decoded.
     pub fn inspect(&self) -> Result<Inspection, BootError> {
         inspect(&self.summary(BootId::default(), 0))
     }
 
-    /// Makes of a copy of a member's disk the disk of a new group of one, as [`fork`] describes it:
-    /// replaces the hard state, and appends the entry by which it is the only voter. Make both
-    /// durable before you boot.
+    /// Turns a copy of a member's log into that of a new single-voter group, as [`fork`] describes.
+    ///
+    /// This replaces the hard state and appends one configuration entry. Make both durable before
+    /// booting.
     ///
     /// # Errors
-    /// [`ForkError`]: nothing changed.
+    /// Returns a [`ForkError`] if the log cannot be forked. The log is unchanged.
     pub fn fork(&mut self, options: &Options, to: Fork) -> Result<(), ForkError> {
         let forked = fork(options, self.summary(BootId::default(), 0), to)?;
         let decree = Entries::collect([forked.entry]).map_err(|_| ForkError::NumberRange)?;
@@ -402,31 +410,33 @@ impl MemoryLog {
         Boot::from_log(boot_id, seed, hard_state, configuration, snapshot, log)
     }
 
-    /// The newest hard state.
+    /// Returns the current hard state.
     #[must_use]
     pub const fn hard_state(&self) -> &HardState {
         &self.hard_state
     }
 
-    /// What the disk was born with.
+    /// Returns the disk's initial configuration, not the currently active one.
     #[must_use]
     pub const fn configuration(&self) -> &Configuration {
         &self.configuration
     }
 
-    /// The newest durable snapshot.
+    /// Returns the metadata of the newest snapshot, if any.
     #[must_use]
     pub fn snapshot(&self) -> Option<&SnapshotMeta> {
         self.snapshot.as_deref()
     }
 
-    /// Index of the first entry; of the next one if there is none.
+    /// Returns the index of the first entry or, if the log is empty, of the next entry to be
+    /// appended.
     #[must_use]
     pub const fn first(&self) -> LogIndex {
         self.base.next()
     }
 
-    /// Position of the last entry; where the log goes on if there is none.
+    /// Returns the position of the last entry or, if the log is empty, the position after which it
+    /// continues.
     #[must_use]
     pub fn last(&self) -> LogPosition {
         match self.runs.back() {
@@ -435,12 +445,12 @@ impl MemoryLog {
         }
     }
 
-    /// All entries, in order.
+    /// Iterates over all entries in log order, as runs.
     pub fn runs(&self) -> impl Iterator<Item = &Run> {
         self.runs.iter()
     }
 
-    /// About how much of a file the entries take.
+    /// Returns the approximate size of the entries in a file, in bytes.
     pub(super) const fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -449,7 +459,8 @@ impl MemoryLog {
         self.snapshot.as_ref().map_or(LogPosition::ZERO, |meta| meta.position)
     }
 
-    /// Right below the first entry. The term is known only where the snapshot says it.
+    /// Returns the position before the first entry. Its term is 0 unless the snapshot is at that
+    /// index.
     fn base_position(&self) -> LogPosition {
         let snapshot = self.snapshot_position();
         if snapshot.index == self.base {
@@ -459,7 +470,7 @@ impl MemoryLog {
         }
     }
 
-    /// The position of the entry at `index`, or right below the first one.
+    /// Returns the position at `index`, which may be an entry or the index before the first entry.
     pub(super) fn position_at(&self, index: LogIndex) -> Option<LogPosition> {
         if index == self.base {
             return Some(self.base_position());

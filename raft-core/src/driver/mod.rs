@@ -1,15 +1,17 @@
-//! The part of a driver that is the same for everybody, as plain values without IO.
+//! Reusable building blocks for drivers. None of them performs I/O.
 //!
-//! | value | takes over |
+//! | Type | Responsibility |
 //! |---|---|
-//! | [`Journal`] | the disk: which bytes make each write durable, what a crash left of them, what the next boot starts from, which snapshots there are |
-//! | [`Callers`] | the requests: who waits for which ticket, and how each ends |
-//! | [`Transfers`] | snapshots on their way to and from other nodes |
-//! | [`MemoryLog`] | the log alone, for a store that is a database |
-//! | [`Server`] | all of that together, with a machine and its clients: what is left is to write, send and wait |
+//! | [`Journal`] | Storage in files: encodes writes, recovers after a crash, builds the boot state, and tracks snapshot files. |
+//! | [`MemoryLog`] | The log in memory only, for drivers that persist to a database. |
+//! | [`Callers`] | Matches request results to the callers that wait for them. |
+//! | [`Transfers`] | Sends and receives snapshots. |
+//! | [`Server`] | Combines these with a state machine and its clients, leaving only the I/O to the driver. |
 //!
-//! What is left to a driver is to write, sync, send and apply. This is a whole one, for a group of one
-//! node; its disk is a vector, and a real one differs in `save` alone:
+//! # Example
+//!
+//! This is a complete driver for a single-node group. Its disk is a vector; a real driver differs
+//! mainly in `save`.
 //!
 //! ```
 //! use raft_core::{Input, Instant, Node, Options, Output, driver::{Callers, Journal, Mistake}};
@@ -17,24 +19,24 @@
 //! # let voters = Configuration::new([NodeId(1)])?;
 //! # let me = HardState::new(ClusterId(7), GroupId(1), NodeId(1), Incarnation(1));
 //!
-//! /// Makes durable what the journal has new. Returns what to tell the node then.
+//! /// Writes the journal's next batch, and returns the inputs to pass to the node.
 //! fn save(disk: &mut Vec<u8>, journal: &mut Journal) -> Result<Vec<Input>, Mistake> {
 //!     let Some(batch) = journal.next_batch() else { return Ok(Vec::new()) };
 //!     if batch.is_new_file() {
-//!         disk.clear(); // really: write another file, and rename it when it is synced
+//!         disk.clear(); // a real driver writes a temporary file, syncs it and renames it
 //!     }
-//!     batch.pieces().for_each(|piece| disk.extend(piece)); // and sync
+//!     batch.pieces().for_each(|piece| disk.extend(piece)); // and then sync
 //!     journal.synced(batch)
 //! }
 //!
 //! let mut disk = Vec::new();
-//! let mut journal = Journal::new(me, voters, 0x5eed); // really random; after a restart: Journal::open(&disk)?
+//! let mut journal = Journal::new(me, voters, 0x5eed); // use a random secret; on restart, Journal::open
 //! save(&mut disk, &mut journal)?;
 //! let mut node = Node::boot(Options::default(), journal.boot()?, Instant(0))?;
 //! let mut callers = Callers::new(node.options());
 //! let mut machine = Vec::new();
 //! while machine.is_empty() {
-//!     let now = node.deadline().unwrap_or_default(); // really: wait for it, or for a message
+//!     let now = node.deadline().unwrap_or_default(); // a real driver waits for this or a message
 //!     node.step(now, Input::Tick)?;
 //!     if let Ok(ticket) = node.propose(now, "hello".into()) {
 //!         callers.wait(ticket, "Ann")?;
@@ -69,20 +71,20 @@
 //!     }
 //! }
 //! assert_eq!(machine, [(Some("Ann"), "hello".into())]);
-//! assert_eq!(Journal::open(&disk)?.log(), journal.log()); // nothing is lost
+//! assert_eq!(Journal::open(&disk)?.log(), journal.log()); // the file restores the whole log
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! With messages, snapshots and real files it is
-//! `cargo run -p raft-core --example three_nodes_on_disk`, which is there to be copied.
+//! For a driver with messages, snapshots and real files that you can copy, see `cargo run -p
+//! raft-core --example three_nodes_on_disk`.
 //!
-//! # What is durable when
+//! # Durability
 //!
-//! - A write, or a snapshot taken here, once [`Journal::synced`] was called; only that hands out the
-//!   acknowledgement.
-//! - A snapshot that a leader sent: its data before `SnapshotReceived`, its publication with the write
-//!   that names it.
-//! - A new file takes the place of the old one by a rename. Until then the old one is complete.
+//! - A write or a locally taken snapshot counts as durable once its batch has been passed to
+//!   [`Journal::synced`], which is the only source of acknowledgements.
+//! - The data of a received snapshot must be durable before the driver reports `SnapshotReceived`.
+//!   The snapshot takes effect with the write that publishes it.
+//! - A new journal file replaces the old one by a rename, and the old one remains valid until then.
 
 mod backup;
 mod callers;

@@ -1,10 +1,11 @@
-//! Recordings: files that bring a node to the same state again, offline.
+//! A file format for recording a node's inputs, so that its behaviour can be replayed offline.
 //!
-//! A recording is a row of *parts*. Each begins with a checkpoint, the node as it stood then and what
-//! its disk held, and goes on with what happened to it since; so any part replays alone, and old ones
-//! can be thrown away. Now and then a part states the node's digest, so that a replay that goes astray
-//! is noticed where it begins. Here are the bytes; files, threads and limits are the driver's.
-//! `docs/FORMATS.md` has the format.
+//! A recording is a sequence of *parts*. Each part starts with a checkpoint of the node and its
+//! disk, followed by the steps and polls since. Any part can therefore be replayed alone, and old
+//! parts can be deleted. Periodic digests of the node's state show where a replay diverges.
+//!
+//! This module only encodes and decodes; the driver manages the files. `docs/FORMATS.md` specifies
+//! the format.
 
 use alloc::{string::String, vec::Vec};
 use core::fmt;
@@ -22,48 +23,51 @@ use crate::{
 
 const CHECKPOINT: u8 = b'C';
 const RECORD: u8 = b'R';
-/// No record ends with a byte of 0, which is what was never written reads as.
+/// The last byte of every record. It is nonzero, so that a complete record is distinguishable from
+/// unwritten, zero-filled space.
 const END: u8 = 1;
-/// A node's stored form belongs to its release.
+/// The crate version. A serialized node can be read only by the release that wrote it.
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
-/// Where a part begins.
+/// The state at the start of a part of a recording.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// The node, with nothing left to poll.
+    /// The node, which must have no outputs left to poll.
     pub node: Node,
-    /// Its own time.
+    /// The time on the node's clock.
     pub now: Instant,
-    /// The time of day then, in nanoseconds since 1970: what recordings of several nodes have in common.
+    /// The wall-clock time in nanoseconds since the Unix epoch, for aligning the recordings of
+    /// several nodes.
     pub unix_ns: u64,
-    /// What came before.
+    /// How this part relates to the previous one.
     pub beginning: Beginning,
-    /// What its disk held. Of commands only digests are kept, as on a witness's disk.
+    /// The contents of the node's disk. When encoded, command payloads are replaced by digests, as
+    /// on a witness.
     pub disk: MemoryLog,
 }
 
-/// What came before a part.
+/// How a part of a recording relates to the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Beginning {
-    /// The node was started here, from its disk.
+    /// The node has just booted from its disk.
     Started,
-    /// It goes on where the part before ends.
+    /// The part continues exactly where the previous one ends.
     Continued,
-    /// Something was left out.
+    /// Some events between the previous part and this one were not recorded.
     Gap,
 }
 
-/// What follows a checkpoint.
+/// A record that follows the checkpoint in a part.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Recorded {
-    /// This happened next.
+    /// The next steps and polls of the node.
     Happened(Vec<Happened>),
-    /// The node's [`semantic_digest`](Node::semantic_digest) at this time.
+    /// The node's [`semantic_digest`](Node::semantic_digest) at the given time.
     Digest(Instant, u64),
 }
 
 impl Checkpoint {
-    /// The first bytes of a part.
+    /// Encodes the checkpoint as the first record of a part.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let disk = without_commands(&self.disk);
@@ -73,7 +77,7 @@ impl Checkpoint {
 }
 
 impl Recorded {
-    /// The next bytes of a part.
+    /// Encodes the record for appending to a part.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         put(RECORD, self)
@@ -84,7 +88,7 @@ fn without_commands(disk: &MemoryLog) -> MemoryLog {
     let mut entries = Entries::EMPTY;
     for run in disk.runs() {
         if entries.push(run.clone()).is_err() {
-            break; // a log has no hole
+            break; // Unreachable, because a log has no gaps.
         }
     }
     let (hard, snapshot) = (disk.hard_state().clone(), disk.snapshot().cloned());
@@ -95,32 +99,32 @@ fn without_commands(disk: &MemoryLog) -> MemoryLog {
 fn put(tag: u8, value: &impl Serialize) -> Vec<u8> {
     let mut out = Vec::new();
     put_record(tag, &mut out, |out| {
-        // Plain data and memory: this cannot fail.
+        // Serializing plain data into memory cannot fail.
         out.extend(postcard::to_allocvec(value).unwrap_or_default());
         out.push(END);
     });
     out
 }
 
-/// Why a recording cannot be read.
+/// The error returned when a recording cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RecordingError {
-    /// It does not begin like one.
+    /// The data does not start with a checkpoint.
     NotOne,
-    /// Another release wrote it, and only that one knows its nodes.
+    /// The recording was written by a different release, and can be replayed only by that one.
     Release {
-        /// Which.
+        /// The version that wrote the recording.
         found: String,
     },
-    /// It was damaged after it was written.
+    /// A record is corrupt.
     Damaged {
-        /// Where, in bytes.
+        /// The byte offset of the record.
         at: usize,
     },
-    /// A record is whole and has no meaning here.
+    /// A record is intact, but cannot be decoded.
     Unknown {
-        /// Where, in bytes.
+        /// The byte offset of the record.
         at: usize,
     },
 }
@@ -151,7 +155,7 @@ impl fmt::Display for RecordingError {
 
 impl core::error::Error for RecordingError {}
 
-/// A part that is read again.
+/// A reader for one part of a recording.
 #[derive(Clone, Debug)]
 pub struct Part {
     bytes: Bytes,
@@ -159,10 +163,12 @@ pub struct Part {
 }
 
 impl Part {
-    /// Reads how a part begins. `None` if it was cut short before it did.
+    /// Decodes the checkpoint at the start of `bytes`, and returns it with a reader for the
+    /// remaining records. Returns `None` if a crash left the checkpoint incomplete.
     ///
     /// # Errors
-    /// [`RecordingError`].
+    /// Returns a [`RecordingError`] if the data is not a recording, is corrupt, or is from another
+    /// release.
     pub fn open(bytes: Bytes) -> Result<Option<(Checkpoint, Self)>, RecordingError> {
         let mut part = Self { bytes, at: 0 };
         if part.bytes.first().is_some_and(|first| ![CHECKPOINT, 0].contains(first)) {
@@ -179,16 +185,18 @@ impl Part {
         Ok(Some((checkpoint, part)))
     }
 
-    /// What comes next. `None` at the end, also where a crash has cut the last record short.
+    /// Returns the next record, or `None` at the end of the part. A last record that a crash left
+    /// incomplete is ignored.
     ///
     /// # Errors
-    /// [`RecordingError`].
+    /// Returns a [`RecordingError`] if the record is corrupt or cannot be decoded.
     pub fn next_record(&mut self) -> Result<Option<Recorded>, RecordingError> {
         let at = self.at;
         self.take(RECORD)?.map(|body| get(&body, at)).transpose()
     }
 
-    /// Bytes at the end that a crash has left of a record.
+    /// Returns the number of unread bytes. After the last record has been read, this is the size of
+    /// any torn record at the end.
     #[must_use]
     pub fn torn_bytes(&self) -> usize {
         self.bytes.len().saturating_sub(self.at)
@@ -207,7 +215,7 @@ impl Part {
             }
             Err(RecordError::Short { .. }) => return Ok(None),
             Err(RecordError::Tag { found: 0 }) if is_blank(0) => return Ok(None),
-            // The last bytes of a file may never have reached the disk.
+            // A zero-filled end means that the last record was only partly written.
             Err(RecordError::Checksum) if is_blank(last_byte(&rest)) => return Ok(None),
             Err(RecordError::Tag { .. } | RecordError::Checksum) => {
                 return Err(RecordingError::Damaged { at: self.at });
@@ -219,7 +227,8 @@ impl Part {
     }
 }
 
-/// Where the last byte of the record at the start of `bytes` stands.
+/// Returns the offset of the last byte of the record at the start of `bytes`, according to its
+/// header.
 fn last_byte(bytes: &[u8]) -> usize {
     let length =
         bytes.get(4..8).and_then(|length| length.try_into().ok()).map_or(0, u32::from_le_bytes);
@@ -240,7 +249,8 @@ mod tests {
         NodeId, Options, Output,
     };
 
-    /// A group of one that is led, and what happened to it.
+    /// Returns a recording of a single-voter group that elects itself and commits, together with
+    /// the final node.
     fn recorded() -> (Vec<u8>, Node) {
         let hard = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(1));
         let voters = Configuration::new([NodeId(1)]).unwrap();

@@ -1,10 +1,12 @@
-//! Reading a journal again: up to a write that power loss cut short, and never past damage.
+//! Recovery of a journal file, distinguishing a torn final write from corruption.
 //!
-//! Only the last batch can have been under way when the power failed, and what of it did not reach
-//! the disk is missing at the end of the file or reads as zeros. So a record that is not whole is
-//! the end of the log if part of it was never written, and nothing else says that it once was whole.
-//! Everything else is damage to what others count on. Cutting there would forget a vote or an
-//! acknowledgement. Mistakes seen elsewhere: damage in the middle of a log taken for its end.
+//! Only the last batch can have been in progress at a power loss, and its unwritten parts are
+//! either missing from the end of the file or read as zeros. An invalid record is therefore treated
+//! as the end of the log only if part of it is visibly unwritten and no later record shows that it
+//! was once durable.
+//!
+//! Any other invalid record is corruption and is reported as an error. Truncating the log there, as
+//! some implementations do, could forget a vote or an acknowledgement.
 
 use alloc::boxed::Box;
 
@@ -18,23 +20,23 @@ use crate::{
     },
 };
 
-/// What a disk writes as a whole, or not at all.
+/// The unit that a disk is assumed to write atomically, in bytes.
 const SECTOR_BYTES: usize = 512;
 
-/// What a file holds.
+/// The state recovered from a journal file.
 #[derive(Debug)]
 pub(super) struct Replay {
-    /// Its number.
+    /// The id of the last file or segment.
     pub(super) file: u64,
-    /// The boot that wrote it.
+    /// The id of the boot that wrote the file.
     pub(super) boot: BootId,
     pub(super) log: MemoryLog,
     pub(super) snapshots: Snapshots,
-    /// Bytes at its end that were never completed.
+    /// The number of bytes at the end that belong to a torn write.
     pub(super) torn_bytes: u64,
 }
 
-/// Reads a whole file.
+/// Recovers the state from the complete contents of a journal.
 pub(super) fn replay(file: &[u8]) -> Result<Replay, JournalError> {
     if file.is_empty() {
         return Err(JournalError::Empty);
@@ -52,7 +54,7 @@ pub(super) fn replay(file: &[u8]) -> Result<Replay, JournalError> {
     let mut mark = JournalWrite::mark_of(head.file);
     let mut number = 0_u64;
     let mut parts: Option<JournalWrite> = None;
-    // Everything below was carried out.
+    // The offset up to which all records have been applied.
     let mut good = at;
     // Where the current segment begins, and how many writes the previous one has, if it is present.
     let (mut segment_at, mut previous_writes) = (0, None);
@@ -61,7 +63,7 @@ pub(super) fn replay(file: &[u8]) -> Result<Replay, JournalError> {
         let (write, end) = match JournalRecord::read(file, at) {
             Ok((JournalRecord::Write(write), end)) => (write, end),
             Ok((JournalRecord::Head(next), end)) => {
-                // Another file goes on from here. The one before it is whole.
+                // A new segment starts here, which requires the previous one to be complete.
                 let follows = next.file == next_file(&head) && next.boot == head.boot;
                 if !follows {
                     return Err(JournalError::OutOfOrder { at: here });
@@ -82,7 +84,8 @@ pub(super) fn replay(file: &[u8]) -> Result<Replay, JournalError> {
                 return Err(JournalError::Unreadable { at: here, why });
             }
             Err(FrameReadError::Broken { end }) => {
-                // The file got its name when all that it begins with was durable.
+                // A file's initial records were synced before it was renamed into place, so only
+                // later ones can be torn.
                 let next = number.saturating_add(1);
                 let following = JournalWrite::mark_of(next_file(&head));
                 // Each segment is a file of its own, so sectors are counted from its start.
@@ -131,12 +134,13 @@ pub(super) fn replay(file: &[u8]) -> Result<Replay, JournalError> {
     Ok(Replay { file: head.file, boot: head.boot, log, snapshots, torn_bytes })
 }
 
-/// The number of the file that goes on where this one ends, if there is one.
+/// Returns the id that the segment after the one with `head` must have.
 fn next_file(head: &JournalHead) -> u64 {
     mix(head.file, head.boot.0)
 }
 
-/// `before` and what follows it of the same write. `None` if they are no parts of one.
+/// Merges the continuation record `next` into the partial write `before`. Returns `None` if they
+/// cannot belong to the same write.
 fn join(before: Option<JournalWrite>, next: Box<JournalWrite>) -> Option<JournalWrite> {
     let Some(mut whole) = before else { return Some(*next) };
     if next.snapshot.is_some() || next.cut.is_some() {
@@ -149,11 +153,11 @@ fn join(before: Option<JournalWrite>, next: Box<JournalWrite>) -> Option<Journal
     Some(whole)
 }
 
-/// The [`JournalWrite::mark_of`] a file, and the number of a record in it.
+/// Identifies a record by its file's [`JournalWrite::mark_of`] and its sequence number.
 type Wanted<'a> = (&'a [u8], u64);
 
-/// Whether the record `wanted`, which begins at `at` and is not whole, never was: part of it did
-/// not reach the disk, and nothing behind it says that all of it once did.
+/// Returns whether the invalid record `wanted` at offset `at` is a torn write: part of it never
+/// reached the disk, and no later record shows that it was durable.
 fn is_torn(file: &[u8], at: usize, end: Option<usize>, wanted: Wanted<'_>) -> bool {
     match end {
         Some(end) if end > file.len() => true,
@@ -166,8 +170,8 @@ fn is_torn(file: &[u8], at: usize, end: Option<usize>, wanted: Wanted<'_>) -> bo
     }
 }
 
-/// Whether a sector between `from` and `to`, as far as it lies between them, is all zeros. No write
-/// ends with a zero, so one that reached the disk has that only in a long payload of zeros.
+/// Returns whether any sector's share of the range `from..to` is all zeros. Records never end in a
+/// zero, so in a fully written record this happens only within a long run of zeros in a payload.
 fn has_gap(file: &[u8], from: usize, to: usize) -> bool {
     let mut at = from;
     while at < to {
@@ -180,11 +184,12 @@ fn has_gap(file: &[u8], from: usize, to: usize) -> bool {
     false
 }
 
-/// Whether a record from `from` on says that the record `wanted` was durable before it. Payloads may
-/// hold whole journals, and whatever else looks like records: only this file's have its mark.
+/// Returns whether a record at or after offset `from` shows that the record `number` was durable
+/// before it was written. Only records with the file's secret `mark` count, because payloads may
+/// contain data that looks like records.
 fn is_proven_durable(file: &[u8], from: usize, (mark, number): Wanted<'_>) -> bool {
     let mut at = from.next_multiple_of(ALIGNMENT);
-    // Records do not overlap. Where they seem to, somebody who knows the mark has made them.
+    // Bound the work. Real records do not overlap, so only forged ones can use up this budget.
     let mut effort = file.len().saturating_mul(16);
     while at < file.len() {
         let body = file.get(at.saturating_add(BODY_AT)..).unwrap_or_default();
@@ -193,12 +198,14 @@ fn is_proven_durable(file: &[u8], from: usize, (mark, number): Wanted<'_>) -> bo
             continue;
         }
         match JournalRecord::read(file, at) {
-            // Only one of another file is looked for without a number.
+            // Number 0 is used only when searching for the next segment, whose header is proof
+            // enough.
             Ok((JournalRecord::Head(_), _)) if number == 0 => return true,
             Ok((JournalRecord::Write(write), _)) if write.after >= number => return true,
             Err(FrameReadError::Broken { end: None }) => {}
             Ok((_, end)) | Err(FrameReadError::Broken { end: Some(end) }) if end <= file.len() => {
-                // What was not looked at may vouch for it.
+                // When the budget runs out, assume the worst: an unexamined record might be the
+                // proof.
                 let Some(left) = effort.checked_sub(end.saturating_sub(at)) else { return true };
                 effort = left;
             }

@@ -5,18 +5,18 @@ use alloc::vec::Vec;
 use super::{SnapshotFile, StoredSnapshot};
 use crate::types::LogIndex;
 
-/// The snapshots of a journal, ascending by index, and the files that nobody needs any more.
+/// A journal's snapshots in ascending order of index, and the files that can be deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Snapshots {
     pub(super) known: Vec<StoredSnapshot>,
     pub(super) garbage: Vec<SnapshotFile>,
-    /// The beginnings of transfers that go on.
+    /// The files of partly received snapshots whose transfers may resume.
     pub(super) kept: Vec<SnapshotFile>,
 }
 
 impl Snapshots {
-    /// Takes up a new one. One that is no newer than those known is garbage.
+    /// Adds a snapshot, or marks its file as garbage if it is not newer than the newest.
     pub(super) fn add(&mut self, snapshot: StoredSnapshot) {
         match self.known.last() {
             Some(newest) if newest.meta.index() >= snapshot.meta.index() => {
@@ -27,14 +27,16 @@ impl Snapshots {
         }
     }
 
-    /// Lets go of what nobody needs. Of those up to `told`, which are durable and known to the node,
-    /// the newest stays, and the one before it if a log above `base` goes on from that: it serves if
-    /// the newest turns out to be damaged. One above `passed` may still be installed.
+    /// Moves obsolete snapshots to the garbage list.
+    ///
+    /// Of the snapshots up to `told`, which the node knows to be durable, the newest is kept. The
+    /// previous one is kept as a fallback if the log, compacted to `base`, still continues from it.
+    /// Snapshots above `passed` are kept because they may still be installed.
     pub(super) fn drop_unneeded(&mut self, told: LogIndex, base: LogIndex, passed: LogIndex) {
         let mut rest = self.known.partition_point(|known| known.meta.index() <= told);
         let garbage = &mut self.garbage;
         self.known.retain(|known| {
-            // How many of those there are from this one on.
+            // The number of snapshots up to `told`, counting from this one.
             let left = rest;
             rest = rest.saturating_sub(1);
             let index = known.meta.index();
@@ -44,7 +46,7 @@ impl Snapshots {
         });
     }
 
-    /// Nobody needs the file, unless it holds one that is known.
+    /// Marks `file` as garbage, unless it belongs to a recorded snapshot.
     pub(super) fn discard(&mut self, file: SnapshotFile) {
         let known = self.known.iter().any(|snapshot| snapshot.file() == Some(file));
         if !known && !self.garbage.contains(&file) {

@@ -1,25 +1,24 @@
-//! What reached a node, in its order: the list that replays it.
+//! The events from which a node can be replayed.
 //!
-//! A node knows no clock, disk or network. What it becomes is decided by what it is told, when, and by
-//! how often it is polled in between, since a poll of an empty outbox settles. Whoever keeps that can
-//! bring a copy of the node to the same state later, elsewhere. A driver that has the node itself
-//! keeps the list by itself; for one that has the half of a replica the half does:
-//! [`ProtocolHalf::record`](crate::rsm::ProtocolHalf::record).
+//! A node's state is determined by its inputs, their times, and the polls between them, because a
+//! poll of an empty outbox builds outputs. Replaying that sequence on a copy of the node reproduces
+//! the same state. A driver that owns the node records the sequence itself, and one that uses a
+//! replica calls [`ProtocolHalf::record`](crate::rsm::ProtocolHalf::record).
 
 use crate::{input::Input, message::Message, types::Instant};
 
-/// Something that reached a node.
+/// One recorded interaction with a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Happened {
-    /// It was told this, at this time.
+    /// The node was stepped at this time with this input.
     Step(Instant, Input),
-    /// It was polled so many times, the last one included that had no work.
+    /// The node was polled this many times in a row, including a final poll that returned `None`.
     Polls(u64),
 }
 
 impl Happened {
-    /// About how much memory it holds on to.
+    /// Returns the approximate memory that this event keeps alive, in bytes.
     #[must_use]
     pub fn len_bytes(&self) -> u64 {
         let payload = match self {

@@ -1,8 +1,8 @@
-//! Transfers: all snapshots on their way from and to one node, in chunks.
+//! Management of all chunked snapshot transfers to and from one node (thesis §5.1).
 //!
-//! Which transfers there are, what ends them, which file holds what a peer is sent: that is the same
-//! for every driver that uses [`crate::chunk`]. What is left to it is to carry messages and to read
-//! and write files. Thesis §5.1.
+//! This module starts and ends the senders and the receiver of [`crate::chunk`], and maps their
+//! reads and writes to the journal's snapshot files. The driver only carries messages and performs
+//! the file I/O.
 
 use alloc::{boxed::Box, vec::Vec};
 use core::mem::replace;
@@ -21,63 +21,69 @@ use crate::{
     types::{BootId, Instant, LogIndex, NodeId, Origin, StageId, Term},
 };
 
-/// What the transfers ask for.
+/// Work that [`Transfers`] asks the driver to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum TransferOutput {
-    /// Send this to the transfers of another node; it may get lost.
+    /// Send a message to another node, which passes it to [`Transfers::receive`]. It may be
+    /// dropped.
     Send {
-        /// To whom.
+        /// The node to send the message to.
         to: NodeId,
-        /// What.
+        /// The message to send.
         message: ChunkMessage,
     },
-    /// Do something with a file, one after the other, and report it.
+    /// Perform this file operation after all earlier ones, and pass the result to
+    /// [`Transfers::report`].
     File(FileWork),
-    /// Tell the node how a transfer to a peer ended.
+    /// Pass this input, the result of an outgoing transfer, to the node.
     Tell(Input),
-    /// Tell the node [`Input::SnapshotReceived`]. If it refuses, [`Journal::discard`] the stage.
+    /// Pass this snapshot to the node as [`Input::SnapshotReceived`]. If the node rejects it,
+    /// discard its stored data with [`Journal::discard`].
     Received(Box<ReceivedSnapshot>),
 }
 
-/// Work with files.
+/// A file operation for a snapshot transfer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum FileWork {
-    /// Read a part; then [`FileReport::Read`].
+    /// Read a range of a file, and report [`FileReport::Read`].
     Read {
-        /// For the transfer to this peer.
+        /// The peer that the data is for.
         to: NodeId,
-        /// Which file.
+        /// The file to read.
         file: SnapshotFile,
-        /// Where the part begins.
+        /// The byte offset at which to start.
         offset: u64,
-        /// How long it is.
+        /// The number of bytes to read.
         len: u32,
     },
-    /// Keep this note in the place of the last one, so that a transfer goes on after a restart: see
-    /// [`Partial::resume`]. Nothing is reported.
+    /// Store these bytes in place of the previous note, so that [`Partial::resume`] can continue
+    /// the incoming transfer after a restart. No report is needed.
     Note(Bytes),
-    /// Write a part, and make the file if it is not there; then [`FileReport::Written`].
+    /// Write a range of a file, creating the file if necessary, and report [`FileReport::Written`].
     Write {
-        /// Which file.
+        /// The file to read.
         file: SnapshotFile,
-        /// Where the part begins.
+        /// The byte offset at which to start.
         offset: u64,
-        /// The part.
+        /// The data to write.
         bytes: Bytes,
     },
-    /// Make the file durable; then [`FileReport::Finished`].
+    /// Make the file durable, and report [`FileReport::Finished`].
     Finish(SnapshotFile),
 }
 
 impl FileWork {
-    /// What to report of it. `done` holds what was read, or nothing for other work; it is `None` if the
-    /// work failed.
+    /// Builds the report for this operation, or returns `None` if it needs none.
+    ///
+    /// Pass `Some` with the data for a successful read, `Some` with any bytes for another
+    /// successful operation, and `None` for a failure.
     #[must_use]
     pub fn report(self, done: Option<Bytes>) -> Option<FileReport> {
         Some(match (self, done) {
-            (Self::Note(_), _) => return None, // without it a transfer begins anew after a restart
+            // Losing a note only makes the transfer start over after a restart.
+            (Self::Note(_), _) => return None,
             (Self::Read { to, offset, .. }, bytes) => FileReport::Read { to, offset, bytes },
             (Self::Write { file, .. } | Self::Finish(file), None) => FileReport::Failed(file),
             (Self::Write { file, offset, bytes }, Some(_)) => {
@@ -88,28 +94,31 @@ impl FileWork {
     }
 }
 
-/// What became of it.
+/// The result of a [`FileWork`] operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum FileReport {
-    /// A part was read.
+    /// A read has completed or failed.
     Read {
-        /// For the transfer to this peer.
+        /// The peer that the data is for.
         to: NodeId,
-        /// Where it begins.
+        /// The byte offset of the read.
         offset: u64,
-        /// The part; `None` if the file is gone, as after a newer snapshot.
+        /// The data, or `None` if it could not be read, for example because a newer snapshot
+        /// replaced the file.
         bytes: Option<Bytes>,
     },
-    /// The file is written up to here.
+    /// The file has been written up to this byte offset.
     Written(SnapshotFile, u64),
-    /// It is durable.
+    /// The file is durable.
     Finished(SnapshotFile),
-    /// It cannot be written, or not be made durable.
+    /// The file could not be written or synced.
     Failed(SnapshotFile),
 }
 
-/// All transfers of one node, in one boot.
+/// The incoming and outgoing snapshot transfers of one node during one boot.
+///
+/// # Examples
 ///
 /// ```
 /// use raft_core::{Output, driver::{FileReport, FileWork, TransferOutput, Transfers}, chunk::ChunkOptions};
@@ -123,7 +132,7 @@ pub enum FileReport {
 /// # let mut node = Node::boot(Options::default(), boot, now)?;
 /// let mut transfers =
 ///     Transfers::new(ChunkOptions::default(), (node.id(), boot_id), journal.new_stages()?, None);
-/// // In the loop: tell it what the node wants and what peers say, then do what it asks for.
+/// // In the driver loop, pass in the node's requests and peers' messages, and then poll.
 /// # let output = Output::DiscardSnapshot(StageId(0));
 /// if let Output::SendSnapshot(send) = output {
 ///     transfers.send(now, *send);
@@ -132,7 +141,7 @@ pub enum FileReport {
 ///     transfers.poll(now, (node.origin(), node.term(), node.snapshot_above()), &mut journal)
 /// {
 ///     match output {
-///         TransferOutput::Send { to, message } => { /* into a socket */ }
+///         TransferOutput::Send { to, message } => { /* write to a socket */ }
 ///         TransferOutput::File(work) => { /* then `transfers.report(now, …)` */ }
 ///         TransferOutput::Tell(input) => drop(node.step(now, input)),
 ///         TransferOutput::Received(snapshot) => {
@@ -152,9 +161,9 @@ pub struct Transfers {
     me: NodeId,
     receiver: ChunkReceiver,
     senders: Vec<ChunkSender>,
-    /// What of the node the receiver was last told.
+    /// The node's origin, term and minimum snapshot index as last passed to the receiver.
     known: Option<(Origin, Term, LogIndex)>,
-    /// How often the journal had discarded data by then.
+    /// The journal's discard count at the last poll.
     #[cfg_attr(feature = "serde", serde(default))]
     discards: u64,
     /// The file that each sender reads.
@@ -191,8 +200,8 @@ impl Source {
 }
 
 impl Transfers {
-    /// None yet, at this node in this boot. `stages` is what [`Journal::new_stages`] gives, `part` what
-    /// an earlier boot received of a snapshot.
+    /// Creates the transfer state for node `me` in boot `boot`. `stages` is the result of
+    /// [`Journal::new_stages`], and `part` is a partial snapshot left by an earlier boot.
     #[must_use]
     pub fn new(
         options: ChunkOptions,
@@ -213,16 +222,17 @@ impl Transfers {
         }
     }
 
-    /// When to poll again at the latest.
+    /// Returns the time at which to poll again, or `None` if no timer is running.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let senders = self.senders.iter().filter_map(ChunkSender::deadline);
         senders.chain(self.receiver.deadline()).min()
     }
 
-    /// The node wants a peer to have its newest snapshot ([`crate::Output::SendSnapshot`]).
+    /// Starts the transfer that an [`crate::Output::SendSnapshot`] requests, unless one to that
+    /// peer is already running in the same term.
     pub fn send(&mut self, now: Instant, send: SendSnapshot) {
-        // Asked for again in the same term, a transfer just goes on.
+        // Replace only a transfer from another term. A repeated request continues the existing one.
         self.senders.retain(|sender| sender.to() != send.to || sender.stream().term == send.term);
         if self.senders.iter().all(|sender| sender.to() != send.to) {
             let (to, meta, digest) = (send.to, send.meta.clone(), SnapshotDigest::new());
@@ -232,7 +242,7 @@ impl Transfers {
         }
     }
 
-    /// The transfers of another node said something.
+    /// Processes a transfer message from node `from`.
     pub fn receive(&mut self, now: Instant, from: NodeId, message: ChunkMessage) {
         if message.stream().leader == self.me {
             self.step_sender(now, from, SenderInput::Message(message));
@@ -241,7 +251,7 @@ impl Transfers {
         }
     }
 
-    /// Work with a file was done, or failed.
+    /// Processes the result of a file operation.
     pub fn report(&mut self, now: Instant, report: FileReport) {
         let input = match report {
             FileReport::Read { to, offset, bytes } => {
@@ -276,8 +286,8 @@ impl Transfers {
         }
     }
 
-    /// The next piece of work, as the node and its journal stand now: the node's [`origin`], its term, and
-    /// what a snapshot must be [above] to be of use.
+    /// Returns the next piece of work, if any. Pass the node's current [`origin`], its term, and
+    /// the index that a snapshot must be [above] to be useful.
     ///
     /// [`origin`]: crate::Node::origin
     /// [above]: crate::Node::snapshot_above
@@ -292,7 +302,8 @@ impl Transfers {
         }
         journal.set_sending(self.sources.iter().filter_map(|source| source.file));
         let known = (origin, term, commit);
-        // What the node threw away is said again to be missing, or it would never come again.
+        // Refresh the receiver after a discard too, or it would keep reporting the discarded
+        // snapshot as done.
         let has_discarded = replace(&mut self.discards, journal.discards()) != self.discards;
         if self.known.replace(known) != Some(known) || has_discarded {
             self.receiver.step(now, ReceiverInput::Known { origin, term, commit });
@@ -331,7 +342,8 @@ impl Transfers {
                     SenderOutput::Read { offset, len } => {
                         let source = self.sources.iter().find(|source| source.to == to);
                         let Some(file) = source.and_then(|source| source.file) else {
-                            sender.step(now, SenderInput::ReadFailed); // a newer one took its place
+                            // A newer snapshot has replaced the one being sent.
+                            sender.step(now, SenderInput::ReadFailed);
                             continue;
                         };
                         TransferOutput::File(FileWork::Read { to, file, offset, len })
@@ -350,14 +362,16 @@ impl Transfers {
     }
 }
 
-/// Number and description of a snapshot that comes in.
+/// Encodes the metadata of an incoming snapshot, preceded by the id under which its data is stored.
 fn note(StageId(stage): StageId, meta: &SnapshotMeta) -> Bytes {
     [&stage.to_le_bytes()[..], &meta.encode()].concat().into()
 }
 
 impl Partial {
-    /// What an earlier boot received of a snapshot: from the last [`FileWork::Note`], and the data
-    /// that `read` finds in the file. Tell [`Journal::keep`] of it before [`Journal::found`].
+    /// Restores a partly received snapshot from the last [`FileWork::Note`] and the file contents
+    /// that `read` returns. Returns `None` if either is missing or invalid.
+    ///
+    /// Pass the stage to [`Journal::keep`] before calling [`Journal::found`].
     pub fn resume(note: &[u8], read: impl FnOnce(SnapshotFile) -> Option<Vec<u8>>) -> Option<Self> {
         let (stage, meta) = note.split_first_chunk()?;
         let stage = StageId(u64::from_le_bytes(*stage));
