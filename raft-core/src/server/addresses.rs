@@ -9,11 +9,12 @@ use crate::{
     rsm::Format,
 };
 
-/// Nodes that are called. Nobody can make a server call the whole world.
+/// The maximum size of the address book, so that a peer cannot make the server open unlimited
+/// connections.
 const NODES_MAX: usize = 64;
 
 impl<M: Format, C: Clone> Server<M, C> {
-    /// Takes in where nodes can be reached. What is new is passed on to all.
+    /// Merges the addresses in `news` into the address book, and forwards any changes to all peers.
     ///
     /// `is_listed` returns whether the sender considers a node a member. When the book is full, the
     /// address of a member or of the sender replaces that of a non-member, such as a removed node.
@@ -22,7 +23,8 @@ impl<M: Format, C: Clone> Server<M, C> {
         let members = self.node().configuration_in_force_ref().members();
         let me = self.node().id();
         let is_member = |node: NodeId| node == me || node == from || members.contains(&node);
-        // Others may have told another way to it, and that stands until it moves.
+        // Override a known address only if the node reports that it has moved, because the existing
+        // route may be the one that works from here.
         if let Some(own) = news.get(&from)
             && self.own_addresses.insert(from, own.clone()).is_some_and(|before| before != *own)
         {
@@ -50,7 +52,8 @@ impl<M: Format, C: Clone> Server<M, C> {
         }
     }
 
-    /// Sends the book to all members, which may have had no room for a node before it joined.
+    /// If the address book is full, sends it to all members, which may have had no room for a
+    /// node's address before it joined.
     pub(super) fn share_book_if_full(&mut self) {
         if self.hello.book.len() >= NODES_MAX {
             self.share_book(self.node().configuration_in_force_ref().members());

@@ -1,4 +1,5 @@
-//! Founding: a group begins once all its nodes have told each other the numbers of their disks.
+//! Automatic bootstrap of a group once all its initial nodes have exchanged their disk
+//! incarnations.
 
 use alloc::{
     collections::BTreeMap,
@@ -13,22 +14,26 @@ use crate::{
     rsm::Format,
 };
 
-/// How often a founder says for whom it waits.
+/// The interval between log messages about the nodes that a bootstrap is still waiting for, in
+/// nanoseconds.
 const REPORT_INTERVAL_NS: u64 = 2_000_000_000;
 
-/// A group that is founded once all its nodes have told each other the numbers of their disks.
+/// A bootstrap that is waiting to learn the disk incarnation of every initial node.
 pub(super) struct PendingBootstrap {
     begin: Bootstrap,
     disks: BTreeMap<NodeId, Option<Incarnation>>,
-    /// When to say who is missing.
+    /// When to next log which nodes have not responded.
     pub(super) report_at: Instant,
 }
 
 impl<M: Format, C: Clone> Server<M, C> {
-    /// Founds a group of all nodes in the book, each of which is told to. `begin` is what it begins with;
-    /// its members are filled in here. It is founded once all have said which disks they have, and not at
-    /// all if one of them is at work already. One whose data is lost comes back with another disk: the
-    /// group goes on without its vote, and nothing that it had acknowledged can be forgotten by it.
+    /// Bootstraps a group whose voters are all the nodes in the address book. Call this on each of
+    /// those nodes.
+    ///
+    /// `begin` is the initial state; its configuration is replaced. The bootstrap happens once
+    /// every node has reported its disk incarnation, and is abandoned if a node turns out to be in
+    /// a running group already. A node that later loses its data returns with a different
+    /// incarnation, so it cannot vote as if it had never acknowledged anything.
     pub fn found(&mut self, begin: Bootstrap) {
         let mut disks: BTreeMap<_, _> = self.hello.book.keys().map(|node| (*node, None)).collect();
         let own = self.journal.log().hard_state();
@@ -37,12 +42,14 @@ impl<M: Format, C: Clone> Server<M, C> {
             Some(PendingBootstrap { begin, disks, report_at: Instant(REPORT_INTERVAL_NS) });
     }
 
-    /// In which term a group stands that was founded and never led.
+    /// Returns the term of the group being bootstrapped before its first election, or 0 if no
+    /// bootstrap is pending.
     pub(super) fn bootstrap_term(&self) -> Term {
         self.bootstrap.as_ref().map(|bootstrap| bootstrap.begin.position.term).unwrap_or_default()
     }
 
-    /// Takes in which disks another node knows, while this one belongs to no group.
+    /// Processes the disk incarnations that node `from` reported, while this node belongs to no
+    /// group. `works` is whether that node's group is already running.
     pub(super) fn learn_incarnations(
         &mut self,
         from: NodeId,
@@ -59,7 +66,7 @@ impl<M: Format, C: Clone> Server<M, C> {
             ));
         }
         if is_other_incarnation || is_running {
-            self.bootstrap = None; // the leader brings the data
+            self.bootstrap = None; // The leader will send this node the data.
         } else if let Some(bootstrap) = &mut self.bootstrap
             && let Some(known) = bootstrap.disks.get_mut(&from)
         {
@@ -86,7 +93,8 @@ impl<M: Format, C: Clone> Server<M, C> {
         begin.configuration =
             members.map_err(|_| Halted::Founding(BootstrapError::InvalidConfig(Unfit::Blank)))?;
         match self.replica.bootstrap(now, begin) {
-            // The others may have been faster and have called already: they take it in.
+            // The other nodes may have bootstrapped first and contacted this one, in which case it
+            // joins through them.
             Ok(_) | Err(BootstrapError::NotEmpty(_) | BootstrapError::AlreadyBootstrapped) => {
                 Ok(true)
             }

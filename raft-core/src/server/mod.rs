@@ -1,9 +1,10 @@
-//! A server but for its threads and sockets: a replica with its journal, transfers and clients.
+//! The I/O-free core of a server: a replica together with its journal, snapshot transfers and
+//! client requests.
 //!
-//! What follows from what is the same for every server: an entry is sent when it may be, a client is
-//! answered when the machine has run its command, a snapshot is sent in chunks, a file goes when
-//! nobody needs it, a group is founded when all are there. So it is decided here, and a server of your
-//! own carries [`Todo`]s out and reports [`Fact`]s, on as many threads as it likes.
+//! Most of a server's logic is the same for every application: responding to clients once their
+//! commands are applied, sending snapshots in chunks, deleting obsolete files, and bootstrapping
+//! the group. [`Server`] implements that logic. The embedding program carries out its [`Todo`]s and
+//! reports [`Fact`]s, on any number of threads.
 
 mod addresses;
 mod bootstrap;
@@ -39,7 +40,7 @@ pub use work::{Fact, Figure, FileTask, Folder, Halted, MachineTask, Todo, Who};
 
 /// The file with the newest [`FileWork::Note`](crate::driver::FileWork::Note).
 pub const NOTE_FILE: &str = "incoming";
-/// What a frame adds to a message, at most.
+/// The maximum framing overhead of a message, in bytes.
 const HEADER_BYTES: u32 = 1 << 10;
 /// The minimum time for which a leader that is shutting down waits for a successor.
 const HANDOVER_MIN_NS: u64 = 2_000_000_000;
@@ -56,7 +57,12 @@ fn count(number: &mut u64) {
     *number = number.saturating_add(1);
 }
 
-/// Everything that one boot of a server holds and decides. `C` is a client's connection.
+/// The state and logic of one run of a server, without any I/O. `C` identifies a client connection.
+///
+/// Report events with [`Server::take`] and [`Server::step`], and then carry out each [`Todo`] that
+/// [`Server::poll`] returns.
+///
+/// # Examples
 ///
 /// ```
 /// use raft_core::{Input, driver::{Fact, Folder, MachineTask, Server, Todo, Who}};
@@ -82,25 +88,25 @@ fn count(number: &mut u64) {
 ///     Server::start(Options::default(), 1 << 20, hello, journal, machine, &mut disk)?;
 /// let mut answer = None;
 /// while answer.is_none() {
-///     let now = server.deadline().unwrap_or_default(); // really: wait for it, or for a fact
+///     let now = server.deadline().unwrap_or_default(); // a real server waits for this or an event
 ///     server.step(now, Input::Tick)?;
 ///     let add = Frame::Ask(tag, Request::Write(Write::Run(CounterCommand::Add(5))).into());
 ///     server.take(now, Fact::Said(Who::Client("Ann"), add))?;
 ///     while let Some(todo) = server.poll(now)? {
 ///         match todo {
 ///             Todo::Write(batch) => {
-///                 disk.write(&batch)?; // really: on another thread
+///                 disk.write(&batch)?; // typically on a disk thread
 ///                 server.take(now, Fact::Written(batch))?;
 ///             }
 ///             Todo::Machine(MachineTask::Run(job)) => {
-///                 machine.run(job); // the same
+///                 machine.run(job); // typically on a state machine thread
 ///                 let events = std::iter::from_fn(|| machine.poll()).collect();
 ///                 server.take(now, Fact::Machine(events, machine.report()))?;
 ///             }
 ///             Todo::Answer("Ann", Frame::Answer(_, given)) => {
 ///                 answer = Some(*given).filter(|given| matches!(given, Answer::Written(_)));
 ///             }
-///             _ => {} // messages, snapshots, and what an operator likes to know
+///             _ => {} // messages, snapshots and log lines
 ///         }
 ///     }
 /// }
@@ -116,31 +122,35 @@ pub struct Server<M: Format, C> {
     downloads: Downloads,
     peers: wire::Peers,
     hello: Hello,
-    /// Where each node says that it listens itself.
+    /// The address that each node last reported for itself.
     own_addresses: Book,
-    /// Others do not know yet what this one would say of itself now.
+    /// Whether the greeting has changed since it was last emitted.
     is_hello_stale: bool,
     bootstrap: Option<PendingBootstrap>,
-    /// The snapshot that the machine is being made from.
+    /// The snapshot that is being installed in the state machine.
     loading: Option<Box<SnapshotMeta>>,
     /// The index of a corrupt snapshot that this node is about to replace.
     corrupt_snapshot: Option<LogIndex>,
     todo: VecDeque<Todo<M, C>>,
     counters: Counters,
     is_full: bool,
-    /// When it ends, whoever leads then.
+    /// During a graceful shutdown, the time at which to stop even if this node is still the leader.
     retires_by: Option<Instant>,
 }
 
 impl<M: Format, C: Clone> Server<M, C> {
-    /// Starts a node from its journal and folder, at the instant 0. `hello` says its name and where the
-    /// others are, itself among them. No message to another node is larger than `frame_bytes_max`, and no
-    /// entry than half of it, whatever the options say.
+    /// Starts a server from its journal and data directory, with the node's clock at 0. Returns the
+    /// server and the state machine half of its replica, which may run on another thread.
     ///
-    /// A damaged snapshot is passed over if the one before it and the log hold as much.
+    /// `hello` is the greeting that the server sends to peers, and must list the address of every
+    /// node, including this one. Messages to other nodes are limited to `frame_bytes_max` bytes and
+    /// entries to half of that, regardless of `options`.
+    ///
+    /// If the newest snapshot is corrupt, the previous one is used, provided that the log covers
+    /// the difference.
     ///
     /// # Errors
-    /// The folder's own, or what is wrong with the journal or the newest snapshot.
+    /// Returns an error if `folder` fails, or if the journal or snapshots cannot be booted from.
     pub fn start<F: Folder>(
         mut options: Options,
         frame_bytes_max: u32,
@@ -149,7 +159,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         machine: M,
         folder: &mut F,
     ) -> Result<(Self, MachineHalf<M>), F::Error> {
-        // What an earlier boot received of a snapshot.
+        // Look for a snapshot that an earlier boot received in part.
         let part = match folder.read(NOTE_FILE)? {
             note if note.is_empty() => None,
             note => Partial::resume(&note, |file| {
@@ -171,7 +181,7 @@ impl<M: Format, C: Clone> Server<M, C> {
             let line = format!("snapshot file {file} is missing or corrupt; starting without it");
             todo.push_back(Todo::Say(line));
         };
-        // The number of this boot is durable before anybody hears of it.
+        // Persist the boot id before the node uses it.
         if let Some(batch) = journal.next_batch() {
             folder.write(&batch)?;
             let _no_reports_yet = journal.synced(batch)?;
@@ -209,41 +219,42 @@ impl<M: Format, C: Clone> Server<M, C> {
             retires_by: None,
         };
         server.update_hello();
-        server.is_hello_stale = true; // nobody was told
+        server.is_hello_stale = true; // The first greeting has not been emitted yet.
         Ok((server, machine))
     }
 
-    /// The node.
+    /// Returns the server's Raft node.
     pub const fn node(&self) -> &Node {
         self.replica.node()
     }
 
-    /// The replica's half with the node, for what has no function here. What it has to do is polled here
-    /// alone.
+    /// Returns the part of the replica that owns the Raft node, for requests that `Server` has no
+    /// method for. Do not poll it directly; [`Server::poll`] does that.
     pub const fn replica_mut(&mut self) -> &mut ProtocolHalf<M> {
         &mut self.replica
     }
 
-    /// What is on disk, or soon will be.
+    /// Returns the journal, including changes that are not yet durable.
     pub const fn journal(&self) -> &Journal {
         &self.journal
     }
 
-    /// What it says of itself now.
+    /// Returns the server's current greeting.
     pub const fn hello(&self) -> &Hello {
         &self.hello
     }
 
-    /// The file for a snapshot that comes from elsewhere, as for a founding.
+    /// Allocates a file name for snapshot data from an external source, such as the initial data
+    /// for a bootstrap.
     ///
     /// # Errors
-    /// None once the server is started.
+    /// Never fails on a server that has started.
     pub fn new_file(&mut self) -> Result<SnapshotFile, Mistake> {
         self.journal.new_stage().map(SnapshotFile)
     }
 
-    /// The process is to end: hands the lead over, if this node has it. Go on until it
-    /// [`Server::has_retired`].
+    /// Begins a graceful shutdown by transferring leadership, if this node is the leader. Keep
+    /// running the server until [`Server::has_retired`] returns `true`.
     pub fn retire(&mut self, now: Instant) {
         let elections_ns = self.node().options().election_max_ns.saturating_mul(2);
         self.retires_by.get_or_insert(now.plus(elections_ns.max(HANDOVER_MIN_NS)));
@@ -256,17 +267,19 @@ impl<M: Format, C: Clone> Server<M, C> {
         self.retires_by.is_some_and(|by| by <= now || self.node().role() != Role::Leader)
     }
 
-    /// When to tell of an [`Input::Tick`] if nothing happens before.
+    /// Returns when to next pass [`Input::Tick`] to [`Server::step`] and poll.
     pub fn deadline(&self) -> Option<Instant> {
         let bootstrap = self.bootstrap.iter().map(|bootstrap| bootstrap.report_at);
         let due = self.replica.deadline().into_iter().chain(self.transfers.deadline());
         due.chain(bootstrap).chain(self.retires_by).min()
     }
 
-    /// Tells the node a fact that has no name in [`Fact`].
+    /// Passes an input directly to the node. Use this for inputs that have no [`Fact`], such as
+    /// ticks and capacity reports.
     ///
     /// # Errors
-    /// [`Rejected`]: nothing changed. Most often it came too late.
+    /// Returns [`Rejected`] if the node rejects the input, usually because it is stale. The node is
+    /// unchanged.
     pub fn step(&mut self, now: Instant, input: Input) -> Result<Accepted, Rejected> {
         if let Input::Capacity(capacity) = input {
             self.is_full = capacity != Capacity::All;
@@ -274,11 +287,11 @@ impl<M: Format, C: Clone> Server<M, C> {
         self.replica.step(now, input)
     }
 
-    /// Takes in what has happened. Many facts may come before the next [`Server::poll`]: so a hundred
-    /// writes that arrive together are one write to the disk and one message to each peer.
+    /// Processes an event. Several events may precede one [`Server::poll`], which batches their
+    /// writes and messages.
     ///
     /// # Errors
-    /// [`Halted`].
+    /// Returns [`Halted`] if the server cannot continue.
     pub fn take(&mut self, now: Instant, fact: Fact<M, C>) -> Result<(), Halted> {
         match fact {
             Fact::Said(Who::Node(node), frame) => self.on_peer_frame(now, node, frame),
@@ -337,10 +350,10 @@ impl<M: Format, C: Clone> Server<M, C> {
         }
     }
 
-    /// The next thing to do; `None` until something happens.
+    /// Returns the next task, or `None` if there is none until the next event.
     ///
     /// # Errors
-    /// [`Halted`].
+    /// Returns [`Halted`] if the server cannot continue.
     pub fn poll(&mut self, now: Instant) -> Result<Option<Todo<M, C>>, Halted> {
         loop {
             let position = (self.node().origin(), self.node().term(), self.node().snapshot_above());
@@ -363,13 +376,14 @@ impl<M: Format, C: Clone> Server<M, C> {
                 let why = "the cluster is bootstrapped once all initial members are running";
                 return Ok(Some(Todo::Say(format!("waiting for {missing}: {why}"))));
             } else if !self.bootstrap_if_ready(now)? {
-                // While one is being written, what follows gathers for the next: many writes, one sync.
+                // Emit the journal batch last, so that as many writes as possible share one sync.
                 return Ok(self.journal.next_batch().map(|batch| Todo::Write(Box::new(batch))));
             }
         }
     }
 
-    /// The server ends: whoever still waits gets a last answer. Nothing else is left to do.
+    /// Shuts the node down, and returns a final response for each client that is still waiting.
+    /// Drop the server afterwards.
     pub fn end(&mut self, now: Instant) -> impl Iterator<Item = (C, FrameOf<M>)> + '_ {
         self.step_or_ignore(now, Input::Shutdown);
         while let Some(work) = self.replica.poll() {
@@ -382,7 +396,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         answers.map(|((to, tag), answer)| (to, Frame::Answer(tag, Box::new(answer))))
     }
 
-    /// What it counts, and how it stands.
+    /// Returns the server's current metrics.
     pub fn figures(&self) -> [Figure; 12] {
         let (node, counters) = (self.node(), &self.counters);
         let leads = u64::from(node.role() == Role::Leader);
@@ -435,7 +449,8 @@ impl<M: Format, C: Clone> Server<M, C> {
         .map(|(name, help, grows, value)| Figure { name, help, grows, value })
     }
 
-    /// What the node refuses has changed nothing, and came too late.
+    /// Passes an input to the node and ignores a rejection, which only means that the input was
+    /// stale.
     fn step_or_ignore(&mut self, now: Instant, input: Input) {
         let _too_late = self.replica.step(now, input);
     }
@@ -444,7 +459,8 @@ impl<M: Format, C: Clone> Server<M, C> {
         self.todo.push_back(Todo::Say(line));
     }
 
-    /// Which disk this server knows of a node, its own too; 0 if none.
+    /// Returns the disk incarnation that this server knows for `node`, which may be itself, or 0 if
+    /// unknown.
     fn disk_of(&self, node: NodeId) -> Incarnation {
         let own = self.journal.log().hard_state();
         let known = || self.node().configuration_in_force_ref().incarnation(node);
@@ -471,7 +487,8 @@ impl<M: Format, C: Clone> Server<M, C> {
             Frame::Book(book) => self.learn(from, book, |_| false),
             Frame::Raft(bytes) => match self.peers.decode(bytes) {
                 Ok(decoded) => {
-                    // The core believes who a message is from; the connection knows.
+                    // The node trusts the `from` field, so drop envelopes that do not match the
+                    // connection's peer.
                     for envelope in decoded.into_iter().filter(|envelope| envelope.from == from) {
                         if self.step(now, Input::Receive(Box::new(envelope))).is_err() {
                             count(&mut self.counters.misdirected);
@@ -518,7 +535,7 @@ impl<M: Format, C: Clone> Server<M, C> {
             Some(Event::Output(output)) => return self.on_output(now, output),
             Some(Event::Save(save)) => Todo::File(FileTask::Save(self.new_file()?, save)),
             Some(Event::Load(meta)) => {
-                // If a newer one took its place, that one follows.
+                // If a newer snapshot has replaced this one, its install follows.
                 let Some(stored) = self.journal.snapshot_of(&meta) else { return Ok(()) };
                 let file = stored.file();
                 self.loading = Some(meta.clone());
@@ -548,7 +565,8 @@ impl<M: Format, C: Clone> Server<M, C> {
             Output::ReadEntries(ask) => self.step_or_ignore(now, self.journal.answer(&ask)),
             Output::Send(message) => {
                 let mut bytes = Vec::new();
-                // What cannot be said in an old release's words is as good as lost, which is safe.
+                // Drop a message that the peer's wire version cannot express. That is as safe as
+                // any message loss.
                 if self.peers.encode(&message, &mut bytes).is_ok() {
                     self.todo.push_back(Todo::Send(message.to, Frame::Raft(bytes.into())));
                 }
@@ -564,7 +582,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         Ok(())
     }
 
-    /// Says what an operator likes to know.
+    /// Emits a log line for a change of role, membership or lifecycle.
     fn log_output(&mut self, output: &Output) {
         let me = self.node().id();
         match output {

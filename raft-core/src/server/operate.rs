@@ -1,4 +1,4 @@
-//! What operators ask a server for.
+//! Handling of operator requests to a server.
 
 use alloc::{format, string::ToString};
 
@@ -10,7 +10,7 @@ use crate::{
     rsm::Format,
 };
 
-/// Most bytes of a backup that are read at once for an operator.
+/// The maximum number of snapshot bytes returned for one backup request.
 const PIECE_BYTES_MAX: u32 = 128 << 10;
 
 impl<M: Format, C: Clone> Server<M, C> {
@@ -50,7 +50,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         response
     }
 
-    /// The newest snapshot, if it holds this entry. Otherwise one is begun.
+    /// Returns the newest snapshot if it covers `index`, and otherwise requests a new one.
     fn snapshot(&mut self, now: Instant, index: LogIndex) -> Operated {
         let newest = self.journal.snapshot().filter(|stored| stored.meta.index() >= index);
         if let Some(stored) = newest

@@ -1,4 +1,4 @@
-//! What a server is told, and what it asks for.
+//! The events that a server receives and the tasks that it emits.
 
 use alloc::{boxed::Box, string::String, vec::Vec};
 use core::fmt;
@@ -10,106 +10,115 @@ use crate::{
     rsm::{Event, Format, Job, Report, Save, StartError},
 };
 
-/// Who says something. Your transport must know.
+/// The sender of a frame, as established by the transport.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Who<C> {
     /// Another node.
     Node(NodeId),
-    /// A client or an operator, and how to answer.
+    /// A client or operator, identified by the connection to respond on.
     Client(C),
 }
 
-/// What has happened outside of a [`Server`](super::Server).
+/// An external event, reported to a [`Server`](super::Server).
 #[non_exhaustive]
 pub enum Fact<M: Format, C> {
-    /// A frame has come. What its sender may not say is counted and left out; hang up, as
-    /// [`Frame::is_said_by`](crate::client::protocol::Frame::is_said_by) tells.
+    /// A frame has arrived. Frames that this kind of sender may not send are counted and ignored.
+    /// Use [`Frame::is_said_by`](crate::client::protocol::Frame::is_said_by) to detect them and
+    /// close the connection.
     Said(Who<C>, FrameOf<M>),
-    /// A batch is durable. If it cannot be written, do not try again: [`Server::end`](super::Server::end), and start anew from
-    /// what the disk holds.
+    /// The batch from [`Todo::Write`] is durable. If a batch cannot be written, do not retry: call
+    /// [`Server::end`](super::Server::end) and restart from disk.
     Written(Box<Batch>),
-    /// The machine's half has done what it was told: all that it hands out.
+    /// The state machine has finished its tasks. Contains all the events polled from its
+    /// `MachineHalf`, and its progress report.
     Machine(Vec<Event<M>>, Option<Report>),
-    /// A snapshot of this machine is durable.
+    /// The snapshot from [`FileTask::Save`] is durable in this file.
     Saved(SnapshotFile, Box<Save<M>>),
-    /// It could not be written.
+    /// The snapshot with this id could not be written.
     NotSaved(SnapshotId),
-    /// Work for a transfer was done, or failed.
+    /// File work for a snapshot transfer has completed or failed.
     File(FileReport),
 }
 
-/// What is to be done for a [`Server`](super::Server). Each kind in its order; nothing has to wait for another kind.
+/// A task that a [`Server`](super::Server) asks the embedding program to carry out. Tasks of one
+/// kind must run in order, but different kinds may run concurrently.
 pub enum Todo<M: Format, C> {
-    /// Say this from now on to whoever calls or is called, and keep a connection with each node of its
-    /// book.
+    /// Send this handshake message on all new connections from now on, and keep a connection to
+    /// each node whose address it lists.
     Greet(Hello),
-    /// Send this to a node; it may get lost.
+    /// Send this frame to a node. It may be dropped.
     Send(NodeId, FrameOf<M>),
-    /// Answer a client.
+    /// Send this response to a client.
     Answer(C, FrameOf<M>),
-    /// Make this durable, then [`Fact::Written`].
+    /// Write and sync this journal batch, and then report [`Fact::Written`].
     Write(Box<Batch>),
-    /// Something for the machine's half.
+    /// Run this task on the `MachineHalf`, the part of the replica that owns the state machine.
     Machine(MachineTask<M>),
-    /// Something for the folder.
+    /// Perform this operation in the data directory.
     File(FileTask<M, C>),
-    /// Tell this to whoever runs the server.
+    /// Write this line to the operator's log.
     Say(String),
-    /// What else happened, if you care: changes of role and members, ends of operations.
+    /// An informational event, such as a role change, a membership change or the end of an
+    /// operation. It may be ignored.
     Tell(Event<M>),
 }
 
-/// What the machine's half is to do, in order. Then report all that it hands out by [`Fact::Machine`].
+/// A task for the `MachineHalf`, the part of a replica that owns the state machine. Run tasks in
+/// order, and then report the resulting events with [`Fact::Machine`].
 pub enum MachineTask<M: Format> {
-    /// For [`MachineHalf::run`](crate::rsm::MachineHalf::run).
+    /// Pass this job to [`MachineHalf::run`](crate::rsm::MachineHalf::run).
     Run(Job<M>),
-    /// For [`MachineHalf::install`](crate::rsm::MachineHalf::install), with what the file holds; without a file, with nothing.
+    /// Pass this snapshot to [`MachineHalf::install`](crate::rsm::MachineHalf::install), with the
+    /// contents of the file, or with no data if there is no file.
     Install(Box<SnapshotMeta>, Option<SnapshotFile>),
 }
 
-/// Work with files, to be done in order.
+/// A file operation. Perform these in order.
 pub enum FileTask<M: Format, C> {
-    /// Write the image to this file, and make it durable. Then [`Fact::Saved`].
+    /// Write the snapshot data to this file and make it durable. Then report [`Fact::Saved`] or
+    /// [`Fact::NotSaved`].
     Save(SnapshotFile, Box<Save<M>>),
-    /// For a transfer: [`FileWork::report`] says what to report by [`Fact::File`].
+    /// Perform file work for a snapshot transfer, and pass the result of [`FileWork::report`] back
+    /// in [`Fact::File`].
     Transfer(FileWork),
-    /// Read a piece of a file for an operator, and answer with [`Operated::Piece`](crate::client::protocol::Operated::Piece).
+    /// Read part of a snapshot file for an operator, and respond with
+    /// [`Operated::Piece`](crate::client::protocol::Operated::Piece).
     Piece {
-        /// Who asked, and under which number.
+        /// The connection to respond on, and the request number.
         to: (C, u64),
-        /// Which file.
+        /// The snapshot file to read.
         file: SnapshotFile,
-        /// Where the piece begins.
+        /// The byte offset at which to start.
         offset: u64,
-        /// How long it is.
+        /// The number of bytes to read.
         len: u32,
     },
-    /// Nobody needs the file of this name. It may be gone already.
+    /// Delete the file with this name, if it still exists.
     Remove(String),
 }
 
-/// What a server counts.
+/// One metric of a server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Figure {
-    /// Its name, as monitoring knows it.
+    /// The metric's name for monitoring systems.
     pub name: &'static str,
-    /// What it is.
+    /// A one-line description of the metric.
     pub help: &'static str,
-    /// Whether it only grows.
+    /// Whether the metric is a counter, which only increases, as opposed to a gauge.
     pub grows: bool,
-    /// How much it is.
+    /// The current value.
     pub value: u64,
 }
 
-/// Why a server cannot go on: end it, and start it anew from its disk.
+/// The error returned when a server cannot continue. End it, and restart it from disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Halted {
-    /// The node says so.
+    /// The Raft node has halted.
     Node(HaltReason),
-    /// A task was not done as it should be.
+    /// A task was carried out or reported incorrectly.
     Mistake(Mistake),
-    /// No group can be founded.
+    /// Bootstrapping the group failed.
     Founding(BootstrapError),
 }
 
@@ -131,26 +140,27 @@ impl fmt::Display for Halted {
 
 impl core::error::Error for Halted {}
 
-/// What a [`Server`](super::Server) reads and writes before it runs.
+/// The data directory operations that a [`Server`](super::Server) needs during startup.
 pub trait Folder {
-    /// Takes in what is found wrong with the folder. `Box<dyn Error>` does.
+    /// The error type, which must also be able to represent invalid directory contents.
+    /// `Box<dyn Error>` works.
     type Error: From<Mistake> + From<ChooseError> + From<StartError>;
 
-    /// The names of all files.
+    /// Returns the names of all files in the directory.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// Returns an error if the directory cannot be listed.
     fn names(&mut self) -> Result<Vec<String>, Self::Error>;
 
-    /// What a file holds; nothing if there is none.
+    /// Returns the contents of the file `name`, or an empty vector if it does not exist.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// Returns an error if the file exists but cannot be read.
     fn read(&mut self, name: &str) -> Result<Vec<u8>, Self::Error>;
 
-    /// Makes the journal's first batch durable.
+    /// Writes and syncs the journal's first batch.
     ///
     /// # Errors
-    /// It is not.
+    /// Returns an error if the batch could not be made durable.
     fn write(&mut self, batch: &Batch) -> Result<(), Self::Error>;
 }
