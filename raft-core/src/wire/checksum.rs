@@ -1,20 +1,20 @@
-//! The checksum of frames and records.
+//! The 64-bit checksum of frames and records.
 //!
-//! Eight bytes at a time go through a step that can be undone, in four lanes that
-//! do not wait for each other. Because every step can be undone, damage inside one aligned group
-//! of eight bytes always changes the sum; any other damage does but for one case in 2^64.
+//! The input is mixed eight bytes at a time into four independent lanes. Each step is invertible,
+//! so corruption within one aligned eight-byte word always changes the checksum. Other corruption
+//! goes undetected with a probability of about 2^-64.
 
 const FIRST: u64 = 0x9e37_79b9_7f4a_7c15;
 const SECOND: u64 = 0xd1b5_4a32_d192_ed03;
 
-/// One step. For a fixed `state` another `word` gives another result, and the other way round.
+/// Mixes `word` into `state`. The function is a bijection in each argument when the other is fixed.
 #[inline]
 const fn step(state: u64, word: u64) -> u64 {
     let mixed = (state ^ word).wrapping_mul(FIRST);
     (mixed ^ (mixed >> 32)).wrapping_mul(SECOND)
 }
 
-/// The sum of two words (of a header) and of `bytes`, whose length counts too.
+/// Returns the checksum of two header words and of `bytes`, including their length.
 pub(crate) fn checksum(head: [u64; 2], bytes: &[u8]) -> u64 {
     let [first, second] = head;
     let seed = step(step(step(0, first), second), bytes.len() as u64);
@@ -60,7 +60,7 @@ mod tests {
         assert_eq!(sums, VECTORS, "{sums:016x?}");
     }
 
-    /// Computed by a second program from docs/WIRE.md.
+    /// Test vectors computed by an independent implementation of `docs/WIRE.md`.
     const VECTORS: [u64; 4] = [
         0x723a_0e39_8df7_9d0e,
         0xe61f_f060_0623_1760,

@@ -1,7 +1,7 @@
-//! What the two sides of a snapshot transfer say, as records.
+//! The encoding of snapshot transfer messages.
 //!
-//! A transfer has a channel of its own, so its messages are no envelopes: each is a
-//! record like those of a store, with its length and checksum in front.
+//! These messages travel without an envelope. Each is encoded as a record, like those on disk, with
+//! a length and a checksum in front.
 
 use alloc::vec::Vec;
 
@@ -40,7 +40,7 @@ choice!(ChunkMessage {
     5 => Refuse { stream, why },
 });
 
-/// A piece of a snapshot; it fills nearly all of its record and stays a part of it.
+/// Decodes chunk data without copying, because it makes up almost all of its record.
 impl Part for Bytes {
     fn put(&self, out: &mut Vec<u8>) {
         put_bytes(out, self);
@@ -59,7 +59,7 @@ fields!(Chunk {
 });
 
 impl ChunkMessage {
-    /// The bytes for the channel of the transfer.
+    /// Encodes the message as a checksummed record.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::new();
@@ -67,10 +67,12 @@ impl ChunkMessage {
         out.into()
     }
 
-    /// Reads what [`ChunkMessage::encode`] wrote. The data of a chunk shares `bytes`.
+    /// Decodes a message written by [`ChunkMessage::encode`]. Chunk data shares the memory of
+    /// `bytes`.
     ///
     /// # Errors
-    /// [`RecordError`] names what is wrong and where; what was said is as good as lost.
+    /// Returns a [`RecordError`] if the record is truncated, corrupt or malformed. Treat the
+    /// message as lost.
     pub fn decode(bytes: Bytes) -> Result<Self, RecordError> {
         get_record::<Chunk>(CHUNK, "ChunkMessage", bytes).map(|chunk| chunk.message)
     }

@@ -1,9 +1,9 @@
-//! From a frame to envelopes.
+//! Decoding of frames into envelopes.
 //!
-//! First the frame is judged, then its parts. Every count is held against the bytes
-//! that are left before anything is allocated for it, so the worst frame costs a small multiple of
-//! its own length. What is accepted has exactly one spelling in its version; only a sender of a
-//! newer release may have said more than we understand, at the end of a message.
+//! The frame's length and checksum are verified before its contents are parsed. Every count is
+//! checked against the remaining bytes before allocating, so memory use is at most a small multiple
+//! of the frame's size. Each message has exactly one valid encoding per version, except that a
+//! newer release may append fields, which are ignored.
 
 use alloc::vec::Vec;
 
@@ -22,14 +22,17 @@ use crate::{
     wire::version::{NotInVersion, VERSION_MAX},
 };
 
-/// What is taken from a peer.
+/// The size limits for incoming frames. Use the same limits on all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Limits {
-    /// Most bytes of a frame behind its header. Must hold the largest legal append: the longer of
-    /// `Options::append_bytes_max` and `entry_bytes_max`, and some bytes for each entry.
+    /// The maximum size of a frame's body in bytes. Default: 64 MiB.
+    ///
+    /// This bounds the memory that a peer can make the receiver allocate. It must fit the largest
+    /// append, which is the greater of `Options::append_bytes_max` and `Options::entry_bytes_max`
+    /// plus a few bytes per entry, or replication stalls.
     pub body_bytes_max: u32,
-    /// Most envelopes of one frame.
+    /// The maximum number of envelopes in one frame. Default: 4,096.
     pub envelopes_max: u32,
 }
 
@@ -39,17 +42,17 @@ impl Default for Limits {
     }
 }
 
-/// What a frame means.
+/// The contents of a decoded frame. Iterate over it to get all its envelopes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Decoded {
-    /// The version it was in.
+    /// The wire version in which the frame was encoded.
     pub version: u8,
-    /// The newest version its sender reads.
+    /// The highest wire version that the sender can decode.
     pub speaks: u8,
-    /// Its envelope; the first, if it held several.
+    /// The frame's first envelope.
     pub envelope: Envelope,
-    /// The others.
+    /// The remaining envelopes, if the frame is a batch.
     pub rest: Vec<Envelope>,
 }
 
@@ -62,26 +65,28 @@ impl IntoIterator for Decoded {
     }
 }
 
-/// Length, kind and the nine numbers of an envelope take at least this much.
+/// The minimum encoded size of an envelope: its length, its kind and nine integers.
 const ENVELOPE_BYTES_MIN: u64 = 14;
 
-/// Reads one whole frame, in any version up to [`VERSION_MAX`] and within [`Limits::default`].
+/// Decodes one complete frame of any version up to [`VERSION_MAX`], using [`Limits::default`].
 ///
 /// # Errors
-/// [`DecodeError`] names what is wrong and where.
+/// Returns a [`DecodeError`] if the frame is incomplete, too large, corrupt, malformed or of an
+/// unsupported version.
 pub fn decode(frame: Bytes) -> Result<Decoded, DecodeError> {
     decode_as(frame, VERSION_MAX, &Limits::default())
 }
 
-/// Reads one whole frame within `limits`.
+/// Decodes one complete frame of any supported version, using the given `limits`.
 ///
 /// # Errors
-/// [`DecodeError`] names what is wrong and where.
+/// Returns a [`DecodeError`] if the frame is incomplete, too large, corrupt, malformed or of an
+/// unsupported version.
 pub fn decode_within(frame: Bytes, limits: &Limits) -> Result<Decoded, DecodeError> {
     decode_as(frame, VERSION_MAX, limits)
 }
 
-/// Reads one whole frame as a node that reads up to `own_max`.
+/// Decodes one complete frame, accepting wire versions up to `own_max`.
 pub(crate) fn decode_as(
     frame: Bytes,
     own_max: u8,
@@ -137,7 +142,8 @@ fn envelope(cursor: &mut Cursor, version: u8, speaks: u8) -> Result<Envelope, De
     };
     let message = message?;
     message::expressible(&message, version)?;
-    // Later versions add at the end; whoever speaks none of them has nothing to add.
+    // Trailing bytes are allowed only from a sender with a newer version, which may have appended
+    // fields.
     if !cursor.is_empty() && speaks <= VERSION_MAX {
         let (at, fault) = (cursor.at(), CursorError::Trailing);
         return Err(DecodeError::Field { part: "Envelope.length", at, fault });

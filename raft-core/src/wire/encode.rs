@@ -1,8 +1,8 @@
-//! From envelopes to a frame.
+//! Encoding of envelopes into frames.
 //!
-//! The frame is written in place behind whatever the buffer holds: room for the
-//! header, then each envelope with its length in front, then the header is filled in. If anything
-//! cannot be said, the buffer is as it was.
+//! A frame is appended to the caller's buffer in place: space for the header, then each
+//! length-prefixed envelope, and finally the header is filled in. On an error, the buffer is
+//! restored.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -20,7 +20,7 @@ use crate::{
     wire::version::{NotInVersion, VERSION_MAX, VERSION_MIN},
 };
 
-/// What stands in front of every message.
+/// The envelope fields that precede every message on the wire.
 pub(crate) struct Head {
     pub(crate) kind: u8,
     pub(crate) cluster: ClusterId,
@@ -45,25 +45,28 @@ fields!(Head {
     term;
 });
 
-/// Why an envelope has no bytes. The buffer is as it was.
+/// The error returned when an envelope cannot be encoded. The output buffer is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum EncodeError {
-    /// The version cannot say it; see [`NotInVersion`] for why leaving it unsent is safe.
+    /// The wire version cannot express the message. [`NotInVersion`] explains why dropping it is
+    /// safe.
     NotInVersion(NotInVersion),
-    /// This release does not write the version, or the sender claims to read less than it writes.
+    /// This release does not support the requested version, or that version is above `speaks`.
     Version {
-        /// The version.
+        /// The requested wire version.
         version: u8,
-        /// What the sender is to claim to read.
+        /// The highest version that the sender was to advertise as readable.
         speaks: u8,
     },
-    /// Nobody would read the frame. It holds less than 4 GiB and a message at most [`ENTRIES_MAX`]
-    /// entries, and what its receiver takes is bounded by [`Limits`]. In a batch: finish it and begin
-    /// another. Alone: lower `Options::append_bytes_max`, `append_entries_max` or `entry_bytes_max`.
+    /// The frame would exceed 4 GiB, [`ENTRIES_MAX`] entries in one message, or the receiver's
+    /// [`Limits`].
+    ///
+    /// If the batch already has envelopes, finish it and start another. For a single message, lower
+    /// `Options::append_bytes_max`, `append_entries_max` or `entry_bytes_max`.
     TooLarge,
-    /// A batch ends without an envelope.
+    /// The batch was finished without any envelopes.
     Empty,
 }
 
@@ -97,20 +100,23 @@ impl From<NotInVersion> for EncodeError {
     }
 }
 
-/// Appends to `out` one frame with one envelope, in `version`, from a sender that reads up to
-/// [`VERSION_MAX`]. [`super::Peers::encode`] also knows which version to speak.
+/// Appends a frame with one envelope to `out`, encoded in `version` and advertising support up to
+/// [`VERSION_MAX`]. Use [`super::Peers::encode`] to choose the version automatically.
 ///
 /// # Errors
-/// [`EncodeError`]; `out` is as it was.
+/// Returns an [`EncodeError`] if the version is unsupported or cannot express the message, or if
+/// the message is too large. `out` is unchanged.
 pub fn encode(envelope: &Envelope, version: u8, out: &mut Vec<u8>) -> Result<(), EncodeError> {
     let mut batch = Batch::begin(version, VERSION_MAX, out)?;
     batch.push(envelope)?;
     batch.finish()
 }
 
-/// A frame in the making, for several envelopes between two nodes: as many as its receiver takes with
-/// [`Limits`] as they come, or with those of [`super::Peers::with_limits`], which both ends should
-/// share. Without [`Batch::finish`] the buffer is as it was.
+/// A builder for a frame that carries several envelopes from one node to another.
+///
+/// The frame is kept within the default [`Limits`], or within those set by
+/// [`super::Peers::with_limits`], which both nodes should share. Dropping the batch without calling
+/// [`Batch::finish`] restores the buffer.
 #[derive(Debug)]
 pub struct Batch<'a> {
     out: &'a mut Vec<u8>,
@@ -120,17 +126,18 @@ pub struct Batch<'a> {
     envelopes: u32,
     finished: bool,
     limits: Limits,
-    /// Most bytes of a message that has the frame for itself.
+    /// The maximum body size if the frame has a single message.
     alone_bytes_max: u32,
-    /// Whether the first envelope may choose a newer version.
+    /// Whether the first envelope determines the frame's version.
     adapts: bool,
 }
 
 impl<'a> Batch<'a> {
-    /// Begins behind what `out` holds, in `version`, from a sender that reads up to `speaks`.
+    /// Starts a frame at the end of `out`, encoded in `version` and advertising support for
+    /// versions up to `speaks`.
     ///
     /// # Errors
-    /// [`EncodeError::Version`] if this release cannot write that.
+    /// Returns [`EncodeError::Version`] if `version` is unsupported or above `speaks`.
     pub fn begin(version: u8, speaks: u8, out: &'a mut Vec<u8>) -> Result<Self, EncodeError> {
         if version > VERSION_MAX || version > speaks {
             return Err(EncodeError::Version { version, speaks });
@@ -152,24 +159,25 @@ impl<'a> Batch<'a> {
         })
     }
 
-    /// The same for a receiver that takes no more than `limits`.
+    /// Keeps the frame within a receiver's `limits`.
     pub(crate) const fn within(mut self, limits: Limits) -> Self {
         self.alone_bytes_max = limits.body_bytes_max;
         self.limits = limits;
         self
     }
 
-    /// The same for a receiver of which nothing is known: the oldest version that says all of the first
-    /// envelope is spoken, so that nobody misses what it would have understood.
+    /// Sets whether to use the oldest version that fully expresses the first envelope, as is needed
+    /// for a receiver whose version is unknown.
     pub(crate) const fn adapting(mut self, adapts: bool) -> Self {
         self.adapts = adapts;
         self
     }
 
-    /// Adds one envelope.
+    /// Adds an envelope to the frame.
     ///
     /// # Errors
-    /// [`EncodeError`]; the batch is as it was and may go on.
+    /// Returns an [`EncodeError`] if the frame's version cannot express the message or the frame
+    /// would be too large. The batch is unchanged and remains usable.
     pub fn push(&mut self, envelope: &Envelope) -> Result<(), EncodeError> {
         if self.adapts && self.envelopes == 0 {
             let whole = |version: &u8| {
@@ -206,16 +214,16 @@ impl<'a> Batch<'a> {
         Ok(())
     }
 
-    /// Bytes behind the header so far.
+    /// Returns the current size of the frame's body in bytes.
     #[must_use]
     pub fn body_bytes(&self) -> usize {
         self.out.len().saturating_sub(self.start).saturating_sub(HEADER_BYTES)
     }
 
-    /// Fills in the header: the frame is complete.
+    /// Completes the frame by writing its header and checksum.
     ///
     /// # Errors
-    /// [`EncodeError::Empty`] if there is nothing in it; the buffer is as it was.
+    /// Returns [`EncodeError::Empty`] if no envelope was added. The buffer is restored.
     pub fn finish(mut self) -> Result<(), EncodeError> {
         if self.envelopes == 0 {
             return Err(EncodeError::Empty);
@@ -231,7 +239,7 @@ impl<'a> Batch<'a> {
             version: self.version,
             speaks: self.speaks,
             flags: Flags::default(),
-            // `push` lets no body outgrow it.
+            // `push` guarantees that the body size fits in a `u32`.
             body_bytes: u32::try_from(self.body_bytes()).unwrap_or(u32::MAX),
             envelopes: self.envelopes,
         }
@@ -260,14 +268,14 @@ const fn head(envelope: &Envelope) -> Head {
     }
 }
 
-/// Names of fields, each with its bytes, in the order of the wire.
+/// The name and encoded bytes of each field of a message, in wire order.
 pub type Explained = Vec<(&'static str, Vec<u8>)>;
 
-/// The fields of `envelope` in `version`: what stands behind the header and the envelope's length.
-/// For documents and debugging.
+/// Returns the name and encoding of each field of `envelope` in `version`, for documentation and
+/// debugging. The frame header and the length prefix are not included.
 ///
 /// # Errors
-/// [`EncodeError`] as [`encode`].
+/// Returns an [`EncodeError`] if `version` cannot express the message.
 pub fn explain(envelope: &Envelope, version: u8) -> Result<Explained, EncodeError> {
     message::expressible(&envelope.message, version)?;
     let mut out = Vec::new();

@@ -1,9 +1,8 @@
-//! Entries on the wire: first what is said of each, then all payloads in one piece.
+//! The wire encoding of log entries: all entry headers, followed by all payloads.
 //!
-//! Term and index are the run's, stamps grow slowly and are told by how much, so an
-//! entry costs four to six bytes beside its payload. The payloads stand together: the receiver
-//! copies them once and every entry takes a slice, which is one allocation for a thousand entries
-//! and lets go of the buffer the network read into.
+//! Terms and indexes are stored per run and timestamps as deltas, so an entry's overhead is
+//! typically four to six bytes. Because the payloads are contiguous, the receiver can copy them
+//! with one allocation and give each entry a slice, which releases the network buffer.
 
 use alloc::vec::Vec;
 
@@ -16,11 +15,12 @@ use crate::{
     types::{LogIndex, LogPosition, Term},
 };
 
-/// Most entries of one message.
+/// The maximum number of entries in one message.
 pub const ENTRIES_MAX: usize = 1 << 20;
-/// Kind, stamp, label and length take at least a byte each.
+/// The minimum size of an entry header: one byte each for the kind, timestamp, label and length.
 const ENTRY_BYTES_MIN: usize = 4;
-/// A payload that fills at least this part of its buffer may keep the buffer alive.
+/// A payload may share its buffer instead of being copied if it is at least the buffer's size
+/// divided by this number.
 const KEEPS_ALIVE: usize = 4;
 
 impl Part for Entries {
@@ -34,7 +34,8 @@ impl Part for Entries {
         let (mut term, mut stamp) = (0, 0);
         let mut runs = self.runs();
         while let Some(head) = runs.first() {
-            // Where a chunk ended at the sender is nobody else's business.
+            // Merge adjacent batches of entries with the same term, so that the encoding does not
+            // depend on the sender's batching.
             let same = runs.iter().take_while(|run| run.term() == head.term()).count();
             let (group, rest) = runs.split_at_checked(same).unwrap_or((runs, &[]));
             runs = rest;
@@ -53,7 +54,7 @@ impl Part for Entries {
         for entry in self.runs().iter().flat_map(Run::as_slice) {
             out.extend_from_slice(&entry.payload);
         }
-        // Lengths that do not fit are found when the whole body is measured.
+        // An overflow here is detected when the whole body's size is checked.
         let length = |from: usize, to: usize| {
             u32::try_from(to.saturating_sub(from)).unwrap_or(u32::MAX).to_le_bytes()
         };
@@ -92,8 +93,8 @@ impl Part for Entries {
     }
 }
 
-/// Reads the heads, which are all that `cursor` has left, and gives each entry its payload.
-/// A payload that is shorter than `shared_min` gets its own allocation.
+/// Decodes `count` entry headers from the rest of `cursor`, and attaches each entry's part of
+/// `payloads`. A payload that is shorter than `shared_min` gets its own allocation.
 fn read(
     cursor: &mut Cursor,
     count: usize,
@@ -235,7 +236,8 @@ mod tests {
     #[test]
     fn nothing_but_entries_without_a_hole_has_a_spelling() {
         let good = bytes(&entries(&[(2, 1), (3, 1)], 2));
-        // count, lengths, first index, then (term, count, kind, stamp (2), label, len) twice.
+        // The layout is count, lengths and first index, and then twice: term, count, kind,
+        // timestamp (2 bytes), label and length.
         assert_eq!(good.len(), 1 + 8 + 1 + 7 + 7 + 4);
         let spoilt = |at: usize, byte: u8| {
             let mut bytes = good.clone();

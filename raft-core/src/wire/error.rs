@@ -1,55 +1,54 @@
-//! Why bytes are no message.
+//! Errors from decoding frames.
 //!
-//! Whoever reads the error should know which bytes to look at and whose mistake it
-//! was, so it names the layer, the field and the offset.
+//! Each error names the layer that failed and, where possible, the field and the byte offset.
 
 use core::fmt;
 
 use super::{frame::FrameError, part::PartError};
 use crate::{base::cursor::CursorError, wire::version::NotInVersion};
 
-/// Why bytes are no message. Nothing of them was believed; the sender sends again whatever still
-/// matters.
+/// The error returned when a frame cannot be decoded. Discard the whole frame; Raft retransmits as
+/// needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// They are no frame.
+    /// The framing or the checksum is invalid.
     Frame(FrameError),
-    /// The frame is whole and in a version that this node does not read. The sender's next frame
-    /// will not be, once it has heard from this node.
+    /// The frame is intact, but has a wire version that this node cannot decode. The sender
+    /// switches to a supported version once it receives a frame from this node.
     Version {
-        /// The version.
+        /// The frame's version.
         found: u8,
-        /// The newest its sender reads.
+        /// The highest version that the sender can decode.
         speaks: u8,
     },
-    /// The frame carries flags that this release does not understand.
+    /// The frame has flags that this release does not support.
     Flags {
-        /// Those.
+        /// The unsupported flag bits.
         unknown: u16,
     },
-    /// A message of a kind that no version known here has.
+    /// The frame contains a message kind that this release does not know.
     UnknownMessage {
-        /// Its number.
+        /// The numeric message kind.
         kind: u8,
-        /// Offset in the frame.
+        /// The byte offset in the frame.
         at: usize,
     },
-    /// The frame holds what its own version does not have.
+    /// The frame contains something that its own wire version does not allow.
     NotInVersion(NotInVersion),
-    /// A field has no meaning.
+    /// A field is malformed.
     Field {
-        /// The message and its field.
+        /// The names of the message and the field.
         part: &'static str,
-        /// Offset in the frame.
+        /// The byte offset in the frame.
         at: usize,
-        /// What is wrong with it.
+        /// The defect in the field.
         fault: CursorError,
     },
 }
 
 impl DecodeError {
-    /// What a counter of refusals tells apart.
+    /// Returns the category of this error, for counters.
     #[must_use]
     pub const fn refusal(&self) -> Refusal {
         match self {
@@ -63,8 +62,8 @@ impl DecodeError {
         }
     }
 
-    /// Whether the length in the header cannot be trusted either, so that whoever reads frames
-    /// from a stream no longer knows where the next one begins.
+    /// Returns whether the frame's length cannot be trusted, so that a reader of a byte stream
+    /// cannot find the next frame and must close the connection.
     #[must_use]
     pub const fn loses_the_stream(&self) -> bool {
         matches!(self, Self::Frame(_))
@@ -128,29 +127,29 @@ impl From<NotInVersion> for DecodeError {
     }
 }
 
-/// The reasons a frame is refused for, as counters tell them apart.
+/// The categories of [`DecodeError`], for counting rejected frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Refusal {
-    /// No frame, not a whole one, or too long.
+    /// The frame was malformed, incomplete or too long.
     Frame,
-    /// Damaged on the way.
+    /// The frame's checksum did not match.
     Checksum,
-    /// A version not spoken here.
+    /// The frame had an unsupported version.
     Version,
-    /// Flags not understood here.
+    /// The frame had unsupported flags.
     Flags,
-    /// A message kind not known here.
+    /// The frame contained an unknown message kind.
     UnknownMessage,
-    /// Something the frame's version does not have.
+    /// The frame contained something that its version does not allow.
     NotInVersion,
-    /// A field without meaning.
+    /// The frame contained a malformed field.
     Field,
 }
 
 impl Refusal {
-    /// All of them.
+    /// All categories.
     pub const ALL: [Self; 7] = [
         Self::Frame,
         Self::Checksum,

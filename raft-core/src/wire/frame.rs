@@ -1,88 +1,88 @@
-//! The frame: a header that is the same in every version, and the bytes it vouches for.
+//! The frame format: a fixed header with a checksum, followed by a body.
 //!
-//! Before anything is believed, a frame is whole, within bounds and undamaged. The header says how
-//! long it is, which version the rest is in and which the sender could read; its layout never
-//! changes, so a frame of any future version can be measured, checked and refused by name. Mistakes
-//! seen elsewhere: damage on the way is stored and served as good.
+//! A frame's length and checksum are verified before its body is parsed, so that data corrupted in
+//! transit is never stored or served. The header gives the length, the body's version and the
+//! highest version that the sender can decode. Its layout never changes, so even a frame of a
+//! future version can be delimited, verified and rejected with a clear error.
 
 use alloc::vec::Vec;
 use core::fmt;
 
 use super::checksum::checksum;
 
-/// How every frame begins.
+/// The first four bytes of every frame.
 pub const MAGIC: [u8; 4] = *b"raft";
-/// Bytes of the header.
+/// The size of a frame header in bytes.
 pub const HEADER_BYTES: usize = 24;
 
-/// Flags of the header. Every bit is reserved: 0 in all versions so far, and a frame with an
-/// unknown bit is refused, because the bit may change what the rest means.
+/// The flag bits of a frame header. All bits are currently reserved and must be 0. A frame with an
+/// unknown bit is rejected, because that bit may change the meaning of the body.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Flags(pub u16);
 
 impl Flags {
-    /// Reserved: the sender's groups may fall silent together.
+    /// Reserved for quiescence, in which idle groups stop sending heartbeats.
     pub const QUIESCENCE: Self = Self(1);
-    /// Reserved: quorums for electing and committing differ in size.
+    /// Reserved for flexible quorums, in which election and commit quorums differ in size.
     pub const FLEXIBLE_QUORUMS: Self = Self(1 << 1);
-    /// Reserved: the commit index is told for several groups at once.
+    /// Reserved for sending the commit indexes of several groups together.
     pub const GROUP_COMMIT: Self = Self(1 << 2);
-    /// What this release understands.
+    /// The flags that this release supports.
     pub const KNOWN: Self = Self(0);
 }
 
-/// A frame's header.
+/// The header of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Header {
-    /// The version of the body.
+    /// The wire version of the body.
     pub version: u8,
-    /// The newest version the sender reads; at least `version`.
+    /// The highest wire version that the sender can decode. It is at least `version`.
     pub speaks: u8,
-    /// Flags.
+    /// The flag bits.
     pub flags: Flags,
-    /// Bytes behind the header.
+    /// The size of the body in bytes.
     pub body_bytes: u32,
-    /// Envelopes in the body; at least 1.
+    /// The number of envelopes in the body, at least 1.
     pub envelopes: u32,
 }
 
-/// Why bytes are no frame.
+/// The error returned when bytes are not a valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum FrameError {
-    /// They do not begin like one.
+    /// The bytes do not start with [`MAGIC`].
     Magic,
-    /// They end before the header or the body does.
+    /// The bytes end inside the header or the body.
     Short {
-        /// Bytes there must be.
+        /// The number of bytes required.
         needed: usize,
-        /// Bytes there are.
+        /// The number of bytes given.
         found: usize,
     },
-    /// Something stands behind the frame.
+    /// There are extra bytes after the frame.
     Trailing {
-        /// Bytes of the frame.
+        /// The size of the frame in bytes.
         frame: usize,
-        /// Bytes there are.
+        /// The number of bytes given.
         found: usize,
     },
-    /// The body is longer than the receiver takes.
+    /// The body exceeds the receiver's limit.
     TooLong {
-        /// Bytes of the body.
+        /// The size of the body in bytes.
         body: u32,
-        /// The limit.
+        /// The limit in bytes.
         max: u32,
     },
-    /// The checksum does not fit: damaged on the way.
+    /// The checksum does not match, so the frame is corrupt.
     Checksum,
-    /// The sender writes a version that it says it cannot read.
+    /// The frame's version is higher than the highest version that its sender claims to support.
     Versions {
-        /// What it writes.
+        /// The frame's version.
         version: u8,
-        /// What it reads.
+        /// The highest version that the sender claims to support.
         speaks: u8,
     },
 }
@@ -126,7 +126,7 @@ impl fmt::Display for FrameError {
 impl core::error::Error for FrameError {}
 
 impl Header {
-    /// Reads a header and believes nothing: the checksum is not looked at.
+    /// Parses a header and returns it with its stored checksum, which is not verified.
     fn parse(bytes: &[u8; HEADER_BYTES]) -> Result<(Self, u64), FrameError> {
         let [a, b, c, d, version, speaks, f0, f1, l0, l1, l2, l3, n0, n1, n2, n3, sum @ ..] =
             *bytes;
@@ -143,7 +143,7 @@ impl Header {
         Ok((header, u64::from_le_bytes(sum)))
     }
 
-    /// The first sixteen bytes.
+    /// Returns the header's first 16 bytes, which is everything except the checksum.
     fn head(&self) -> [u8; 16] {
         let [a, b, c, d] = MAGIC;
         let [f0, f1] = self.flags.0.to_le_bytes();
@@ -162,19 +162,22 @@ impl Header {
         checksum(both, body)
     }
 
-    /// Bytes of header and body.
+    /// Returns the total size of the frame in bytes.
     #[must_use]
     pub const fn frame_bytes(&self) -> usize {
         HEADER_BYTES.saturating_add(self.body_bytes as usize)
     }
 }
 
-/// How many bytes the frame at the start of `stream` has, for cutting a stream into frames;
-/// `None` if more bytes must come before it can be said. Look before reading on: a body over
-/// `body_bytes_max` is refused here, before anybody makes room for it.
+/// Returns the total size of the frame at the start of `stream`, or `None` if the header is not
+/// complete yet.
+///
+/// Use this to split a byte stream into frames. Call it before buffering the body, so that a body
+/// above `body_bytes_max` is rejected without allocating memory for it.
 ///
 /// # Errors
-/// [`FrameError::Magic`] or [`FrameError::TooLong`]: the stream is lost, close the connection.
+/// Returns [`FrameError::Magic`] or [`FrameError::TooLong`]. The stream cannot be resynchronized,
+/// so close the connection.
 pub fn frame_bytes(stream: &[u8], body_bytes_max: u32) -> Result<Option<usize>, FrameError> {
     let Some(bytes) = stream.first_chunk() else {
         let seen = stream.iter().zip(MAGIC).all(|(found, wanted)| *found == wanted);
@@ -187,7 +190,7 @@ pub fn frame_bytes(stream: &[u8], body_bytes_max: u32) -> Result<Option<usize>, 
     Ok(Some(header.frame_bytes()))
 }
 
-/// Judges one whole frame: its length, bounds and checksum.
+/// Validates the length, size limit and checksum of one complete frame, and returns its header.
 pub(crate) fn validate_frame(frame: &[u8], body_bytes_max: u32) -> Result<Header, FrameError> {
     let found = frame.len();
     let Some((head, body)) = frame.split_first_chunk() else {
@@ -214,7 +217,7 @@ pub(crate) fn validate_frame(frame: &[u8], body_bytes_max: u32) -> Result<Header
     Ok(header)
 }
 
-/// Writes the header of a frame that begins at `start` of `out`, where its room was left.
+/// Writes `header` and the checksum into the space reserved at offset `start` of `out`.
 pub(crate) fn seal(header: &Header, start: usize, out: &mut [u8]) {
     let Some((room, body)) = out.get_mut(start..).and_then(<[u8]>::split_first_chunk_mut) else {
         return;
@@ -226,8 +229,8 @@ pub(crate) fn seal(header: &Header, start: usize, out: &mut [u8]) {
     }
 }
 
-/// Puts the checksum of a frame right after a change to it, as somebody does who forges frames.
-/// Only for tests of what stands behind the checksum; bytes too short for a frame stay as they are.
+/// Recomputes the checksum of a modified frame, so that tests can exercise the decoder with invalid
+/// contents. Does nothing if `frame` has no valid header.
 pub fn reseal(frame: &mut [u8]) {
     let header = frame.first_chunk().map(Header::parse);
     if let Some(Ok((header, _))) = header {
@@ -235,7 +238,7 @@ pub fn reseal(frame: &mut [u8]) {
     }
 }
 
-/// Leaves room for a header.
+/// Appends a zeroed placeholder for a header.
 pub(crate) fn leave_room(out: &mut Vec<u8>) {
     out.extend_from_slice(&[0; HEADER_BYTES]);
 }

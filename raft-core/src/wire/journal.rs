@@ -1,10 +1,9 @@
-//! The records of a journal: what its file begins with, and the writes that follow.
+//! The record formats of a journal file: a header record, followed by write records.
 //!
-//! A file of records must tell, after a crash, a write that was cut short from one that was damaged
-//! later. So the length of each stands before it twice, which shows how far it goes even if nothing
-//! else is left. A write says up to which number everything was durable before it, and ends with its
-//! own number: it never ends with a byte of 0, and a stretch of zeros that reaches its end was never
-//! written.
+//! After a crash, recovery must distinguish a torn write from later corruption. Each record is
+//! therefore preceded by its length and the complement of that length, which show its extent even
+//! if the rest is missing. Each write record states which earlier records were already durable, and
+//! ends with its own nonzero sequence number, so zeros at its end show that it was never completed.
 
 use alloc::{boxed::Box, vec::Vec};
 
@@ -30,49 +29,50 @@ use crate::{
 const HEAD: u8 = b'j';
 const WRITE: u8 = b'w';
 
-/// The first record of a file.
+/// The first record of a journal file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct JournalHead {
-    /// A number that no other file has.
+    /// The file's unique, pseudo-random id.
     pub(crate) file: u64,
-    /// The boot that wrote it.
+    /// The id of the boot that wrote the file.
     pub(crate) boot: BootId,
-    /// What the disk was born with.
+    /// The disk's initial configuration.
     pub(crate) configuration: Configuration,
     pub(crate) hard_state: HardState,
-    /// Ascending.
+    /// The valid snapshots, in ascending order of index.
     pub(crate) snapshots: Vec<StoredSnapshot>,
-    /// The log goes on above this index.
+    /// The index after which this file's entries start.
     pub(crate) base: LogIndex,
-    /// So many writes follow that belong to what the file begins with.
+    /// The number of following write records that were synced together with this header.
     pub(crate) writes: u64,
 }
 
-/// What one [`Persist`] changes, or a part of it.
+/// The changes of one [`Persist`], or one part of them if they span several records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct JournalWrite {
-    /// Of the file it was written to.
+    /// The id of the file that the record was written to.
     pub(crate) file: u64,
-    /// Durable from now on, and newer than all others.
+    /// A durable snapshot that becomes the newest one.
     pub(crate) snapshot: Option<StoredSnapshot>,
-    /// The log is emptied and goes on above the snapshot.
+    /// Whether to empty the log so that it continues after the snapshot.
     pub(crate) empty_log: bool,
-    /// This index and all above it go.
+    /// The index from which, inclusive, to truncate the log.
     pub(crate) cut: Option<LogIndex>,
     pub(crate) entries: Entries,
     pub(crate) hard_state: Option<HardState>,
-    /// The next record belongs to the same write.
+    /// Whether the next record continues this write.
     pub(crate) more: bool,
-    /// Everything up to this number was durable before this was written. In the first write of a
-    /// segment, it is the number of the previous segment's last write, or 0 if that is unknown.
+    /// All records up to this sequence number were durable before this record was written. In the
+    /// first write of a segment, it is the number of the previous segment's last write, or 0 if
+    /// that is unknown.
     pub(crate) after: u64,
-    /// Counts the writes of a file from 1.
+    /// The record's sequence number within its file, starting at 1.
     pub(crate) number: u64,
 }
 
-/// A record of a journal.
+/// One record of a journal file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum JournalRecord {
     Head(Box<JournalHead>),
@@ -100,7 +100,7 @@ fields!(JournalWrite {
     number;
 });
 
-/// A record inside: its format counts apart from what is around it.
+/// Embeds the hard state as a nested record, so that its format is versioned independently.
 impl Part for HardState {
     fn put(&self, out: &mut Vec<u8>) {
         put_bytes(out, &self.encode());
@@ -147,7 +147,8 @@ impl JournalWrite {
         }
     }
 
-    /// What stands [`BODY_AT`] bytes behind the start of each write to this file.
+    /// Returns the bytes that appear at offset [`BODY_AT`] of every record of the file with this
+    /// id.
     pub(crate) fn mark_of(file: u64) -> Vec<u8> {
         let mut out = Vec::new();
         put_u64(&mut out, file);
@@ -155,29 +156,30 @@ impl JournalWrite {
     }
 }
 
-/// Before each record: its length, and its length with all bits flipped.
+/// The size of the prefix before each record: its length, and the bitwise complement of that
+/// length.
 pub(crate) const FRAME_BYTES: usize = 8;
-/// Where the fields of a record begin, counted from its frame.
+/// The offset of a record's fields from the start of its prefix.
 pub(crate) const BODY_AT: usize = FRAME_BYTES + RECORD_HEADER_BYTES;
-/// Records begin at multiples of this, so that no frame is ever on two sectors.
+/// The alignment of records, which keeps a length prefix from spanning two sectors.
 pub(crate) const ALIGNMENT: usize = 8;
 
-/// Why there is no record to be read.
+/// The reason why a record could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FrameReadError {
-    /// It is not whole. `end` is where it should end, if its frame still says so.
+    /// The record is truncated or corrupt. `end` is its end offset, if the length prefix is intact.
     Broken { end: Option<usize> },
-    /// It is whole, and of a kind or format that is not known here, or without meaning.
+    /// The record is intact, but has an unknown kind or format, or invalid contents.
     Unknown(RecordError),
 }
 
 impl JournalRecord {
-    /// Appends the first record of a file, in its frame.
+    /// Appends a header record with its length prefix.
     pub(crate) fn put_head(head: &JournalHead, out: &mut Vec<u8>) {
         put_framed(HEAD, out, |out| head.put(FORMAT, out));
     }
 
-    /// Appends a write, in its frame.
+    /// Appends a write record with its length prefix.
     pub(crate) fn put_write(write: &JournalWrite, out: &mut Vec<u8>) {
         put_framed(WRITE, out, |out| write.put(FORMAT, out));
     }
@@ -187,8 +189,8 @@ impl JournalRecord {
         file.get(at.saturating_add(FRAME_BYTES)) == Some(&HEAD)
     }
 
-    /// Reads the record whose frame begins at `at`, and says where it ends. What it holds shares
-    /// nothing with `file`.
+    /// Decodes the record whose prefix starts at offset `at`, and returns it with its end offset.
+    /// The record's data is copied out of `file`.
     pub(crate) fn read(file: &[u8], at: usize) -> Result<(Self, usize), FrameReadError> {
         let rest = file.get(at..).unwrap_or_default();
         let Some((frame, rest)) = rest.split_first_chunk::<FRAME_BYTES>() else {
@@ -226,7 +228,7 @@ fn put_framed(tag: u8, out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.extend_from_slice(&[0; FRAME_BYTES]);
     put_record(tag, out, body);
-    // A longer one could not be read back; no value of ours comes near that.
+    // A record above 4 GiB could not be read back, but real records are far smaller.
     let length = out.len().saturating_sub(start).saturating_sub(FRAME_BYTES);
     let length = u32::try_from(length).unwrap_or(u32::MAX);
     let frame = [length.to_le_bytes(), (!length).to_le_bytes()];

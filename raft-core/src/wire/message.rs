@@ -1,8 +1,8 @@
-//! The messages as tables: one line a field, one line a kind.
+//! The wire layout of each message, declared as tables of fields and kinds.
 //!
-//! Numbers of kinds and the order of fields are frozen. What a later version brings
-//! names that version, and what an older peer reads in its place: always the answer that promises
-//! least.
+//! Kind numbers and field order must never change. A field added in a later version names that
+//! version and the default that is used with older peers. That default is always the value that
+//! claims the least.
 
 use alloc::vec::Vec;
 
@@ -44,7 +44,8 @@ fields!(PreVoteReply {
 });
 fields!(RequestVote {
     last;
-    // Without it a campaign does not pass by a voter that hears its leader.
+    // Without this field, voters that have contact with the leader ignore a transfer's vote
+    // request.
     authorised_by since 1 or None;
 });
 fields!(VoteReply {
@@ -60,9 +61,11 @@ fields!(AppendEntries {
 fields!(AppendReply {
     round;
     result;
-    // No promise is no evidence for a lease; a leader never serves by what it was not promised.
+    // The older format has no promise not to elect another leader, so the leader cannot base a
+    // lease on this follower.
     promise_ns since 1 or 0;
-    // Unknown counts as nothing: such a follower is no target of a transfer yet.
+    // An unknown applied index counts as 0, so such a follower may not qualify as a transfer
+    // target.
     applied since 1 or LogIndex::ZERO;
 });
 fields!(TimeoutNow {
@@ -89,21 +92,23 @@ fields!(NotMember {
     configuration_index;
 });
 
-/// `number Kind;` with `since` where an older version has no such message.
+/// Declares the message kinds. Each line is `number Kind;`, with `since N` if wire version `N`
+/// introduced it.
 macro_rules! kinds {
     ($($number:literal $kind:ident $(since $since:literal)?;)*) => {
-        /// Every kind of message: its number, its name and the version that brought it.
+        /// The wire number, name and first wire version of every message kind.
         pub const MESSAGE_KINDS: &[(u8, &str, u8)] =
             &[$(($number, stringify!($kind), 0 $(+ $since)?)),*];
 
-        /// The number of a message's kind.
+        /// Returns the wire number of the message's kind.
         pub(crate) const fn kind(message: &Message) -> u8 {
             match message {
                 $(Message::$kind(_) => $number,)*
             }
         }
 
-        /// The first version that has the kind; `None` for a number that no version has.
+        /// Returns the first wire version that has the message kind, or `None` if the number is
+        /// unknown.
         pub(crate) const fn since(kind: u8) -> Option<u8> {
             match kind {
                 $($number => Some(0 $(+ $since)?),)*
@@ -117,14 +122,14 @@ macro_rules! kinds {
             }
         }
 
-        /// Whether `version` says all of it.
+        /// Returns whether `version` can encode `message` without losing any field's value.
         pub(crate) fn is_whole(message: &Message, version: u8) -> bool {
             match message {
                 $(Message::$kind(said) => said.is_whole(version),)*
             }
         }
 
-        /// `None` for a kind that no version has.
+        /// Decodes a message of the given kind, or returns `None` if the kind is unknown.
         pub(crate) fn get(
             kind: u8,
             version: u8,
@@ -163,7 +168,7 @@ kinds! {
     12 NotMember;
 }
 
-/// Whether `version` has words for all of `message` that must not be left out.
+/// Checks that `version` supports the kind of `message` and the kinds of all its entries.
 pub(crate) fn expressible(message: &Message, version: u8) -> Result<(), NotInVersion> {
     let kind = kind(message);
     if since(kind).is_none_or(|since| version < since) {

@@ -1,11 +1,13 @@
-//! The wire format: bytes for envelopes, and for what a store keeps.
+//! The binary encoding of messages and of disk records.
 //!
-//! Bytes from outside are judged twice: first as a frame (is it whole, bounded,
-//! undamaged, of a version we read), then as meaning (do the parts make a legal message). Nodes of
-//! different releases speak the newest version both read; every frame says what its sender reads.
-//! docs/WIRE.md draws every byte.
+//! Incoming bytes are validated in two stages: first the frame's length, checksum and version, and
+//! then the fields of its messages. Every frame advertises the highest version that its sender can
+//! decode, and two nodes use the highest version that both support, which allows rolling upgrades.
+//! `docs/WIRE.md` specifies every byte.
 //!
-//! # A driver's two calls
+//! # Example
+//!
+//! Most drivers need only [`Peers::encode`] and [`Peers::decode`].
 //!
 //! ```
 //! use raft_core::{Envelope, Message, VoteReply, Options, types::*, wire::Peers};
@@ -20,10 +22,10 @@
 //! let mut peers = Peers::new(Options::default().level);
 //! let mut bytes = Vec::new();
 //! if let Err(unsaid) = peers.encode(&envelope, &mut bytes) {
-//!     eprintln!("not sent: {unsaid}"); // as good as lost, which is safe
+//!     eprintln!("not sent: {unsaid}"); // equivalent to message loss, which is safe
 //! }
 //!
-//! // At node 2, for every frame cut from the stream:
+//! // At node 2, for every frame read from the stream:
 //! let mut peers = Peers::new(Options::default().level);
 //! match peers.decode(bytes.into()) {
 //!     Ok(decoded) => for envelope in decoded { /* Input::Receive(Box::new(envelope)) */ },

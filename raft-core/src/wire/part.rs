@@ -1,8 +1,7 @@
-//! The parts of messages and records, and the tables that put them in order.
+//! Traits and macros that generate the encoders and decoders of messages and records.
 //!
-//! A message is a list of fields, each a number, a flag or a few of them. So its
-//! code is a table: one line a field, in the order of the wire, with the version that brought the
-//! field and what stands in for it where an older version leaves it out.
+//! Each type is declared as a table of its fields in wire order. A field may name the version that
+//! introduced it and a default for older versions.
 
 use alloc::vec::Vec;
 
@@ -14,37 +13,38 @@ use crate::{
     },
 };
 
-/// A value with one spelling in every version.
+/// A value whose encoding is the same in every version.
 pub(crate) trait Part: Sized {
-    /// Appends it.
+    /// Appends the encoding of this value to `out`.
     fn put(&self, out: &mut Vec<u8>);
-    /// Takes it from the front.
+    /// Decodes one value from the front of `cursor`.
     fn get(cursor: &mut Cursor) -> Result<Self, CursorError>;
 }
 
-/// Where in what bytes had no meaning.
+/// A decoding error, with the field and offset at which it occurred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PartError {
-    /// Name of the value and of its field.
+    /// The names of the type and the field.
     pub(crate) part: &'static str,
-    /// Offset from the start of the buffer.
+    /// The byte offset from the start of the buffer.
     pub(crate) at: usize,
     pub(crate) fault: CursorError,
 }
 
-/// A list of parts that grows from version to version.
+/// A struct whose list of encoded fields can grow from version to version.
 pub(crate) trait Fields: Sized {
-    /// Appends what `version` knows of it.
+    /// Appends the fields that exist in `version`.
     fn put(&self, version: u8, out: &mut Vec<u8>);
-    /// Takes what `version` knows; the rest takes its defaults.
+    /// Decodes the fields that exist in `version`, and sets the others to their defaults.
     fn get(version: u8, cursor: &mut Cursor) -> Result<Self, PartError>;
-    /// Whether `version` leaves nothing out but what stands in for it there.
+    /// Returns whether every field that `version` lacks has its default value.
     fn is_whole(&self, version: u8) -> bool;
-    /// Shows each field's name and bytes, in order.
+    /// Calls `visit` with the name and encoding of each field of `version`, in wire order.
     fn each(&self, version: u8, visit: &mut dyn FnMut(&'static str, &[u8]));
 }
 
-/// `Type { field; field; }`: a [`Part`] whose parts stand one after the other.
+/// Implements [`Part`] for a struct by encoding its fields in order. Syntax:
+/// `Type { field; field; }`.
 macro_rules! parts {
     ($name:ty { $($field:ident;)* }) => {
         impl $crate::wire::part::Part for $name {
@@ -62,7 +62,8 @@ macro_rules! parts {
     };
 }
 
-/// `Enum { 0 => Variant { field }, … }`: a tag, then the variant's parts.
+/// Implements [`Part`] for an enum as a tag byte followed by the variant's fields. Syntax:
+/// `Enum { 0 => Variant { field }, … }`.
 macro_rules! choice {
     ($name:ty { $($tag:literal => $variant:ident { $($field:tt)* },)* }) => {
         impl $crate::wire::part::Part for $name {
@@ -84,7 +85,7 @@ macro_rules! choice {
             }
         }
     };
-    // A variant with one unnamed value is written `Variant { .0 }`.
+    // Write a variant with one unnamed field as `Variant { .0 }`.
     (@pattern $value:ident, $variant:ident { .0 }) => { Self::$variant($value) };
     (@pattern $value:ident, $variant:ident { $($field:ident),* }) => { Self::$variant { $($field),* } };
     (@put $out:ident, $value:ident, .0) => { $crate::wire::part::Part::put($value, $out); };
@@ -97,10 +98,10 @@ macro_rules! choice {
     };
 }
 
-/// `Type { field; field since 1 or DEFAULT; }`: [`Fields`], one line a field, in wire order.
+/// Implements [`Fields`] for a struct, with the fields in wire order. Syntax:
+/// `Type { field; field since 1 or DEFAULT; }`.
 ///
-/// A field that a later version brings is added at the end, with what stands in for it where the
-/// other side does not know it.
+/// Add new fields at the end, each with the default to use for older versions.
 macro_rules! fields {
     ($name:ident { $($field:ident $(since $since:literal or $default:expr)?;)* }) => {
         impl $crate::wire::part::Fields for $name {

@@ -1,12 +1,12 @@
-//! Peers: which version two nodes speak to each other.
+//! Negotiation of the wire version with each peer.
 //!
-//! Every frame says the newest version its sender could read. A node speaks to each
-//! peer the newest version that both can read, and until it has heard anything the oldest that says all
-//! of a message.
-//! Whatever goes wrong (a frame from before an upgrade arrives late, a peer went back to an older
-//! release) costs frames that are refused and counted, as if the network had lost them, until the
-//! peer's next frame puts it right. A peer that has gone back may be one that never speaks unasked,
-//! a learner say; so every third frame to a silent peer is in the oldest version.
+//! Every frame advertises the highest version that its sender can decode. A node encodes in
+//! `min(own version, peer's version)`. Until it has received a frame from a peer, it uses the
+//! oldest version that can fully express the message.
+//!
+//! A wrong guess, for example after a peer was downgraded, only causes frames to be rejected like
+//! lost messages until the peer's next frame corrects it. A downgraded peer, such as a learner, may
+//! never send unprompted, so every third frame to an unresponsive peer uses the oldest version.
 
 use alloc::vec::Vec;
 
@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// The versions two nodes share.
+/// The version negotiation state for one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Versions {
@@ -32,15 +32,16 @@ pub struct Versions {
 }
 
 impl Versions {
-    /// A peer that was never heard, seen by a node that reads up to `own_max` (at most
-    /// [`VERSION_MAX`]; more is taken as that).
+    /// Creates the state for a peer whose version is unknown. `own_max` is the highest version that
+    /// this node supports, capped at [`VERSION_MAX`].
     #[must_use]
     pub const fn new(own_max: u8) -> Self {
         let own_max = if own_max > VERSION_MAX { VERSION_MAX } else { own_max };
         Self { own_max, theirs: None }
     }
 
-    /// The version to speak to the peer.
+    /// Returns the version to use for the peer: the highest that both support, or the oldest if the
+    /// peer's is unknown.
     #[must_use]
     pub const fn speak(self) -> u8 {
         match self.theirs {
@@ -50,58 +51,62 @@ impl Versions {
         }
     }
 
-    /// Takes note of the newest version a frame of the peer says it reads. The last word counts,
-    /// downwards too.
+    /// Records the highest version that the peer advertised in a frame. The latest value wins, even
+    /// if it is lower.
     pub const fn learn(&mut self, speaks: u8) {
         self.theirs = Some(speaks);
     }
 }
 
-/// What is known about one peer.
+/// The version state of one peer from which a frame has been received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct PeerVersion {
     peer: NodeId,
-    /// The newest version it said it reads.
+    /// The highest version that the peer advertised.
     speaks: u8,
-    /// Frames begun for it since it was heard.
+    /// The number of frames started for the peer since its last frame arrived.
     unanswered: u32,
 }
 
-/// What each peer speaks, as a plain value; with it a driver encodes and decodes.
+/// Encodes and decodes frames, negotiating the wire version with each peer.
+///
+/// A driver keeps one value for all its connections. See the [module documentation](crate::wire)
+/// for an example.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Peers {
     own_max: u8,
     limits: Limits,
-    /// Ascending.
+    /// The known peers, sorted by id.
     known: Vec<PeerVersion>,
     refused: Vec<u64>,
 }
 
 impl Peers {
-    /// Most peers remembered. To any further one the oldest version is spoken.
+    /// The maximum number of peers whose version is remembered. Further peers are treated as
+    /// unknown.
     pub const MAX: usize = 4_096;
-    /// After this many frames to a peer without one from it, every third is in [`VERSION_MIN`].
+    /// The number of frames sent to a peer without receiving one, after which every third frame
+    /// uses [`VERSION_MIN`].
     pub const PATIENCE: u32 = 8;
 
-    /// Nobody was heard yet; this node reads and writes up to `own_max`, which is
-    /// [`crate::Options::level`] (at most [`VERSION_MAX`]; more is taken as that).
+    /// Creates a codec that supports wire versions up to `own_max`, capped at [`VERSION_MAX`]. Pass
+    /// [`crate::Options::level`].
     #[must_use]
     pub fn new(own_max: u8) -> Self {
         let own_max = own_max.min(VERSION_MAX);
         Self { own_max, limits: Limits::default(), known: Vec::new(), refused: Vec::new() }
     }
 
-    /// The same with other limits on what is decoded, and on what is encoded for others, who should
-    /// have the same.
+    /// Sets the size limits for both decoding and encoding. All nodes should use the same limits.
     #[must_use]
     pub const fn with_limits(mut self, limits: Limits) -> Self {
         self.limits = limits;
         self
     }
 
-    /// What is shared with `peer`.
+    /// Returns the version negotiation state for `peer`.
     #[must_use]
     pub fn versions(&self, peer: NodeId) -> Versions {
         let mut versions = Versions::new(self.own_max);
@@ -113,13 +118,14 @@ impl Peers {
         versions
     }
 
-    /// The version of the next frame to `peer`, which is counted.
+    /// Returns the version for the next frame to `peer`, and counts that frame as unanswered.
     fn next_version(&mut self, peer: NodeId) -> u8 {
         let shared = self.versions(peer).speak();
         let found = self.known.binary_search_by_key(&peer, |known| known.peer);
         let Some(known) = found.ok().and_then(|at| self.known.get_mut(at)) else { return shared };
         known.unanswered = known.unanswered.saturating_add(1);
-        // Not all of them: an entry that the oldest version lacks must get through as well.
+        // Downgrade only some frames, so that entries that the oldest version cannot express still
+        // get through.
         if known.unanswered > Self::PATIENCE && known.unanswered.is_multiple_of(3) {
             VERSION_MIN
         } else {
@@ -127,8 +133,10 @@ impl Peers {
         }
     }
 
-    /// Takes note of what a frame of `peer` says it reads. [`Peers::decode`] does it by itself;
-    /// this is for a frame that was refused and whose sender is known from the connection.
+    /// Records the highest version that `peer` supports.
+    ///
+    /// [`Peers::decode`] does this automatically. Call it after a frame was rejected, if the
+    /// connection identifies the sender.
     pub fn learn(&mut self, peer: NodeId, speaks: u8) {
         let heard = PeerVersion { peer, speaks, unanswered: 0 };
         match self.known.binary_search_by_key(&peer, |known| known.peer) {
@@ -142,25 +150,28 @@ impl Peers {
         }
     }
 
-    /// Forgets `peer`, which left or whose connection ended.
+    /// Forgets the version of `peer`, for example when it has left the group or its connection has
+    /// closed.
     pub fn forget(&mut self, peer: NodeId) {
         self.known.retain(|known| known.peer != peer);
     }
 
-    /// Appends a frame with `envelope` in the version shared with its receiver.
+    /// Appends a frame with `envelope` to `out`, in the version negotiated with its recipient.
     ///
     /// # Errors
-    /// [`EncodeError`]: nothing was appended; the message counts as lost.
+    /// Returns an [`EncodeError`] if that version cannot express the message or the message is too
+    /// large. Nothing is appended; treat the message as lost.
     pub fn encode(&mut self, envelope: &Envelope, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         let mut batch = self.batch(envelope.to, out)?;
         batch.push(envelope)?;
         batch.finish()
     }
 
-    /// Begins a frame for `peer` that may hold several envelopes, of several groups too.
+    /// Starts a frame for `peer` that can carry several envelopes, including those of different
+    /// groups.
     ///
     /// # Errors
-    /// None today; the version is always one this node speaks.
+    /// Currently never fails, because the negotiated version is always supported.
     pub fn batch<'a>(
         &mut self,
         peer: NodeId,
@@ -171,11 +182,12 @@ impl Peers {
         Ok(batch.within(self.limits).adapting(unheard))
     }
 
-    /// Reads a frame, learns from it and counts a refusal.
+    /// Decodes a frame and records its sender's version. Failures are counted in
+    /// [`Peers::refused`].
     ///
     /// # Errors
-    /// [`DecodeError`] names what is wrong and where. Drop the frame; after an error of the stream
-    /// ([`DecodeError::loses_the_stream`]) close the connection.
+    /// Returns a [`DecodeError`] if the frame is invalid. Drop the frame, and close the connection
+    /// if [`DecodeError::loses_the_stream`] is true.
     pub fn decode(&mut self, frame: Bytes) -> Result<Decoded, DecodeError> {
         match decode_as(frame, self.own_max, &self.limits) {
             Ok(decoded) => {
@@ -192,7 +204,7 @@ impl Peers {
         }
     }
 
-    /// How many frames were refused, by reason; reasons that never came up are left out.
+    /// Iterates over the number of rejected frames for each category that has occurred.
     pub fn refused(&self) -> impl Iterator<Item = (Refusal, u64)> + '_ {
         let counts = Refusal::ALL.into_iter().zip(self.refused.iter().copied());
         counts.filter(|(_, count)| *count > 0)

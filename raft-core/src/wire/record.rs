@@ -1,9 +1,9 @@
-//! Records: hard states, descriptions of snapshots and entries, as a store keeps them.
+//! The record format for storing hard states, snapshot metadata and log entries.
 //!
-//! A record says what it is, how long it is and whether it is whole. Damage is told apart from an
-//! end that was never written, and a newer format from both, because each asks for something else:
-//! a damaged hard state must never be read as an older one or as none. Mistakes seen elsewhere: a
-//! damaged vote file read as "no vote"; damage in the middle of a log taken for its end.
+//! Each record has a type tag, a format version, a length and a checksum. Decoding distinguishes
+//! truncation, corruption and a newer format, because each needs a different response. In
+//! particular, a corrupt hard state must never be treated as "no vote", and corruption in the
+//! middle of a log must never be treated as its end.
 
 use alloc::{boxed::Box, vec::Vec};
 use core::fmt;
@@ -28,58 +28,60 @@ use crate::{
     types::{LogIndex, LogPosition},
 };
 
-/// Tag, format, two bytes of 0, length of the body, checksum.
+/// The size of a record header in bytes: tag, format, two reserved zero bytes, body length and
+/// checksum.
 pub const RECORD_HEADER_BYTES: usize = 16;
-/// Longest description of a snapshot inside a message.
+/// The maximum size in bytes of a nested record, such as snapshot metadata inside a message.
 pub(crate) const RECORD_BYTES_MAX: usize = 1 << 20;
-/// The format of all records but the hard state's.
+/// The format version of all records except the hard state.
 pub(super) const FORMAT: u8 = 1;
-/// The newest format of a hard state. Each is written in the oldest that can say it.
+/// The newest format version of the hard state. Each hard state is written in the oldest format
+/// that can represent it.
 const HARD_STATE_FORMAT: u8 = 3;
 
 const HARD_STATE: u8 = b'h';
 const SNAPSHOT_META: u8 = b's';
 const ENTRY: u8 = b'e';
 
-/// Why bytes are no record.
+/// The error returned when a record cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum RecordError {
-    /// They end early. At the end of a log this is a write that power loss cut short; anywhere else
-    /// it is damage.
+    /// The record is truncated. At the end of a log this is a torn write, and anywhere else it is
+    /// corruption.
     Short {
-        /// Bytes there must be.
+        /// The number of bytes required.
         needed: usize,
-        /// Bytes there are.
+        /// The number of bytes given.
         found: usize,
     },
-    /// Something stands behind the record.
+    /// There are extra bytes after the record.
     Trailing {
-        /// Bytes of the record.
+        /// The size of the record in bytes.
         record: usize,
-        /// Bytes there are.
+        /// The number of bytes given.
         found: usize,
     },
-    /// They begin like another record, or like none.
+    /// The first byte is not the tag of the expected record type.
     Tag {
-        /// How.
+        /// The byte that was found.
         found: u8,
     },
-    /// The checksum does not fit. The record was damaged after it was written: treat the disk as
-    /// having lost what it acknowledged.
+    /// The checksum does not match, so the record is corrupt. Treat the disk as having lost
+    /// acknowledged data.
     Checksum,
-    /// A newer release wrote it: start that one.
+    /// The record has an unknown format version. Run the newer release that wrote it.
     Format {
-        /// The format.
+        /// The record's format version.
         found: u8,
     },
-    /// A field has no meaning, though the checksum fits.
+    /// A field is malformed, although the checksum matches.
     Field {
-        /// The record and its field.
+        /// The names of the record and the field.
         part: &'static str,
-        /// Offset in the record.
+        /// The byte offset in the record.
         at: usize,
-        /// What is wrong with it.
+        /// The defect in the field.
         fault: CursorError,
     },
 }
@@ -169,7 +171,7 @@ impl Part for Lazy<Vec<LogIndex>> {
         self.iter().for_each(|index| index.put(out));
     }
     fn get(cursor: &mut Cursor) -> Result<Self, CursorError> {
-        // Whatever number it claims to hold, it ends with the bytes.
+        // A false count is harmless, because decoding fails when the input runs out.
         (0..cursor.u64()?)
             .map(|_| LogIndex::get(cursor))
             .collect::<Result<Vec<_>, _>>()
@@ -195,12 +197,12 @@ impl Part for Settings {
     }
 }
 
-/// The newest format that is known of a kind of record.
+/// Returns the newest supported format version for records with `tag`.
 const fn newest_format(tag: u8) -> u8 {
     if tag == HARD_STATE { HARD_STATE_FORMAT } else { FORMAT }
 }
 
-/// Appends a record whose body `body` writes.
+/// Appends a record with `tag` to `out`, using `body` to write its contents.
 pub(crate) fn put_record(tag: u8, out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<u8>)) {
     put_record_in(FORMAT, tag, out, body);
 }
@@ -213,7 +215,7 @@ fn put_record_in(format: u8, tag: u8, out: &mut Vec<u8>, body: impl FnOnce(&mut 
         return;
     };
     let room: &mut [u8; RECORD_HEADER_BYTES] = room;
-    // No value of ours comes near 4 GiB: a longer body could not be read back and is refused there.
+    // Real bodies are far below 4 GiB. A larger one would be rejected when read.
     let [l0, l1, l2, l3] = u32::try_from(body.len()).unwrap_or(u32::MAX).to_le_bytes();
     let head = [tag, format, 0, 0, l0, l1, l2, l3];
     let sum = checksum([u64::from_le_bytes(head), 0], body).to_le_bytes();
@@ -222,7 +224,8 @@ fn put_record_in(format: u8, tag: u8, out: &mut Vec<u8>, body: impl FnOnce(&mut 
     }
 }
 
-/// Judges the record at the start of `bytes`: its format, and where it ends.
+/// Validates the tag, length and checksum of the record at the start of `bytes`. Returns its format
+/// version and end offset.
 pub(crate) fn validate_record(tag: u8, bytes: &[u8]) -> Result<(u8, usize), RecordError> {
     let found = bytes.len();
     if let Some(first) = bytes.first()
@@ -283,7 +286,7 @@ pub(crate) fn has_corrupt_length(bytes: &[u8], next: u8) -> bool {
     lengths.any(matches) || is_implausible && starts.rev().take(CANDIDATES_MAX).any(is_last)
 }
 
-/// Reads a record that fills `bytes`.
+/// Decodes a record that must occupy all of `bytes`.
 pub(crate) fn get_record<T: Fields>(
     tag: u8,
     name: &'static str,
@@ -296,7 +299,7 @@ pub(crate) fn get_record<T: Fields>(
     get_fields(format, name, bytes)
 }
 
-/// Reads what stands in a record that was judged.
+/// Decodes the fields of a record whose header has been validated.
 pub(super) fn get_fields<T: Fields>(
     format: u8,
     name: &'static str,
@@ -318,14 +321,14 @@ fn explain<T: Fields>(format: u8, value: &T) -> Explained {
 }
 
 impl HardState {
-    /// The oldest format that can say all of it.
+    /// Returns the oldest format version that can represent this hard state.
     fn format(&self) -> u8 {
         (FORMAT..HARD_STATE_FORMAT)
             .find(|format| Fields::is_whole(self, *format))
             .unwrap_or(HARD_STATE_FORMAT)
     }
 
-    /// The bytes a store keeps.
+    /// Encodes the hard state as a checksummed record for storage.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::new();
@@ -334,17 +337,18 @@ impl HardState {
         out.into()
     }
 
-    /// Reads what [`HardState::encode`] wrote. On an error do not boot: an older or an empty hard
-    /// state in its place could vote twice. The node comes back as a new incarnation.
+    /// Decodes a record written by [`HardState::encode`].
     ///
     /// # Errors
-    /// [`RecordError`] names what is wrong and where.
+    /// Returns a [`RecordError`] if the record is truncated, corrupt or in a newer format. Do not
+    /// boot with an older or empty hard state instead, because the node could vote twice in a term.
+    /// If the record is corrupt, add the node again with a new incarnation.
     pub fn decode(bytes: Bytes) -> Result<Self, RecordError> {
         get_record(HARD_STATE, "HardState", bytes)
     }
 
-    /// The fields with their bytes: what stands behind the record's header. For documents and
-    /// debugging.
+    /// Returns the name and encoding of each field of the record, without its header, for
+    /// documentation and debugging.
     #[must_use]
     #[doc(hidden)]
     pub fn explain(&self) -> Explained {
@@ -353,7 +357,8 @@ impl HardState {
 }
 
 impl SnapshotMeta {
-    /// The bytes a store keeps beside the data, and a message carries.
+    /// Encodes the metadata as a checksummed record, for storage next to the snapshot data or for
+    /// transfer.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::new();
@@ -361,16 +366,16 @@ impl SnapshotMeta {
         out.into()
     }
 
-    /// Reads what [`SnapshotMeta::encode`] wrote.
+    /// Decodes a record written by [`SnapshotMeta::encode`].
     ///
     /// # Errors
-    /// [`RecordError`] names what is wrong and where.
+    /// Returns a [`RecordError`] if the record is truncated, corrupt or in a newer format.
     pub fn decode(bytes: Bytes) -> Result<Self, RecordError> {
         get_record(SNAPSHOT_META, "SnapshotMeta", bytes)
     }
 
-    /// The fields with their bytes: what stands behind the record's header. For documents and
-    /// debugging.
+    /// Returns the name and encoding of each field of the record, without its header, for
+    /// documentation and debugging.
     #[must_use]
     #[doc(hidden)]
     pub fn explain(&self) -> Explained {
@@ -392,7 +397,8 @@ fields!(EntryHead {
     label;
 });
 
-/// Appends the record of one log entry: for a log that is a file of records.
+/// Appends one log entry to `out` as a checksummed record, for drivers that store the log as a file
+/// of records.
 pub fn encode_entry(position: LogPosition, entry: &Entry, out: &mut Vec<u8>) {
     let head = EntryHead { position, kind: entry.kind.0, stamp: entry.stamp, label: entry.label };
     put_record(ENTRY, out, |out| {
@@ -401,14 +407,13 @@ pub fn encode_entry(position: LogPosition, entry: &Entry, out: &mut Vec<u8>) {
     });
 }
 
-/// Takes the record of one log entry from the front of `log`, which is left behind it. On an error
-/// nothing is taken.
+/// Decodes the entry record at the front of `log`, and advances `log` past it. On an error, `log`
+/// is unchanged.
 ///
 /// # Errors
-/// [`RecordError`] names what is wrong and where. Only [`RecordError::Short`] can be the end of an
-/// interrupted write, also where the file got its new length and no data, and reads as zeros to its
-/// end; whatever else stands in the middle of a log is damage, and cutting the log there would drop
-/// acknowledged entries.
+/// Returns [`RecordError::Short`] if `log` ends inside the record or contains only zeros, which is
+/// what an interrupted write leaves. Any other [`RecordError`] means corruption or a newer format,
+/// and truncating the log there would drop acknowledged entries.
 pub fn decode_entry(log: &mut Bytes) -> Result<(LogPosition, Entry), RecordError> {
     let (format, end) = validate_record(ENTRY, log).map_err(|error| match error {
         RecordError::Tag { found: 0 } if log.iter().all(|byte| *byte == 0) => {
@@ -425,7 +430,8 @@ pub fn decode_entry(log: &mut Bytes) -> Result<(LogPosition, Entry), RecordError
     Ok((position, Entry { kind: EntryKind(kind), stamp, label, payload }))
 }
 
-/// A snapshot's description is a record inside: its format counts apart from the wire's.
+/// Embeds the metadata as a nested record, so that its format is versioned independently of the
+/// wire format.
 impl Part for Box<SnapshotMeta> {
     fn put(&self, out: &mut Vec<u8>) {
         put_bytes(out, &self.encode());

@@ -1,35 +1,38 @@
-//! Versions of the wire format, and what a version cannot say.
+//! The supported wire versions, and the error for messages that a version cannot express.
 
 use core::fmt;
 
 use crate::types::LogIndex;
 
-/// The oldest version there is; every node reads it.
+/// The oldest wire version, which every node supports.
 pub const VERSION_MIN: u8 = 0;
 
-/// The newest version this release reads and writes. Equal to [`crate::Options::LEVEL_MAX`].
+/// The newest wire version that this release supports. It equals [`crate::Options::LEVEL_MAX`].
 pub const VERSION_MAX: u8 = 1;
 
-/// A message cannot be said in a version. Nothing was written; leaving it unsent is the same as
-/// losing it, which every message survives. The peer gets it once it is upgraded.
+/// The error returned when a wire version cannot express a message.
+///
+/// Dropping the message is safe, because Raft tolerates message loss. The peer receives what it
+/// needs once it has been upgraded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum NotInVersion {
-    /// The version has no such message.
+    /// The version does not have this kind of message.
     Message {
-        /// Its number.
+        /// The wire number of the message kind.
         kind: u8,
-        /// The version.
+        /// The wire version.
         version: u8,
     },
-    /// An entry is of a kind that the version does not have; leaving it out would fork the log.
+    /// The message contains an entry of a kind that the version does not have. Omitting the entry
+    /// would make the logs diverge.
     Entry {
-        /// The entry.
+        /// The index of the entry.
         index: LogIndex,
-        /// Its kind.
+        /// The numeric kind of the entry.
         kind: u8,
-        /// The version.
+        /// The wire version.
         version: u8,
     },
 }
