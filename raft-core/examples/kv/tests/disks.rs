@@ -53,7 +53,7 @@ fn a_founder_that_lost_its_disk_helps_nobody_to_forget_a_write() {
     servers.kill(two).unwrap();
     fs::remove_dir_all(servers.data(two)).unwrap();
     start(&mut servers, two, &["--new"]);
-    await_line(&servers, two, "the group knows another disk of n2");
+    await_line(&servers, two, "the cluster knows another disk of n2");
     servers.kill(one).unwrap();
     start(&mut servers, three, &["--new"]);
     let alone = servers.leader(Duration::from_secs(5));
