@@ -105,7 +105,7 @@ fn entries_that_could_not_be_built_are_not_read() {
         assert!(told.is_err(), "case {number}: {told:?}");
     }
     let hole = refused[5].as_ref().unwrap_err();
-    assert!(hole.contains("does not continue"), "{hole}");
+    assert!(hole.contains("entry 4/9 cannot follow entry 2/7"), "{hole}");
     let run: Result<Run, _> = serde_json::from_value(json!({"term": 1, "first": 1, "entries": []}));
     assert!(run.is_err());
 }

@@ -244,7 +244,7 @@ fn statistics(text: &mut String, account: &Account<'_>) {
     let (rules, checks) = (OracleId::ALL.len(), grouped(sums.checks.iter().sum()));
     line!(
         text,
-        "  {:<10} {checked} of {rules} rules at least once, {checks} checks in total",
+        "  {:<10} {checked} of {rules} rule groups at least once, {checks} checks in total",
         "Checked"
     );
     if sums.excused + sums.inconclusive > 0 {

@@ -29,7 +29,7 @@ fn the_summary_counts_only_the_rules_that_were_checked() {
     let rules = at(&report, "/oracles").as_object().unwrap();
     let checked = rules.values().filter(|rule| rule["checks"] != 0).count();
     assert!(checked < rules.len(), "the naive Raft has no sessions or watches");
-    let expected = format!("{checked} of {} rules at least once", rules.len());
+    let expected = format!("{checked} of {} rule groups at least once", rules.len());
     assert!(ran.err.contains(&expected), "{ran:?}");
 }
 
