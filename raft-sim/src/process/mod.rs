@@ -58,7 +58,7 @@ pub struct Promises {
     /// The system makes progress under partial partitions, which requires Pre-Vote and
     /// check-quorum.
     pub partial_partition_progress: bool,
-    /// Queues and windows stay within the limits reported in the node's view.
+    /// Queues and windows stay within the limits that the node reports in its [`NodeView`].
     pub bounded: bool,
     /// The system is deterministic: the same inputs produce the same outputs.
     pub pure: bool,
@@ -223,7 +223,8 @@ pub enum Input<P: Process> {
 /// The result of passing one input to a process.
 #[derive(Clone, Debug, Default)]
 pub struct Stepped {
-    /// The parts of the node's view that may have changed.
+    /// The parts of the node's [`NodeView`] (the state that the simulator can observe, such as the
+    /// term, role and commit index) that the input may have changed.
     pub changed: Changed,
     /// The lowest log index that was removed or written, if the log changed.
     pub log_from: Option<LogIndex>,

@@ -34,7 +34,7 @@ impl Changed {
     pub const CONFIGURATION: Self = Self(1 << 10);
     /// The base position, after which the log starts.
     pub const BASE: Self = Self(1 << 11);
-    /// Every part of the view.
+    /// Every part of the [`NodeView`].
     pub const ALL: Self = Self(u16::MAX);
 
     /// Returns whether `self` and `other` have a bit in common.

@@ -39,7 +39,8 @@ type Nodes = Box<[StateId]>;
 #[derive(Debug)]
 pub(super) struct Cells {
     class_of: Vec<ClassId>,
-    /// The steps of each transaction class, as pairs of list index and action.
+    /// The steps of each class (a set of interchangeable transactions), as pairs of list index and
+    /// action.
     acts: Vec<Vec<(u32, InternedStep)>>,
     tree: Tree,
     states: Vec<Nodes>,

@@ -1,8 +1,8 @@
 //! A counter model, with add and read.
 //!
-//! Additions commute, so the state is just their sum. Equal additions form one class, from which
-//! the search always picks the one that returns first. If every addition is 1, the search has no
-//! choices left and the check is a single pass over the history.
+//! Additions commute, so the state is just their sum. Additions of the same amount are
+//! interchangeable, so the search always picks the one that returns first. If every addition is 1,
+//! the search has no choices left and the check is a single pass over the history.
 
 use std::collections::BTreeSet;
 
@@ -103,8 +103,8 @@ impl Model for Counter {
     }
 }
 
-/// Returns the position of the first read that overlaps no addition, and the sum of the additions
-/// before it.
+/// Returns the index in `history` of the first read that overlaps no addition, and the sum of the
+/// additions before that read.
 fn quiet_read(history: &[&Operation<Call, Reply>]) -> Option<(usize, i128)> {
     let mut ends: Vec<(u64, bool, usize)> = Vec::with_capacity(history.len() * 2);
     for (position, operation) in history.iter().enumerate() {

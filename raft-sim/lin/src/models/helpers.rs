@@ -23,7 +23,7 @@ const PLACES_MAX: usize = 32;
 pub(super) struct Helpers {
     sets: FixedMap<StateId, ClassId>,
     /// Compare-and-sets, indexed by the new state. Each entry holds the expected state and the
-    /// operation class.
+    /// class id that all such interchangeable operations share.
     tries: FixedMap<StateId, Vec<(StateId, ClassId)>>,
     appends: FixedMap<u64, ClassId>,
     /// For each token, the states that it extends in the prefix tree.

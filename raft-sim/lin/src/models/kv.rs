@@ -179,7 +179,8 @@ const fn written(call: &Call) -> Option<u64> {
 /// The state of an absent key, represented as the empty list.
 const ABSENT: StateId = EMPTY;
 
-/// The effect of an operation class, in terms of state ids.
+/// The effect of an operation, in terms of state ids. Operations with equal effects are
+/// interchangeable and form one *class*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Step {
     /// A read that is valid only in the given state.

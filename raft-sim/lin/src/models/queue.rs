@@ -119,7 +119,7 @@ impl Model for Queue {
     }
 }
 
-/// The positions of the enqueue and dequeue of one value.
+/// The indexes in the history of the enqueue and the dequeue of one value.
 #[derive(Clone, Copy, Debug)]
 struct QueueItem {
     put: u32,

@@ -141,7 +141,8 @@ impl Model for Strings {
     }
 }
 
-/// The effect of an operation class, in terms of the prefix tree.
+/// The effect of an operation, in terms of the prefix tree of the values that were read.
+/// Operations with equal effects are interchangeable and form one *class*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Step<'a> {
     Get(StateId),
@@ -162,8 +163,12 @@ struct Texts<'a> {
 }
 
 impl<'a> Texts<'a> {
-    /// Builds the state space. The operations in `before` get classes, but their replies add no
-    /// states.
+    /// Builds the state space for checking `history`, starting from the value `first`. Each prefix
+    /// of a value that `history` reads becomes a state. Operations with the same [`Step`] are
+    /// interchangeable and share one class id.
+    ///
+    /// `before` holds earlier operations on the key. They also get class ids, but the values that
+    /// they read do not become states.
     fn new(
         history: &[&'a Operation<Call, Reply>],
         before: &[&'a Operation<Call, Reply>],

@@ -68,7 +68,7 @@ impl Core {
             input => stepped = self.step_node(now, input),
         }
         // The server also steps the node internally without reporting changes, so treat the whole
-        // view as changed.
+        // `NodeView` as changed.
         Stepped { changed: Changed::ALL, ..stepped }
     }
 

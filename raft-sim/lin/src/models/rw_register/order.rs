@@ -219,15 +219,16 @@ fn resolve_reads(
 /// The order in which transactions begin, and the return by which each must be placed.
 #[derive(Debug)]
 struct Events {
-    /// For each transaction, its slot among those that are pending at the same time. The next field
-    /// holds the rank of the return by which it must be placed.
+    /// For each transaction, its slot among those that are pending at the same time.
     slot: Vec<u32>,
+    /// For each transaction, the index in `returns` by which it must be in the serial order.
     end: Vec<u32>,
-    /// The positions of the completed transactions, in order of return.
+    /// The indexes in the history of the completed transactions, in order of return.
     returns: Vec<u32>,
-    /// The positions of the participating transactions, in order of invocation. The next field
-    /// counts how many are invoked before each return.
+    /// The indexes in the history of the transactions that the serial order must contain, in order
+    /// of invocation. These are the transactions that completed or whose writes were read.
     begins: Vec<u32>,
+    /// For each return, the number of transactions in `begins` that are invoked before it.
     entered: Vec<u32>,
     /// For each return, the transactions that must be in the serial order by then, and so free
     /// their slots in the table of pending transactions.
