@@ -685,7 +685,11 @@ fn pieces(runs: impl Iterator<Item = Run>) -> impl Iterator<Item = Entries> {
             }
             if let Some(open) = out.last_mut() {
                 let contiguous = open.push(some);
-                debug_assert_eq!(contiguous, Ok(()), "a log has no hole");
+                debug_assert_eq!(
+                    contiguous,
+                    Ok(()),
+                    "the journal's entries have consecutive indexes"
+                );
             }
         }
     }

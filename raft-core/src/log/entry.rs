@@ -193,7 +193,10 @@ impl Span {
 
     /// Packs `start` and `len`. Both must be below 2^32, the maximum length of a chunk.
     const fn new(start: u64, len: u64) -> Self {
-        debug_assert!(start <= Self::HALF && len <= Self::HALF, "a chunk is below 2^32 entries");
+        debug_assert!(
+            start <= Self::HALF && len <= Self::HALF,
+            "a chunk has fewer than 2^32 entries"
+        );
         Self(start << 32 | len & Self::HALF)
     }
 

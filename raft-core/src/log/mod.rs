@@ -134,7 +134,7 @@ impl Log {
 
     /// Discards the entries up to `index`, which becomes the base. Only its term remains known.
     pub(crate) fn compact_to(&mut self, index: LogIndex) {
-        assert!(index <= self.last_index(), "only what exists is compacted");
+        assert!(index <= self.last_index(), "compaction stays within the log");
         self.terms.compact_to(index);
         self.tail.compact_to(index);
     }

@@ -107,7 +107,7 @@ impl TermIndex {
     /// Extends the log to index `last` with entries of `term`. The caller must keep terms and
     /// indexes ascending.
     pub(crate) fn extend(&mut self, term: Term, last: LogIndex) {
-        debug_assert!(last > self.last, "only grows");
+        debug_assert!(last > self.last, "extending the log raises its last index");
         if self.runs.last().is_none_or(|run| run.term != term) {
             self.runs.push(TermRun { first: self.last.next(), term });
         }
@@ -119,7 +119,7 @@ impl TermIndex {
         let keep = self.runs.partition_point(|run| run.first < from);
         self.runs.truncate(keep);
         self.last = self.last.min(from.prev());
-        assert!(self.last >= self.base.index, "nothing compacted is cut off");
+        assert!(self.last >= self.base.index, "truncation keeps the compacted prefix");
     }
 
     /// Returns the highest position in this log with an index of at most `index` and a term of at

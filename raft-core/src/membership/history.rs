@@ -48,7 +48,10 @@ impl History {
 
     /// Records that a configuration entry was appended at `index`.
     pub(crate) fn push(&mut self, index: LogIndex, configuration: Configuration) {
-        assert!(index > self.newest().0, "configurations ascend (inv:configuration-safety)");
+        assert!(
+            index > self.newest().0,
+            "configuration indexes increase (inv:configuration-safety)"
+        );
         self.above.push((index, configuration));
     }
 

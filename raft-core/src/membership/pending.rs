@@ -121,7 +121,7 @@ impl Changes {
     }
 
     pub(crate) fn begin(&mut self, ticket: OperationTicket, stage: Stage) {
-        assert!(!self.is_full(), "judged before (inv:bounded)");
+        assert!(!self.is_full(), "the caller checked for room (inv:bounded)");
         self.open.push(OpenChange { ticket, stage, expires: None });
     }
 

@@ -116,7 +116,7 @@ impl Node {
         let words = numbers.into_iter();
         let words = words.chain(words_of(&configuration_bytes)).chain(words_of(&settings_bytes));
         self.hard.change(&mut self.writes).cluster = ClusterId(mint(0x636c_7573_7465_7200, words));
-        assert!(self.hard.vote.is_none(), "no vote is claimed for anybody");
+        assert!(self.hard.vote.is_none(), "a node has not voted before bootstrap");
         self.hard.change(&mut self.writes).term = position.term;
         self.changed(Changed::TERM);
         let machine_id = self.options.machine_id;

@@ -83,20 +83,23 @@ impl Node {
         let (silent, follows) = (!self.speaks(), self.role() == Role::Follower);
         let waits = self.requests.deferred.waiting() != (0, 0);
         let holds = [
-            (!silent || follows, "who is out of service follows"),
+            (!silent || follows, "a node that is disabled or quarantined is a follower"),
             (
                 !silent || self.peers.iter().all(|p| *p.replies == PendingReplies::default()),
-                "and owes nothing",
+                "a node that is disabled or quarantined has no pending replies",
             ),
-            (!self.configuration.is_blank() || follows, "who knows no configuration follows"),
-            (!follows || !waits, "a follower keeps no proposals"),
+            (
+                !self.configuration.is_blank() || follows,
+                "a node without a configuration is a follower",
+            ),
+            (!follows || !waits, "a follower has no deferred proposals"),
             (
                 self.machine.failed.is_none_or(|f| {
                     f.index > self.machine.applied && f.index <= self.machine.handed
                 }),
-                "the machine failed at what was handed out and is not applied",
+                "the entry at which the state machine failed was emitted but not applied",
             ),
-            (self.requests.operations.open_count() <= 16, "open operations are bounded"),
+            (self.requests.operations.open_count() <= 16, "at most 16 operations are pending"),
         ];
         holds.iter().find(|(held, _)| !held).map_or(Ok(()), |(_, what)| Err(what))
     }

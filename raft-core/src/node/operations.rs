@@ -32,7 +32,10 @@ impl Node {
     }
 
     fn begin(&mut self, until: EndCondition, index: LogIndex) -> OperationTicket {
-        assert!(!self.requests.operations.is_full(), "judged before it is begun (inv:bounded)");
+        assert!(
+            !self.requests.operations.is_full(),
+            "the caller checked for room for the operation (inv:bounded)"
+        );
         let ticket = self.mint_operation();
         self.requests.operations.open.push(PendingOperation {
             ticket,

@@ -156,7 +156,7 @@ impl Node {
             label: self.last_label.unwrap_or(0),
             payload: configuration.encode(),
         };
-        assert_eq!(self.log.last(), plan.last, "a decree stands right behind what is kept");
+        assert_eq!(self.log.last(), plan.last, "the log ends where the recovery plan expects");
         let index = self.log.append(term, entry.clone());
         self.log_changed(index);
         let position = LogPosition::new(term, index);

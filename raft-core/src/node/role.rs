@@ -37,7 +37,7 @@ impl Node {
     /// Enters a higher term with no vote, and discards the replies that were pending for the old
     /// term.
     pub(crate) fn enter_term(&mut self, term: Term) {
-        assert!(term > self.hard.term, "a term never falls (inv:monotone)");
+        assert!(term > self.hard.term, "the term never decreases (inv:monotone)");
         let hard = self.hard.change(&mut self.writes);
         (hard.term, hard.vote) = (term, None);
         // A match with the old leader's log implies nothing about the new leader's.

@@ -37,7 +37,7 @@ impl Node {
         if known.is_none() {
             return self.next_deadline();
         }
-        debug_assert_eq!(known, self.next_deadline(), "what is remembered is still true");
+        debug_assert_eq!(known, self.next_deadline(), "the cached deadline is up to date");
         known
     }
 

@@ -62,7 +62,11 @@ impl Node {
         let (ack, extra, from) = self.issue_all(last);
         let entries =
             self.log.tail().slice(from.next(), last, u64::MAX, u64::MAX).unwrap_or_default();
-        assert_eq!(entries.len(), last.since(from), "what is not durable is in the tail");
+        assert_eq!(
+            entries.len(),
+            last.since(from),
+            "entries that are not yet durable are kept in memory"
+        );
         self.outbox.emit(|| Output::Persist(Persist { ack, entries, extra }));
     }
 

@@ -187,7 +187,7 @@ impl Deferred {
             }
             let bytes: u64 = queue.waiting.iter().map(|w| w.payload.len() as u64).sum();
             if bytes != queue.bytes {
-                return Err("deferred bytes are what waits (seen in WARaft)");
+                return Err("the deferred byte count equals the size of the queued payloads");
             }
         }
         Ok(())

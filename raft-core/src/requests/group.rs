@@ -279,10 +279,12 @@ impl fmt::Display for RecoveryError {
             ),
             Self::NotKeeper { keep } => write!(
                 f,
-                "the plan keeps the log of {keep}; call `accept_recovery` on this node instead"
+                "the recovery plan keeps the log of {keep}; call `accept_recovery` on this node \
+                 instead"
             ),
             Self::IsKeeper => f.write_str(
-                "the plan keeps this node's log; call `unsafe_recover` on this node instead",
+                "the recovery plan keeps this node's log; call `unsafe_recover` on this node \
+                 instead",
             ),
             Self::NotSurvivor(node) => {
                 write!(f, "{node} is not among the plan's survivors; make a plan that includes it")
@@ -292,7 +294,8 @@ impl fmt::Display for RecoveryError {
                 "survivor {node} is not a member according to this node's log; leave it out"
             ),
             Self::KeeperIsWitness => f.write_str(
-                "the plan keeps the log of a node without data; choose a survivor with data",
+                "the recovery plan keeps the log of a node without data; \
+                 choose a survivor with data",
             ),
             Self::LogMoved { last } => write!(
                 f,
@@ -309,7 +312,8 @@ impl fmt::Display for RecoveryError {
             ),
             Self::OldEpoch { have } => write!(
                 f,
-                "this node is already in epoch {} (plan {}); a new plan needs a higher epoch",
+                "this node already knows of forced recovery number {} (plan {}); give the new \
+                 recovery plan a higher epoch number",
                 have.number, have.plan_id
             ),
             Self::Configuration(error) => {

@@ -99,7 +99,10 @@ impl Tickets {
             Some(leadership) => {
                 leadership.last = index;
                 let ticket = leadership.ticket(index);
-                debug_assert_eq!(ticket.0, self.minted, "tickets and indexes run in step");
+                debug_assert_eq!(
+                    ticket.0, self.minted,
+                    "tickets are issued in the order of log indexes"
+                );
                 ticket
             }
             None => Ticket(self.minted),

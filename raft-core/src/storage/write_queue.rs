@@ -347,14 +347,17 @@ impl WriteQueue {
 
     /// Schedules the snapshot at `at` to be published by the next write, keeping the log.
     pub(crate) fn on_publish(&mut self, at: LogIndex) {
-        assert!(self.publish.is_none(), "one write publishes one snapshot");
+        assert!(self.publish.is_none(), "a write publishes at most one snapshot");
         *self.publish = Some(at);
     }
 
     /// Schedules the snapshot at `at` to be published by the next write, which also empties the
     /// log. Until then, earlier writes count as durable only up to `committed`.
     pub(crate) fn on_reset(&mut self, committed: LogIndex, at: LogIndex) {
-        assert!(committed < at, "what is committed is never reset (inv:committed-immutable)");
+        assert!(
+            committed < at,
+            "a log reset never discards committed entries (inv:committed-immutable)"
+        );
         self.on_publish(at);
         self.handed = at;
         self.truncate_from.clear();

@@ -74,7 +74,9 @@ const fn summary_and_source(rule: oracle::Rule) -> (&'static str, &'static str) 
             "a queue outgrew its limit",
             "the node's own options; thesis §10.2 for appends in flight",
         ),
-        R::LaneOrder => ("a node emitted writes or applies out of order", "the driver contract"),
+        R::LaneOrder => {
+            ("a node emitted disk writes or entries to apply out of order", "the driver contract")
+        }
         R::Pure => ("a node produced different outputs from equal inputs", "required for replay"),
         R::Converges => ("members still differed after all faults were healed", "thesis §3.5"),
         R::Live => (
@@ -91,7 +93,9 @@ const fn summary_and_source(rule: oracle::Rule) -> (&'static str, &'static str) 
             ("the cluster stayed unhealthy after all faults were healed", "docs/INVARIANTS.md")
         }
         R::SameAfterRestart => ("a restart would change a member's state", "thesis §3.8"),
-        R::Sessions => ("a session ended at different entries, or not at all", "thesis §6.3"),
+        R::Sessions => {
+            ("members ended a client session at different log indexes, or never", "thesis §6.3")
+        }
         R::EphemeralKeys => (
             "an ephemeral key outlived its session or disappeared too early",
             "docs/APPLICATIONS.md",
@@ -106,17 +110,19 @@ const fn summary_and_source(rule: oracle::Rule) -> (&'static str, &'static str) 
         R::DriverObeyed => ("a node ignored an instruction from its driver", "the driver contract"),
         R::DriverContract => ("a node broke the driver contract", "the driver contract"),
         R::StateMachineRuns => ("the state machine layer stopped", "docs/APPLICATIONS.md"),
-        R::LabelsMonotone => {
-            ("the label of an entry was lower than the label before it", "the driver contract")
-        }
-        R::VersionCompatibility => {
-            ("a node ignored the limits of a protocol level", "docs/WIRE.md")
-        }
+        R::LabelsMonotone => (
+            "an entry's application-defined label was lower than the previous entry's",
+            "the driver contract",
+        ),
+        R::VersionCompatibility => (
+            "a node applied an entry or encoded a message that its version does not support",
+            "docs/WIRE.md",
+        ),
         R::ReadAfterApply => {
-            ("a read was released before the state machine had the data", "thesis §6.4")
+            ("a read was served before the state machine had applied its read index", "thesis §6.4")
         }
         R::ReadQuorumConfirmed => {
-            ("a leader released a read without confirming its leadership", "thesis §6.4")
+            ("a leader served a read without confirming its leadership", "thesis §6.4")
         }
         R::ReadStalenessBound => ("a local read was staler than it reported", "thesis §6.4"),
         R::MembershipRoleSafety => {
@@ -125,9 +131,10 @@ const fn summary_and_source(rule: oracle::Rule) -> (&'static str, &'static str) 
         R::UnsafeChangeRejected => {
             ("a leader accepted a membership change that it had to reject", "docs/INVARIANTS.md")
         }
-        R::SkipSafety => {
-            ("a skipped command could be applied by some members", "docs/INVARIANTS.md")
-        }
+        R::SkipSafety => (
+            "some members could apply a command that the group had decided to skip",
+            "docs/INVARIANTS.md",
+        ),
         R::SnapshotTransferIntact => {
             ("a node accepted snapshot data that no node had sent", "thesis §5.1")
         }
@@ -141,16 +148,18 @@ const fn summary_and_source(rule: oracle::Rule) -> (&'static str, &'static str) 
         R::NoRedundantRetransmit => {
             ("a node repeated work that was still in flight", "thesis §10.2")
         }
-        R::FlowControl => ("a node moved entries in batches of the wrong size", "thesis §10.2"),
+        R::FlowControl => {
+            ("a node sent, wrote or applied entries in batches of the wrong size", "thesis §10.2")
+        }
         R::SnapshotSupply => {
-            ("a member that needed a snapshot was served late or in vain", "thesis §5.1")
+            ("a member that needed a snapshot got it late, or got an unusable one", "thesis §5.1")
         }
         R::SoleVoterElects => ("the only voter waited for another leader", "docs/INVARIANTS.md"),
         R::RequestDeadline => {
             ("an accepted request stayed pending for too long", "docs/INVARIANTS.md")
         }
         R::ProgressUnderFaults => ("a working majority committed nothing", "docs/INVARIANTS.md"),
-        R::PromiseExpiry => ("an outdated vote promise stayed on disk", "thesis §6.4.1"),
+        R::PromiseExpiry => ("an outdated promise not to vote stayed on disk", "thesis §6.4.1"),
         R::RequestedSnapshotTaken => {
             ("a node accepted a snapshot request and took no snapshot", "docs/INVARIANTS.md")
         }

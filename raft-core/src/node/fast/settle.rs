@@ -19,7 +19,7 @@ impl Node {
     /// Builds all pending outputs during steady-state replication.
     #[inline(always)]
     pub(crate) fn settle_fast(&mut self) {
-        debug_assert!(self.may_go_fast(), "nothing rare is overlooked");
+        debug_assert!(self.may_go_fast(), "the fast path's preconditions still hold");
         if self.log.tail().is_open() {
             self.log.seal();
         }

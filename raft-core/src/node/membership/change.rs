@@ -235,7 +235,7 @@ impl Node {
     }
 
     fn append_marker(&mut self, entry: Entry) -> Result<LogPosition, Rejected> {
-        assert!(self.role() == Role::Leader, "only a leader changes the group");
+        assert!(self.role() == Role::Leader, "only a leader changes the membership");
         if !self.tail_has_room(1, entry.len_bytes()) {
             return Err(Rejected::CommitStalled);
         }

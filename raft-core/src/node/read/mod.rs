@@ -106,7 +106,7 @@ impl Node {
     fn release(&mut self, ticket: ReadTicket, index: LogIndex, level: ReadLevel) {
         assert!(
             index <= self.machine.applied,
-            "a read is released on an applied state (thesis §6.4, RedisRaft #22)"
+            "a read waits until its index is applied (thesis §6.4, RedisRaft #22)"
         );
         let (index, staleness_ns) = match level {
             ReadLevel::Local => {

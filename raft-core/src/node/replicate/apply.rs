@@ -171,8 +171,8 @@ impl Node {
     fn emit_run(&mut self, run: Run) {
         let (term, first, last) = (run.term(), run.first(), run.last());
         let ready = self.applicable();
-        assert_eq!(first, self.machine.handed.next(), "apply has no holes");
-        assert!(last <= ready, "only what is committed and durable here is applied");
+        assert_eq!(first, self.machine.handed.next(), "entries are emitted for apply without gaps");
+        assert!(last <= ready, "only committed, locally durable entries are applied");
         self.machine.handed = last;
         if self.requests.tickets.are_none() {
             // No proposals are pending on this node, as is usual for a follower.

@@ -55,7 +55,7 @@ impl Node {
         }
         assert!(
             self.machine.handed < self.commit || self.machine.backlog.bytes == 0,
-            "an empty backlog is empty"
+            "an apply backlog without entries counts no bytes"
         );
     }
 }

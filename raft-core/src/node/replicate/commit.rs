@@ -55,11 +55,14 @@ impl Node {
     /// entries.
     #[inline(always)]
     pub(crate) fn raise_commit(&mut self, commit: LogIndex) {
-        assert!(commit > self.commit, "commit only rises (inv:monotone)");
-        assert!(commit <= self.log.last_index(), "only what exists is committed");
+        assert!(commit > self.commit, "the commit index only rises (inv:monotone)");
+        assert!(commit <= self.log.last_index(), "the commit index stays within the log");
         let before = core::mem::replace(&mut self.commit, commit);
         if let RoleState::Leader(leader) = &self.role {
-            debug_assert!(commit >= leader.opening, "own-term commit rule");
+            debug_assert!(
+                commit >= leader.opening,
+                "a leader commits only up to an entry of its own term"
+            );
         }
         self.counters.entries_committed =
             self.counters.entries_committed.saturating_add(commit.since(before));

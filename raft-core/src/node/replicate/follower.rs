@@ -169,7 +169,7 @@ impl Node {
         let mut entries = Entries::EMPTY;
         for run in append.entries.runs() {
             let fits = run.suffix(base.index.next()).is_none_or(|run| entries.push(run).is_ok());
-            assert!(fits, "runs of one append follow each other");
+            assert!(fits, "the entries of one append are consecutive");
         }
         Ok(AppendEntries { previous: base, entries, ..append })
     }
@@ -324,7 +324,10 @@ impl Node {
             self.halt(HaltReason::CommittedConflict { index: from });
             return false;
         }
-        assert!(from > self.verified, "a leader never conflicts with what it verified");
+        assert!(
+            from > self.verified,
+            "a follower never truncates entries known to match the current leader's log"
+        );
         self.leave_fast_path();
         self.note(Note::Truncated { from });
         self.log.truncate_from(from);

@@ -110,7 +110,7 @@ impl Node {
         );
         self.log.compact_to(target);
         self.snapshots.sizes.cut(target);
-        assert_eq!(self.log.base().index, target, "the log stands where it was cut");
+        assert_eq!(self.log.base().index, target, "the log's base is the compaction target");
         for peer in &mut self.peers {
             peer.progress.on_compacted(target);
         }

@@ -65,16 +65,19 @@ impl Node {
         let newest = sut.newest_index();
         let covered = newest.max(sut.incoming().unwrap_or_default());
         let holds = [
-            (base <= covered, "what was dropped is covered by a snapshot"),
-            (newest <= self.commit, "a snapshot holds only what is committed"),
-            (newest <= self.writes.durable(), "a durable snapshot counts as durable"),
+            (base <= covered, "a snapshot covers every compacted entry"),
+            (newest <= self.commit, "a snapshot covers only committed entries"),
+            (
+                newest <= self.writes.durable(),
+                "the durable index is at least the newest snapshot's index",
+            ),
             (
                 base <= self.machine.applied.max(covered),
-                "what was dropped was applied or is covered",
+                "every compacted entry is applied or covered by a snapshot",
             ),
             (
                 sut.publishing.len() as u64 <= u64::from(self.options.persist_inflight_max),
-                "a published snapshot waits for an open write",
+                "snapshots being published do not exceed persist_inflight_max",
             ),
             (
                 // A former witness may install a snapshot at its applied index, because it never
@@ -84,11 +87,11 @@ impl Node {
                     let ahead = at > applied || at == applied && self.changes.needs_install;
                     at <= self.machine.handed && ahead
                 }),
-                "an install that is over is forgotten",
+                "a snapshot being installed was emitted and is not yet applied",
             ),
             (
                 sut.taking.as_ref().is_none_or(|taking| taking.index() <= self.machine.handed),
-                "a snapshot is taken of what was handed out",
+                "a snapshot being taken covers only entries emitted for apply",
             ),
         ];
         holds.iter().find(|(held, _)| !held).map_or(Ok(()), |(_, what)| Err(what))

@@ -29,9 +29,9 @@ impl Node {
         let blank = self.configuration.is_blank();
         assert!(
             position.index > self.commit || blank || self.fills_stubs(position),
-            "a snapshot never takes back (inv:monotone)"
+            "a snapshot never reverts committed state (inv:monotone)"
         );
-        assert!(self.snapshots.pending.is_none(), "one write publishes one snapshot");
+        assert!(self.snapshots.pending.is_none(), "a write publishes at most one snapshot");
         // Before the log is replaced, because its terms show which proposals were superseded.
         self.end_superseded(position);
         let held = self.log.matches(position);
@@ -167,7 +167,10 @@ impl Node {
             }
         }
         self.snapshots.sizes.note(index, self.snapshots.handed_out.bytes);
-        assert!(index >= self.snapshots.newest_index(), "a published snapshot is never older");
+        assert!(
+            index >= self.snapshots.newest_index(),
+            "the published snapshot index never decreases"
+        );
         self.snapshots.newest = Some(meta);
     }
 

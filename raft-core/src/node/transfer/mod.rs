@@ -177,7 +177,7 @@ impl Node {
     /// Starts a leadership transfer to `to`, cancelling any transfer in progress. `ticket` is the
     /// handle of the caller's request, or `None` if the leader initiated the transfer itself.
     pub(crate) fn begin_transfer(&mut self, to: NodeId, ticket: Option<OperationTicket>) {
-        assert_ne!(to, self.hard.node, "nobody hands over to itself");
+        assert_ne!(to, self.hard.node, "a leader does not transfer leadership to itself");
         debug_assert!(
             self.peer(to).is_some_and(|peer| peer.seat.may_lead()),
             "the target of a transfer is a data voter"

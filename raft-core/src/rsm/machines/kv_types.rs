@@ -242,7 +242,7 @@ impl fmt::Display for KvReply {
                 let side = if *held { "as expected" } else { "not as expected" };
                 write!(f, "{side}, {} keys changed", changed.len())
             }
-            Self::LimitsSet => f.write_str("the limits are in force"),
+            Self::LimitsSet => f.write_str("the key-value store's limits were updated"),
             Self::Refused(why) => write!(f, "refused: {why:?}"),
         }
     }

@@ -336,7 +336,10 @@ impl ChunkSender {
             self.outbox.push_back(SenderOutput::Read { offset: self.asked, len });
             self.asked = self.asked.saturating_add(u64::from(len));
         }
-        assert!(self.reading.len() as u64 <= window, "one window of reads (inv:bounded)");
+        assert!(
+            self.reading.len() as u64 <= window,
+            "pending chunk reads fit in one window (inv:bounded)"
+        );
     }
 
     fn on_read(&mut self, offset: u64, bytes: Bytes) {
