@@ -115,7 +115,7 @@ struct Readme;
 /// Runs the examples in the driver guide as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/GUIDE.md")]
-struct Driving;
+struct DriverGuide;
 
 /// Runs the examples of the operating procedures as tests.
 #[cfg(doctest)]

@@ -52,9 +52,9 @@ pub fn replay(system: &System, schedule: &str, without: &[OracleId]) {
     let options = RunOptions { trace: true, without: without.to_vec(), ..RunOptions::default() };
     let outcome = watched::ran(system, &schedule, &options).outcome;
     if !matches!(outcome.verdict, Verdict::Clean | Verdict::Excused(_)) {
-        let told = story::of_failure(&schedule, &outcome);
-        let told = told.unwrap_or_else(|| sentence(&outcome));
-        panic!("{}", lines::wrapped(&told, lines::WIDTH));
+        let explanation = story::of_failure(&schedule, &outcome);
+        let explanation = explanation.unwrap_or_else(|| sentence(&outcome));
+        panic!("{}", lines::wrapped(&explanation, lines::WIDTH));
     }
 }
 

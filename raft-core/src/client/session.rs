@@ -22,7 +22,7 @@ use super::{
     peers::Peers,
     session_action::{SessionAction, SessionEnd},
     watches::WatchTable,
-    writes::{Abandoned, Writes},
+    writes::{AbandonedWrite, Writes},
 };
 use crate::{
     ConfigChange, Instant, NodeId, ReadRequest,
@@ -574,14 +574,14 @@ where
         self.writes.complete(serial);
     }
 
-    fn may_be_applied(&self, write: &Abandoned<K>) -> bool {
+    fn may_be_applied(&self, write: &AbandonedWrite<K>) -> bool {
         // Once a command was sent, its outcome is unknown, because even a server that rejected it
         // may have received a duplicate later.
         write.was_held || write.call.is_some_and(|call| self.light.was_sent(call))
     }
 
     /// Reports `definite` to the caller, or `Unknown` if the write may have reached a server.
-    fn fail(&mut self, write: Abandoned<K>, definite: Failure) {
+    fn fail(&mut self, write: AbandonedWrite<K>, definite: Failure) {
         let failure = if self.may_be_applied(&write) { Failure::Unknown } else { definite };
         self.complete(write.caller, Err(failure));
     }

@@ -22,7 +22,7 @@ struct PendingWrite<C, K> {
 }
 
 /// A write that ended without a response.
-pub(super) struct Abandoned<K> {
+pub(super) struct AbandonedWrite<K> {
     pub(super) caller: K,
     /// The write's sequence number in its session, if one has been assigned.
     pub(super) serial: Option<u64>,
@@ -162,13 +162,13 @@ impl<C, K> Writes<C, K> {
 
     /// Takes the next caller whose deadline has passed. Its write stays pending if it already has a
     /// sequence number.
-    pub(super) fn pop_expired(&mut self, now: Instant) -> Option<Abandoned<K>> {
+    pub(super) fn pop_expired(&mut self, now: Instant) -> Option<AbandonedWrite<K>> {
         let (_, key) = *self.deadlines.first().filter(|(at, _)| *at <= now)?;
         self.abandon(key)
     }
 
     /// Removes all writes, and returns those whose callers still wait.
-    pub(super) fn abandon_all(&mut self) -> Vec<Abandoned<K>> {
+    pub(super) fn abandon_all(&mut self) -> Vec<AbandonedWrite<K>> {
         let keys: Vec<Key> = self.writes.keys().copied().collect();
         let abandoned = keys.into_iter().filter_map(|key| self.abandon(key)).collect();
         self.writes.clear();
@@ -187,7 +187,7 @@ impl<C, K> Writes<C, K> {
         keys.into_iter().for_each(|key| _ = self.abandon(key));
     }
 
-    fn abandon(&mut self, key: Key) -> Option<Abandoned<K>> {
+    fn abandon(&mut self, key: Key) -> Option<AbandonedWrite<K>> {
         let mut write = self.remove(key)?;
         let (caller, call, was_held) = (write.caller.take(), write.call, write.was_held);
         let serial = match key {
@@ -197,7 +197,7 @@ impl<C, K> Writes<C, K> {
             }
             Key::Queued(_) => None,
         };
-        Some(Abandoned { caller: caller?, serial, call, was_held })
+        Some(AbandonedWrite { caller: caller?, serial, call, was_held })
     }
 
     fn insert(&mut self, key: Key, write: PendingWrite<C, K>) {

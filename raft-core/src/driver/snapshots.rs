@@ -32,8 +32,8 @@ impl Snapshots {
     /// Of the snapshots up to `told`, which the node knows to be durable, the newest is kept. The
     /// previous one is kept as a fallback if the log, compacted to `base`, still continues from it.
     /// Snapshots above `passed` are kept because they may still be installed.
-    pub(super) fn drop_unneeded(&mut self, told: LogIndex, base: LogIndex, passed: LogIndex) {
-        let mut rest = self.known.partition_point(|known| known.meta.index() <= told);
+    pub(super) fn drop_unneeded(&mut self, reported: LogIndex, base: LogIndex, passed: LogIndex) {
+        let mut rest = self.known.partition_point(|known| known.meta.index() <= reported);
         let garbage = &mut self.garbage;
         self.known.retain(|known| {
             // The number of snapshots up to `told`, counting from this one.

@@ -431,11 +431,11 @@ mod tests {
             for (entries_max, bytes_max) in (0..=8).flat_map(|e| [0, 25, 40, 90].map(|b| (e, b))) {
                 let mut tail = tail();
                 let before = tail.clone();
-                let told = tail.evict_if_enough(LogIndex(durable), entries_max, bytes_max);
+                let did_fit = tail.evict_if_enough(LogIndex(durable), entries_max, bytes_max);
                 let mut evicted = before.clone();
                 evicted.evict(LogIndex(durable), entries_max, bytes_max);
                 let fits = evicted.is_within(entries_max, bytes_max);
-                assert_eq!(told, fits, "durable {durable}, limits {entries_max} {bytes_max}");
+                assert_eq!(did_fit, fits, "durable {durable}, limits {entries_max} {bytes_max}");
                 assert_eq!(tail, if fits { evicted } else { before });
             }
         }

@@ -42,7 +42,7 @@ pub(crate) fn check_message(message: &Message, term: Term) -> Result<(), Rejecte
         Message::InstallMeta(install) => {
             is_position(install.meta.position) && install.meta.position.term <= term
         }
-        Message::NotMember(told) => told.configuration_index <= told.commit,
+        Message::NotMember(notice) => notice.configuration_index <= notice.commit,
         Message::PreVoteReply(_)
         | Message::VoteReply(_)
         | Message::TransferRefused(_)

@@ -121,9 +121,9 @@ mod tests {
                 }
                 assert_eq!((sut.len(), sut.is_empty()), (twin.len(), twin.is_empty()));
                 assert!(sut.iter().eq(&twin));
-                let mut anew = Outbox::default();
-                twin.iter().for_each(|output| anew.push_back(output.clone()));
-                assert_eq!(sut, anew);
+                let mut rebuilt = Outbox::default();
+                twin.iter().for_each(|output| rebuilt.push_back(output.clone()));
+                assert_eq!(sut, rebuilt);
             }
         }
     }

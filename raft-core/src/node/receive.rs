@@ -193,11 +193,11 @@ impl Node {
     /// without a membership change.
     fn is_from_replacement(&self, envelope: &Envelope) -> bool {
         let hard = &self.hard;
-        let told = (envelope.group, envelope.to, envelope.to_incarnation);
+        let addressee = (envelope.group, envelope.to, envelope.to_incarnation);
         let member = self.peer(envelope.from).filter(|peer| peer.seat.is_member());
         self.role() == Role::Leader
             && envelope.message == Message::PreVoteReply(NOT_ASKED)
-            && told == (hard.group, hard.node, hard.incarnation)
+            && addressee == (hard.group, hard.node, hard.incarnation)
             && [hard.cluster, ClusterId(0)].contains(&envelope.cluster)
             && member.is_some_and(|peer| {
                 ![Incarnation(0), envelope.from_incarnation].contains(&peer.incarnation)
@@ -327,7 +327,7 @@ impl Node {
             Message::ReadIndexReply(reply) => self.on_read_index_reply(from, reply),
             Message::InstallMeta(install) => self.on_install_meta(from, install),
             // Accept this from any term, because a committed configuration stays committed.
-            Message::NotMember(told) => self.on_not_member(from, told),
+            Message::NotMember(notice) => self.on_not_member(from, notice),
             Message::PreVote(_) => Ok(()),
         };
         // Adopting the term changed the node, so the step counts as accepted even if the message

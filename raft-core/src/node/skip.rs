@@ -251,9 +251,9 @@ impl Node {
         }
         // A committed skip that the state machine has passed matters only for peers that might
         // still be sent its target.
-        let (handed, base) = (self.machine.handed, self.log.base().index);
+        let (emitted, base) = (self.machine.handed, self.log.base().index);
         for skip in self.skips.known.made().into_iter().flatten() {
-            let passed = skip.at <= commit && skip.target <= applied && skip.at <= handed;
+            let passed = skip.at <= commit && skip.target <= applied && skip.at <= emitted;
             skip.passed |= passed;
             skip.honoured |= passed;
         }

@@ -22,9 +22,9 @@ impl Empty for Backlog {
 
 impl Backlog {
     /// Releases the ranges that end at or below `handed`, the last index emitted for applying.
-    pub(crate) fn give_back(&mut self, handed: LogIndex) {
+    pub(crate) fn give_back(&mut self, emitted: LogIndex) {
         while let Some((upto, bytes)) = self.counted.front().copied() {
-            if upto > handed {
+            if upto > emitted {
                 break;
             }
             self.bytes = self.bytes.saturating_sub(bytes);
@@ -33,8 +33,8 @@ impl Backlog {
     }
 
     /// Returns the last index counted so far, or `handed` if nothing is counted.
-    pub(crate) fn upto(&self, handed: LogIndex) -> LogIndex {
-        self.counted.back().map_or(handed, |(upto, _)| *upto)
+    pub(crate) fn upto(&self, emitted: LogIndex) -> LogIndex {
+        self.counted.back().map_or(emitted, |(upto, _)| *upto)
     }
 
     pub(crate) fn charge(&mut self, upto: LogIndex, bytes: u64) {

@@ -14,7 +14,7 @@ use crate::{
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Waiting {
+pub(crate) struct DeferredProposal {
     pub(crate) ticket: Ticket,
     pub(crate) payload: Bytes,
     pub(crate) label: u64,
@@ -29,17 +29,17 @@ pub(crate) struct Waiting {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Queue {
-    pub(crate) waiting: VecDeque<Waiting>,
+    pub(crate) waiting: VecDeque<DeferredProposal>,
     pub(crate) bytes: u64,
 }
 
 impl Queue {
-    pub(crate) fn push(&mut self, waiting: Waiting) {
+    pub(crate) fn push(&mut self, waiting: DeferredProposal) {
         self.bytes = self.bytes.saturating_add(waiting.payload.len() as u64);
         self.waiting.push_back(waiting);
     }
 
-    pub(crate) fn pop(&mut self) -> Option<Waiting> {
+    pub(crate) fn pop(&mut self) -> Option<DeferredProposal> {
         let waiting = self.waiting.pop_front()?;
         self.bytes = self.bytes.saturating_sub(waiting.payload.len() as u64);
         Some(waiting)
@@ -132,11 +132,11 @@ impl Deferred {
 
     /// Returns how much of the limits the appended low-priority entries use, given the last emitted
     /// and the last applied index.
-    pub(crate) fn outstanding(&self, handed: LogIndex, applied: LogIndex) -> DeferredUsage {
+    pub(crate) fn outstanding(&self, emitted: LogIndex, applied: LogIndex) -> DeferredUsage {
         let mut sum = DeferredUsage::default();
         for range in self.appended.iter().filter(|range| range.last > applied) {
             let before = range.first.prev();
-            sum.open = sum.open.saturating_add(range.last.since(before.max(handed)));
+            sum.open = sum.open.saturating_add(range.last.since(before.max(emitted)));
             sum.entries = sum.entries.saturating_add(range.last.since(before.max(applied)));
             sum.bytes = sum.bytes.saturating_add(range.bytes);
         }

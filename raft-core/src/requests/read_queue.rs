@@ -26,7 +26,7 @@ pub(crate) struct PendingRead {
 /// A confirmed read that is waiting for the state machine to reach its index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct Waiting {
+pub(crate) struct ConfirmedRead {
     pub(crate) index: LogIndex,
     pub(crate) ticket: ReadTicket,
     pub(crate) level: ReadLevel,
@@ -43,7 +43,7 @@ pub(crate) struct ReadQueue {
     /// The reads waiting for a heartbeat round, in order of arrival and therefore of round.
     pub(crate) open: VecDeque<PendingRead>,
     /// The confirmed reads waiting for the state machine, in ascending order of index.
-    pub(crate) waiting: VecDeque<Waiting>,
+    pub(crate) waiting: VecDeque<ConfirmedRead>,
     /// The reads to report as ready when outputs are next built.
     pub(crate) ready: Vec<(ReadTicket, LogIndex, ReadLevel)>,
     pub(crate) failed: Vec<(ReadTicket, ReadFailure)>,
@@ -160,7 +160,7 @@ impl ReadQueue {
     }
 
     /// Queues a confirmed read until the state machine reaches its index.
-    pub(crate) fn confirmed(&mut self, read: Waiting) {
+    pub(crate) fn confirmed(&mut self, read: ConfirmedRead) {
         let at = self.waiting.partition_point(|other| other.index <= read.index);
         self.waiting.insert(at, read);
         self.watch(read.deadline);

@@ -469,8 +469,8 @@ pub fn write_run(
     if let Ok(history) = jsonl::write(&outcome.history) {
         files::write(&folder.join("history.jsonl"), history.as_bytes())?;
     }
-    let told = lines::wrapped(&story::tell(schedule, outcome), lines::WIDTH);
-    files::write(&folder.join("story.txt"), told.as_bytes())
+    let explanation = lines::wrapped(&story::tell(schedule, outcome), lines::WIDTH);
+    files::write(&folder.join("story.txt"), explanation.as_bytes())
 }
 
 /// Quotes `text` as a single shell word, if necessary.

@@ -100,8 +100,10 @@ pub fn of_violation(violation: &Violation, trace: &[Line]) -> Fingerprint {
         }
         // A trace records the role only when it changes, so use the node's most recent one.
         if word(line, "role").is_empty() {
-            let told = trace[..at].iter().rev().filter(|earlier| earlier.n == line.n);
-            words.push(told.map(|l| word(l, "role")).find(|role| !role.is_empty()).unwrap_or(""));
+            let earlier_lines = trace[..at].iter().rev().filter(|earlier| earlier.n == line.n);
+            words.push(
+                earlier_lines.map(|l| word(l, "role")).find(|role| !role.is_empty()).unwrap_or(""),
+            );
         }
     }
     let former = of_words(&words);

@@ -96,15 +96,15 @@ impl Ops {
     /// client.
     pub(super) fn begin_epoch(&mut self, kept: LogIndex) -> bool {
         self.epoch += 1;
-        let mut told = false;
+        let mut acknowledged = false;
         let kept = usize::try_from(kept.0).unwrap_or(usize::MAX).min(self.applied_at.len());
         for op in self.applied_at.drain(kept..).flatten() {
             if let Some(fate) = self.fates.get_mut(&op) {
                 fate.applied = None;
-                told |= fate.returned.is_some();
+                acknowledged |= fate.returned.is_some();
             }
         }
-        told
+        acknowledged
     }
 
     /// Records that the client of `op` gave up. Reads are not counted, because they have no effect.

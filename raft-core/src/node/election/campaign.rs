@@ -83,8 +83,8 @@ impl Node {
     /// its learners may be the current voters, which can tell it so.
     pub(crate) fn queries_learners(&self) -> bool {
         let heard = self.contact.map_or(self.booted_at, |(_, at)| at);
-        let patience = self.options.election_max_ns.saturating_mul(ALONE_TIMEOUTS);
-        self.now.since(heard) > patience
+        let timeout_ns = self.options.election_max_ns.saturating_mul(ALONE_TIMEOUTS);
+        self.now.since(heard) > timeout_ns
     }
 
     /// Extends the election timer after this candidate's own vote became durable, in proportion to

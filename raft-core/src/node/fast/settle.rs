@@ -33,10 +33,10 @@ impl Node {
         } else {
             self.reply_fast();
         }
-        let handed = self.machine.handed;
+        let emitted_before = self.machine.handed;
         self.apply_fast();
         // On the fast path, only emitting entries to apply can make a snapshot due.
-        if self.machine.handed != handed && self.snapshot_may_be_due() {
+        if self.machine.handed != emitted_before && self.snapshot_may_be_due() {
             self.due = Cached::default();
             self.take_if_due();
         }
@@ -182,9 +182,9 @@ impl Node {
         if self.machine.handed >= ready {
             return;
         }
-        let (first, under_way) =
+        let (first, in_flight) =
             (self.machine.handed.next(), self.machine.handed.since(self.machine.applied));
-        let room = self.options.apply_inflight_entries_max.saturating_sub(under_way);
+        let room = self.options.apply_inflight_entries_max.saturating_sub(in_flight);
         let bytes_max =
             self.options.apply_inflight_bytes_max.saturating_sub(self.machine.applying_bytes);
         if self.machine.fetched.is_none()

@@ -121,10 +121,10 @@ impl Node {
     /// log up to `gate` have been unresponsive for the gate timeout. Ordinary entries are also
     /// committed without such voters.
     fn may_commit_without_copies(&self, gate: LogIndex) -> bool {
-        let patience = self.gate_timeout();
+        let timeout_ns = self.gate_timeout();
         let holds = |peer: &Peer| peer.counted_match() >= gate;
         let gone = |peer: &Peer| {
-            peer.silence.is_silent() && self.now.since(peer.silence.since) >= patience
+            peer.silence.is_silent() && self.now.since(peer.silence.since) >= timeout_ns
         };
         let own = self.own_seat.may_lead();
         let mut data = self.peers.iter().filter(|peer| peer.seat.may_lead());

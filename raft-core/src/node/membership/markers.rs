@@ -94,9 +94,9 @@ impl Node {
         let wants_data = !self.own_seat.is_witness() && !self.lacks_data();
         let rare = entries.runs().iter().filter(|run| !run.is_plain()).flat_map(Run::iter);
         let covered = self.snapshots.newest_index();
-        let told = |index| index <= covered || self.markers.places.allow(index);
+        let is_known = |index| index <= covered || self.markers.places.allow(index);
         let untold = rare.filter_map(|EntryRef { position: LogPosition { index, .. }, entry }| {
-            if !told(index) && must_be_passed_at_boot(entry) {
+            if !is_known(index) && must_be_passed_at_boot(entry) {
                 Some(HaltReason::MarkNotTold { index })
             } else if entry.kind.is_stub() && wants_data && index > self.changes.stubs {
                 Some(HaltReason::StubWithoutData { index })

@@ -23,8 +23,8 @@ const DEPARTURE_TIMEOUTS: u64 = 10;
 impl Node {
     /// Creates the tracking state for a peer that the configuration at `index` removes.
     pub(crate) fn departure(&self, index: LogIndex) -> Departure {
-        let patience = self.options.election_max_ns.saturating_mul(DEPARTURE_TIMEOUTS);
-        Departure { index, decided_round: u64::MAX, until: self.now.plus(patience) }
+        let timeout_ns = self.options.election_max_ns.saturating_mul(DEPARTURE_TIMEOUTS);
+        Departure { index, decided_round: u64::MAX, until: self.now.plus(timeout_ns) }
     }
 
     /// Returns this node's role in the group according to its active configuration. While a
@@ -69,8 +69,8 @@ impl Node {
     /// previous one (thesis §4.2.2). It must also have all its data, have caught up since joining,
     /// and not have been told that it was removed.
     pub(crate) fn is_electable(&self) -> bool {
-        let in_force = self.own_seat.may_lead();
-        let standing = in_force || {
+        let may_lead_now = self.own_seat.may_lead();
+        let standing = may_lead_now || {
             // Only the newest configuration in a log can be uncommitted, so the previous one is
             // committed even if this node's commit index does not show that.
             let (index, _) = self.markers.history.newest();

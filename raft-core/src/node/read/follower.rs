@@ -9,7 +9,7 @@ use crate::{
     error::{ReadFailure, Rejected},
     message::{Message, ReadIndex, ReadIndexReply, RoundId},
     node::Node,
-    requests::{follower_reads::RemoteRead, read::ReadLevel, read_queue::Waiting},
+    requests::{follower_reads::RemoteRead, read::ReadLevel, read_queue::ConfirmedRead},
     role::state::RoleState,
     types::{NodeId, Role},
 };
@@ -72,7 +72,7 @@ impl Node {
             };
             // The index is committed, so the read stays valid even if the leader changes before the
             // index is applied.
-            reads.confirmed(Waiting {
+            reads.confirmed(ConfirmedRead {
                 index: index.max(read.min_index),
                 ticket: read.ticket,
                 level: ReadLevel::Linearizable,

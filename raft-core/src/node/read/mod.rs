@@ -16,7 +16,7 @@ use crate::{
     output::Output,
     requests::{
         read::ReadLevel,
-        read_queue::{PendingRead, Waiting},
+        read_queue::{ConfirmedRead, PendingRead},
     },
     role::state::RoleState,
     types::{Instant, LogIndex, ReadTicket, Role},
@@ -83,7 +83,7 @@ impl Node {
                     self.release(ticket, index, ReadLevel::Linearizable);
                 } else {
                     let level = ReadLevel::Linearizable;
-                    self.requests.reads.confirmed(Waiting {
+                    self.requests.reads.confirmed(ConfirmedRead {
                         index,
                         ticket,
                         level,

@@ -12,7 +12,7 @@ use crate::{
     node::{Node, membership::witness::DataState},
     requests::{
         read::{ReadLevel, ReadRequest},
-        read_queue::{PendingRead, Waiting},
+        read_queue::{ConfirmedRead, PendingRead},
     },
     role::state::RoleState,
     types::{Instant, Lifecycle, LogIndex, Membership, NUMBER_MAX, ReadTicket, Role},
@@ -134,17 +134,17 @@ impl Node {
         deadline: Option<Instant>,
     ) -> ReadTicket {
         let ticket = self.requests.reads.mint();
-        let patience = self.now.plus(self.options.pending_after_loss());
+        let default_deadline = self.now.plus(self.options.pending_after_loss());
         // An uncommitted index may never be committed on this node, so such a read gets a default
         // deadline.
         let uncommitted = level == ReadLevel::Local && min_index > self.commit;
         let unbounded = uncommitted || min_index > self.log.last_index();
-        let deadline = deadline.or(unbounded.then_some(patience));
+        let deadline = deadline.or(unbounded.then_some(default_deadline));
         let RoleState::Leader(leader) = &self.role else {
             if level == ReadLevel::Local {
                 self.take_confirmed(ticket, min_index, level, deadline, false);
             } else {
-                self.requests.reads.ask(ticket, min_index, deadline.unwrap_or(patience));
+                self.requests.reads.ask(ticket, min_index, deadline.unwrap_or(default_deadline));
             }
             return ticket;
         };
@@ -184,7 +184,7 @@ impl Node {
         if index <= self.machine.applied {
             self.requests.reads.ready.push((ticket, index, level));
         } else {
-            self.requests.reads.confirmed(Waiting { index, ticket, level, deadline, led });
+            self.requests.reads.confirmed(ConfirmedRead { index, ticket, level, deadline, led });
         }
     }
 

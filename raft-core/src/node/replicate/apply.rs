@@ -95,8 +95,8 @@ impl Node {
             return;
         }
         while self.machine.handed < all && self.speaks() {
-            let under_way = self.machine.handed.since(self.machine.applied);
-            let room = self.options.apply_inflight_entries_max.saturating_sub(under_way);
+            let in_flight = self.machine.handed.since(self.machine.applied);
+            let room = self.options.apply_inflight_entries_max.saturating_sub(in_flight);
             let bytes =
                 self.options.apply_inflight_bytes_max.saturating_sub(self.machine.applying_bytes);
             if room == 0 || bytes == 0 {

@@ -12,7 +12,7 @@ use crate::{
     node::Node,
     output::{Outcome, Output},
     requests::{
-        deferred::{DeferredUsage, Waiting},
+        deferred::{DeferredProposal, DeferredUsage},
         proposal::{DeferredRefusal, Proposal},
         tickets::EndedRange,
     },
@@ -52,7 +52,7 @@ impl Node {
         let ticket = Ticket::deferred(deferred.minted);
         let Proposal { payload, priority, deadline, label } = proposal;
         let label_before = self.last_label;
-        let waiting = Waiting { ticket, payload, label, label_before, deadline };
+        let waiting = DeferredProposal { ticket, payload, label, label_before, deadline };
         deferred.deadline = [deferred.deadline, deadline].into_iter().flatten().min();
         match priority {
             Priority::High => deferred.high.push(waiting),
@@ -112,7 +112,7 @@ impl Node {
     /// A labelled proposal is refused instead if the log's last label has changed since it was
     /// accepted. Its label was computed from the old one, so appending it could repeat a label or
     /// make labels go backwards.
-    fn admit(&mut self, waiting: Waiting) -> Option<LogIndex> {
+    fn admit(&mut self, waiting: DeferredProposal) -> Option<LogIndex> {
         if waiting.label != 0 && waiting.label_before != self.last_label {
             self.end_deferred(&[waiting.ticket], DeferredRefusal::LabelOutdated);
             return None;
@@ -125,10 +125,10 @@ impl Node {
     /// Stops counting low-priority entries against their limits once they are applied, or once
     /// their proposals have ended after a lost leadership.
     fn forget_applied_low(&mut self) {
-        let (handed, applied, tickets) =
+        let (emitted, applied, tickets) =
             (self.machine.handed, self.machine.applied, &self.requests.tickets);
         self.requests.deferred.appended.retain(|range| {
-            range.last > applied && (range.last <= handed || tickets.knows(range.term))
+            range.last > applied && (range.last <= emitted || tickets.knows(range.term))
         });
     }
 

@@ -118,15 +118,15 @@ impl Node {
         }
         let round = leader.round;
         let max = u64::from(self.options.snapshot_sends_max);
-        let under_way = |voters_only: bool| {
+        let count_in_flight = |voters_only: bool| {
             let sent = |peer: &&Peer| peer.seat.is_member() && peer.progress.sending.is_some();
             let counts = |peer: &&Peer| peer.seat.is_voter() || !voters_only;
             self.peers.iter().filter(sent).filter(counts).count() as u64
         };
         // Snapshot transfers to learners do not count against the limit on concurrent transfers to
         // voters.
-        let mut for_voters = max.saturating_sub(under_way(true));
-        let mut for_others = max.saturating_sub(under_way(false));
+        let mut for_voters = max.saturating_sub(count_in_flight(true));
+        let mut for_others = max.saturating_sub(count_in_flight(false));
         // Peers that reply get snapshots first. Otherwise a few dead ones could take turns at
         // exhausting the limit on concurrent transfers until theirs time out.
         for silent in [false, true] {

@@ -6,7 +6,7 @@ use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
-use super::{Limited, TOO_DEEP};
+use super::{DepthLimiter, TOO_DEEP};
 
 type Name = &'static str;
 type Names = &'static [&'static str];
@@ -30,12 +30,12 @@ macro_rules! compounds {
     ($($cost:literal $method:ident($($name:ident: $type:ty),*);)*) => {$(
         fn $method<V: Visitor<'de>>(self, $($name: $type,)* inner: V) -> Result<V::Value, D::Error> {
             let Some(levels) = self.levels.checked_sub($cost) else { return Err(too_deep()) };
-            self.inner.$method($($name,)* Limited { inner, levels })
+            self.inner.$method($($name,)* DepthLimiter { inner, levels })
         }
     )*};
 }
 
-impl<'de, D: Deserializer<'de>> Deserializer<'de> for Limited<D> {
+impl<'de, D: Deserializer<'de>> Deserializer<'de> for DepthLimiter<D> {
     type Error = D::Error;
 
     scalars! {
@@ -70,7 +70,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Limited<D> {
     }
 }
 
-impl<'de, V: Visitor<'de>> Visitor<'de> for Limited<V> {
+impl<'de, V: Visitor<'de>> Visitor<'de> for DepthLimiter<V> {
     type Value = V::Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -83,42 +83,42 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Limited<V> {
 
     fn visit_some<D: Deserializer<'de>>(self, inner: D) -> Result<V::Value, D::Error> {
         let Some(levels) = self.deeper() else { return Err(too_deep()) };
-        self.inner.visit_some(Limited { inner, levels })
+        self.inner.visit_some(DepthLimiter { inner, levels })
     }
 
     fn visit_newtype_struct<D: Deserializer<'de>>(self, inner: D) -> Result<V::Value, D::Error> {
-        self.inner.visit_newtype_struct(Limited { inner, levels: self.levels })
+        self.inner.visit_newtype_struct(DepthLimiter { inner, levels: self.levels })
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, inner: A) -> Result<V::Value, A::Error> {
-        self.inner.visit_seq(Limited { inner, levels: self.levels })
+        self.inner.visit_seq(DepthLimiter { inner, levels: self.levels })
     }
 
     fn visit_map<A: MapAccess<'de>>(self, inner: A) -> Result<V::Value, A::Error> {
-        self.inner.visit_map(Limited { inner, levels: self.levels })
+        self.inner.visit_map(DepthLimiter { inner, levels: self.levels })
     }
 
     fn visit_enum<A: EnumAccess<'de>>(self, inner: A) -> Result<V::Value, A::Error> {
-        self.inner.visit_enum(Limited { inner, levels: self.levels })
+        self.inner.visit_enum(DepthLimiter { inner, levels: self.levels })
     }
 }
 
-impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for Limited<S> {
+impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for DepthLimiter<S> {
     type Value = S::Value;
 
     fn deserialize<D: Deserializer<'de>>(self, inner: D) -> Result<S::Value, D::Error> {
-        self.inner.deserialize(Limited { inner, levels: self.levels })
+        self.inner.deserialize(DepthLimiter { inner, levels: self.levels })
     }
 }
 
-impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Limited<A> {
+impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for DepthLimiter<A> {
     type Error = A::Error;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(
         &mut self,
         inner: S,
     ) -> Result<Option<S::Value>, A::Error> {
-        self.inner.next_element_seed(Limited { inner, levels: self.levels })
+        self.inner.next_element_seed(DepthLimiter { inner, levels: self.levels })
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -126,18 +126,18 @@ impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Limited<A> {
     }
 }
 
-impl<'de, A: MapAccess<'de>> MapAccess<'de> for Limited<A> {
+impl<'de, A: MapAccess<'de>> MapAccess<'de> for DepthLimiter<A> {
     type Error = A::Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(
         &mut self,
         inner: S,
     ) -> Result<Option<S::Value>, A::Error> {
-        self.inner.next_key_seed(Limited { inner, levels: self.levels })
+        self.inner.next_key_seed(DepthLimiter { inner, levels: self.levels })
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, inner: S) -> Result<S::Value, A::Error> {
-        self.inner.next_value_seed(Limited { inner, levels: self.levels })
+        self.inner.next_value_seed(DepthLimiter { inner, levels: self.levels })
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -145,20 +145,20 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Limited<A> {
     }
 }
 
-impl<'de, A: EnumAccess<'de>> EnumAccess<'de> for Limited<A> {
+impl<'de, A: EnumAccess<'de>> EnumAccess<'de> for DepthLimiter<A> {
     type Error = A::Error;
-    type Variant = Limited<A::Variant>;
+    type Variant = DepthLimiter<A::Variant>;
 
     fn variant_seed<S: DeserializeSeed<'de>>(
         self,
         seed: S,
     ) -> Result<(S::Value, Self::Variant), A::Error> {
         let (tag, inner) = self.inner.variant_seed(seed)?;
-        Ok((tag, Limited { inner, levels: self.levels }))
+        Ok((tag, DepthLimiter { inner, levels: self.levels }))
     }
 }
 
-impl<'de, D: VariantAccess<'de>> VariantAccess<'de> for Limited<D> {
+impl<'de, D: VariantAccess<'de>> VariantAccess<'de> for DepthLimiter<D> {
     type Error = D::Error;
 
     fn unit_variant(self) -> Result<(), D::Error> {
@@ -166,7 +166,7 @@ impl<'de, D: VariantAccess<'de>> VariantAccess<'de> for Limited<D> {
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, inner: S) -> Result<S::Value, D::Error> {
-        self.inner.newtype_variant_seed(Limited { inner, levels: self.levels })
+        self.inner.newtype_variant_seed(DepthLimiter { inner, levels: self.levels })
     }
 
     compounds! {

@@ -20,12 +20,12 @@ pub(crate) const LOGGED_DEPTH_MAX: u32 = 1_024;
 pub(super) const STATE_DEPTH_MAX: u32 = 4_096;
 
 /// Wraps a part of serde's data model, and fails once the value nests more than `levels` deep.
-struct Limited<T> {
+struct DepthLimiter<T> {
     inner: T,
     levels: u32,
 }
 
-impl<T> Limited<T> {
+impl<T> DepthLimiter<T> {
     /// Returns how many more levels of nesting are allowed inside an enum, `Some`, sequence or map,
     /// or `None` if the limit is reached.
     const fn deeper(&self) -> Option<u32> {
@@ -41,12 +41,12 @@ pub(super) fn to_extend(
     out: Vec<u8>,
     levels: u32,
 ) -> postcard::Result<Vec<u8>> {
-    postcard::to_extend(&Limited { inner: value, levels }, out)
+    postcard::to_extend(&DepthLimiter { inner: value, levels }, out)
 }
 
 /// Like [`postcard::to_allocvec`], with the limit of [`to_extend`].
 pub(crate) fn to_allocvec(value: &impl Serialize, levels: u32) -> postcard::Result<Vec<u8>> {
-    postcard::to_allocvec(&Limited { inner: value, levels })
+    postcard::to_allocvec(&DepthLimiter { inner: value, levels })
 }
 
 /// Like [`postcard::take_from_bytes`], but fails with `SerdeDeCustom` beyond `levels` of nesting.
@@ -55,7 +55,7 @@ pub(crate) fn take_from_bytes<T: DeserializeOwned>(
     levels: u32,
 ) -> postcard::Result<(T, &[u8])> {
     let mut deserializer = postcard::Deserializer::from_bytes(bytes);
-    let value = T::deserialize(Limited { inner: &mut deserializer, levels })?;
+    let value = T::deserialize(DepthLimiter { inner: &mut deserializer, levels })?;
     Ok((value, deserializer.finalize()?))
 }
 

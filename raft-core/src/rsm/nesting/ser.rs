@@ -7,11 +7,11 @@ use serde::ser::{
     SerializeTuple, SerializeTupleStruct, SerializeTupleVariant, Serializer,
 };
 
-use super::{Limited, TOO_DEEP};
+use super::{DepthLimiter, TOO_DEEP};
 
-impl<T: Serialize + ?Sized> Serialize for Limited<&T> {
+impl<T: Serialize + ?Sized> Serialize for DepthLimiter<&T> {
     fn serialize<S: Serializer>(&self, inner: S) -> Result<S::Ok, S::Error> {
-        self.inner.serialize(Limited { inner, levels: self.levels })
+        self.inner.serialize(DepthLimiter { inner, levels: self.levels })
     }
 }
 
@@ -28,11 +28,11 @@ macro_rules! scalars {
 /// limit.
 macro_rules! compounds {
     ($($cost:literal $method:ident($($name:ident: $type:ty),*) -> $compound:ident;)*) => {$(
-        type $compound = Limited<S::$compound>;
+        type $compound = DepthLimiter<S::$compound>;
 
         fn $method(self, $($name: $type),*) -> Result<Self::$compound, S::Error> {
             let levels = self.levels.checked_sub($cost).ok_or_else(too_deep)?;
-            Ok(Limited { inner: self.inner.$method($($name),*)?, levels })
+            Ok(DepthLimiter { inner: self.inner.$method($($name),*)?, levels })
         }
     )*};
 }
@@ -43,7 +43,7 @@ fn too_deep<E: Error>() -> E {
     E::custom(TOO_DEEP)
 }
 
-impl<S: Serializer> Serializer for Limited<S> {
+impl<S: Serializer> Serializer for DepthLimiter<S> {
     type Ok = S::Ok;
     type Error = S::Error;
 
@@ -72,7 +72,7 @@ impl<S: Serializer> Serializer for Limited<S> {
 
     fn serialize_some<T: Serialize + ?Sized>(self, inner: &T) -> Result<S::Ok, S::Error> {
         let levels = self.deeper().ok_or_else(too_deep)?;
-        self.inner.serialize_some(&Limited { inner, levels })
+        self.inner.serialize_some(&DepthLimiter { inner, levels })
     }
 
     fn serialize_unit_variant(
@@ -90,7 +90,7 @@ impl<S: Serializer> Serializer for Limited<S> {
         name: Name,
         inner: &T,
     ) -> Result<S::Ok, S::Error> {
-        self.inner.serialize_newtype_struct(name, &Limited { inner, levels: self.levels })
+        self.inner.serialize_newtype_struct(name, &DepthLimiter { inner, levels: self.levels })
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
@@ -101,7 +101,7 @@ impl<S: Serializer> Serializer for Limited<S> {
         inner: &T,
     ) -> Result<S::Ok, S::Error> {
         let levels = self.deeper().ok_or_else(too_deep)?;
-        self.inner.serialize_newtype_variant(name, index, variant, &Limited { inner, levels })
+        self.inner.serialize_newtype_variant(name, index, variant, &DepthLimiter { inner, levels })
     }
 
     fn collect_str<T: fmt::Display + ?Sized>(self, value: &T) -> Result<S::Ok, S::Error> {
@@ -116,7 +116,7 @@ impl<S: Serializer> Serializer for Limited<S> {
 /// Implements the traits that serialize the members of a compound value.
 macro_rules! members {
     ($($compound:ident { $($method:ident($($key:ident)?)),* })*) => {$(
-        impl<S: $compound> $compound for Limited<S> {
+        impl<S: $compound> $compound for DepthLimiter<S> {
             type Ok = S::Ok;
             type Error = S::Error;
 
@@ -125,7 +125,7 @@ macro_rules! members {
                 $($key: Name,)?
                 inner: &T,
             ) -> Result<(), S::Error> {
-                self.inner.$method($($key,)? &Limited { inner, levels: self.levels })
+                self.inner.$method($($key,)? &DepthLimiter { inner, levels: self.levels })
             })*
 
             fn end(self) -> Result<S::Ok, S::Error> {

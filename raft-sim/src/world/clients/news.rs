@@ -33,7 +33,7 @@ impl World<'_> {
     fn on_layer_response(&mut self, n: usize, answered: &Answered) {
         let Answered { caller, read, how } = answered;
         let Some(asked) = self.end_ticket(n, *caller, *read) else { return };
-        let told = match how {
+        let client_result = match how {
             Outcome::Done(reply, index) => ClientResult::Done(reply.clone(), *index),
             Outcome::Superseded => ClientResult::Superseded,
             Outcome::Unknown => ClientResult::Unknown,
@@ -44,6 +44,6 @@ impl World<'_> {
                 ClientResult::Refused(None)
             }
         };
-        self.respond(n, asked, told);
+        self.respond(n, asked, client_result);
     }
 }

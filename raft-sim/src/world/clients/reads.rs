@@ -52,10 +52,10 @@ impl World<'_> {
     pub(crate) fn answer_read(&mut self, n: usize, asked: ClientRequest) {
         let machine = &self.hosts[n].machine;
         let (reply, index) = (machine.get(asked.key), machine.applied());
-        let told = match asked.how.level {
+        let client_result = match asked.how.level {
             Level::Local => ClientResult::Local(reply, index),
             _ => ClientResult::Done(reply, index),
         };
-        self.respond(n, asked, told);
+        self.respond(n, asked, client_result);
     }
 }

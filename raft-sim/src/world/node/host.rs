@@ -492,7 +492,7 @@ impl World<'_> {
             Effect::Ended { first_ticket, count, how } => {
                 for ticket in first_ticket..first_ticket.saturating_add(count) {
                     let Some(asked) = self.end_ticket(n, ticket, false) else { return };
-                    let told = match how {
+                    let client_result = match how {
                         Ending::Superseded => ClientResult::Superseded,
                         Ending::Unknown(_) => ClientResult::Unknown,
                         Ending::Refused(why) => {
@@ -500,7 +500,7 @@ impl World<'_> {
                             ClientResult::Refused(None)
                         }
                     };
-                    self.respond(n, asked, told);
+                    self.respond(n, asked, client_result);
                 }
             }
             Effect::ReadEntries { id, first, last, bytes_max } => {

@@ -301,9 +301,9 @@ impl World<'_> {
             && let Some(asked) = self.end_ticket(n, ticket, false)
         {
             let reply = result.map_or(Reply::Done, |(_, reply)| reply);
-            let told =
+            let client_result =
                 if skipped { ClientResult::Superseded } else { ClientResult::Done(reply, index) };
-            self.respond(n, asked, told);
+            self.respond(n, asked, client_result);
         }
     }
 }
