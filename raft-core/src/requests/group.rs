@@ -312,8 +312,8 @@ impl fmt::Display for RecoveryError {
             ),
             Self::OldEpoch { have } => write!(
                 f,
-                "this node already knows of forced recovery number {} (plan {}); give the new \
-                 recovery plan a higher epoch number",
+                "this node is already in forced-recovery epoch {} (plan {}); a new recovery plan \
+                 needs a higher epoch",
                 have.number, have.plan_id
             ),
             Self::Configuration(error) => {
