@@ -167,7 +167,7 @@ pub fn serve(serve: Serve, group: &Group) -> Result<(), Trouble> {
         began,
     };
     let mut signals = Signals::new(TERM_SIGNALS)?;
-    thread::spawn(move || signals.forever().try_for_each(|_| inbox.send(Fact::Stop)));
+    thread::spawn(move || signals.forever().all(|_| inbox.send(Fact::Stop).is_ok()));
     eprintln!("{id} listens at {at}");
     let ended = driver.run();
     thread::sleep(Duration::from_millis(100)); // until the last answers have left

@@ -29,7 +29,7 @@ pub fn start<T: Send + 'static>(
     work: impl FnMut(T) -> Option<Fact> + Send + 'static,
 ) -> Sender<T> {
     let ((sender, tasks), inbox) = (mpsc::channel(), inbox.clone());
-    thread::spawn(move || tasks.into_iter().filter_map(work).try_for_each(|it| inbox.send(it)));
+    thread::spawn(move || tasks.into_iter().filter_map(work).all(|it| inbox.send(it).is_ok()));
     sender
 }
 
