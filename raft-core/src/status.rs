@@ -42,7 +42,7 @@ pub struct PeerStatus {
     pub matched: LogIndex,
     /// The index of the next entry to send to the peer.
     pub next: LogIndex,
-    /// The highest applied index that the peer has reported.
+    /// The applied index that the peer has reported in this term. It falls if the peer restarts.
     pub applied: LogIndex,
     /// When the peer's last reply in this leader's term arrived.
     pub answered_at: Option<Instant>,

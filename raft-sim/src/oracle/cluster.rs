@@ -26,6 +26,8 @@ pub(crate) struct NodeState<'a> {
     pub(crate) boot: u64,
     /// The incarnation of the disk, starting at 1.
     pub(crate) incarnation: u64,
+    /// The protocol level, if the run mixes versions.
+    pub(crate) level: Option<u8>,
     pub(crate) view: &'a NodeView,
     /// The view before the most recent change.
     pub(crate) before: &'a NodeView,

@@ -9,7 +9,9 @@ use raft_core::LogIndex;
 use super::{
     Broken, Check, Cluster, Fact,
     contract::{
-        driver_obeyed, error_reasons, io_order,
+        driver_obeyed,
+        error_reasons::{self, LaggingVoters},
+        io_order,
         labels::Labels,
         request_completion::{self, RequestCompletion},
         status_accuracy::{self, StatusAccuracy},
@@ -37,6 +39,7 @@ pub(crate) struct Monitors {
     pub(crate) snapshot_policy: SnapshotPolicy,
     completion: RequestCompletion,
     labels: Labels,
+    lagging: LaggingVoters,
     retransmission: Retransmission,
     roles: MembershipRoles,
     staleness: StalenessBound,
@@ -69,6 +72,7 @@ impl Monitors {
             snapshot_policy: SnapshotPolicy::new(nodes),
             completion: RequestCompletion::new(nodes),
             labels: Labels::new(nodes),
+            lagging: LaggingVoters::default(),
             retransmission: Retransmission::new(nodes),
             roles: MembershipRoles::new(nodes),
             staleness: StalenessBound::new(nodes),
@@ -85,6 +89,7 @@ impl Monitors {
         match fact {
             Fact::Starting => {
                 self.labels.on_start(c, n);
+                self.lagging.on_start();
                 self.retransmission.on_start(n);
                 self.snapshot_policy.on_start(n);
                 self.staleness.on_start(n);
@@ -225,13 +230,14 @@ impl Monitors {
     fn on_view(&mut self, c: &impl Cluster, n: usize, changed: Changed, found: &mut Violations) {
         if changed.any(Changed::ROLE) {
             self.completion.on_role(c, n);
+            self.lagging.on_role(c, n);
         }
         if changed.any(Changed::COMMIT) {
             self.staleness.on_commit(c, n);
             self.progress.on_commit(c, n);
             found.add(membership_roles::check_copies(c, n));
             found.add(membership_roles::check_step_down(c, n));
-            found.add(error_reasons::check_lagging(c, n));
+            found.add(self.lagging.on_commit(c, n));
         }
         if changed.any(Changed::CONFIGURATION.and(Changed::LOG)) {
             found.add(self.roles.check_vote(c, n));

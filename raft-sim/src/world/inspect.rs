@@ -84,6 +84,7 @@ impl Cluster for World<'_> {
             up: host.process.is_some(),
             boot: host.boot,
             incarnation: host.life,
+            level: self.level(n),
             view: &host.view,
             before: &host.before,
             disk: &host.disk.image,

@@ -1,6 +1,6 @@
 //! `error-reasons-true`: the reason that a node gives for rejecting a request is true.
 
-use raft_core::PeerStatus;
+use raft_core::{LogIndex, PeerStatus};
 
 use crate::{
     oracle::{Check, Cluster, Defect},
@@ -39,10 +39,37 @@ pub(crate) fn on_write_rejected(c: &impl Cluster, n: usize, why: &str) -> Check 
     )
 }
 
+/// What is needed to check that a voter that is reported as lagging does lag.
+#[derive(Debug, Default)]
+pub(crate) struct LaggingVoters {
+    /// The highest commit index of any node.
+    commit: LogIndex,
+    /// The value of `commit` at the latest restart or election. Both lower the applied indexes in a
+    /// leader's status, so a peer may have reported up to this index without the status showing it.
+    reported_earlier: LogIndex,
+}
+
+impl LaggingVoters {
+    pub(crate) fn on_start(&mut self) {
+        self.reported_earlier = self.commit;
+    }
+
+    pub(crate) fn on_role(&mut self, c: &impl Cluster, n: usize) {
+        if c.node(n).is_leader() {
+            self.reported_earlier = self.commit;
+        }
+    }
+
+    pub(crate) fn on_commit(&mut self, c: &impl Cluster, n: usize) -> Check {
+        self.commit = self.commit.max(c.node(n).view.commit);
+        check_lagging(c, n, self.reported_earlier)
+    }
+}
+
 /// Checks, after leader `n` has committed, that it does not report its most advanced voter as
 /// lagging. A voter that has all committed entries is ready to lead, however many entries are in
 /// flight.
-pub(crate) fn check_lagging(c: &impl Cluster, n: usize) -> Check {
+fn check_lagging(c: &impl Cluster, n: usize, reported_earlier: LogIndex) -> Check {
     let node = c.node(n);
     let (id, view) = (node.id, node.view);
     let lag = match node.tuning.ready_lag {
@@ -61,6 +88,8 @@ pub(crate) fn check_lagging(c: &impl Cluster, n: usize) -> Check {
             && view.members.contains(&peer.peer)
             && peer.matched >= view.commit.max(view.configuration)
             && Some(peer.applied) == furthest
+            // A leader at protocol level 0 ignores applied indexes.
+            && (node.level == Some(0) || reported_earlier.since(peer.applied) <= lag)
     };
     let Some(peer) = peers.iter().filter(keeps_up).find(|it| c.reports_lagging(n, it.peer)) else {
         return Ok(());

@@ -218,7 +218,9 @@ impl SnapshotSupply {
         for transfer in transfers.iter_mut().filter(|transfer| !transfer.is_in_flight()) {
             transfer.state = match (transfer.receiver(c, n), transfer.state) {
                 (Some(peer), _) if peer.silent => State::AwaitingRetry(0),
-                (Some(peer), State::AwaitingRetry(waits)) if free && needs_snapshot(c, &peer) => {
+                (Some(peer), State::AwaitingRetry(waits))
+                    if free && needs_transfer(c, n, &peer) =>
+                {
                     State::AwaitingRetry(waits.saturating_add(1))
                 }
                 _ => State::Failed,
@@ -270,15 +272,20 @@ fn neglected_voter(c: &impl Cluster, n: usize, transfers: &[Transfer]) -> Option
     }
     let waits = |peer: &PeerStatus| {
         let offered = transfers.iter().any(|transfer| transfer.to == peer.peer);
-        !offered && !peer.silent && votes(&peer.peer) && needs_snapshot(c, peer)
+        !offered && !peer.silent && votes(&peer.peer) && needs_transfer(c, n, peer)
     };
     c.peers(n).into_iter().find(waits).map(|peer| peer.peer)
 }
 
-/// Whether `peer` waits for a snapshot and can use any. A peer without data may need a snapshot
-/// that has not been taken yet.
-fn needs_snapshot(c: &impl Cluster, peer: &PeerStatus) -> bool {
-    peer.state == ProgressState::Snapshot && c.find(peer.peer).is_some_and(|it| it.stores_data())
+/// Whether `peer` waits for a snapshot transfer from node `n` and can use any snapshot. A peer without
+/// data may need one that has not been taken yet. A committed witness gets a message instead of a
+/// transfer, even if its disk still holds data.
+fn needs_transfer(c: &impl Cluster, n: usize, peer: &PeerStatus) -> bool {
+    let view = c.node(n).view;
+    let witness = view.is_witness(peer.peer) && view.configuration <= view.commit;
+    peer.state == ProgressState::Snapshot
+        && !witness
+        && c.find(peer.peer).is_some_and(|it| it.stores_data())
 }
 
 fn can_send(c: &impl Cluster, n: usize) -> bool {

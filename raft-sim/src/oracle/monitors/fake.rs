@@ -108,6 +108,7 @@ impl Cluster for FakeCluster {
             up: true,
             boot: 1,
             incarnation: 1,
+            level: None,
             view,
             before,
             disk,
