@@ -211,13 +211,17 @@ impl World<'_> {
         if self.poison.was_run(stands_at.next()) {
             return true;
         }
+        let is_poison = self.poison.at.contains(&stands_at.next());
         let log = self.hosts[leader].disk.image.entries.first();
         let members = &self.hosts[leader].view.members;
         self.hosts.iter().enumerate().any(|(n, host)| {
             // A node that is merely down counts, because it will be restarted. A node that is being
             // replaced does not, because it joins later.
             let away = host.gone || host.refused || host.excluded || self.replacing.is_of(n);
-            let up = !away && !host.condition.hangs_forever();
+            // Healing ends a hang unless the node is left unrepaired, and the node then applies any
+            // entry that is not poison.
+            let stuck = host.condition.hangs_forever() && (is_poison || host.condition.unrepaired);
+            let up = !away && !stuck;
             // A new member, a former witness, or a node whose log ends before the leader's begins
             // may need a snapshot, which only a working leader can take.
             let last = host.disk.image.last();
