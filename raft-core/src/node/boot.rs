@@ -146,7 +146,11 @@ impl Node {
         Options::adopt_in(&mut node.options, &settings);
         node.sync_peers();
         for (position, mark) in &marks {
-            node.marker_appended(*position, mark);
+            if position.index > start.index {
+                node.marker_appended(*position, mark);
+            } else {
+                node.covered_skip_recovered(position.index, &mark.payload);
+            }
         }
         node.skips_recovered(&skipped);
         // Set the commit index only after replaying the configuration, settings and skip entries,

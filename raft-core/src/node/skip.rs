@@ -162,13 +162,25 @@ impl Node {
         }
     }
 
+    /// Records at boot a skip entry at `index` that the snapshot covers. The log may still hold its
+    /// target, which must not be sent to a peer.
+    pub(crate) fn covered_skip_recovered(&mut self, index: LogIndex, payload: &Bytes) {
+        let base = self.log.base().index;
+        if let Some((target, digest)) = decode_skip(payload.clone())
+            && base < target
+            && target < index
+        {
+            self.skips.known.push(Skip { at: index, target, digest, honoured: true, passed: true });
+        }
+    }
+
     /// Records at boot which decisions to skip an entry the state machine has already obeyed,
     /// judging by its applied index and the driver's `skipped` list.
     pub(crate) fn skips_recovered(&mut self, skipped: &[LogIndex]) {
         let applied = self.machine.applied;
         for skip in self.skips.known.made().into_iter().flatten() {
             // A state machine only gets past a skip entry if it obeyed that skip.
-            skip.honoured = skip.at <= applied || skipped.contains(&skip.target);
+            skip.honoured |= skip.at <= applied || skipped.contains(&skip.target);
         }
     }
 
@@ -198,12 +210,15 @@ impl Node {
     /// Updates the skips and clears any covered failure when the snapshot at `index` replaces the
     /// state machine.
     pub(crate) fn skips_covered(&mut self, index: LogIndex) {
+        let base = self.log.base().index;
         if let Some(known) = self.skips.known.made() {
-            // Keep a skip whose target the snapshot covers but which itself follows the snapshot,
-            // because such a snapshot includes the target's effects.
-            known.retain(|skip| skip.target > index || skip.at > index);
+            // Keep a skip whose target is still in the log, so that the target is not sent to a
+            // peer. Also keep a skip that follows the snapshot, because a snapshot between the
+            // target and the skip includes the target's effects.
+            known.retain(|skip| skip.target > base || skip.at > index);
             for skip in known.iter_mut().filter(|skip| skip.target <= index) {
-                skip.honoured = false;
+                skip.passed = skip.at <= index;
+                skip.honoured = skip.passed;
             }
         }
         let failed = self.machine.failed.filter(|failure| failure.index > index);

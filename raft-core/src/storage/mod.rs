@@ -15,7 +15,7 @@ use core::{borrow::Borrow, fmt};
 
 use crate::{
     base::{lazy::Lazy, rng::mix},
-    log::{Entry, TermRun},
+    log::{Entry, EntryKind, TermRun},
     membership::configuration::Configuration,
     snapshot::meta::SnapshotMeta,
     types::{
@@ -250,7 +250,9 @@ pub struct Boot {
     /// Every entry after the snapshot for which [`EntryKind::is_mark`] is true, in log order. If
     /// one is omitted, boot fails or the node halts later.
     ///
-    /// [`EntryKind::is_mark`]: crate::EntryKind::is_mark
+    /// Also include the [`EntryKind::SKIP`] entries that the snapshot covers but the log still
+    /// holds. The node cannot detect that one is omitted, and could then send the skipped command
+    /// to a lagging peer.
     pub marks: Vec<(LogPosition, Entry)>,
     /// The first index of the log on disk. It must be 1, or at most one above the snapshot's index.
     pub first: LogIndex,
@@ -269,8 +271,6 @@ pub struct Boot {
     pub last_stamp: u64,
     /// The highest index of an entry for which [`EntryKind::is_stub`] is true, or 0 if there is
     /// none.
-    ///
-    /// [`EntryKind::is_stub`]: crate::EntryKind::is_stub
     pub stubs: LogIndex,
     /// The label of the last log entry, or `None` if the driver has not looked it up. In that case
     /// [`crate::Node::last_label`] is unknown at first, and the node reads the entry before it
@@ -335,7 +335,7 @@ impl Boot {
             if boot.terms.last().is_none_or(|run| run.term != term) {
                 boot.terms.push(TermRun { first: index, term });
             }
-            if index > covered && entry.kind.is_mark() {
+            if index > covered && entry.kind.is_mark() || entry.kind == EntryKind::SKIP {
                 boot.marks.push((position, entry.clone()));
             }
             if entry.kind.is_stub() {
@@ -395,7 +395,7 @@ impl Boot {
         self
     }
 
-    /// Sets the configuration, settings and skip entries that follow the snapshot.
+    /// Sets the configuration, settings and skip entries that [`Boot::marks`] describes.
     #[must_use]
     pub fn with_marks(mut self, marks: Vec<(LogPosition, Entry)>) -> Self {
         self.marks = marks;

@@ -51,7 +51,8 @@ pub enum BootError {
         snapshot: LogPosition,
     },
     /// One of the configuration, settings and skip entries passed in `Boot::marks` is not in the
-    /// log after the snapshot, is out of order, has the wrong kind, or cannot be decoded.
+    /// log, is out of order, has the wrong kind, or cannot be decoded. Of the entries that the
+    /// snapshot covers, only skip entries are accepted.
     Mark {
         /// The index of the invalid entry.
         index: LogIndex,
@@ -300,13 +301,16 @@ fn check_snapshot(options: &Options, boot: &Boot) -> Result<(), BootError> {
 }
 
 /// Checks that the configuration, settings and skip entries passed at boot are ordered, decodable
-/// and within the log after the snapshot, and that none listed in the hard state is missing.
+/// and within the log, and that none listed in the hard state is missing. Only skip entries may be
+/// covered by the snapshot.
 fn check_marks(boot: &Boot) -> Result<(), BootError> {
-    let mut before = boot.snapshot.as_ref().map_or(LogIndex::ZERO, |meta| meta.index());
+    let covered = boot.snapshot.as_ref().map_or(LogIndex::ZERO, |meta| meta.index());
+    let mut before = LogIndex::ZERO;
     for (position, entry) in &boot.marks {
         let index = position.index;
         let run = boot.terms.iter().rev().find(|run| run.first <= index);
         let placed = index > before
+            && (index > covered || entry.kind == EntryKind::SKIP)
             && index <= boot.last
             && run.is_some_and(|run| run.term == position.term)
             && entry.kind.is_mark();
@@ -325,7 +329,6 @@ fn check_marks(boot: &Boot) -> Result<(), BootError> {
     // A log that contains the newest configuration, settings or skip entry listed in the hard state
     // also contains the earlier ones.
     let HardState { marker: newest, markers, .. } = &boot.hard_state;
-    let covered = boot.snapshot.as_ref().map_or(LogIndex::ZERO, |meta| meta.index());
     let given = |index| boot.marks.binary_search_by_key(&index, |(at, _)| at.index).is_ok();
     let left_out = |index: &LogIndex| *index > covered && *index <= newest.index && !given(*index);
     match markers.iter().chain([&newest.index]).copied().find(left_out) {

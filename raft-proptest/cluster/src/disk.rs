@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::{
-    Boot, BootId, ClusterId, Configuration, Entries, Entry, GroupId, HardState, Incarnation,
-    LogIndex, LogPosition, NodeId, Persist, PersistAck, SnapshotMeta, StageId, TermRun,
+    Boot, BootId, ClusterId, Configuration, Entries, Entry, EntryKind, GroupId, HardState,
+    Incarnation, LogIndex, LogPosition, NodeId, Persist, PersistAck, SnapshotMeta, StageId,
+    TermRun,
 };
 
 use crate::machine::Image;
@@ -277,7 +278,9 @@ impl Disk {
             boot = boot.with_log(terms.collect(), last.index, entry.stamp).with_label(entry.label);
         }
         let base = self.base().index;
-        let marks = self.log.iter().filter(|(at, entry)| at.index > base && entry.kind.is_mark());
+        let marks = self.log.iter().filter(|(at, entry)| {
+            at.index > base && entry.kind.is_mark() || entry.kind == EntryKind::SKIP
+        });
         let stub = self.log.iter().rfind(|(_, e)| e.kind.is_stub() && e.kind.is_known(1));
         let stub = stub.map_or(LogIndex::ZERO, |(at, _)| at.index);
         boot.with_marks(marks.cloned().collect()).with_stubs(stub)

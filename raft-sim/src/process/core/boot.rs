@@ -66,11 +66,10 @@ pub(super) fn boot_of(start: &Start<'_>) -> Result<Boot, BootRefused> {
         boot = boot.with_snapshot(meta);
     }
     boot.first = start.image.first();
-    let marks = start
-        .image
-        .entries
-        .iter()
-        .filter(|entry| entry.position.index > above && EntryKind(entry.kind).is_mark());
+    let marks = start.image.entries.iter().filter(|entry| {
+        let kind = EntryKind(entry.kind);
+        entry.position.index > above && kind.is_mark() || kind == EntryKind::SKIP
+    });
     let mut marks: Vec<_> =
         marks.map(|entry| (entry.position, content_of(entry.clone()))).collect();
     if bytes {

@@ -437,7 +437,9 @@ impl Process for Core {
             boot.last_label = None;
         }
         if told.no_marks {
-            boot.marks.clear();
+            // A node can only detect the omission of entries after its snapshot.
+            let covered = boot.snapshot.as_ref().map(|meta| meta.index());
+            boot.marks.retain(|(position, _)| Some(position.index) <= covered);
         }
         if let Some(words) = told.words {
             let stored = HardState::decode(words.clone());
