@@ -121,7 +121,7 @@ impl RequestKind {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PendingRequest {
     pub(crate) ticket: u64,
-    /// When the request arrived.
+    /// When the request arrived or, if it was deferred, when it was appended.
     pub(crate) since: Ns,
     /// For a local read, the index that the state machine must reach first.
     pub(crate) local_read_at: Option<LogIndex>,

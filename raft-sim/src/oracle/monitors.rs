@@ -100,7 +100,9 @@ impl Monitors {
                 self.roles.on_disk_lost(n);
                 self.status.on_disk_lost(n);
             }
-            Fact::Sampled => found.add(request_deadline::check(c, n)),
+            Fact::Sampled => {
+                found.add(request_deadline::check(c, n, self.completion.role_since(n)))
+            }
             Fact::ViewChanged(changed) => self.on_view(c, n, changed, &mut found),
             Fact::OutputsCutOff(count) => found.add(driver_obeyed::endless_output(c, n, count)),
             Fact::Halted { applying } => found.add(request_completion::on_halted(c, n, applying)),

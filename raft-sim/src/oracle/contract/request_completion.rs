@@ -25,6 +25,11 @@ impl RequestCompletion {
         }
     }
 
+    /// Returns when node `n` took its current role.
+    pub(crate) fn role_since(&self, n: usize) -> Ns {
+        self.role_since[n]
+    }
+
     /// Checks that leader `n` has completed its pending proposals after being notified that its
     /// state machine failed.
     pub(crate) fn on_machine_failed(&self, c: &impl Cluster, n: usize) -> Check {

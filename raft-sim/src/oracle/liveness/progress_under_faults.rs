@@ -28,6 +28,8 @@ pub(crate) struct Progress {
     working: Vec<Option<(u64, Ns)>>,
     /// For each pair of hosts, the time since which messages have passed in both directions.
     connected: Vec<Vec<Option<Ns>>>,
+    /// For each host, the time since which it has been able to vote or to catch up with a leader.
+    voting: Vec<Option<Ns>>,
     /// The highest commit index of any node.
     committed: LogIndex,
     /// The last time at which the group committed an entry or had no client write to commit.
@@ -41,7 +43,7 @@ pub(crate) struct Progress {
 impl Progress {
     pub(crate) fn new(nodes: usize) -> Self {
         let (working, connected) = (vec![None; nodes], vec![vec![None; nodes]; nodes]);
-        Self { working, connected, ..Self::default() }
+        Self { working, connected, voting: vec![None; nodes], ..Self::default() }
     }
 
     /// Whether this rule applies to the run.
@@ -80,6 +82,12 @@ impl Progress {
             for (other, since) in self.connected[n].iter_mut().enumerate() {
                 *since = c.connected(n, other).then(|| since.unwrap_or(now));
             }
+        }
+        // A new member cannot vote until it has caught up, for which it needs a working leader.
+        for n in 0..c.size() {
+            let leads = |at: usize| self.working[at].is_some() && c.node(at).is_leader();
+            let counts = c.can_vote(n) || (0..c.size()).any(|at| leads(at) && c.connected(n, at));
+            self.voting[n] = counts.then(|| self.voting[n].unwrap_or(now));
         }
     }
 
@@ -157,9 +165,10 @@ impl Progress {
             |n: &usize| c.node(*n).id.0 != slow && long_enough(self.working[*n].map(|(_, at)| at));
         let working: Vec<_> = (0..c.size()).filter(works).map(|n| (n, reached(n))).collect();
         let all = bits(working.iter().map(|(n, _)| *n));
+        let voting = bits((0..c.size()).filter(|n| long_enough(self.voting[*n])));
         let mut group = all;
         while group != 0 {
-            let quorum = |half: &u32| (half & group).count_ones() * 2 > half.count_ones();
+            let quorum = |half: &u32| (half & group & voting).count_ones() * 2 > half.count_ones();
             let linked = |(n, reached): &(usize, u32)| group >> n & 1 == 0 || group & !reached == 0;
             if halves.iter().all(quorum)
                 && working.iter().all(linked)

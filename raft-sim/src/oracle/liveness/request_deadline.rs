@@ -16,8 +16,8 @@ const ENDS_WITHIN: u64 = 100;
 const UNCOMMITTED_WITHIN: u64 = 9;
 
 /// Checks that every request that node `n` has accepted completes in bounded time, even while
-/// faults are active.
-pub(crate) fn check(c: &impl Cluster, n: usize) -> Check {
+/// faults are active. The node has had its current role since `role_since`.
+pub(crate) fn check(c: &impl Cluster, n: usize, role_since: Ns) -> Check {
     if !c.schedule().plan.knobs.check_quorum {
         return Ok(());
     }
@@ -45,10 +45,17 @@ pub(crate) fn check(c: &impl Cluster, n: usize) -> Check {
             overdue(Defect::ReadOverdue, &read, read.since.max(node.faults.paused_until), limit)?;
         }
     }
-    // A proposal that a candidate has buffered may wait for a leader forever if it has no deadline.
-    c.pending_proposals(n)
-        .filter(|proposal| node.is_leader() || !Ticket(proposal.ticket).is_deferred())
-        .try_for_each(|proposal| overdue(Defect::ProposalOverdue, &proposal, proposal.since, limit))
+    for proposal in c.pending_proposals(n) {
+        // A proposal that a candidate has buffered may wait for the election forever if it has no
+        // deadline, so only the time as leader counts.
+        let since = match (Ticket(proposal.ticket).is_deferred(), node.is_leader()) {
+            (false, _) => proposal.since,
+            (true, true) => proposal.since.max(role_since),
+            (true, false) => continue,
+        };
+        overdue(Defect::ProposalOverdue, &proposal, since, limit)?;
+    }
+    Ok(())
 }
 
 /// For how long hanging disks and state machines may have blocked a quorum of the voters of `node`.

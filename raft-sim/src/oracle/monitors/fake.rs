@@ -26,6 +26,7 @@ pub(super) struct FakeNode {
     pub(super) status: Standing,
     pub(super) proposals: Vec<PendingRequest>,
     pub(super) next_timer: Option<Ns>,
+    pub(super) can_vote: bool,
 }
 
 /// Three healthy voters with empty logs, of which the first leads term 1.
@@ -75,6 +76,7 @@ impl FakeCluster {
             ..NodeView::default()
         };
         FakeNode {
+            can_vote: true,
             before: view.clone(),
             view,
             disk,
@@ -130,8 +132,8 @@ impl Cluster for FakeCluster {
     fn peers(&self, _: usize) -> Vec<PeerStatus> {
         Vec::new()
     }
-    fn can_vote(&self, _: usize) -> bool {
-        true
+    fn can_vote(&self, n: usize) -> bool {
+        self.nodes[n].can_vote
     }
     fn reports_lagging(&self, _: usize, _: NodeId) -> bool {
         false

@@ -130,6 +130,21 @@ fn a_proposal_completes_in_time_and_before_a_halt() {
 }
 
 #[test]
+fn the_deadline_of_a_buffered_proposal_starts_at_the_election() {
+    let mut rig = Rig::new(&[]);
+    let ticket = u64::MAX;
+    assert!(raft_core::Ticket(ticket).is_deferred());
+    rig.node().proposals.push(PendingRequest { ticket, since: 0, local_read_at: None });
+    rig.wait(1000);
+    rig.node().before.role = Role::Candidate;
+    rig.monitors.completion.on_role(&rig.cluster, 0);
+    rig.wait(100);
+    rig.see(Fact::Sampled).unwrap();
+    rig.wait(1);
+    assert_broken(rig.see(Fact::Sampled), Rule::RequestDeadline, "proposal overdue");
+}
+
+#[test]
 fn applied_entries_have_rising_labels_and_supported_kinds() {
     let mut rig = Rig::new(&[]);
     let mut apply = |entry: Entry| rig.see(Fact::Applying { entry: &entry, level: Some(1) });
@@ -268,6 +283,21 @@ fn a_working_majority_commits() {
     };
     assert!(survey_after_outage(2).is_none());
     assert_broken(survey_after_outage(1).unwrap(), Rule::ProgressUnderFaults, "n2, n3 are working");
+}
+
+#[test]
+fn a_new_member_counts_towards_a_majority_only_with_a_working_leader() {
+    let survey_without = |disabled: usize| {
+        let mut rig = Rig::new(&[Demand::Progress]);
+        rig.node().view.last = LogPosition::new(Term(1), LogIndex(1));
+        rig.cluster.nodes[disabled].faults.disabled = true;
+        rig.cluster.nodes[2].can_vote = false;
+        rig.monitors.progress.on_faults_changed(&rig.cluster);
+        rig.wait(1000);
+        rig.monitors.progress.survey(&rig.cluster)
+    };
+    assert!(survey_without(0).is_none());
+    assert_broken(survey_without(1).unwrap(), Rule::ProgressUnderFaults, "n1, n3 are working");
 }
 
 #[test]

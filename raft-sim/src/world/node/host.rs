@@ -42,7 +42,7 @@ pub(crate) struct ClientRequest {
     pub(crate) how: ReadHow,
     /// For a read, the minimum applied index at which it may be served.
     pub(crate) least: LogIndex,
-    /// The time at which the request arrived.
+    /// The time at which the request received its current ticket.
     pub(crate) at: Ns,
 }
 
@@ -454,7 +454,7 @@ impl World<'_> {
                 let Some(asked) = self.end_ticket(n, deferred, false) else { return };
                 self.report(n, Fact::WriteAccepted);
                 self.watch.see(Observation::Met { mark: Mark::ProposalWaited });
-                self.hosts[n].tickets.insert(ticket, asked);
+                self.hosts[n].tickets.insert(ticket, ClientRequest { at: self.watch.now, ..asked });
             }
             Effect::OperationEnded { ticket, done } => self.operation_ended(n, ticket, done),
             Effect::Send { to, message } => self.send(n, to, message),
