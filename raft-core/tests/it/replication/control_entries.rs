@@ -196,7 +196,11 @@ fn log_markers_below_a_snapshot_are_missed_by_nobody() {
     rig.crash(2, 0);
     assert!(rig.at(2).disk.hard.marker.index.0 == marks.last().unwrap().0);
     assert_eq!(rig.at(2).disk.hard.markers().len(), marks.len() - 1);
-    rig.restart_with(2, |boot| assert_eq!(boot.marks, [])).unwrap();
+    rig.restart_with(2, |boot| {
+        // Only a covered skip is supplied, and a driver that omits it can still boot.
+        assert!(boot.marks.drain(..).all(|(_, entry)| entry.kind == EntryKind::SKIP));
+    })
+    .unwrap();
     rig.run(2_000 * MS);
     assert_eq!(rig.node(2).halted(), None);
 }
