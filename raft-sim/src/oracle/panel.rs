@@ -178,8 +178,8 @@ impl Oracles {
         self
     }
 
-    /// The same panel, without checks of `rules`. A rule that has the id of an oracle disables that
-    /// oracle, so that an id means the same in the API, on the command line and in a trace.
+    /// Disables the checks of `rules` in this panel. A rule that has the id of an oracle disables
+    /// that oracle, so that an id means the same in the API, on the command line and in a trace.
     pub(crate) fn ignoring(mut self, rules: RuleSet) -> Self {
         for rule in rules.iter().filter(|rule| rule.is_oracle()) {
             self.on &= !(1 << rule.oracle() as u32);

@@ -166,7 +166,7 @@ impl Node {
         Ok(next)
     }
 
-    /// Whether the configuration in force is the one that `change` is conditional on, if any.
+    /// Returns whether the active configuration satisfies the `expect` condition of `change`.
     fn is_expected(&self, change: &ConfigChange) -> bool {
         let (index, current) = self.markers.history.newest();
         match &change.expect {

@@ -11,7 +11,7 @@ use raft_core::{
 
 use super::{Soak, Verdict};
 
-/// What clients have been told, and the values that all nodes must agree on.
+/// The results that clients have received, and the values that all nodes must agree on.
 #[derive(Default)]
 pub(super) struct Record {
     commands: u64,
