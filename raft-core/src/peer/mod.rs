@@ -286,6 +286,16 @@ impl Peer {
         if matched >= self.counts_from { matched } else { LogIndex::ZERO }
     }
 
+    /// Returns whether the peer is responsive and accepts entries, but has not yet acknowledged the
+    /// configuration that made it a data member. Only the slow path ignores the applied index of
+    /// such a peer. An unresponsive or probed peer is exempt, because its next reply takes the slow
+    /// path anyway.
+    pub(crate) fn is_uncounted_while_replicating(&self) -> bool {
+        self.progress.matched < self.counts_from
+            && self.progress.state == ProgressState::Replicate
+            && !self.silence.is_silent()
+    }
+
     /// Returns whether the peer has acknowledged entries as a witness without reporting an applied
     /// index, as at protocol level 0. When such a peer becomes a data member, its snapshot request
     /// is indistinguishable from that of a wiped disk.

@@ -70,7 +70,7 @@ impl Node {
     }
 
     /// Returns whether no election or leadership transfer is in progress and the current role has
-    /// been reported to the driver.
+    /// been reported to the driver. A leader must also be able to count all replies in full.
     fn is_role_settled(&self) -> bool {
         let role = match &self.role {
             RoleState::Leader(leader) => {
@@ -78,6 +78,7 @@ impl Node {
                     && leader.aborted_transfers.are_none()
                     && !self.must_leave()
                     && !self.leads_as_witness()
+                    && !self.peers.iter().any(Peer::is_uncounted_while_replicating)
             }
             RoleState::Follower => true,
             RoleState::PreCandidate { .. } | RoleState::Candidate => false,

@@ -151,4 +151,25 @@ mod tests {
         receive(&mut sut, 3, Message::AppendReply(reply));
         assert_eq!(sut.commit(), LogIndex(1));
     }
+
+    #[test]
+    fn an_applied_index_is_ignored_until_the_peer_counts_as_a_data_member() {
+        let mut sut = leader();
+        let reply = |matched| {
+            let (result, applied) = (AppendResult::Matched { matched }, matched);
+            Message::AppendReply(AppendReply { round: 1, result, applied, ..Default::default() })
+        };
+        sut.peer_mut(NodeId(2)).expect("a member").counts_from = LogIndex(2);
+        receive(&mut sut, 3, reply(LogIndex(1)));
+        assert!(sut.fast, "a peer that is only probed does not slow the leader down");
+        // The first reply ends the probing, so the second one could take the fast path.
+        for _ in 0..2 {
+            receive(&mut sut, 2, reply(LogIndex(1)));
+            assert_eq!(sut.peer(NodeId(2)).expect("a member").applied, LogIndex::ZERO);
+        }
+        sut.step(sut.now, Input::Propose("a".into())).expect("a leader");
+        settle(&mut sut);
+        receive(&mut sut, 2, reply(LogIndex(2)));
+        assert_eq!((sut.peer(NodeId(2)).expect("a member").applied, sut.fast), (LogIndex(2), true));
+    }
 }

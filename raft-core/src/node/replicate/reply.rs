@@ -89,6 +89,9 @@ impl Node {
         if found {
             let supplied = peer.progress.state == ProgressState::Snapshot;
             peer.progress.become_replicate();
+            if peer.is_uncounted_while_replicating() {
+                self.leave_fast_path();
+            }
             if supplied {
                 // A snapshot transfer has ended, so the limit on concurrent transfers may now allow
                 // one to another peer.
