@@ -249,12 +249,24 @@ impl Node {
         let stated = self.configuration.incarnation(peer.id);
         let disowned = stated != Incarnation(0)
             && meta.configuration.is_voter(peer.id)
-            && meta.configuration.incarnation(peer.id) != stated;
+            && meta.configuration.incarnation(peer.id) != stated
+            && !self.must_use_old_snapshot(peer);
         let enough = meta.index() > above || above == LogIndex::ZERO;
         // An older snapshot would make the peer need entries that cannot be sent, such as a skipped
         // command.
         let passes = meta.index() >= self.log_floor();
         enough && passes && !self.skips.straddle(meta.index()) && !disowned
+    }
+
+    /// Returns whether `peer` should get a snapshot even if that predates its recorded incarnation.
+    ///
+    /// A state machine that has failed, or waits for a skip to commit, cannot produce a newer
+    /// snapshot, and the skip may need this peer's acknowledgement. The peer's last reply must show
+    /// that it merely lags. An initial member that was removed and added again with the same disk is
+    /// an example, and such a member keeps its vote under the old configuration.
+    fn must_use_old_snapshot(&self, peer: &Peer) -> bool {
+        let undecided = self.skips.known.iter().any(|skip| skip.at > self.commit);
+        (self.machine.failed.is_some() || undecided) && peer.heard_at.get().is_some()
     }
 
     /// Returns an empty snapshot at index 0 with the disk's initial configuration, if the whole log
