@@ -316,6 +316,11 @@ impl Oracles {
         self.ops.get(op).and_then(|fate| fate.applied)
     }
 
+    /// Records that a driver has omitted the group's initial settings when it booted a node.
+    pub(crate) const fn note_omitted_settings(&mut self) {
+        self.snapshot.initial_settings_omitted = true;
+    }
+
     /// Updates only the counters that reports need. Used when no oracle is checked.
     fn count(&mut self, observation: &Observation<'_>) {
         match *observation {

@@ -270,6 +270,14 @@ impl Watch {
         }
     }
 
+    /// Tells the oracles of all epochs that a driver has omitted the group's initial settings.
+    pub(crate) fn note_omitted_settings(&mut self) {
+        self.oracles.note_omitted_settings();
+        if let Some(behind) = &mut self.behind {
+            behind.oracles.note_omitted_settings();
+        }
+    }
+
     /// Returns whether the current event belongs to a node that an unsafe recovery has excluded
     /// from the cluster.
     pub(crate) const fn in_old_epoch(&self) -> bool {

@@ -8,6 +8,8 @@
 //! staleness that it reports must not be less than the time since the node's last contact with a
 //! leader or quorum. Thesis §6.4 (read index).
 
+use std::collections::VecDeque;
+
 use raft_core::{LogIndex, NodeId};
 
 use crate::{
@@ -45,9 +47,9 @@ pub(crate) struct ReadFreshness {
     /// Whether to check that each read is confirmed by replies to messages that were sent after it
     /// arrived.
     pub(crate) confirmed: bool,
-    /// The time at which each node first accepted each read. A client may retry before it gets the
-    /// first response.
-    accepted: FixedMap<(u64, NodeId), Ns>,
+    /// The times at which each node accepted the unreleased attempts of each read, oldest first. A
+    /// client may retry before it gets a response, so a node can hold several attempts.
+    accepted: FixedMap<(u64, NodeId), VecDeque<Ns>>,
 }
 
 impl ReadFreshness {
@@ -64,7 +66,7 @@ impl ReadFreshness {
 
     /// Records that `node` accepted the read `op` at time `at`.
     pub(crate) fn on_accepted(&mut self, op: u64, node: NodeId, at: Ns) {
-        self.accepted.entry((op, node)).or_insert(at);
+        self.accepted.entry((op, node)).or_default().push_back(at);
     }
 
     /// Forgets the read `op`, which ended without a result.
@@ -74,11 +76,10 @@ impl ReadFreshness {
 
     /// Checks that the leader `node`, whose last quorum contact was at `touched`, has had contact
     /// since it accepted the read `op`. Earlier contact does not rule out that another leader has
-    /// been elected since (thesis §6.4).
+    /// been elected since (thesis §6.4). Each release is matched with the oldest unreleased attempt.
     pub(crate) fn on_confirmed(&mut self, node: NodeId, op: u64, touched: Ns) -> Check {
-        let Some(accepted) = self.accepted.remove(&(op, node)).filter(|at| *at > touched) else {
-            return Ok(());
-        };
+        let oldest = self.accepted.get_mut(&(op, node)).and_then(VecDeque::pop_front);
+        let Some(accepted) = oldest.filter(|at| *at > touched) else { return Ok(()) };
         let before = accepted.saturating_sub(touched);
         Defect::UnconfirmedRead.at(node, format!(
                 "{node} released read {op}, but the newest message that a quorum has replied to was \
@@ -292,6 +293,17 @@ mod tests {
                 kit.broke(seen, ReadFreshness, 1, "sent 2 µs before the read arrived");
             }
         }
+    }
+
+    #[test]
+    fn each_attempt_of_a_read_needs_its_own_confirmation() {
+        let (mut sut, node) = (super::ReadFreshness::default(), NodeId(1));
+        sut.on_accepted(1, node, 10);
+        sut.on_accepted(1, node, 20);
+        sut.on_confirmed(node, 1, 25).unwrap();
+        sut.on_accepted(1, node, 30);
+        sut.on_confirmed(node, 1, 25).unwrap();
+        assert!(sut.on_confirmed(node, 1, 25).is_err(), "the third attempt arrived later");
     }
 
     #[test]

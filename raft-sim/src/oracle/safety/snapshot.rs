@@ -18,6 +18,9 @@ pub(crate) struct SnapshotAgrees {
     pub(crate) checks: u64,
     /// The metadata of the first snapshot that was taken at each index.
     said: FixedMap<LogIndex, SnapshotMeta>,
+    /// Whether a driver has omitted the group's initial settings at a boot, which the manual allows.
+    /// That node then uses its own options, and passes them on in its snapshots.
+    pub(crate) initial_settings_omitted: bool,
 }
 
 impl SnapshotAgrees {
@@ -58,7 +61,7 @@ impl SnapshotAgrees {
         }
         self.check_state(node, index, machine, state)?;
         match self.said.get(&index) {
-            Some(said) if said != meta => broken(
+            Some(said) if !self.agree(said, meta) => broken(
                 OracleId::SnapshotAgrees,
                 node,
                 format!(
@@ -72,6 +75,17 @@ impl SnapshotAgrees {
                 Ok(())
             }
         }
+    }
+
+    /// Returns whether two snapshots at the same index have the same metadata, as far as the nodes
+    /// can know it.
+    fn agree(&self, first: &SnapshotMeta, second: &SnapshotMeta) -> bool {
+        let initial = first.settings.version == 0 && second.settings.version == 0;
+        let mut second = second.clone();
+        if initial && self.initial_settings_omitted {
+            second.settings = first.settings;
+        }
+        *first == second
     }
 
     /// Checks that the digest `machine` of a snapshot that `node` installed equals `state`, the
@@ -105,5 +119,32 @@ impl SnapshotAgrees {
                      from applying the log"
             ),
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::{Configuration, LogPosition, Options};
+
+    use super::*;
+
+    #[test]
+    fn only_initial_settings_that_a_driver_omitted_may_differ() {
+        let voters = Configuration::new([NodeId(1)]).unwrap();
+        let first =
+            SnapshotMeta::empty(LogPosition::ZERO, voters, Options::default().settings(), 0);
+        for omitted in [false, true] {
+            let sut = SnapshotAgrees { initial_settings_omitted: omitted, ..Default::default() };
+            let (mut first, mut second) = (first.clone(), first.clone());
+            second.stamp += 1;
+            assert!(!sut.agree(&first, &second));
+            second.stamp = first.stamp;
+            second.settings.heartbeat_ns += 1;
+            assert_eq!(sut.agree(&first, &second), omitted);
+            second.settings.version = 1;
+            assert!(!sut.agree(&first, &second));
+            first.settings.version = 1;
+            assert!(!sut.agree(&first, &second));
+        }
     }
 }

@@ -41,6 +41,9 @@ impl World<'_> {
                 return;
             }
         };
+        if host.omits_settings() {
+            self.watch.note_omitted_settings();
+        }
         if host.shadowed {
             host.shadow = shadow;
         }

@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use raft_core::{LogIndex, NodeId, PeerStatus, Role, SnapshotMeta, Term};
+use raft_core::{EntryKind, LogIndex, NodeId, PeerStatus, Role, SnapshotMeta, Term};
 
 use crate::world::{
     Event, World, clock::Clock, faults::member::Condition, node::chunks::Transfers,
@@ -171,6 +171,15 @@ impl Host {
     /// state machine has never seen.
     pub(crate) fn skipped_as_witness(&self) -> bool {
         self.process.is_some() && self.view.applied > self.machine.applied()
+    }
+
+    /// Returns whether the driver omits log markers at boot, and the log has a settings entry after
+    /// its snapshot.
+    pub(crate) fn omits_settings(&self) -> bool {
+        let image = &self.disk.image;
+        let covered = image.snapshot.as_ref().map_or(LogIndex::ZERO, |held| held.index());
+        let mut after = image.entries.iter().filter(|entry| entry.position.index > covered);
+        self.overrides.no_marks && after.any(|entry| entry.kind == EntryKind::SETTINGS.0)
     }
 
     /// Returns whether the disk incarnation that the group's configuration refers to is lost.
