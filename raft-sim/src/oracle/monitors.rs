@@ -136,8 +136,10 @@ impl Monitors {
             Fact::OperationRequested(what) => {
                 self.snapshot_policy.on_requested(c, n, what);
                 self.unsafe_changes.on_requested(c, n, what);
+                self.roles.on_requested(c, n, what);
             }
             Fact::OperationAnswered { what, accepted: true } => {
+                self.roles.on_accepted();
                 found.add(self.unsafe_changes.on_accepted());
                 found.add(status_accuracy::on_accepted(c, n, what));
             }

@@ -4,12 +4,12 @@
 //! disk with data, it can block all candidates that could serve the group. A new member that votes
 //! before it has caught up may act on a configuration that is long obsolete.
 
-use raft_core::{Configuration, LogIndex, Role, SnapshotMeta};
+use raft_core::{Configuration, LogIndex, NodeId, Role, SnapshotMeta};
 
 use crate::{
     oracle::{Check, Cluster, Defect, NodeState},
     process::{MessageKind, MessageLabel, NodeView},
-    schedule::strike::Demand,
+    schedule::{Operation, strike::Demand},
 };
 
 /// The oracle's record of one member.
@@ -19,6 +19,8 @@ struct Member {
     commit_at_first_contact: Option<LogIndex>,
     /// The lowest index of any written configuration that makes this member a witness.
     witness_from: Option<LogIndex>,
+    /// Whether the latest operator request would add this node directly as a witness.
+    joins_as_witness: bool,
     /// The highest index that the member's durable log has ever reached.
     longest_log: LogIndex,
 }
@@ -28,6 +30,16 @@ pub(crate) struct MembershipRoles(Vec<Member>);
 
 fn lower(slot: &mut Option<LogIndex>, index: LogIndex) {
     *slot = Some(slot.map_or(index, |before| before.min(index)));
+}
+
+/// Returns the node that `what` adds as a witness, if any.
+fn added_witness(what: &Operation) -> Option<NodeId> {
+    match what {
+        Operation::AddLearner { member, witness: true }
+        | Operation::AddVoter { member, witness: true, .. } => Some(NodeId(*member)),
+        Operation::Conditional { what, .. } => added_witness(what),
+        _ => None,
+    }
 }
 
 impl MembershipRoles {
@@ -42,6 +54,22 @@ impl MembershipRoles {
 
     pub(crate) fn on_durable(&mut self, c: &impl Cluster, n: usize) {
         self.0[n].longest_log = c.node(n).disk.last().max(self.0[n].longest_log);
+    }
+
+    /// Records that node `n` is about to receive the operator request `what`.
+    pub(crate) fn on_requested(&mut self, c: &impl Cluster, n: usize, what: &Operation) {
+        let added = added_witness(what).filter(|node| !c.node(n).view.members.contains(node));
+        for (node, member) in c.nodes().zip(&mut self.0) {
+            member.joins_as_witness = added == Some(node.id);
+        }
+    }
+
+    /// Records that the latest operator request was accepted. A leader with a busy disk may send a
+    /// snapshot to a new witness before it writes the configuration that adds the witness.
+    pub(crate) fn on_accepted(&mut self) {
+        for member in self.0.iter_mut().filter(|member| member.joins_as_witness) {
+            member.witness_from = Some(LogIndex::ZERO);
+        }
     }
 
     /// Records that node `n` writes `configuration` at `index`.
