@@ -1,0 +1,134 @@
+//! The events that an engine receives and the actions that it emits.
+
+use std::{any::Any, io};
+
+use bytes::Bytes;
+use raft_core::{GroupId, NodeId};
+
+/// Identifies a connection. A number is never used twice in one engine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum ConnectionId {
+    /// A connection that the other end opened. The listener chooses the number.
+    Accepted(u64),
+    /// A connection that the engine requested with [`Action::Dial`].
+    Dialed(u64),
+}
+
+/// What a transport has proven about the other end of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Identity {
+    /// The transport authenticates nobody, so the other end's own claim is accepted.
+    Unverified,
+    /// The other end is this node. A node may also act as a client.
+    Node(NodeId),
+    /// The other end may use the cluster as a client, but is not a node.
+    Client,
+}
+
+/// Something that happened outside the engine.
+#[expect(missing_docs, reason = "each variant describes its fields")]
+pub enum Event {
+    /// A connection was accepted from the address `from`, and its transport handshake succeeded.
+    Accepted { connection: ConnectionId, identity: Identity, from: String },
+    /// A connection from the address `from` failed its transport handshake.
+    NotAccepted { from: String, error: io::Error },
+    /// The connection of an [`Action::Dial`] is established.
+    Connected { connection: ConnectionId, identity: Identity },
+    /// Bytes have arrived on a connection.
+    Received { connection: ConnectionId, bytes: Bytes },
+    /// The transport has taken this many bytes of earlier [`Action::Send`]s.
+    Sent { connection: ConnectionId, bytes: usize },
+    /// A connection has ended or could not be established. `error` is `None` if the other end
+    /// closed it.
+    Closed { connection: ConnectionId, error: Option<io::Error> },
+    /// A [`Work`] has run.
+    Finished(Completion),
+}
+
+/// Something that the engine needs to have done.
+#[expect(missing_docs, reason = "each variant describes its fields")]
+pub enum Action {
+    /// Connect to `address`, where the engine expects `node`, or any server if `node` is `None`.
+    /// The engine enforces the timeout with [`Action::Close`].
+    Dial { connection: ConnectionId, address: String, node: Option<NodeId> },
+    /// Write these bytes after all earlier ones. The engine bounds the bytes that are not yet
+    /// reported in [`Event::Sent`].
+    Send { connection: ConnectionId, bytes: Bytes },
+    /// Close a connection or abandon a dial. Later events of the connection are ignored. If `flush`
+    /// is set, try for a short time to deliver the pending bytes first.
+    Close { connection: ConnectionId, flush: bool },
+    /// Run this work after all earlier work of its queue.
+    Run(Work),
+    /// Write a line to the operator's log.
+    Log(Level, String),
+    /// The engine has stopped and has no work in flight. Dropping it notifies its handles.
+    Stop,
+}
+
+/// The severity of a log line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Level {
+    /// The process cannot continue, or needs an operator.
+    Error,
+    /// Something failed that the process can recover from.
+    Warn,
+    /// An ordinary change, such as an election.
+    Info,
+}
+
+/// A sequence of work that must run in order. Different queues may run concurrently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Queue {
+    /// Writes and reads of the log.
+    Log,
+    /// Operations on snapshot files.
+    Files,
+    /// Calls into the state machine of a group.
+    Machine(GroupId),
+}
+
+/// Work that may block, such as a disk write or a call into a state machine.
+pub struct Work {
+    queue: Queue,
+    is_quick: bool,
+    job: Box<dyn FnOnce() -> Completion + Send>,
+}
+
+/// The result of a [`Work`], to be passed back in [`Event::Finished`].
+pub struct Completion {
+    /// The group that requested the work, or `None` for work on the shared log.
+    pub(super) group: Option<GroupId>,
+    pub(super) result: Box<dyn Any + Send>,
+}
+
+impl Work {
+    pub(super) fn new<T: Send + 'static>(
+        queue: Queue,
+        group: Option<GroupId>,
+        is_quick: bool,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Self {
+        let job = Box::new(move || Completion { group, result: Box::new(job()) });
+        Self { queue, is_quick, job }
+    }
+
+    /// Returns the queue that this work belongs to.
+    #[must_use]
+    pub const fn queue(&self) -> Queue {
+        self.queue
+    }
+
+    /// Returns whether the work does not block, so that it may run on the engine's own thread. All
+    /// work of one queue gives the same result.
+    #[must_use]
+    pub const fn is_quick(&self) -> bool {
+        self.is_quick
+    }
+
+    /// Runs the work. A panic of the state machine is caught and reported in the result.
+    #[must_use]
+    pub fn run(self) -> Completion {
+        (self.job)()
+    }
+}

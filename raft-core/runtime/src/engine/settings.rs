@@ -1,0 +1,118 @@
+//! The settings of an engine, as plain data.
+
+use std::time::Duration;
+
+use raft_core::{
+    Instant, Node, NodeId, Options,
+    client::protocol::Book,
+    driver::{Happened, MemoryLog},
+};
+
+const MILLISECOND_NS: u64 = 1_000_000;
+
+/// The settings that servers and clients have in common.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The name of the cluster. A connection to a cluster with another name is rejected.
+    pub cluster: String,
+    /// Addresses at which some server of the cluster can be reached.
+    pub seeds: Vec<String>,
+    /// The time after which a connection that carries no replies is closed.
+    pub link_timeout: Duration,
+    /// The default timeout of a call.
+    pub call_timeout: Duration,
+    /// The time to live of a handle's implicit sessions.
+    pub session_ttl: Duration,
+    /// The maximum size of a frame. A command may have half of this size.
+    pub frame_bytes_max: u32,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            cluster: "raft".into(),
+            seeds: Vec::new(),
+            link_timeout: Duration::from_secs(3),
+            call_timeout: Duration::from_secs(10),
+            session_ttl: Duration::from_secs(10),
+            frame_bytes_max: 1 << 20,
+        }
+    }
+}
+
+/// What a server does if it belongs to no cluster yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Start {
+    /// Bootstrap a cluster with all nodes in [`ServerSettings::peers`], once they are all reachable
+    /// and empty.
+    Bootstrap,
+    /// Ask the cluster at [`Settings::seeds`] to add this node as a voter.
+    Join,
+    /// Wait until an operator adds this node, or until a leader contacts it.
+    Wait,
+}
+
+/// The additional settings of a server.
+#[non_exhaustive]
+pub struct ServerSettings {
+    /// The id of this node.
+    pub id: NodeId,
+    /// The address at which other processes can reach this node.
+    pub advertise: String,
+    /// The configured address of each initial member, which may include this node.
+    pub peers: Book,
+    /// What to do if this node belongs to no cluster yet.
+    pub start: Start,
+    /// The options of the Raft node.
+    pub options: Options,
+    /// The maximum number of client connections.
+    pub clients_max: usize,
+    /// Whether the state machine runs on the engine's own thread.
+    pub apply_inline: bool,
+    /// The prefix of the metric names on the `/metrics` page.
+    pub metrics_prefix: String,
+    /// Receives every step of the Raft node.
+    pub observer: Option<Box<dyn Observer>>,
+}
+
+impl ServerSettings {
+    /// Creates the default settings for node `id`.
+    #[must_use]
+    pub fn new(id: NodeId, advertise: String) -> Self {
+        let mut options = Options::default();
+        // The disks and processors of small hosts pause for longer than the core's defaults allow.
+        options.election_min_ns = 500 * MILLISECOND_NS;
+        options.election_max_ns = 1_000 * MILLISECOND_NS;
+        options.heartbeat_ns = 100 * MILLISECOND_NS;
+        options.check_quorum_ns = 1_000 * MILLISECOND_NS;
+        Self {
+            id,
+            advertise,
+            peers: Book::new(),
+            start: Start::Bootstrap,
+            options,
+            clients_max: 16_384,
+            apply_inline: false,
+            metrics_prefix: "raft".into(),
+            observer: None,
+        }
+    }
+}
+
+/// All that an engine learns from the wall clock and from the system's random generator.
+#[derive(Clone, Copy, Debug)]
+pub struct Entropy {
+    /// A random seed, which must differ for every engine.
+    pub seed: [u8; 32],
+    /// The milliseconds since 1970, which make a new disk's incarnation higher than earlier ones.
+    pub unix_ms: u64,
+}
+
+/// Receives every step of a server's Raft node, for example to record it.
+pub trait Observer: Send {
+    /// Called with no steps directly after the boot, and then whenever the node has no more
+    /// outputs. `node` and `log` are the state after the steps in `happened`.
+    fn observe(&mut self, now: Instant, node: &Node, log: &MemoryLog, happened: Vec<Happened>);
+}
