@@ -4,7 +4,7 @@
 //! application's state, and a final checksum. It is accepted or rejected as a whole, because a
 //! state machine restored without its sessions could execute a command twice.
 
-use alloc::vec::Vec;
+use alloc::{collections::BTreeMap, string::String, sync::Arc, vec::Vec};
 use core::fmt;
 
 use bytes::Bytes;
@@ -19,12 +19,14 @@ use super::{
 };
 use crate::{
     snapshot::{SnapshotId, SnapshotTaken, chunk::SnapshotDigest, meta::SnapshotMeta},
-    types::LogIndex,
+    types::{LogIndex, NodeId},
 };
 
 const MAGIC: &[u8; 8] = b"raft-rsm";
-/// The version of the snapshot data format that this release writes.
-const FORMAT: u8 = 1;
+/// The format without an [`Extension`], which every release can read.
+const BASIC: u8 = 1;
+/// The format with an [`Extension`] after the head.
+const EXTENDED: u8 = 2;
 const SUM_BYTES: usize = 8;
 
 struct Head {
@@ -40,12 +42,21 @@ struct Head {
 
 codec!(struct Head { machine_id, index, clock, written_by, version, limits });
 
+/// The replicated state that format 1 cannot hold. It is omitted while it has its default value,
+/// so that nodes of an older release can read the snapshots of a group that does not use it.
+#[derive(Default, PartialEq, Eq)]
+struct Extension {
+    addresses: BTreeMap<NodeId, String>,
+}
+
+codec!(struct Extension { addresses });
+
 /// The snapshot data of a state machine and its sessions at one index.
 ///
 /// Iterate over it and write the pieces in order. It is independent of the live state machine,
 /// which keeps running meanwhile.
 pub struct Image<M: Format> {
-    head: Option<(Head, SessionsSnapshot)>,
+    head: Option<(Head, Extension, SessionsSnapshot)>,
     state: M::Capture,
     digest: SnapshotDigest,
     done: bool,
@@ -72,8 +83,9 @@ impl<M: Format> Image<M> {
             version: state.version,
             limits: state.limits,
         };
+        let extension = Extension { addresses: BTreeMap::clone(&state.addresses) };
         Ok(Self {
-            head: Some((head, state.sessions.freeze())),
+            head: Some((head, extension, state.sessions.freeze())),
             state: capture,
             digest: SnapshotDigest::new(),
             done: false,
@@ -110,10 +122,14 @@ impl<M: Format> Iterator for Image<M> {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
-        let piece = if let Some((head, sessions)) = self.head.take() {
+        let piece = if let Some((head, extension, sessions)) = self.head.take() {
             let mut out = MAGIC.to_vec();
-            out.push(FORMAT);
+            let is_extended = extension != Extension::default();
+            out.push(if is_extended { EXTENDED } else { BASIC });
             head.write(&mut out);
+            if is_extended {
+                extension.write(&mut out);
+            }
             sessions.write(&mut out);
             out.into()
         } else if let Some(piece) = self.state.next() {
@@ -150,7 +166,7 @@ impl<M: Format> State<M> {
         let whole = whole.slice(MAGIC.len()..);
         let mut from = Reader::copying(&whole);
         let format = from.tag()?;
-        if format != FORMAT {
+        if !matches!(format, BASIC | EXTENDED) {
             return Err(ImageError::Format(format));
         }
         let head: Head = from.read()?;
@@ -164,15 +180,19 @@ impl<M: Format> State<M> {
         if version > M::VERSION {
             return Err(ImageError::NewerVersion { version, known: M::VERSION });
         }
+        let extension = if format == EXTENDED { from.read()? } else { Extension::default() };
         let sessions = Sessions::read(&mut from)?;
         let state = whole.slice_ref(from.as_slice());
         self.machine.restore(head.written_by, state).map_err(ImageError::State)?;
         (self.index, self.clock, self.version) = (head.index, head.clock, head.version);
         (self.limits, self.sessions) = (head.limits, sessions);
+        self.addresses = Arc::new(extension.addresses);
         // A cluster's first snapshot has timestamp 0, so snapshot data with a later clock comes
         // from a backup.
         if meta.stamp == 0 && head.clock > 0 {
             self.restored_at = index;
+            // The addresses are those of the cluster that the backup was taken from.
+            self.addresses = Arc::default();
         }
         Ok(())
     }

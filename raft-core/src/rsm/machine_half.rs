@@ -1,7 +1,12 @@
 //! The part of a replica that owns the state machine. It can run on a different thread from the
 //! Raft node.
 
-use alloc::{boxed::Box, collections::VecDeque};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, VecDeque},
+    string::String,
+    sync::Arc,
+};
 
 use bytes::Bytes;
 
@@ -18,8 +23,8 @@ use super::{
     watch::{Fired, NotArmed, Scope, WatchId, Watches},
 };
 use crate::{
-    Apply, LogIndex, LogPosition, Outcome, Output, ReadFailure, ReadLevel, ReadTicket, SnapshotId,
-    SnapshotMeta, Term, Ticket, UnknownReason,
+    Apply, LogIndex, LogPosition, NodeId, Outcome, Output, ReadFailure, ReadLevel, ReadTicket,
+    SnapshotId, SnapshotMeta, Term, Ticket, UnknownReason,
 };
 
 /// A piece of work for the [`MachineHalf`], the part of a replica that owns the state machine. Jobs
@@ -241,6 +246,15 @@ impl<M: Format> MachineHalf<M> {
         &self.state.machine
     }
 
+    /// Returns the address book that the last applied [`Write::SetAddresses`](super::Write) has
+    /// set. It is empty in a new group, and in a group that was just restored from a backup.
+    ///
+    /// The `Arc` is replaced whenever the book may have changed, so `Arc::ptr_eq` detects changes.
+    #[must_use]
+    pub const fn addresses(&self) -> &Arc<BTreeMap<NodeId, String>> {
+        &self.state.addresses
+    }
+
     /// Captures all replicated state as snapshot data. Replicas at the same index produce identical
     /// bytes, provided that the state machine serializes deterministically.
     ///
@@ -346,14 +360,18 @@ impl<M: Format> MachineHalf<M> {
         self.watches.cancel(watch)
     }
 
-    /// Enables reporting of applied commands; see
+    /// Enables an [`Event::Ran`] for each command applied while this node is leader, like
     /// [`Replica::tell_commands`](super::Replica::tell_commands).
-    pub(super) fn tell_commands(&mut self, again: usize, begun: LogPosition) {
-        self.unreported = Some(Box::new(UnreportedCommands::new(again, begun)));
+    ///
+    /// A new leader also reports the last `again` commands that it applied as a follower. Commands
+    /// up to `log_end`, which is normally [`Node::last`](crate::Node::last) at boot, are not
+    /// reported.
+    pub fn report_commands(&mut self, again: usize, log_end: LogPosition) {
+        self.unreported = Some(Box::new(UnreportedCommands::new(again, log_end)));
     }
 
     #[cold]
-    fn report_commands(&mut self) {
+    fn emit_commands(&mut self) {
         if let (Some(term), Some(unreported)) = (self.lead, &mut self.unreported) {
             while let Some(ran) = unreported.next(term) {
                 self.events.push_back(Event::Ran(Box::new(ran)));
@@ -367,7 +385,7 @@ impl<M: Format> MachineHalf<M> {
             for watch in self.watches.clear() {
                 self.events.push_back(Event::Fired { watch, fired: Fired::LeaderChanged });
             }
-            self.report_commands();
+            self.emit_commands();
         }
     }
 
@@ -426,7 +444,7 @@ impl<M: Format> MachineHalf<M> {
                     {
                         let leads = self.lead.is_some();
                         unreported.keep::<M>(entry.position, &entry.entry.payload, reply, leads);
-                        self.report_commands();
+                        self.emit_commands();
                     }
                     if let Some(ticket) = ticket
                         && let Some(response) = response

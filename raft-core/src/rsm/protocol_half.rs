@@ -10,6 +10,7 @@ use core::fmt;
 use bytes::Bytes;
 
 use super::{
+    codec::Codec,
     format::{Format, FormatError},
     limits::LimitsError,
     machine::SessionId,
@@ -17,7 +18,7 @@ use super::{
     recorded_node::RecordedNode,
     state::FIRST_VERSION,
     watch::WatchId,
-    write::{Write, clock_entry, tombstone},
+    write::{ADDRESSES_BYTES_MAX, Write, clock_entry, tombstone},
 };
 use crate::{
     Accepted, Bootstrap, BootstrapError, Change, ChangeError, ConfigChange, Input, Instant,
@@ -438,6 +439,9 @@ impl<M: Format> ProtocolHalf<M> {
                 if self.is_inherited(*session) =>
             {
                 return Ok(tombstone(NO_SESSION, (0, 0)));
+            }
+            Write::SetAddresses(book) if book.to_bytes().len() > ADDRESSES_BYTES_MAX => {
+                return Err(ProposeError::TooLarge { max: ADDRESSES_BYTES_MAX as u64 }.into());
             }
             Write::SetLimits(limits) => {
                 limits.check().map_err(WriteError::Limits)?;

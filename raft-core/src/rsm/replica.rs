@@ -92,8 +92,7 @@ impl<M: Format> Replica<M> {
     /// once by each leader, always with the same index. Commands that were already in the log at
     /// boot are not reported.
     pub fn tell_commands(&mut self, again: usize) {
-        let begun = self.node().last();
-        self.machine.tell_commands(again, begun);
+        self.machine.report_commands(again, self.node().last());
     }
 
     /// Returns the part of the replica that owns the Raft node, so that the client request handler

@@ -40,7 +40,7 @@ pub enum Response<R> {
         /// Whether the session was still open before this write.
         was_live: bool,
     },
-    /// The new application version or session limits have taken effect.
+    /// The new application version, session limits or addresses have taken effect.
     Set,
     /// The group decided to skip the entry, so it has no effect.
     Skipped,

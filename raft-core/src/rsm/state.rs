@@ -4,7 +4,7 @@
 //! the command. These steps run for each entry rather than for each batch, because replicas receive
 //! the same log in different batches and must still reach the same state.
 
-use alloc::vec::Vec;
+use alloc::{collections::BTreeMap, string::String, sync::Arc, vec::Vec};
 
 use bytes::Bytes;
 
@@ -22,14 +22,14 @@ use super::{
 use crate::{
     log::{Entry, EntryKind, EntryRef},
     snapshot::meta::SnapshotMeta,
-    types::LogIndex,
+    types::{LogIndex, NodeId},
 };
 
 /// The application version of a new group.
 pub(super) const FIRST_VERSION: u32 = 1;
 
-/// The replicated state as of one log index: the state machine, clock, application version, limits
-/// and sessions.
+/// The replicated state as of one log index: the state machine, clock, application version,
+/// limits, sessions and address book.
 #[derive(Clone, Debug)]
 pub(super) struct State<M> {
     pub(super) machine: M,
@@ -40,6 +40,7 @@ pub(super) struct State<M> {
     pub(super) version: u32,
     pub(super) limits: Limits,
     pub(super) sessions: Sessions,
+    pub(super) addresses: Arc<BTreeMap<NodeId, String>>,
     pub(super) effects: Effects,
     /// The index of the backup that this cluster was restored from, if this replica has loaded
     /// that backup since it started; otherwise 0. Not replicated.
@@ -56,6 +57,7 @@ impl<M: Format> State<M> {
             version: FIRST_VERSION,
             limits: Limits::default(),
             sessions: Sessions::default(),
+            addresses: Arc::default(),
             effects: Effects::default(),
             restored_at: LogIndex::ZERO,
         }
@@ -244,6 +246,10 @@ impl<M: Format> State<M> {
                 self.limits = limits;
                 Response::Set
             }),
+            Write::SetAddresses(addresses) => {
+                self.addresses = Arc::new(addresses);
+                Ok(Response::Set)
+            }
         };
         Ok(result.unwrap_or_else(Response::Refused))
     }

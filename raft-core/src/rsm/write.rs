@@ -4,7 +4,7 @@
 //! replica that encounters an unknown tag stops applying entries, because ignoring the entry would
 //! make its state diverge from that of replicas that understand it.
 
-use alloc::vec::Vec;
+use alloc::{collections::BTreeMap, string::String, vec::Vec};
 
 use bytes::Bytes;
 
@@ -14,7 +14,7 @@ use super::{
     limits::Limits,
     machine::SessionId,
 };
-use crate::{base::cursor::put_u64, wire::CursorError};
+use crate::{NodeId, base::cursor::put_u64, wire::CursorError};
 
 /// A request that changes the replicated state. `C` is the state machine's command type.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +66,16 @@ pub enum Write<C> {
     RaiseVersion(u32),
     /// Replaces the group's replicated [`Limits`].
     SetLimits(Limits),
+    /// Replaces the group's replicated address book, which
+    /// [`MachineHalf::addresses`](super::MachineHalf::addresses) returns. The encoded book may take
+    /// at most 64 KiB.
+    ///
+    /// Upgrade all nodes first, because a release without this write stops applying at its entry.
+    SetAddresses(BTreeMap<NodeId, String>),
 }
+
+/// The maximum size of an encoded address book.
+pub(super) const ADDRESSES_BYTES_MAX: usize = 64 << 10;
 
 const RUN: u8 = 1;
 const IN_SESSION: u8 = 2;
@@ -76,6 +85,7 @@ const CLOSE: u8 = 5;
 const RAISE_VERSION: u8 = 6;
 const SET_LIMITS: u8 = 7;
 const CLOCK: u8 = 8;
+const SET_ADDRESSES: u8 = 9;
 
 impl<C> Write<C> {
     /// Returns the state machine command in this write, or `None` if the write has none.
@@ -122,6 +132,10 @@ impl<C> Write<C> {
             Self::SetLimits(limits) => {
                 out.push(SET_LIMITS);
                 limits.write(out);
+            }
+            Self::SetAddresses(addresses) => {
+                out.push(SET_ADDRESSES);
+                addresses.write(out);
             }
         }
         if let Some(command) = self.command() {
@@ -200,6 +214,10 @@ impl<'a> Record<'a> {
             CLOSE => Write::Close { session: from.read()? },
             RAISE_VERSION => Write::RaiseVersion(from.read()?),
             SET_LIMITS => Write::SetLimits(from.read()?),
+            SET_ADDRESSES if from.as_slice().len() > ADDRESSES_BYTES_MAX => {
+                return Err(RecordError::Malformed);
+            }
+            SET_ADDRESSES => Write::SetAddresses(from.read()?),
             CLOCK => return Ok(Self::Clock),
             other => return Err(RecordError::Unknown(other)),
         };

@@ -1,5 +1,6 @@
 //! The state machine layer and its clients.
 
+pub(crate) mod addresses;
 pub(crate) mod applications;
 pub(crate) mod client_bounds;
 pub(crate) mod client_guarantees;
