@@ -110,8 +110,8 @@ impl Node {
     }
 
     /// Checks that enough voters of `after` are responsive to form a quorum and to keep the data.
-    /// Removing one unresponsive voter without losing a data copy is always allowed, because it
-    /// makes a quorum easier to reach.
+    /// Removing one unresponsive voter without losing a data copy is allowed even if others are
+    /// unresponsive too, provided that the remaining voters can elect a leader when they return.
     pub(crate) fn check_quorum_after(
         &self,
         before: &Configuration,
@@ -162,7 +162,7 @@ impl Node {
             let come = after.voters().iter().any(|node| !has(before.voters(), *node));
             match gone.next() {
                 None if !come => return Ok(()),
-                Some(node) if !come && !answers(node) => return Ok(()),
+                Some(node) if !come && !answers(node) && self.can_elect(after) => return Ok(()),
                 _ => {}
             }
         }
@@ -190,6 +190,16 @@ impl Node {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a majority of the voters of `configuration` are known to be able to vote. A
+    /// voter that was promoted early cannot vote until a leader has caught it up, so a group that
+    /// depends on its vote may never elect that leader.
+    fn can_elect(&self, configuration: &Configuration) -> bool {
+        let voters = configuration.voters();
+        let votes =
+            |node: &&NodeId| !self.peer(**node).is_some_and(|peer| self.may_lack_vote(peer));
+        voters.iter().filter(votes).count() > voters.len() / 2
     }
 
     /// Returns whether every quorum of the active configuration includes a data voter that has
