@@ -9,7 +9,7 @@ use raft_core::{LogIndex, NodeId, Role, Term};
 
 use crate::{
     oracle::{Check, OracleId, broken},
-    process::{Changed, HardRecord, NodeView},
+    process::{Changed, HardRecord, NodeView, PeerView},
 };
 
 /// The `monotone` oracle.
@@ -105,7 +105,7 @@ impl Monotone {
             while old.next_if(|o| o.peer < peer.peer).is_some() {}
             if let Some(old) = old.next_if(|o| o.peer == peer.peer)
                 && peer.matched < old.matched
-                && !(peer.matched == LogIndex::ZERO && self.replaced.contains(&peer.peer))
+                && !self.may_be_another_disk(after, peer)
             {
                 return broken(
                     OracleId::Monotone,
@@ -118,6 +118,16 @@ impl Monotone {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether the lower match index of `peer` may describe its new disk. A leader resets
+    /// the index to 0. For a learner without a recorded incarnation, the reply that reveals the new
+    /// disk may also acknowledge entries.
+    fn may_be_another_disk(&self, leader: &NodeView, peer: &PeerView) -> bool {
+        let id = &peer.peer;
+        let votes = leader.voters.contains(id) || leader.outgoing.contains(id);
+        let recorded = leader.lives.iter().any(|(node, _)| node == id);
+        self.replaced.contains(id) && (peer.matched == LogIndex::ZERO || !votes && !recorded)
     }
 
     /// Checks that an emitted hard state does not have a lower term than `before`, the term of the
@@ -230,6 +240,21 @@ mod tests {
             .unwrap();
         let seen = kit.view(1, |v| v.peers[0].matched = LogIndex(2));
         kit.broke(seen, ID, 1, "the match index of n2 at leader n1 fell from 3 to 2 within term 1");
+    }
+
+    #[test]
+    fn only_a_learner_of_unknown_incarnation_acknowledges_less_with_a_new_disk() {
+        let (id, matched, next) = (NodeId(2), LogIndex(2), LogIndex(3));
+        let peer = PeerView { peer: id, matched, next, inflight: 0, inflight_bytes: 0 };
+        let sut = Monotone { replaced: vec![id], ..Monotone::default() };
+        let learner = NodeView::default();
+        let voter = NodeView { voters: vec![id], ..NodeView::default() };
+        let lives = vec![(id, raft_core::Incarnation(2))];
+        let recorded = NodeView { lives, ..NodeView::default() };
+        assert!(sut.may_be_another_disk(&learner, &peer));
+        assert!(!sut.may_be_another_disk(&voter, &peer));
+        assert!(!sut.may_be_another_disk(&recorded, &peer));
+        assert!(!Monotone::default().may_be_another_disk(&learner, &peer));
     }
 
     #[test]
