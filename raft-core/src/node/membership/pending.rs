@@ -271,6 +271,10 @@ impl Node {
         appended: Option<LogIndex>,
     ) {
         self.update_own_membership(before, appended);
+        if appended.is_none() {
+            // The entry that added this node may have been truncated.
+            self.record_removal();
+        }
         self.update_contents();
         match self.role {
             RoleState::Leader(_) => {
@@ -297,10 +301,7 @@ impl Node {
         }
         self.update_contents();
         let commit = self.commit;
-        let out = self.was_member && !self.own_seat.is_member() && !self.configuration.is_blank();
-        if out && !self.hard.newcomer && self.markers.history.newest().0 == index {
-            self.hard.change(&mut self.writes).removed = index;
-        }
+        self.record_removal();
         let leaves = self.must_leave();
         let RoleState::Leader(leader) = &mut self.role else { return };
         // A leader that removed itself must send the new commit index before stepping down (CCF

@@ -141,6 +141,18 @@ impl Node {
         self.changes.tidy();
     }
 
+    /// Persists that this node is removed, if its own log shows that. After a restart, the log may
+    /// no longer show that the node was ever a member.
+    pub(crate) fn record_removal(&mut self) {
+        let (index, _) = self.markers.history.newest();
+        let out = self.was_member && !self.own_seat.is_member() && !self.configuration.is_blank();
+        // The initial configuration has index 0, which in the hard state means "not removed".
+        let as_of = index.max(LogIndex(1));
+        if out && !self.hard.newcomer && index <= self.commit && self.hard.removed < as_of {
+            self.hard.change(&mut self.writes).removed = as_of;
+        }
+    }
+
     /// Returns whether the active configuration records an explicit incarnation for this node that
     /// differs from its disk's.
     pub(crate) fn config_names_other_incarnation(&self) -> bool {

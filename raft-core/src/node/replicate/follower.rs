@@ -100,6 +100,7 @@ impl Node {
         };
         if newcomer != self.hard.newcomer {
             self.hard.change(&mut self.writes).newcomer = newcomer;
+            self.record_removal();
             self.changed(Changed::LIFECYCLE);
         }
     }
