@@ -199,6 +199,8 @@ impl World<'_> {
             Step::Remove(_) if listed => {
                 self.operate(0, &Operation::Remove { member: id.0 });
             }
+            // A deposed leader may predate the node's addition, which does not prove its removal.
+            Step::Remove(_) if self.is_superseded(index) => {}
             Step::Remove(_) => {
                 self.hosts[n].condition.unannounced = false;
                 self.replacing.0 = Some((n, Step::Add(Term::ZERO, index)));
@@ -225,6 +227,12 @@ impl World<'_> {
                 }
             }
         }
+    }
+
+    /// Returns whether some node knows of a committed configuration after the one at `index`.
+    fn is_superseded(&self, index: LogIndex) -> bool {
+        let mut views = self.hosts.iter().filter(|host| !host.excluded).map(|host| &host.view);
+        views.any(|view| index < view.configuration && view.configuration <= view.commit)
     }
 
     /// Schedules the operator's next visit after half an election timeout, unless one is already
