@@ -10,6 +10,7 @@ use bytes::Bytes;
 use raft_core::{
     Boot, BootId, ClusterId, Configuration, Entries, Envelope, GroupId, HardState, Incarnation,
     Input, Instant, LogIndex, NodeId, Output, Role,
+    client::{Answer, Desk, Peers, SessionAction, SessionClient, Tag},
     rsm::{
         self, Applying, Codec, Event, Plain, Reader, Replica, Response, SessionId, Write,
         machines::{Kv, KvCommand},
@@ -56,16 +57,10 @@ pub(crate) fn all(rounds: usize) -> Vec<Cost> {
     let replica = cost("the same through `Replica`", goal, rounds, || {
         per_entry(Group::elected().measure(Write::Run))
     });
-    let sessions = cost("the same in a session", None, rounds, || {
-        let mut group = Group::elected();
-        let session = group.open();
-        let mut serial = 0;
-        per_entry(group.measure(|command| {
-            serial += 1;
-            // Acknowledge the replies of all earlier rounds.
-            let acknowledged = (serial - 1) / PER_ROUND as u64 * PER_ROUND as u64;
-            Write::InSession { session, serial, acknowledged, command }
-        }))
+    let sessions = cost("the same in a session", None, rounds, || per_entry(in_session()));
+    let clients = [PER_ROUND, 4_096].map(|callers| {
+        let name = format!("the same from {callers} callers through `SessionClient` and `Desk`");
+        cost(&name, None, rounds, || per_entry(Group::elected().measure_clients(callers)))
     });
     let remembered = cost("remembering its reply in plain maps", None, rounds, || {
         per_entry(clock::nanos(|| remember(ENTRIES as u64)))
@@ -88,9 +83,34 @@ pub(crate) fn all(rounds: usize) -> Vec<Cost> {
         };
         per_entry(clock::nanos(|| values.iter().enumerate().for_each(put)))
     });
-    let mut costs = vec![alone, bytes, replica, sessions, remembered, kv, map];
+    let mut costs = vec![alone, bytes, replica, sessions];
+    costs.extend(clients.into_iter().chain([remembered, kv, map]));
     costs.extend(standing::all(rounds));
     costs
+}
+
+/// Performs the writes of one benchmark and nothing else, for a profiler.
+pub(crate) fn once(which: &str) -> Result<(), String> {
+    let nanos = match (which, which.parse()) {
+        ("plain", _) => Group::elected().measure(Write::Run),
+        ("session", _) => in_session(),
+        (_, Ok(callers @ 1..)) => Group::elected().measure_clients(callers),
+        _ => return Err(format!("expected plain, session or a number of callers, not {which}")),
+    };
+    println!("{} ns per write", nanos / ENTRIES as u64);
+    Ok(())
+}
+
+fn in_session() -> u64 {
+    let mut group = Group::elected();
+    let session = group.open();
+    let mut serial = 0;
+    group.measure(|command| {
+        serial += 1;
+        // Acknowledge the replies of all earlier rounds.
+        let acknowledged = (serial - 1) / PER_ROUND as u64 * PER_ROUND as u64;
+        Write::InSession { session, serial, acknowledged, command }
+    })
 }
 
 /// Converts each payload into a command by reading its first 16 bytes as an integer.
@@ -159,6 +179,8 @@ struct Group {
     now: Instant,
     inboxes: Vec<VecDeque<Box<Envelope>>>,
     opened: Option<SessionId>,
+    /// The leader's request handler, in the benchmarks with clients.
+    desk: Option<Desk<Plain<Tally>, (usize, Tag)>>,
 }
 
 impl Group {
@@ -178,6 +200,7 @@ impl Group {
             now: Instant(0),
             inboxes: (0..NODES).map(|_| VecDeque::new()).collect(),
             opened: None,
+            desk: None,
         };
         while group.servers[0].replica.node().role() != Role::Leader {
             group.tick();
@@ -217,6 +240,52 @@ impl Group {
         nanos
     }
 
+    /// Commits and applies commands from concurrent `callers`, which share one session for every
+    /// [`PER_ROUND`] of them. Returns the CPU time in nanoseconds.
+    fn measure_clients(mut self, callers: usize) -> u64 {
+        const SECOND: u64 = 1_000_000_000;
+        self.desk = Some(Desk::new(&ours::options(ours::LOG_BOUND)));
+        let client = |nonce| {
+            let peers = Peers::new([NodeId(1)], SECOND).expect("one server");
+            SessionClient::<Plain<Tally>, ()>::new(peers, SECOND, (nonce, 10 * SECOND), SECOND)
+        };
+        let mut clients: Vec<_> = (0..callers.div_ceil(PER_ROUND) as u128).map(client).collect();
+        let mut commands = 0..ENTRIES as u128;
+        let mut done = 0;
+        clock::nanos(|| {
+            for (caller, command) in (0..callers).zip(&mut commands) {
+                clients[caller / PER_ROUND].write((), command, Some(self.now.plus(SECOND)));
+            }
+            while done < ENTRIES {
+                self.now = self.now.plus(1_000);
+                let (now, desk) = (self.now, self.desk.as_mut().expect("it was set"));
+                while let Some(((at, tag), answer)) = desk.poll() {
+                    clients[at].answer(now, tag, answer);
+                }
+                for (at, client) in clients.iter_mut().enumerate() {
+                    while let Some(action) = client.poll(now) {
+                        match action {
+                            SessionAction::Send { tag, request, .. } => {
+                                desk.ask(now, &mut self.servers[0].replica, (at, tag), request);
+                            }
+                            SessionAction::Done { result, .. } => {
+                                assert!(matches!(result, Ok(Answer::Written(Response::Reply(_)))));
+                                done += 1;
+                                if let Some(command) = commands.next() {
+                                    client.write((), command, Some(now.plus(SECOND)));
+                                }
+                            }
+                            _ => {}
+                        }
+                    }
+                    black_box(client.deadline());
+                }
+                self.drain(0);
+                self.deliver();
+            }
+        })
+    }
+
     /// Advances time until every replica has applied the leader's whole log.
     fn finish(&mut self) {
         let last = self.servers[0].replica.node().last().index;
@@ -247,7 +316,11 @@ impl Group {
 
     fn drain(&mut self, at: usize) {
         let Some(server) = self.servers.get_mut(at) else { return };
-        while let Some(event) = server.replica.poll() {
+        while let Some(mut event) = server.replica.poll() {
+            if let (0, Some(desk)) = (at, &mut self.desk) {
+                let Some(unhandled) = desk.pass(event) else { continue };
+                event = unhandled;
+            }
             match event {
                 Event::Output(Output::Persist(write)) => {
                     server.on_disk += write.entries.len();

@@ -14,6 +14,9 @@
 //! cargo run --profile dist -p raft-peers -- --layer       only the state machine layer
 //! cargo run --profile dist -p raft-peers -- --once 3/16/64 200000
 //!                                                         one raft-core run, for profiling
+//! cargo run --profile dist -p raft-peers -- --layer-once session
+//!                                                         one run of `plain` or `session` writes,
+//!                                                         or of a number of callers, for profiling
 //! ```
 
 mod cell;
@@ -109,6 +112,7 @@ fn main() -> ExitCode {
         ["--layer"] => run_costs("--child-layer", ROUNDS_MIN).map(|costs| {
             println!("{}", table::costs(&costs));
         }),
+        ["--layer-once", which] => layer::once(which),
         ["--once", cell, entries] => once(cell, entries),
         _ => parse(arguments.iter().cloned()).and_then(|arguments| parent(&arguments)),
     };
