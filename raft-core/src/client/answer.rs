@@ -112,6 +112,9 @@ pub enum Never {
     Limits,
     /// The requested membership or settings change is invalid.
     Change(Box<ChangeError>),
+    /// The leader is out of storage space, and the command does not free any. The command may be
+    /// submitted again as a new request once there is space.
+    OutOfSpace,
 }
 
 impl fmt::Display for Never {
@@ -135,6 +138,10 @@ impl fmt::Display for Never {
             }
             Self::Limits => f.write_str("the session limits are invalid; see `Limits::check`"),
             Self::Change(error) => error.fmt(f),
+            Self::OutOfSpace => f.write_str(
+                "the leader is out of disk space and accepts only commands that free space; \
+                 delete data or enlarge the disk, then submit the command again",
+            ),
         }
     }
 }

@@ -57,6 +57,7 @@ pub struct Desk<M: Machine, C> {
     /// For each watch that has not been cancelled, the number of pending requests to arm it.
     arming: BTreeMap<WatchId, u32>,
     answers: VecDeque<(C, AnswerOf<M>)>,
+    is_out_of_space: bool,
 }
 
 impl<M: Format, C: Clone> Desk<M, C> {
@@ -68,7 +69,18 @@ impl<M: Format, C: Clone> Desk<M, C> {
             watchers: BTreeMap::new(),
             arming: BTreeMap::new(),
             answers: VecDeque::new(),
+            is_out_of_space: false,
         }
+    }
+
+    /// Sets whether this server is out of storage space.
+    ///
+    /// While it is, a leader rejects each command with [`Never::OutOfSpace`] unless
+    /// [`Machine::command_frees_space`] is true for it. Reads and all other requests continue. A
+    /// rejection within a session still appends an entry of at most 40 bytes, so that no duplicate
+    /// of the command can run later.
+    pub const fn set_out_of_space(&mut self, is_out_of_space: bool) {
+        self.is_out_of_space = is_out_of_space;
     }
 
     /// Submits a client request to `replica`. The answer for `caller` becomes available from
@@ -105,6 +117,16 @@ impl<M: Format, C: Clone> Desk<M, C> {
             error => Err(Answer::of_read_error(error, term)),
         };
         let result = match request {
+            Request::Write(write)
+                if self.is_out_of_space
+                    && is_leader(replica.node())
+                    && write.command().is_some_and(|command| !M::command_frees_space(command)) =>
+            {
+                // During a transfer, send the client to the next leader, which may have space.
+                let refusal = replica.node().refusal();
+                let redirect = refusal.map(|error| Answer::of_write_error(error.into(), term));
+                reject(now, replica, &write, redirect.unwrap_or(Answer::Never(Never::OutOfSpace)))
+            }
             Request::Write(write) => match replica.write(now, &write) {
                 Ok(ticket) => Ok((AnyTicket::from(ticket), Expectation::Plain)),
                 Err(error) => reject(now, replica, &write, Answer::of_write_error(error, term)),

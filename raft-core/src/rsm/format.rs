@@ -148,6 +148,18 @@ macro_rules! wrapped {
         fn session_ended(&mut self, at: &Applying, session: SessionId) {
             self.0.session_ended(at, session);
         }
+
+        fn replicated_deadline_ns(&self) -> Option<u64> {
+            self.0.replicated_deadline_ns()
+        }
+
+        fn replicated_tick(&mut self, at: &Applying) {
+            self.0.replicated_tick(at);
+        }
+
+        fn command_frees_space(command: &Self::Command) -> bool {
+            M::command_frees_space(command)
+        }
     };
 }
 #[cfg(feature = "postcard")]

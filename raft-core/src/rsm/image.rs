@@ -16,6 +16,7 @@ use super::{
     limits::Limits,
     sessions::{Sessions, SessionsSnapshot},
     state::State,
+    timer::{Suspension, Timer},
 };
 use crate::{
     snapshot::{SnapshotId, SnapshotTaken, chunk::SnapshotDigest, meta::SnapshotMeta},
@@ -47,9 +48,10 @@ codec!(struct Head { machine_id, index, clock, written_by, version, limits });
 #[derive(Default, PartialEq, Eq)]
 struct Extension {
     addresses: BTreeMap<NodeId, String>,
+    suspension: Suspension,
 }
 
-codec!(struct Extension { addresses });
+codec!(struct Extension { addresses, suspension });
 
 /// The snapshot data of a state machine and its sessions at one index.
 ///
@@ -83,7 +85,10 @@ impl<M: Format> Image<M> {
             version: state.version,
             limits: state.limits,
         };
-        let extension = Extension { addresses: BTreeMap::clone(&state.addresses) };
+        let extension = Extension {
+            addresses: BTreeMap::clone(&state.addresses),
+            suspension: state.timer.suspension,
+        };
         Ok(Self {
             head: Some((head, extension, state.sessions.freeze())),
             state: capture,
@@ -187,6 +192,7 @@ impl<M: Format> State<M> {
         (self.index, self.clock, self.version) = (head.index, head.clock, head.version);
         (self.limits, self.sessions) = (head.limits, sessions);
         self.addresses = Arc::new(extension.addresses);
+        self.timer = Timer::new(&self.machine, extension.suspension);
         // A cluster's first snapshot has timestamp 0, so snapshot data with a later clock comes
         // from a backup.
         if meta.stamp == 0 && head.clock > 0 {

@@ -98,6 +98,37 @@ pub trait Machine {
         true
     }
 
+    /// Returns the replicated time ([`Applying::now_ns`]) at which [`Machine::replicated_tick`]
+    /// should next run, for example when the first lease expires. The default, `None`, means never.
+    ///
+    /// The result must depend only on the state. It is computed for every entry, so keep it cheap.
+    fn replicated_deadline_ns(&self) -> Option<u64> {
+        None
+    }
+
+    /// Does the work that is due at `at.now_ns`, and moves or clears the deadline. It must be
+    /// deterministic, and it fires watches, like `apply`.
+    ///
+    /// Every replica calls it at the first entry whose time has reached
+    /// [`Machine::replicated_deadline_ns`], after sessions have expired and before the entry's
+    /// command. In an idle group the leader appends an entry for this, at most one per millisecond.
+    /// If the call advances the deadline to a time that has also passed, it is repeated, up to
+    /// 1,024 times per entry. If it does not advance the deadline, it is repeated at each later
+    /// entry, and an idle group appends one entry per second.
+    ///
+    /// If it panics, [skip](super::Replica::skip_entry) the entry. A second skip is needed if that
+    /// entry also had a command or ended a session. The tick then stays off until a command changes
+    /// the deadline or [`Replica::raise_version`](super::Replica::raise_version) is called.
+    fn replicated_tick(&mut self, _at: &Applying) {}
+
+    /// Whether `command` can only shrink the state, as a deletion does. The default is `false`.
+    ///
+    /// A server that is [out of space](crate::client::Desk::set_out_of_space) accepts only such
+    /// commands.
+    fn command_frees_space(_command: &Self::Command) -> bool {
+        false
+    }
+
     /// Returns the keys on which the result of `query` depends, which determines when a watch on it
     /// fires. With the default, any command that changes anything fires the watch.
     fn scope(_query: &Self::Query) -> Scope {

@@ -104,7 +104,7 @@ pub struct Report {
     pub(super) version: u32,
     /// The replicated time of the last applied entry.
     pub(super) clock: u64,
-    /// The replicated time remaining until the next session expires, in nanoseconds.
+    /// The replicated time remaining until a session or the timer is due, in nanoseconds.
     pub(super) expires_in: Option<u64>,
     /// A snapshot request that could not be fulfilled.
     pub(super) lost: Option<SnapshotId>,
@@ -193,14 +193,14 @@ impl<M: Format> MachineHalf<M> {
         if !core::mem::take(&mut self.has_changed) {
             return None;
         }
-        let State { index, version, clock, sessions, .. } = &self.state;
+        let State { index, version, clock, .. } = &self.state;
         let poison = matches!(self.stopped, Some(Stop::Panicked { .. }));
         let report = Report {
             applied: *index,
             failed: self.stopped.as_ref().map(|_| (index.next(), poison)),
             version: *version,
             clock: *clock,
-            expires_in: sessions.next_deadline().map(|at| at.saturating_sub(*clock)),
+            expires_in: self.state.wait_ns(),
             lost: self.lost.take(),
             queries_done: self.queries_done,
             restored_at: self.state.restored_at,

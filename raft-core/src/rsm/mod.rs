@@ -65,6 +65,11 @@
 //! numbers. A session expires if it is idle for its time to live, counting only time during which
 //! the group has a working leader.
 //!
+//! # Timers
+//!
+//! A state machine that must act without a command, for example to expire a lease, implements
+//! [`Machine::replicated_deadline_ns`] and [`Machine::replicated_tick`].
+//!
 //! # Snapshots and restarts
 //!
 //! [`Event::Save`] delivers an [`Image`] of all replicated state, which the driver stores as the
@@ -103,6 +108,7 @@ mod response;
 mod serde;
 mod sessions;
 mod state;
+mod timer;
 mod watch;
 mod write;
 

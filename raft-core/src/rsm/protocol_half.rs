@@ -118,10 +118,10 @@ pub struct ProtocolHalf<M: Format> {
     lead: Option<Term>,
     applied: LogIndex,
     version: u32,
-    /// When to append a clock entry, which only advances replicated time so that sessions expire in
-    /// an idle group.
+    /// When to append a clock entry, which only advances replicated time so that sessions expire and
+    /// timers fire in an idle group.
     clock_at: Option<Instant>,
-    /// The replicated time and next session expiry from which `clock_at` was computed.
+    /// The replicated time and the time until the next expiry, from which `clock_at` was computed.
     expiry: (u64, Option<u64>),
     /// The position of the latest clock entry. No other is appended until it is applied or the term
     /// ends.
@@ -478,7 +478,7 @@ impl<M: Format> ProtocolHalf<M> {
         }
     }
 
-    /// Appends a clock entry if a session may have expired and no other entry has advanced
+    /// Appends a clock entry if a session or timer may be due and no other entry has advanced
     /// replicated time.
     fn tick_clock(&mut self, now: Instant) {
         if self.node.role() == Role::Leader && self.clock_at.is_some_and(|at| at <= now) {

@@ -1,8 +1,9 @@
 //! The complete replicated state, and how one log entry changes it.
 //!
-//! Applying an entry first advances the replicated clock, then expires sessions, and then executes
-//! the command. These steps run for each entry rather than for each batch, because replicas receive
-//! the same log in different batches and must still reach the same state.
+//! Applying an entry first advances the replicated clock, then expires sessions, then runs the
+//! state machine's timer, and then executes the command. These steps run for each entry rather than
+//! for each batch, because replicas receive the same log in different batches and must still reach
+//! the same state.
 
 use alloc::{collections::BTreeMap, string::String, sync::Arc, vec::Vec};
 
@@ -16,6 +17,7 @@ use super::{
     machine::{Applying, ChangedKeys, SessionId},
     response::{Refusal, Response},
     sessions::{Admission, CachedReply, Sessions},
+    timer::{Suspension, Timer},
     watch::{Cause, Effects, Ended},
     write::{EncodedCommand, Record, RecordError, Write, calls_machine, plain_command},
 };
@@ -41,6 +43,7 @@ pub(super) struct State<M> {
     pub(super) limits: Limits,
     pub(super) sessions: Sessions,
     pub(super) addresses: Arc<BTreeMap<NodeId, String>>,
+    pub(super) timer: Timer,
     pub(super) effects: Effects,
     /// The index of the backup that this cluster was restored from, if this replica has loaded
     /// that backup since it started; otherwise 0. Not replicated.
@@ -51,6 +54,7 @@ impl<M: Format> State<M> {
     /// Creates the state as it is before the first entry is applied.
     pub(super) fn new(machine: M) -> Self {
         Self {
+            timer: Timer::new(&machine, Suspension::None),
             machine,
             index: LogIndex::ZERO,
             clock: 0,
@@ -93,23 +97,28 @@ impl<M: Format> State<M> {
                 version: self.version,
                 ..Applying::default()
             };
-            if self.is_due(self.clock) {
+            let expires = self.is_due(self.clock);
+            if expires {
                 if skipped {
                     self.expire_at_skipped_entry(entry.entry, before);
                 } else {
                     self.expire(&at, before);
                 }
             }
+            if let Some(deadline) = self.due_tick(self.clock) {
+                self.tick(&at, deadline, !expires && !calls_machine(entry.entry), skipped);
+            }
             if entry.entry.kind == EntryKind::COMMAND {
                 response = self.record(&mut at, &entry.entry.payload, skipped)?;
             }
+            self.timer.update(self.machine.replicated_deadline_ns(), self.clock);
         }
         self.index = index;
         Ok(response)
     }
 
     /// Applies the next entry on a fast path that covers the common case: the entry is a command
-    /// outside any session, no session is due to expire, and no watch is registered. Otherwise
+    /// outside any session, no session or timer is due, and no watch is registered. Otherwise
     /// returns `None` without changing anything, and the caller must use [`apply`](Self::apply),
     /// which is equivalent but slower. The caller reuses `at` across calls.
     #[inline]
@@ -120,7 +129,7 @@ impl<M: Format> State<M> {
     ) -> Option<Result<M::Reply, Stop>> {
         let (index, clock) = (entry.position.index, self.clock.max(entry.entry.stamp));
         let next = index == self.index.next() && entry.entry.kind == EntryKind::COMMAND;
-        if !next || self.effects.watched || self.is_due(clock) {
+        if !next || self.effects.watched || self.is_due(clock) || self.due_tick(clock).is_some() {
             return None;
         }
         let mut command = plain_command(&entry.entry.payload)?;
@@ -133,9 +142,16 @@ impl<M: Format> State<M> {
         at.version = self.version;
         let reply = self.machine.try_apply(at, command);
         if reply.is_ok() {
+            self.timer.deadline = self.machine.replicated_deadline_ns();
             self.index = index;
         }
         Some(reply.map_err(|failure| Stop::Host { index, failure }))
+    }
+
+    /// Returns the replicated time until a session or the timer needs another entry.
+    pub(super) fn wait_ns(&self) -> Option<u64> {
+        let session = self.sessions.next_deadline().map(|at| at.saturating_sub(self.clock));
+        session.into_iter().chain(self.timer.wait_ns(self.clock)).min()
     }
 
     fn is_due(&self, clock: u64) -> bool {
@@ -160,13 +176,15 @@ impl<M: Format> State<M> {
     ///
     /// The expired sessions are normally deferred to the following entries, one session per entry,
     /// which isolates the session that causes a panic, if any. When the skipped entry has no
-    /// command and only one session would end at it, that session must be the cause, so it is
-    /// removed without notifying the state machine.
+    /// command or tick and only one session would end at it, that session must be the cause, so it
+    /// is removed without notifying the state machine.
     #[cold]
     fn expire_at_skipped_entry(&mut self, entry: &Entry, before: u64) {
-        let command = entry.kind == EntryKind::COMMAND && calls_machine(&entry.payload);
+        let ticks =
+            self.timer.suspension == Suspension::None && self.due_tick(self.clock).is_some();
         let alone = self.is_due(before) || self.sessions.due(self.clock) == 1;
-        if !command
+        if !calls_machine(entry)
+            && !ticks
             && alone
             && let Some(session) = self.sessions.expire(self.clock)
         {
@@ -205,9 +223,13 @@ impl<M: Format> State<M> {
                     skipped,
                 );
             }
-            // No session is due to expire, so only closing this one can have made the state machine
-            // panic. Close it without notifying the state machine.
-            Write::Close { session } if skipped && !self.is_due(self.clock) => {
+            // No session or tick is due, so only closing this session can have made the state
+            // machine panic. Close it without notifying the state machine.
+            Write::Close { session }
+                if skipped
+                    && !self.is_due(self.clock)
+                    && self.timer.suspension != Suspension::Suspected =>
+            {
                 if self.sessions.close(session) {
                     self.effects.ended.push((session, Ended::Closed));
                 }
@@ -240,6 +262,8 @@ impl<M: Format> State<M> {
             }
             Write::RaiseVersion(version) => {
                 self.version = self.version.max(version);
+                // The new code may have fixed a tick that was skipped.
+                self.timer.suspension = Suspension::None;
                 Ok(Response::Set)
             }
             Write::SetLimits(limits) => limits.check().map_err(Refusal::Limits).map(|()| {
@@ -255,7 +279,7 @@ impl<M: Format> State<M> {
     }
 
     fn session_ended(&mut self, at: &Applying, session: SessionId, why: Ended) {
-        self.begin(at);
+        self.effects.begin(at);
         self.machine.session_ended(at, session);
         let mut touched = at.touched.take();
         if let ChangedKeys::Keys(keys) = &mut touched {
@@ -263,14 +287,6 @@ impl<M: Format> State<M> {
         }
         self.effects.add(touched);
         self.effects.ended.push((session, why));
-    }
-
-    /// Prepares for a call to the state machine. If watches exist, the call is assumed to change
-    /// everything unless the state machine reports specific keys.
-    fn begin(&self, at: &Applying) {
-        if self.effects.watched {
-            at.touched.replace(ChangedKeys::Unspecified);
-        }
     }
 
     /// Renews a session because one of its entries is being applied. Fails if the session has ended
@@ -330,7 +346,7 @@ impl<M: Format> State<M> {
         let Ok(command) = M::read_command(&mut command.from) else {
             return Ok(Err(Refusal::Malformed));
         };
-        self.begin(at);
+        self.effects.begin(at);
         let reply = self.machine.try_apply(at, command);
         if self.effects.watched {
             self.effects.add(at.touched.take());

@@ -13,7 +13,7 @@ use core::fmt;
 use bytes::Bytes;
 
 use super::{
-    machine::{ChangedKeys, SessionId},
+    machine::{Applying, ChangedKeys, SessionId},
     ranges::Ranges,
 };
 use crate::types::LogIndex;
@@ -138,6 +138,15 @@ pub(super) struct Effects {
 impl Effects {
     pub(super) fn any(&self) -> bool {
         self.touched != ChangedKeys::Unwatched || !self.ended.is_empty()
+    }
+
+    /// Prepares for a call to the state machine. If watches exist, the call is assumed to change
+    /// everything unless the state machine reports specific keys.
+    #[inline]
+    pub(super) fn begin(&self, at: &Applying) {
+        if self.watched {
+            at.touched.replace(ChangedKeys::Unspecified);
+        }
     }
 
     /// Merges in the changes that the state machine reported for one call.

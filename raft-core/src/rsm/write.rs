@@ -14,7 +14,7 @@ use super::{
     limits::Limits,
     machine::SessionId,
 };
-use crate::{NodeId, base::cursor::put_u64, wire::CursorError};
+use crate::{Entry, EntryKind, NodeId, base::cursor::put_u64, wire::CursorError};
 
 /// A request that changes the replicated state. `C` is the state machine's command type.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -156,10 +156,11 @@ pub(super) fn tombstone(session: SessionId, (serial, acknowledged): (u64, u64)) 
     out.into()
 }
 
-/// Returns whether the payload itself can cause a call to the state machine, apart from the calls
-/// for sessions that expire at its entry.
-pub(super) fn calls_machine(payload: &Bytes) -> bool {
-    matches!(payload.first(), Some(&(RUN | IN_SESSION | CLOSE)))
+/// Returns whether the entry's payload can cause a call to the state machine, apart from the calls
+/// for sessions and timers that are due at the entry.
+pub(super) fn calls_machine(entry: &Entry) -> bool {
+    entry.kind == EntryKind::COMMAND
+        && matches!(entry.payload.first(), Some(&(RUN | IN_SESSION | CLOSE)))
 }
 
 /// Returns the payload of an entry whose only purpose is to advance the replicated clock.

@@ -234,6 +234,11 @@ impl<M: Format, C: Clone> Server<M, C> {
         &mut self.replica
     }
 
+    /// Sets whether only commands that free space are accepted; see [`Desk::set_out_of_space`].
+    pub const fn set_out_of_space(&mut self, is_out_of_space: bool) {
+        self.desk.set_out_of_space(is_out_of_space);
+    }
+
     /// Returns the journal, including changes that are not yet durable.
     pub const fn journal(&self) -> &Journal {
         &self.journal

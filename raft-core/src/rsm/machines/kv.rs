@@ -223,6 +223,17 @@ impl Machine for Kv {
         }
     }
 
+    fn command_frees_space(command: &KvCommand) -> bool {
+        let deletes = |change: &Change| matches!(change, Change::Delete(_));
+        match command {
+            KvCommand::Set(change) | KvCommand::Cas { change, .. } => deletes(change),
+            KvCommand::Transact { then, otherwise, .. } => {
+                then.iter().chain(otherwise).all(deletes)
+            }
+            KvCommand::SetLimits(_) => false,
+        }
+    }
+
     fn scope(query: &KvQuery) -> Scope {
         match query {
             KvQuery::Get(key) => Scope::Keys(alloc::vec![key.clone()]),

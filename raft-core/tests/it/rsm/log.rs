@@ -21,6 +21,7 @@ use crate::{
 struct Diary {
     live: Vec<SessionId>,
     lines: Vec<(u64, u64, Option<SessionId>, u64)>,
+    alarm: Option<u64>,
 }
 
 impl Machine for Diary {
@@ -31,6 +32,7 @@ impl Machine for Diary {
     fn apply(&mut self, at: &Applying, command: u64) -> (u64, usize) {
         self.live.extend(at.session.filter(|session| !self.live.contains(session)));
         self.lines.push((at.index.0, at.now_ns, at.session, command));
+        self.alarm.get_or_insert(at.now_ns + command % 3 * 100 * MS);
         // The reply depends on which sessions are still live.
         (at.now_ns, self.live.len())
     }
@@ -39,9 +41,15 @@ impl Machine for Diary {
         self.live.retain(|live| *live != session);
         self.lines.push((at.index.0, at.now_ns, Some(session), u64::MAX));
     }
+    fn replicated_deadline_ns(&self) -> Option<u64> {
+        self.alarm
+    }
+    fn replicated_tick(&mut self, at: &Applying) {
+        self.lines.push((at.index.0, at.now_ns, None, self.alarm.take().unwrap()));
+    }
 }
 
-/// Generates a log in which sessions open, repeat requests and expire.
+/// Generates a log in which timers fire, and sessions open, repeat requests and expire.
 fn lively(seed: u64) -> MemoryLog {
     let mut world = World::new(1, Options::default(), || Serde(Diary::default()));
     world.random = Random::new(seed);

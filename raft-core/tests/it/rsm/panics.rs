@@ -6,6 +6,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
 };
 
+use bytes::Bytes;
 use raft_core::{
     BootId, Configuration, Input, Instant, NodeId, Options, Output, ProposeError, Role,
     driver::MemoryLog,
@@ -24,6 +25,10 @@ const SECOND: u64 = 1_000 * MS;
 const POISON: u64 = 13;
 /// A command that makes the state machine panic later, when the command's session ends.
 const POISON_AT_END: u64 = 14;
+/// A command that sets the timer, whose tick panics. The delay is 1 s in a session, otherwise 0.
+const POISON_AT_TICK: u64 = 15;
+/// A command that sets the timer likewise, whose tick adds 100 to the count.
+const TICK: u64 = 16;
 
 /// A state machine that counts commands and records which sessions have ended.
 #[derive(Default)]
@@ -31,6 +36,8 @@ struct PanickingMachine {
     count: u64,
     poisoned: Vec<SessionId>,
     ended: Vec<SessionId>,
+    /// The deadline, and the command that set it.
+    timer: Option<(u64, u64)>,
     /// The number of snapshot attempts that will still panic. This is not part of the replicated
     /// state.
     unwritable: Cell<u32>,
@@ -51,6 +58,9 @@ impl Machine for PanickingMachine {
         match command {
             POISON => panic(),
             POISON_AT_END => self.poisoned.extend(at.session),
+            POISON_AT_TICK | TICK => {
+                self.timer = Some((at.now_ns + at.session.map_or(0, |_| SECOND), command))
+            }
             _ => {}
         }
         self.count
@@ -64,6 +74,15 @@ impl Machine for PanickingMachine {
         }
         self.ended.push(session);
     }
+    fn replicated_deadline_ns(&self) -> Option<u64> {
+        self.timer.map(|(deadline, _)| deadline)
+    }
+    fn replicated_tick(&mut self, _: &Applying) {
+        if let Some((_, POISON_AT_TICK)) = self.timer.take() {
+            panic();
+        }
+        self.count += 100;
+    }
 }
 
 impl Codec for PanickingMachine {
@@ -75,10 +94,11 @@ impl Codec for PanickingMachine {
         self.count.write(out);
         self.poisoned.write(out);
         self.ended.write(out);
+        self.timer.write(out);
     }
     fn read(from: &mut Reader<'_>) -> Result<Self, CursorError> {
         let (count, poisoned, ended) = (from.read()?, from.read()?, from.read()?);
-        Ok(Self { count, poisoned, ended, unwritable: Cell::default() })
+        Ok(Self { count, poisoned, ended, timer: from.read()?, unwritable: Cell::default() })
     }
 }
 
@@ -86,6 +106,8 @@ impl Codec for PanickingMachine {
 struct Single {
     replica: Replica<Plain<PanickingMachine>>,
     log: MemoryLog,
+    /// The data of the newest snapshot.
+    image: Option<Bytes>,
     boots: u64,
     now: Instant,
     options: Options,
@@ -99,9 +121,10 @@ impl Single {
     fn new(options: Options) -> Self {
         let voters = Configuration::new([NodeId(1)]).unwrap();
         let mut log = MemoryLog::new(hard_state(1), voters);
-        let replica = Self::boot(&options, &mut log, 1, Instant(0));
+        let replica = Self::boot(&options, &mut log, None, 1, Instant(0));
         let (events, saved) = (Vec::new(), 0);
-        let mut sut = Self { replica, log, boots: 1, now: Instant(0), options, events, saved };
+        let mut sut =
+            Self { replica, log, image: None, boots: 1, now: Instant(0), options, events, saved };
         sut.until_it_leads();
         sut
     }
@@ -109,11 +132,19 @@ impl Single {
     fn boot(
         options: &Options,
         log: &mut MemoryLog,
+        image: Option<Bytes>,
         boots: u64,
         now: Instant,
     ) -> Replica<Plain<PanickingMachine>> {
         let boot = log.boot(BootId(boots), boots);
-        Replica::boot(options.clone(), boot, Plain(PanickingMachine::default()), None, now).unwrap()
+        Replica::boot(options.clone(), boot, Plain(PanickingMachine::default()), image, now)
+            .unwrap()
+    }
+
+    fn restart(&mut self) {
+        self.boots += 1;
+        let image = self.image.clone();
+        self.replica = Self::boot(&self.options, &mut self.log, image, self.boots, self.now);
     }
 
     fn until_it_leads(&mut self) {
@@ -157,12 +188,10 @@ impl Single {
                 Ok(Some(Event::Output(Output::ReadEntries(ask)))) => {
                     self.replica.step(self.now, self.log.answer(&ask)).unwrap();
                 }
-                Ok(Some(Event::Output(Output::Halted(_)))) => {
-                    self.boots += 1;
-                    self.replica = Self::boot(&self.options, &mut self.log, self.boots, self.now);
-                }
+                Ok(Some(Event::Output(Output::Halted(_)))) => self.restart(),
                 Ok(Some(Event::Save(save))) => {
-                    let (_, meta, taken) = save.finish();
+                    let (image, meta, taken) = save.finish();
+                    self.image = Some(image);
                     self.log.snapshot_taken(meta).unwrap();
                     self.replica.step(self.now, Input::SnapshotTaken(taken)).unwrap();
                     self.saved += 1;
@@ -321,4 +350,54 @@ fn a_snapshot_over_which_it_panics_is_tried_again() {
     }
     assert_eq!(sut.events.iter().filter(|event| *event == "caught").count(), 2);
     assert!(sut.saved > 5, "{}", sut.saved);
+}
+
+#[test]
+fn a_tick_that_panics_is_skipped_once_and_stays_off_after_a_snapshot() {
+    let mut sut = Single::new(Options::default());
+    sut.write(&Write::Run(POISON_AT_TICK));
+    assert_eq!(sut.skip_for(5 * SECOND), 1);
+    sut.write(&Write::Run(1));
+    sut.replica.take_snapshot(sut.now).unwrap();
+    assert_eq!((sut.skip_for(SECOND), sut.saved), (0, 1));
+    sut.restart();
+    sut.until_it_leads();
+    assert_eq!(sut.skip_for(SECOND), 0);
+    let last = sut.replica.node().last();
+    assert_eq!((sut.skip_for(5 * SECOND), sut.replica.node().last()), (0, last), "it is idle");
+
+    sut.write(&Write::RaiseVersion(1));
+    assert_eq!(sut.skip_for(5 * SECOND), 1, "raising the version tries the tick again");
+    sut.write(&Write::Run(TICK));
+    assert_eq!((sut.skip_for(5 * SECOND), sut.machine().count), (0, 103), "a new deadline works");
+}
+
+/// Commits `commands` together, so that the tick that the first one asks for falls on the second.
+/// Returns the number of skips and the final count.
+fn tick_among(commands: [u64; 4]) -> (u32, u64) {
+    let mut sut = Single::new(Options::default());
+    for command in commands {
+        sut.replica.propose(sut.now, command).unwrap();
+    }
+    sut.drain();
+    (sut.skip_for(5 * SECOND), sut.machine().count)
+}
+
+#[test]
+fn a_tick_that_panics_costs_at_most_one_command() {
+    assert_eq!(tick_among([POISON_AT_TICK, 1, 2, 3]), (2, 3));
+}
+
+#[test]
+fn an_innocent_tick_runs_although_its_entry_is_skipped() {
+    assert_eq!(tick_among([TICK, POISON, POISON, 3]), (2, 102));
+}
+
+#[test]
+fn a_session_that_ends_with_a_panicking_tick_is_still_released() {
+    let mut sut = Single::new(Options::default());
+    let session = sut.open(1, SECOND);
+    sut.in_session(session, POISON_AT_TICK);
+    assert_eq!(sut.skip_for(5 * SECOND), 2);
+    assert_eq!(sut.machine().ended, [session]);
 }

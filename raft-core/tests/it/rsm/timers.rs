@@ -1,0 +1,111 @@
+//! Timers inside the state machine. `log.rs` covers batching, and `panics.rs` covers skips.
+
+use raft_core::{
+    Options,
+    rsm::{Applying, Fired, Machine, Serde, Write},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    rig::{MS, with},
+    rsm::{clients::Town, world::World},
+};
+
+const SECOND: u64 = 1_000 * MS;
+
+#[derive(Default, Serialize, Deserialize)]
+struct Alarm {
+    deadline: Option<u64>,
+    /// The amount that a tick adds to the deadline, or `None` if a tick clears the deadline.
+    period: Option<u64>,
+    /// The deadline and the time of each tick.
+    ticks: Vec<(u64, u64)>,
+}
+
+impl Machine for Alarm {
+    /// The delay and the period.
+    type Command = (u64, Option<u64>);
+    type Reply = ();
+    type Query = ();
+    type Answer = usize;
+    fn apply(&mut self, at: &Applying, (delay, period): Self::Command) {
+        (self.deadline, self.period) = (Some(at.now_ns + delay), period);
+    }
+    fn query(&self, (): ()) -> usize {
+        self.ticks.len()
+    }
+    fn replicated_deadline_ns(&self) -> Option<u64> {
+        self.deadline
+    }
+    fn replicated_tick(&mut self, at: &Applying) {
+        let deadline = self.deadline.unwrap();
+        self.ticks.push((deadline, at.now_ns));
+        self.deadline = self.period.map(|period| deadline + period);
+    }
+}
+
+fn alarm() -> Serde<Alarm> {
+    Serde(Alarm::default())
+}
+
+/// Sets the alarm in an idle group of three and waits. Returns the ticks and the number of entries
+/// that were appended meanwhile.
+fn idle(command: (u64, Option<u64>), wait_ns: u64) -> (Vec<(u64, u64)>, u64) {
+    let mut world = World::new(3, Options::default(), alarm);
+    world.write(&Write::Run(command));
+    let last = |world: &World<_>| world.hosts[0].replica.node().last().index.0;
+    let before = last(&world);
+    world.wait(wait_ns);
+    let entries = last(&world) - before;
+    (world.hosts[0].replica.machine().0.ticks.clone(), entries)
+}
+
+#[test]
+fn a_timer_fires_on_time_in_an_idle_group_with_one_entry() {
+    for delay in [0, 2 * SECOND] {
+        let (ticks, entries) = idle((delay, None), 10 * SECOND);
+        let [(deadline, now)] = ticks[..] else { panic!("{ticks:?}") };
+        assert!((deadline..=deadline + MS).contains(&now), "{deadline} {now}");
+        assert_eq!(entries, 1);
+    }
+}
+
+#[test]
+fn a_tick_that_keeps_its_deadline_costs_one_entry_per_second() {
+    let (ticks, entries) = idle((0, Some(0)), 9_500 * MS);
+    assert_eq!((ticks.len(), entries), (10, 10));
+}
+
+#[test]
+fn a_tiny_period_is_bounded_in_entries_and_in_ticks_per_entry() {
+    let (ticks, entries) = idle((0, Some(1)), 20 * MS);
+    assert!((10..=21).contains(&entries), "{entries}");
+    assert_eq!(ticks.iter().filter(|(_, now)| *now == ticks[0].1).count(), 1_024);
+}
+
+#[test]
+fn a_timer_survives_snapshots_restarts_and_a_new_leader() {
+    let options = with(|o| (o.snapshot_entries, o.snapshot_keep_entries) = (8, 0));
+    let mut world = World::new(3, options, alarm);
+    world.write(&Write::Run((60 * SECOND, None)));
+    (0..40).for_each(|_| _ = world.write(&Write::RaiseVersion(1)));
+    world.join(4);
+    assert!(world.loaded > 0);
+    (0..3).for_each(|at| world.restart(at).unwrap());
+    assert_eq!(world.read(|| ()), 0);
+    world.wait(70 * SECOND);
+    assert_eq!(world.read(|| ()), 1);
+    world.assert_equal();
+}
+
+#[test]
+fn a_tick_fires_watches() {
+    let mut town = Town::new(Options::default(), 1, alarm);
+    town.open();
+    town.call(0, (2 * SECOND, None));
+    assert_eq!(town.watch(0, ()).1, 0);
+    town.wait(SECOND);
+    assert_eq!(town.fired, []);
+    town.wait(2 * SECOND);
+    assert!(matches!(town.fired[..], [(0, _, Fired::Changed { .. })]), "{:?}", town.fired);
+}
