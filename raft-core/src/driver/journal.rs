@@ -5,6 +5,8 @@
 //! and many writes share one sync. The driver needs only two file operations: appending, and
 //! atomically replacing the file.
 
+mod database;
+
 use alloc::{sync::Arc, vec, vec::Vec};
 
 use super::{
@@ -31,6 +33,8 @@ use crate::{
     types::{BootId, LogIndex, StageId},
     wire::journal::{JournalHead, JournalRecord, JournalWrite},
 };
+pub use database::Changes;
+use database::Database;
 
 /// The maximum payload of one record and of one piece of a batch, in bytes, unless a single entry
 /// is larger.
@@ -61,7 +65,8 @@ const WASTE_BYTES_MIN: u64 = 1 << 16;
 /// 3. When the node has no more outputs, write and sync the [`Journal::next_batch`]. Then pass the
 ///    inputs that [`Journal::synced`] returns to the node.
 ///
-/// The [module documentation](crate::driver) has a complete example.
+/// The [module documentation](crate::driver) has a complete example. To store the journal in a
+/// database instead, see [`Journal::in_database`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Journal {
@@ -87,7 +92,7 @@ pub struct Journal {
     unbatched: Vec<JournalWrite>,
     /// The inputs to pass to the node once the next batch is durable.
     reports: Vec<Input>,
-    /// Whether the next batch starts a new file.
+    /// Whether the next batch starts a new file or, in a database, replaces the state record.
     #[cfg_attr(feature = "serde", serde(rename = "anew"))]
     needs_new_file: bool,
     /// The number of batches created so far. The next field is the number of the batch being
@@ -119,6 +124,8 @@ pub struct Journal {
     /// The snapshot files that are being sent to peers.
     #[cfg_attr(feature = "serde", serde(default))]
     sending: Vec<SnapshotFile>,
+    #[cfg_attr(feature = "serde", serde(default))]
+    database: Option<Database>,
 }
 
 /// A group of journal records to write in order and make durable with one sync.
@@ -143,6 +150,8 @@ pub struct Batch {
     number: u64,
     #[cfg_attr(feature = "serde", serde(skip))]
     instance: InstanceId,
+    #[cfg_attr(feature = "serde", serde(default))]
+    changes: Option<Changes>,
 }
 
 /// The progress of the node's startup.
@@ -315,6 +324,7 @@ impl Journal {
             file_base: LogIndex::ZERO,
             discards: 0,
             sending: Vec::new(),
+            database: None,
         }
     }
 
@@ -377,7 +387,11 @@ impl Journal {
         } else if let Some(cut) = change.cut {
             self.written = self.written.min(cut.prev());
         }
-        self.unbatched.push(change);
+        if self.database.is_some() {
+            self.needs_new_file |= change.hard_state.is_some() || change.snapshot.is_some();
+        } else {
+            self.unbatched.push(change);
+        }
     }
 
     /// Records a snapshot of the local state machine whose data is durable in the file of `stage`,
@@ -444,6 +458,10 @@ impl Journal {
         // The driver passes the previous batch's reports to the node before it requests another
         // batch.
         self.reported = self.durable;
+        if let Some(database) = self.database {
+            let changes = Some(self.take_changes(database)?);
+            return Some(Batch { changes, ..self.start_batch() });
+        }
         let goes_on = self.segment_bytes > 0 && self.boot_phase != BootPhase::No;
         self.needs_new_file |= if goes_on {
             // Also start a new segment if a truncation reaches into an earlier one, because a
@@ -482,21 +500,37 @@ impl Journal {
             first.after = previous_writes;
         }
         self.written = self.log.last().index;
-        let head = needs_new_file.then(|| JournalHead {
+        let head = needs_new_file.then(|| self.head(self.file_base, writes.len() as u64));
+        Some(Batch { head, goes_on, writes, ..self.start_batch() })
+    }
+
+    fn head(&self, base: LogIndex, writes: u64) -> JournalHead {
+        JournalHead {
             file: self.file,
             boot: self.boot,
             configuration: self.log.configuration().clone(),
             hard_state: self.log.hard_state().clone(),
             snapshots: self.snapshots.known.clone(),
-            base: self.file_base,
-            writes: writes.len() as u64,
-        });
+            base,
+            writes,
+        }
+    }
+
+    /// Returns the next batch with its reports but without contents, and marks it as in flight.
+    fn start_batch(&mut self) -> Batch {
         let number = self.batches.saturating_add(1);
         (self.batches, self.in_flight) = (number, Some(number));
-        let instance = self.instance.clone();
-        let reports = core::mem::take(&mut self.reports);
-        let snapshot = self.log.snapshot().map(SnapshotMeta::index).unwrap_or_default();
-        Some(Batch { head, goes_on, writes, reports, base, snapshot, number, instance })
+        Batch {
+            head: None,
+            goes_on: false,
+            writes: Vec::new(),
+            reports: core::mem::take(&mut self.reports),
+            base: self.log.first().prev(),
+            snapshot: self.log.snapshot().map(SnapshotMeta::index).unwrap_or_default(),
+            number,
+            instance: self.instance.clone(),
+            changes: None,
+        }
     }
 
     /// Assigns sequence numbers to the records of a batch, and marks all earlier records as durable
@@ -528,6 +562,7 @@ impl Journal {
         }
         self.base = self.base.max(batch.base);
         self.durable = self.durable.max(batch.snapshot);
+        self.evict();
         Ok(batch.reports)
     }
 

@@ -6,11 +6,11 @@
 
 use alloc::{boxed::Box, collections::VecDeque};
 
-use super::error::Mistake;
+use super::{error::Mistake, evicted::Evicted};
 use crate::{
     input::Input,
     lifecycle::fork::{Fork, ForkError, fork},
-    log::{Entries, Run},
+    log::{Entries, Entry, Run},
     membership::configuration::Configuration,
     options::Options,
     output::{Persist, ReadEntries},
@@ -25,6 +25,8 @@ use crate::{
 
 /// The approximate size of an entry in a file in bytes, excluding its payload.
 const ENTRY_BYTES: u64 = 8;
+/// The approximate memory that a run takes in addition to its entries, in bytes.
+const RUN_MEMORY_BYTES: u64 = 64;
 
 /// Returns the approximate size of `run` in a file, in bytes.
 pub(super) fn run_bytes(run: &Run) -> u64 {
@@ -70,18 +72,22 @@ pub struct MemoryLog {
     snapshot: Option<Box<SnapshotMeta>>,
     /// The index before the first entry. It is never above the snapshot's index.
     base: LogIndex,
-    /// The entries after `base`, without gaps.
+    /// The entries after `base` and `evicted`, without gaps.
     runs: VecDeque<Run>,
     /// The sum of [`run_bytes`] over all runs.
     bytes: u64,
     /// The token of the latest write of this boot.
     newest: Option<PersistAck>,
+    /// The entries between `base` and `runs`, which only a journal's database holds.
+    #[cfg_attr(feature = "serde", serde(default))]
+    evicted: Evicted,
 }
 
 impl PartialEq for MemoryLog {
     fn eq(&self, other: &Self) -> bool {
         (&self.hard_state, &self.configuration, &self.snapshot, self.base)
             == (&other.hard_state, &other.configuration, &other.snapshot, other.base)
+            && self.evicted.last() == other.evicted.last()
             && self.runs.iter().flat_map(Run::iter).eq(other.runs.iter().flat_map(Run::iter))
     }
 }
@@ -101,6 +107,7 @@ impl MemoryLog {
             runs: VecDeque::new(),
             bytes: 0,
             newest: None,
+            evicted: Evicted::NONE,
         }
     }
 
@@ -198,6 +205,7 @@ impl MemoryLog {
         if let Some(snapshot) = &write.snapshot {
             if write.empty_log {
                 self.runs.clear();
+                self.evicted = Evicted::NONE;
                 self.bytes = 0;
                 self.base = snapshot.meta.index();
             }
@@ -281,6 +289,31 @@ impl MemoryLog {
                 return;
             }
         }
+        self.evicted.truncate(from);
+    }
+
+    /// Evicts the oldest entries up to `durable` while the log takes more than about `cache_bytes`
+    /// of memory. The last run stays, because booting needs the last entry.
+    pub(super) fn evict(&mut self, durable: LogIndex, cache_bytes: u64) {
+        while self.runs.len() > 1
+            && self.memory_bytes() > cache_bytes
+            && self.runs.front().is_some_and(|run| run.last() <= durable)
+            && let Some(run) = self.runs.pop_front()
+        {
+            self.evicted.push(&run);
+            self.subtract_bytes(Some(run));
+        }
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        let count = self.runs.front().map_or(0, |run| self.last().index.since(run.first()));
+        let entries = count.saturating_mul(size_of::<Entry>() as u64);
+        let runs = (self.runs.len() as u64).saturating_mul(RUN_MEMORY_BYTES);
+        self.bytes.saturating_add(entries).saturating_add(runs)
+    }
+
+    pub(super) fn last_evicted(&self) -> Option<LogIndex> {
+        self.evicted.last().map(|last| last.index)
     }
 
     /// Records a durable snapshot of the local state machine. Does nothing if it is not newer than
@@ -314,6 +347,7 @@ impl MemoryLog {
                 break;
             }
         }
+        self.evicted.compact_to(upto);
         self.base = self.base.max(upto);
         Ok(())
     }
@@ -341,7 +375,8 @@ impl MemoryLog {
     ///
     /// # Errors
     /// Returns [`FetchFailure::Compacted`] if `first` has been compacted, or
-    /// [`FetchFailure::Broken`] if it is beyond the end of the log.
+    /// [`FetchFailure::Broken`] if it is beyond the end of the log or has been
+    /// [evicted](super::Journal::evicted).
     pub fn read(
         &self,
         first: LogIndex,
@@ -350,6 +385,9 @@ impl MemoryLog {
     ) -> Result<Entries, FetchFailure> {
         if first <= self.base {
             return Err(FetchFailure::Compacted);
+        }
+        if Some(first) <= self.last_evicted() {
+            return Err(FetchFailure::Broken);
         }
         let mut out = Entries::EMPTY;
         let mut bytes = 0_u64;
@@ -407,7 +445,10 @@ impl MemoryLog {
         let (hard_state, configuration) = (self.hard_state.clone(), self.configuration.clone());
         let snapshot = self.snapshot.as_deref().cloned();
         let log = self.runs.iter().flat_map(Run::iter).map(|at| (at.position, at.entry));
-        Boot::from_log(boot_id, seed, hard_state, configuration, snapshot, log)
+        let log = self.evicted.marks().chain(log);
+        let mut boot = Boot::from_log(boot_id, seed, hard_state, configuration, snapshot, log);
+        self.evicted.complete(&mut boot);
+        boot
     }
 
     /// Returns the current hard state.
@@ -441,11 +482,12 @@ impl MemoryLog {
     pub fn last(&self) -> LogPosition {
         match self.runs.back() {
             Some(run) => LogPosition::new(run.term(), run.last()),
-            None => self.base_position(),
+            None => self.evicted.last().unwrap_or_else(|| self.base_position()),
         }
     }
 
-    /// Iterates over all entries in log order, as runs.
+    /// Iterates over all entries in log order, as runs. Entries that a journal has
+    /// [evicted](super::Journal::evicted) are omitted.
     pub fn runs(&self) -> impl Iterator<Item = &Run> {
         self.runs.iter()
     }
@@ -475,6 +517,9 @@ impl MemoryLog {
         if index == self.base {
             return Some(self.base_position());
         }
+        if Some(index) <= self.last_evicted() {
+            return self.evicted.position_at(index);
+        }
         let run = self.runs.get(self.runs.partition_point(|run| run.last() < index))?;
         (run.first() <= index).then(|| LogPosition::new(run.term(), index))
     }
@@ -483,10 +528,7 @@ impl MemoryLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        log::Entry,
-        types::{ClusterId, GroupId, Incarnation, NodeId, Term},
-    };
+    use crate::types::{ClusterId, GroupId, Incarnation, NodeId, Term};
 
     #[test]
     fn the_running_sum_is_that_of_all_runs() {

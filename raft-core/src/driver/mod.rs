@@ -2,7 +2,7 @@
 //!
 //! | Type | Responsibility |
 //! |---|---|
-//! | [`Journal`] | Storage in files: encodes writes, recovers after a crash, builds the boot state, and tracks snapshot files. |
+//! | [`Journal`] | Storage in files or a database: encodes writes, recovers after a crash, builds the boot state, and tracks snapshot files. |
 //! | [`MemoryLog`] | The log in memory only, for drivers that persist to a database. |
 //! | [`Callers`] | Matches request results to the callers that wait for them. |
 //! | [`Transfers`] | Sends and receives snapshots. |
@@ -89,6 +89,7 @@
 mod backup;
 mod callers;
 mod error;
+mod evicted;
 mod journal;
 mod log;
 #[cfg(feature = "postcard")]
@@ -108,7 +109,7 @@ pub use callers::{AnyTicket, Callers, End, TurnedAway};
 /// Another name for [`Mistake`], the error returned when a driver violates its contract.
 pub use error::Mistake as DriverError;
 pub use error::{JournalError, Mistake};
-pub use journal::{Batch, Journal};
+pub use journal::{Batch, Changes, Journal};
 pub use log::MemoryLog;
 pub use tape::Happened;
 pub use transfers::{FileReport, FileWork, TransferOutput, Transfers};

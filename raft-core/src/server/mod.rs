@@ -134,6 +134,8 @@ pub struct Server<M: Format, C> {
     todo: VecDeque<Todo<M, C>>,
     counters: Counters,
     is_full: bool,
+    /// Whether messages to peers are emitted without being encoded.
+    emits_messages: bool,
     /// During a graceful shutdown, the time at which to stop even if this node is still the leader.
     retires_by: Option<Instant>,
 }
@@ -216,11 +218,18 @@ impl<M: Format, C: Clone> Server<M, C> {
             todo,
             counters: Counters::default(),
             is_full: false,
+            emits_messages: false,
             retires_by: None,
         };
         server.update_hello();
         server.is_hello_stale = true; // The first greeting has not been emitted yet.
         Ok((server, machine))
+    }
+
+    /// Makes the server emit each [`Output::Send`] in a [`Todo::Tell`] instead of encoding it, so
+    /// that the embedding program can choose its connection and encoding.
+    pub const fn emit_messages(&mut self) {
+        self.emits_messages = true;
     }
 
     /// Returns the server's Raft node.
@@ -567,8 +576,13 @@ impl<M: Format, C: Clone> Server<M, C> {
         match output {
             Output::Persist(write) => self.journal.write(&write)?,
             Output::CompactTo(index) => self.journal.compact_to(index)?,
-            Output::ReadEntries(ask) => self.step_or_ignore(now, self.journal.answer(&ask)),
-            Output::Send(message) => {
+            Output::ReadEntries(ask) => match self.journal.evicted(&ask) {
+                Some(ask) => {
+                    self.todo.push_back(Todo::Tell(Event::Output(Output::ReadEntries(ask))));
+                }
+                None => self.step_or_ignore(now, self.journal.answer(&ask)),
+            },
+            Output::Send(message) if !self.emits_messages => {
                 let mut bytes = Vec::new();
                 // Drop a message that the peer's wire version cannot express. That is as safe as
                 // any message loss.

@@ -59,7 +59,9 @@ pub enum Todo<M: Format, C> {
     /// Write this line to the operator's log.
     Say(String),
     /// An informational event, such as a role change, a membership change or the end of an
-    /// operation. It may be ignored.
+    /// operation. It may be ignored, with two exceptions that the embedding program opts into:
+    /// messages after [`Server::emit_messages`](super::Server::emit_messages), and reads of entries
+    /// that a journal in a database has [evicted](crate::driver::Journal::evicted).
     Tell(Event<M>),
 }
 

@@ -93,6 +93,22 @@ impl Part for Entries {
     }
 }
 
+/// Appends the compact encoding of `entries` that messages and journals use. It has no checksum.
+/// Pass at most [`ENTRIES_MAX`] entries with less than 4 GiB of payload.
+pub fn encode_entries(entries: &Entries, out: &mut Vec<u8>) {
+    entries.put(out);
+}
+
+/// Decodes the output of one call of [`encode_entries`].
+///
+/// # Errors
+/// Returns a [`CursorError`] if `bytes` is not exactly one valid encoding.
+pub fn decode_entries(bytes: Bytes) -> Result<Entries, CursorError> {
+    let mut cursor = Cursor::new(bytes);
+    let entries = Entries::get(&mut cursor)?;
+    if cursor.is_empty() { Ok(entries) } else { Err(CursorError::Trailing) }
+}
+
 /// Decodes `count` entry headers from the rest of `cursor`, and attaches each entry's part of
 /// `payloads`. A payload that is shorter than `shared_min` gets its own allocation.
 fn read(

@@ -51,7 +51,7 @@ mod version;
 pub use crate::base::cursor::CursorError;
 pub use decode::{Decoded, Limits, decode, decode_within};
 pub use encode::{Batch, EncodeError, encode};
-pub use entries::ENTRIES_MAX;
+pub use entries::{ENTRIES_MAX, decode_entries, encode_entries};
 pub use error::{DecodeError, Refusal};
 pub use frame::{Flags, FrameError, HEADER_BYTES, Header, MAGIC, frame_bytes};
 pub use peers::{Peers, Versions};

@@ -1,0 +1,146 @@
+//! The journal's database mode, in which a batch is a set of changes instead of bytes for a file.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::{Batch, Journal};
+use crate::{
+    base::rng::mix,
+    driver::{JournalError, MemoryLog, snapshots::Snapshots},
+    log::Entries,
+    output::ReadEntries,
+    snapshot::meta::SnapshotMeta,
+    types::{BootId, LogIndex},
+    wire::journal::{FrameReadError, JournalHead, JournalRecord, JournalWrite},
+};
+
+/// The net effect of a [`Batch`] on a database that holds one state record and entries by index.
+/// Apply the fields in their order, in one transaction.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Changes {
+    /// The new state record, if it has changed. The record is opaque and has its own checksum.
+    pub state: Option<Bytes>,
+    /// Remove the entry at this index and all later entries.
+    pub truncate_from: Option<LogIndex>,
+    /// Remove the entry at this index and all earlier entries.
+    pub compact_to: Option<LogIndex>,
+    /// The entries to append. They follow the last stored entry, or start at any index if no entry
+    /// is left.
+    pub entries: Entries,
+}
+
+/// What a journal knows about its database, including the batch that is being written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub(super) struct Database {
+    cache_bytes: u64,
+    /// The database holds the entries above `base`, up to `last`.
+    base: LogIndex,
+    last: LogIndex,
+}
+
+impl Batch {
+    /// Returns what to write for a journal [in a database](Journal::in_database), or `None` for a
+    /// journal in files.
+    #[must_use]
+    pub const fn changes(&self) -> Option<&Changes> {
+        self.changes.as_ref()
+    }
+}
+
+impl Journal {
+    /// Makes this journal write to an empty database instead of a file. Call this before the first
+    /// batch, which then contains the whole log.
+    ///
+    /// Each batch has [`Batch::changes`] and no pieces. Once the log takes more than about
+    /// `cache_bytes` of memory, its oldest durable entries are evicted, so check
+    /// [`Journal::evicted`] before each [`Journal::answer`]. Restart with [`Journal::recover`].
+    #[must_use]
+    pub const fn in_database(mut self, cache_bytes: u64) -> Self {
+        self.database = Some(Database { cache_bytes, base: LogIndex::ZERO, last: LogIndex::ZERO });
+        self
+    }
+
+    /// Recovers a journal [in a database](Journal::in_database) from its newest `state` record and
+    /// all its `entries`, in order. The first batch rewrites only the state record.
+    ///
+    /// # Errors
+    /// Returns a [`JournalError`] if the record is corrupt or the entries do not fit it.
+    pub fn recover(
+        state: &[u8],
+        entries: impl IntoIterator<Item = Entries>,
+        cache_bytes: u64,
+    ) -> Result<Self, JournalError> {
+        let head = match JournalRecord::read(state, 0) {
+            Ok((JournalRecord::Head(head), _)) => *head,
+            Err(FrameReadError::Unknown(why)) => {
+                return Err(JournalError::Unreadable { at: 0, why });
+            }
+            Ok(_) | Err(FrameReadError::Broken { .. }) => {
+                return Err(JournalError::Damaged { at: 0 });
+            }
+        };
+        let JournalHead { file, boot, configuration, hard_state, snapshots, base, .. } = head;
+        let newest = snapshots.last().map(|snapshot| snapshot.meta.clone());
+        let covered = newest.as_ref().map(SnapshotMeta::index).unwrap_or_default();
+        let mut log = MemoryLog::based(hard_state, configuration, newest, base);
+        let contradiction = |why| JournalError::Contradiction { at: 0, why };
+        for entries in entries {
+            let write = JournalWrite { entries, ..JournalWrite::default() };
+            log.apply(&write).map_err(contradiction)?;
+            log.evict(log.last().index, cache_bytes);
+        }
+        log.check().map_err(contradiction)?;
+        let mut snapshots = Snapshots { known: snapshots, ..Snapshots::default() };
+        snapshots.drop_unneeded(covered, base, covered);
+        snapshots.garbage.clear();
+        let (last, boot) = (log.last().index, BootId(boot.0.saturating_add(1)));
+        let database = Some(Database { cache_bytes, base, last });
+        let journal = Self::begin(log, snapshots, boot, mix(file, boot.0));
+        Ok(Self { database, written: last, ..journal })
+    }
+
+    /// Returns the request to answer from the database if the first entry of `ask` has been evicted
+    /// from memory. The returned range covers only evicted entries, which are all durable.
+    #[must_use]
+    pub fn evicted(&self, ask: &ReadEntries) -> Option<ReadEntries> {
+        let last = self.log.last_evicted()?;
+        let is_evicted = (self.log.first()..=last).contains(&ask.first);
+        is_evicted.then(|| ReadEntries { last: ask.last.min(last), ..*ask })
+    }
+
+    /// Returns the changes since the previous batch, or `None` if no batch is needed.
+    pub(super) fn take_changes(&mut self, stored: Database) -> Option<Changes> {
+        let (base, last) = (self.log.first().prev(), self.log.last().index);
+        let has_new_state = core::mem::take(&mut self.needs_new_file) || base != stored.base;
+        if !has_new_state && self.reports.is_empty() {
+            return None;
+        }
+        self.snapshots.drop_unneeded(self.reported, self.base, self.passed);
+        let first = self.written.max(base).next();
+        let changes = Changes {
+            state: has_new_state.then(|| self.state_record(base)),
+            truncate_from: (self.written < stored.last).then(|| self.written.next()),
+            compact_to: (base > stored.base).then_some(base),
+            entries: self.log.read(first, last, u64::MAX).unwrap_or_default(),
+        };
+        (self.written, self.database) = (last, Some(Database { base, last, ..stored }));
+        Some(changes)
+    }
+
+    fn state_record(&self, base: LogIndex) -> Bytes {
+        let mut record = Vec::new();
+        JournalRecord::put_head(&self.head(base, 0), &mut record);
+        record.into()
+    }
+
+    /// Evicts entries that exceed the cache. No batch may be in flight.
+    pub(super) fn evict(&mut self) {
+        if let Some(database) = self.database {
+            self.log.evict(self.written, database.cache_bytes);
+        }
+    }
+}
