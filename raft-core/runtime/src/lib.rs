@@ -2,5 +2,6 @@
 
 #[doc(hidden)]
 pub mod engine;
+pub mod store;
 
 pub use engine::Identity;

@@ -1,0 +1,146 @@
+//! The locations of each group's state record and entries in the segments.
+
+use std::collections::BTreeMap;
+
+use raft_core::{GroupId, LogIndex};
+
+use super::record::{Change, Record};
+
+/// The size up to which consecutive records of a group share one span, which is read as a whole.
+const SPAN_BYTES: u64 = 64 << 10;
+
+/// A range of whole records in one segment.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Place {
+    pub(super) segment: u64,
+    pub(super) start: u64,
+    pub(super) end: u64,
+}
+
+/// Consecutive entries of one group. Their place may also contain other records and other indexes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Span {
+    pub(super) first: LogIndex,
+    pub(super) last: LogIndex,
+    pub(super) place: Place,
+    /// The approximate size of these entries' records.
+    bytes: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Group {
+    pub(super) state: Option<Place>,
+    /// The spans by their last index.
+    pub(super) spans: BTreeMap<LogIndex, Span>,
+    /// The last index of the newest record of entries, unless the log was truncated since. Only
+    /// that record's span may grow, so a span never contains two versions of one entry.
+    extendable: Option<LogIndex>,
+}
+
+#[derive(Default)]
+pub(super) struct Index {
+    pub(super) groups: BTreeMap<GroupId, Group>,
+    pub(super) live: Live,
+}
+
+/// The approximate number of bytes that are still needed in each segment.
+#[derive(Default)]
+pub(super) struct Live(BTreeMap<u64, u64>);
+
+impl Live {
+    pub(super) fn of(&self, segment: u64) -> u64 {
+        self.0.get(&segment).copied().unwrap_or_default()
+    }
+
+    pub(super) fn total(&self) -> u64 {
+        self.0.values().sum()
+    }
+
+    fn add(&mut self, segment: u64, bytes: u64) {
+        *self.0.entry(segment).or_default() += bytes;
+    }
+
+    fn subtract(&mut self, segment: u64, bytes: u64) {
+        match self.of(segment).saturating_sub(bytes) {
+            0 => self.0.remove(&segment),
+            left => self.0.insert(segment, left),
+        };
+    }
+}
+
+impl Span {
+    /// Returns the part of the span from `first` to `last`.
+    fn part(self, first: LogIndex, last: LogIndex) -> Self {
+        let count = |first: LogIndex, last: LogIndex| last.since(first) + 1;
+        let bytes = self.bytes.saturating_mul(count(first, last)) / count(self.first, self.last);
+        Self { first, last, bytes, ..self }
+    }
+}
+
+impl Index {
+    /// Applies a durable record of `segment`. The entries of a group may have gaps while segments
+    /// are replayed, because entries that were copied forward appear after later ones.
+    pub(super) fn apply(&mut self, segment: u64, record: Record) {
+        let Record { group: id, change, start, end } = record;
+        let (group, live) = (self.groups.entry(id).or_default(), &mut self.live);
+        let place = Place { segment, start, end };
+        match change {
+            Change::Remove => {
+                group.set_state(None, live);
+                group.remove(LogIndex::ZERO, LogIndex(u64::MAX), live);
+                self.groups.remove(&id);
+            }
+            Change::State => group.set_state(Some(place), live),
+            Change::Truncate(from) => {
+                group.remove(from, LogIndex(u64::MAX), live);
+                group.extendable = None;
+            }
+            Change::Compact(upto) => group.remove(LogIndex::ZERO, upto, live),
+            Change::Entries(first, last) => {
+                group.remove(first, last, live);
+                group.append(Span { first, last, place, bytes: end - start }, live);
+            }
+        }
+    }
+}
+
+impl Group {
+    fn set_state(&mut self, state: Option<Place>, live: &mut Live) {
+        if let Some(old) = std::mem::replace(&mut self.state, state) {
+            live.subtract(old.segment, old.end - old.start);
+        }
+        if let Some(new) = state {
+            live.add(new.segment, new.end - new.start);
+        }
+    }
+
+    fn append(&mut self, mut span: Span, live: &mut Live) {
+        live.add(span.place.segment, span.bytes);
+        let before = span.first.prev();
+        if self.extendable.replace(span.last) == Some(before)
+            && let Some(&Span { first, place, bytes, .. }) = self.spans.get(&before)
+            && place.segment == span.place.segment
+            && span.place.end - place.start <= SPAN_BYTES
+        {
+            self.spans.remove(&before);
+            (span.first, span.place.start, span.bytes) = (first, place.start, span.bytes + bytes);
+        }
+        self.spans.insert(span.last, span);
+    }
+
+    /// Removes the entries from `first` to `last`.
+    fn remove(&mut self, first: LogIndex, last: LogIndex, live: &mut Live) {
+        while let Some((_, &span)) = self.spans.range(first..).next()
+            && span.first <= last
+        {
+            self.spans.remove(&span.last);
+            live.subtract(span.place.segment, span.bytes);
+            let before = (span.first < first).then(|| span.part(span.first, first.prev()));
+            let after = (span.last > last).then(|| span.part(last.next(), span.last));
+            for part in before.into_iter().chain(after) {
+                live.add(part.place.segment, part.bytes);
+                self.spans.insert(part.last, part);
+            }
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! The default store: one segmented log that all groups share.
+//!
+//! A save appends its records to the newest segment with one write and one sync. Segments are
+//! deleted oldest first, so replaying the remaining ones always gives the current state.
+
+mod index;
+mod record;
+mod recover;
+mod segment;
+mod upkeep;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use raft_core::{Entries, GroupId, LogIndex, wire::decode_entries};
+
+use super::{
+    OpenStore, Opening, Store, StoreError, Update,
+    dir::Dir,
+    entries::Reading,
+    manifest::{Extent, Manifest},
+};
+use index::{Index, Place, Span};
+use record::{Change, HEADER_BYTES, Save};
+use recover::{Recovered, recover};
+pub(super) use segment::SegmentName;
+use segment::{RECORDS_START, Segment, Series};
+
+const SECTOR_BYTES: u64 = 512;
+/// The largest amount by which a segment grows beyond what a save needs.
+const GROWTH_BYTES: u64 = 1 << 20;
+/// The space that is kept free in the newest segment, so that a node can vote and restart while
+/// the disk is full.
+const HEADROOM_BYTES: u64 = 128 << 10;
+
+/// The default store: checksummed segment files in the data directory.
+///
+/// A torn write after a crash is dropped. A missing, shortened, outdated, foreign or corrupt file
+/// is an error, and is left as it is.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Files;
+
+impl OpenStore for Files {
+    fn name(&self) -> &str {
+        "File"
+    }
+
+    fn open(&self, opening: &Opening) -> Result<Box<dyn Store>, StoreError> {
+        let series = Series {
+            dir: Dir(opening.fs.clone()),
+            id: opening.id,
+            series: if opening.is_migrated { SegmentName::MIGRATED_SERIES } else { 1 },
+        };
+        let segment_bytes = opening.segment_bytes.clamp(SECTOR_BYTES, 1 << 30);
+        if opening.is_new {
+            create(&series, segment_bytes)?;
+        }
+        let manifest = Manifest::open(&series.dir, series.id)?;
+        let Recovered { index, sealed, newest, end, len, leftovers } =
+            recover(&series, manifest.extent())?;
+        Ok(Box::new(Log {
+            series,
+            segment_bytes,
+            manifest,
+            index,
+            sealed,
+            newest,
+            end,
+            len,
+            leftovers: Some(leftovers),
+            reading: None,
+            save: Save::default(),
+            scrubbed: (0, RECORDS_START),
+        }))
+    }
+}
+
+fn headroom(segment_bytes: u64) -> u64 {
+    HEADROOM_BYTES.min(segment_bytes / 4)
+}
+
+fn initial_len(segment_bytes: u64) -> u64 {
+    (SECTOR_BYTES + 2 * headroom(segment_bytes)).next_multiple_of(SECTOR_BYTES)
+}
+
+fn create(series: &Series, segment_bytes: u64) -> Result<(), StoreError> {
+    for name in series.dir.list()? {
+        if SegmentName::parse(&name).is_some_and(|name| name.series == series.series) {
+            series.dir.remove(&name)?;
+        }
+    }
+    let len = initial_len(segment_bytes);
+    series.create(1, 0, len)?;
+    let extent = Extent { is_clean: true, first: 1, last: 1, end: RECORDS_START, len };
+    Manifest::create(&series.dir, series.id, extent).map(drop)
+}
+
+struct Log {
+    series: Series,
+    segment_bytes: u64,
+    manifest: Manifest,
+    index: Index,
+    /// The end of the records of each segment before the newest.
+    sealed: BTreeMap<u64, u64>,
+    newest: Segment,
+    /// The end of the records in the newest segment, and the end of its filler.
+    end: u64,
+    len: u64,
+    /// The segments to remove before the first write. `None` once the log has been written.
+    leftovers: Option<Vec<u64>>,
+    /// The sealed segment that was read last.
+    reading: Option<Segment>,
+    save: Save,
+    /// The segment and offset at which the scrub continues.
+    scrubbed: (u64, u64),
+}
+
+impl Log {
+    fn extent(&self) -> Extent {
+        let last = self.newest.number;
+        let first = self.sealed.first_key_value().map_or(last, |(number, _)| *number);
+        Extent { is_clean: false, first, last, end: self.end, len: self.len }
+    }
+
+    /// Prepares the first write. Opening does not, so that a start that fails changes nothing.
+    fn begin_writing(&mut self) -> Result<(), StoreError> {
+        let Some(leftovers) = self.leftovers.take() else { return Ok(()) };
+        let found = self.manifest.extent();
+        if !found.is_clean {
+            // Write the last saves again, because after a failed sync they only appear durable.
+            let unproven = self.newest.file.read(found.end, self.end - found.end)?;
+            if !unproven.is_empty() {
+                self.newest.file.write(found.end, &unproven)?;
+            }
+            self.newest.fill(self.end, self.len)?;
+            self.newest.file.sync()?;
+        }
+        self.manifest.commit(self.extent())?;
+        leftovers.iter().try_for_each(|number| self.series.dir.remove(&self.series.name(*number)))
+    }
+
+    /// Makes sure that `bytes` more fit into durable filler, followed by enough filler to show that
+    /// the file was not shortened. If the disk is full, the log stays usable.
+    fn reserve(&mut self, bytes: u64) -> Result<Result<(), StoreError>, StoreError> {
+        let needed = self.end + bytes + HEADER_BYTES as u64;
+        let wanted = needed + headroom(self.segment_bytes);
+        if wanted <= self.len {
+            return Ok(Ok(()));
+        }
+        let growth = self.len.min(GROWTH_BYTES).min(self.segment_bytes.saturating_sub(wanted));
+        let mut full = Ok(());
+        for len in [wanted + growth, needed].map(|len| len.next_multiple_of(SECTOR_BYTES)) {
+            if len <= self.len {
+                break;
+            }
+            match self.newest.fill(self.len, len) {
+                Ok(()) => {
+                    self.newest.file.sync()?;
+                    self.len = len;
+                    break;
+                }
+                Err(error) if error.is_full() => {
+                    self.newest.file.set_len(self.len)?;
+                    full = Err(error);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(if needed <= self.len { Ok(()) } else { full })
+    }
+
+    /// Writes and syncs `self.save`, for which space has been reserved.
+    fn append(&mut self) -> Result<(), StoreError> {
+        if self.save.is_too_large {
+            return Err(StoreError::other("an entry or state record exceeds the limit of 4 GiB"));
+        }
+        if self.save.records.is_empty() {
+            return Ok(());
+        }
+        self.save.seal(self.newest.key, self.end);
+        self.newest.file.write(self.end, &self.save.bytes)?;
+        self.newest.file.sync()?;
+        self.end += self.save.bytes.len() as u64;
+        for record in &self.save.records {
+            self.index.apply(self.newest.number, *record);
+        }
+        self.save.clear();
+        self.manifest.note(self.extent())
+    }
+
+    /// Reads `place`, and passes each record's group, change and data to `visit`.
+    fn visit(
+        &mut self,
+        place: Place,
+        mut visit: impl FnMut(GroupId, Change, Bytes) -> Option<()>,
+    ) -> Result<(), StoreError> {
+        let segment = if place.segment == self.newest.number {
+            &self.newest
+        } else {
+            let open = self.reading.take().filter(|open| open.number == place.segment);
+            &*self.reading.insert(open.map_or_else(|| self.series.open(place.segment), Ok)?)
+        };
+        let bytes = Bytes::from(segment.file.read(place.start, place.end - place.start)?);
+        for item in segment.records(place.start, &bytes) {
+            let (_, record, data) = item?;
+            visit(record.group, record.change, bytes.slice_ref(data))
+                .ok_or_else(|| segment.corrupt_record(record.start))?;
+        }
+        Ok(())
+    }
+
+    /// Returns all entries of `span`, which belongs to `group`.
+    fn read_span(&mut self, group: GroupId, span: Span) -> Result<Entries, StoreError> {
+        let mut reading = Reading::new(span.first, span.last, u64::MAX);
+        self.visit(span.place, |owner, change, data| {
+            if owner == group && matches!(change, Change::Entries(..)) {
+                reading.take(decode_entries(data).ok()?.runs());
+            }
+            Some(())
+        })?;
+        if reading.entries.len() != span.last.since(span.first) + 1 {
+            let cause = format!("entries {} to {} are missing", span.first, span.last);
+            return Err(self.series.dir.corrupt(&self.series.name(span.place.segment), cause));
+        }
+        Ok(reading.entries)
+    }
+
+    fn read_state(&mut self, place: Place) -> Result<Bytes, StoreError> {
+        let mut state = Bytes::new();
+        self.visit(place, |_, change, data| (change == Change::State).then(|| state = data))?;
+        Ok(state)
+    }
+}
+
+impl Store for Log {
+    fn groups(&mut self) -> Result<Vec<GroupId>, StoreError> {
+        let groups = self.index.groups.iter();
+        Ok(groups.filter(|(_, group)| group.state.is_some()).map(|(id, _)| *id).collect())
+    }
+
+    fn state(&mut self, group: GroupId) -> Result<Option<Bytes>, StoreError> {
+        let place = self.index.groups.get(&group).and_then(|group| group.state);
+        place.map(|place| self.read_state(place)).transpose()
+    }
+
+    fn read(
+        &mut self,
+        group: GroupId,
+        first: LogIndex,
+        last: LogIndex,
+        bytes_max: u64,
+    ) -> Result<Entries, StoreError> {
+        let (mut reading, mut next) = (Reading::new(first, last, bytes_max), first);
+        while let Some(known) = self.index.groups.get(&group)
+            && let Some((_, &span)) = known.spans.range(next..).next()
+            && span.first <= last
+            && reading.take(self.read_span(group, span)?.runs())
+        {
+            next = span.last.next();
+        }
+        Ok(reading.entries)
+    }
+
+    fn save(&mut self, updates: &[Update]) -> Result<(), StoreError> {
+        self.begin_writing()?;
+        self.roll_over()?;
+        updates.iter().for_each(|update| self.save.add_update(update));
+        self.reserve(self.save.bytes.len() as u64)??;
+        self.append()?;
+        self.remove_old_segments()
+    }
+
+    fn close(&mut self) -> Result<(), StoreError> {
+        self.begin_writing()?;
+        self.manifest.commit(Extent { is_clean: true, ..self.extent() })
+    }
+
+    fn scrub(&mut self) -> Result<(), StoreError> {
+        self.manifest.scrub(&self.series.dir)?;
+        self.scrub_records()
+    }
+}

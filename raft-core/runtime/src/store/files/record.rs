@@ -1,0 +1,195 @@
+//! The records in a segment.
+//!
+//! A record is a header and a body, padded to a multiple of 8 bytes. The header's checksum also
+//! covers the segment's secret key and the record's offset, so neither a payload that looks like a
+//! record nor a record at the wrong place is accepted.
+
+use raft_core::{Entries, GroupId, LogIndex, wire::encode_entries};
+
+use crate::store::{Update, dir::u64_at, entries::pieces};
+
+pub(super) const HEADER_BYTES: usize = 32;
+pub(super) const ALIGNMENT: usize = 8;
+/// The size of the first and last index before the encoded entries.
+const RANGE_BYTES: usize = 16;
+
+const REMOVE: u8 = 1;
+const STATE: u8 = 2;
+const TRUNCATE: u8 = 3;
+const COMPACT: u8 = 4;
+const ENTRIES: u8 = 5;
+
+/// The effect of a record on its group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    Remove,
+    State,
+    Truncate(LogIndex),
+    Compact(LogIndex),
+    /// Stores the entries from the first to the second index, replacing earlier copies.
+    Entries(LogIndex, LogIndex),
+}
+
+/// A record without its body.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Record {
+    pub(super) group: GroupId,
+    pub(super) change: Change,
+    /// The record's range of bytes in its segment.
+    pub(super) start: u64,
+    pub(super) end: u64,
+}
+
+/// A header whose checksum matches.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Header {
+    /// The offset of the first record of the same save. Everything before it was durable.
+    pub(super) save_start: u64,
+    /// Whether the record completes its save.
+    pub(super) is_last: bool,
+    offset: u64,
+    group: GroupId,
+    kind: u8,
+    body_bytes: u32,
+    body_checksum: u32,
+}
+
+fn header_checksum(key: u64, offset: u64, header: &[u8]) -> u32 {
+    let mut covered = [0; 16 + HEADER_BYTES - 4];
+    covered[..8].copy_from_slice(&key.to_le_bytes());
+    covered[8..16].copy_from_slice(&offset.to_le_bytes());
+    covered[16..].copy_from_slice(&header[4..HEADER_BYTES]);
+    crc32fast::hash(&covered)
+}
+
+impl Header {
+    /// Decodes the header at the start of `bytes`, which were read from `offset`.
+    pub(super) fn read(key: u64, offset: u64, bytes: &[u8]) -> Option<Self> {
+        let bytes = bytes.get(..HEADER_BYTES)?;
+        let (checksums, save_start) = (u64_at(bytes, 0), u64_at(bytes, 24));
+        let is_valid = (1..=offset).contains(&save_start)
+            && checksums as u32 == header_checksum(key, offset, bytes);
+        is_valid.then(|| Self {
+            save_start,
+            is_last: bytes[13] != 0,
+            offset,
+            group: GroupId(u64_at(bytes, 16)),
+            kind: bytes[12],
+            body_bytes: u64_at(bytes, 8) as u32,
+            body_checksum: (checksums >> 32) as u32,
+        })
+    }
+
+    /// Returns the size of the whole record.
+    pub(super) fn record_bytes(&self) -> u64 {
+        (HEADER_BYTES as u64 + u64::from(self.body_bytes)).next_multiple_of(ALIGNMENT as u64)
+    }
+
+    /// Verifies the record at the start of `bytes`, and returns it with its state or encoded
+    /// entries.
+    pub(super) fn record<'a>(&self, bytes: &'a [u8]) -> Option<(Record, &'a [u8])> {
+        let padded = bytes.get(HEADER_BYTES..usize::try_from(self.record_bytes()).ok()?)?;
+        if crc32fast::hash(padded) != self.body_checksum {
+            return None;
+        }
+        let body = &padded[..self.body_bytes as usize];
+        let index = |at| LogIndex(u64_at(body, at));
+        let (change, data) = match self.kind {
+            REMOVE => (Change::Remove, body),
+            STATE => (Change::State, body),
+            TRUNCATE => (Change::Truncate(index(0)), body),
+            COMPACT => (Change::Compact(index(0)), body),
+            ENTRIES => (Change::Entries(index(0), index(8)), body.get(RANGE_BYTES..)?),
+            _ => return None,
+        };
+        let (start, end) = (self.offset, self.offset + self.record_bytes());
+        Some((Record { group: self.group, change, start, end }, data))
+    }
+}
+
+/// The records of one save, encoded for a single write.
+#[derive(Default)]
+pub(super) struct Save {
+    pub(super) bytes: Vec<u8>,
+    /// The records, with offsets into `bytes` until [`Save::seal`] is called.
+    pub(super) records: Vec<Record>,
+    /// Whether a body exceeds the limit of the format, so that the save must not be written.
+    pub(super) is_too_large: bool,
+}
+
+impl Save {
+    /// The size of the buffer that is kept between saves.
+    const KEPT_BYTES: usize = 4 << 20;
+
+    pub(super) fn clear(&mut self) {
+        self.bytes.clear();
+        self.bytes.shrink_to(Self::KEPT_BYTES);
+        self.records.clear();
+        self.is_too_large = false;
+    }
+
+    pub(super) fn add_update(&mut self, update: &Update) {
+        let group = update.group;
+        if update.remove {
+            self.add(group, REMOVE, Change::Remove, |_| {});
+        }
+        if let Some(state) = &update.state {
+            self.add_state(group, state);
+        }
+        if let Some(from) = update.truncate_from {
+            self.add(group, TRUNCATE, Change::Truncate(from), |out| put_index(from, out));
+        }
+        if let Some(upto) = update.compact_to {
+            self.add(group, COMPACT, Change::Compact(upto), |out| put_index(upto, out));
+        }
+        self.add_entries(group, &update.entries);
+    }
+
+    pub(super) fn add_state(&mut self, group: GroupId, state: &[u8]) {
+        self.add(group, STATE, Change::State, |out| out.extend_from_slice(state));
+    }
+
+    pub(super) fn add_entries(&mut self, group: GroupId, entries: &Entries) {
+        for piece in pieces(entries) {
+            let Some((first, last)) = piece.first().zip(piece.last()) else { continue };
+            self.add(group, ENTRIES, Change::Entries(first, last.index), |out| {
+                put_index(first, out);
+                put_index(last.index, out);
+                encode_entries(&piece, out);
+            });
+        }
+    }
+
+    fn add(&mut self, group: GroupId, kind: u8, change: Change, body: impl FnOnce(&mut Vec<u8>)) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(&[0; HEADER_BYTES]);
+        body(&mut self.bytes);
+        let len = u32::try_from(self.bytes.len() - start - HEADER_BYTES);
+        self.is_too_large |= len.is_err();
+        self.bytes.resize(self.bytes.len().next_multiple_of(ALIGNMENT), 0);
+        let (header, padded) = self.bytes[start..].split_at_mut(HEADER_BYTES);
+        header[4..8].copy_from_slice(&crc32fast::hash(padded).to_le_bytes());
+        header[8..12].copy_from_slice(&len.unwrap_or_default().to_le_bytes());
+        header[12] = kind;
+        header[16..24].copy_from_slice(&group.0.to_le_bytes());
+        let (start, end) = (start as u64, self.bytes.len() as u64);
+        self.records.push(Record { group, change, start, end });
+    }
+
+    /// Completes the headers for a write at `offset` of the segment with `key`.
+    pub(super) fn seal(&mut self, key: u64, offset: u64) {
+        let len = self.bytes.len() as u64;
+        for record in &mut self.records {
+            let header = &mut self.bytes[record.start as usize..];
+            header[13] = u8::from(record.end == len);
+            header[24..32].copy_from_slice(&offset.to_le_bytes());
+            (record.start, record.end) = (record.start + offset, record.end + offset);
+            let checksum = header_checksum(key, record.start, header);
+            header[..4].copy_from_slice(&checksum.to_le_bytes());
+        }
+    }
+}
+
+fn put_index(index: LogIndex, out: &mut Vec<u8>) {
+    out.extend_from_slice(&index.0.to_le_bytes());
+}

@@ -1,0 +1,150 @@
+//! One file of the log: a header, the records, and filler up to the end of the file.
+//!
+//! Space is filled and synced before records are written to it, so that syncing the records changes
+//! no file metadata. The filler is a secret nonzero word. A sector that a crash left unwritten
+//! therefore differs from a corrupt or zeroed sector, and from any payload.
+
+use std::fmt;
+
+use raft_core::chunk::SnapshotDigest;
+
+use super::record::{ALIGNMENT, Header, Record};
+use crate::store::{
+    StoreError,
+    dir::{Dir, File, seal, unseal},
+};
+
+const MAGIC: &[u8; 8] = b"raftlog1";
+/// The offset of the first record.
+pub(super) const RECORDS_START: u64 = 40;
+/// The size of one write of filler. Larger writes make some kernels cache the file in large pages,
+/// which slows down each small write and sync.
+const FILL_BYTES: u64 = 16 << 10;
+
+/// The name of a segment file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::store) struct SegmentName {
+    pub(in crate::store) series: u64,
+    pub(in crate::store) number: u64,
+}
+
+impl SegmentName {
+    /// The series of a migrated directory, which format 2 never used. Other directories use 1.
+    pub(in crate::store) const MIGRATED_SERIES: u64 = 0;
+
+    pub(in crate::store) fn parse(name: &str) -> Option<Self> {
+        let (series, number) = name.strip_prefix("journal-")?.split_once('-')?;
+        let parsed = Self { series: series.parse().ok()?, number: number.parse().ok()? };
+        (parsed.to_string() == name).then_some(parsed)
+    }
+}
+
+impl fmt::Display for SegmentName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "journal-{}-{}", self.series, self.number)
+    }
+}
+
+/// The segment files of one data directory.
+pub(super) struct Series {
+    pub(super) dir: Dir,
+    pub(super) id: u64,
+    pub(super) series: u64,
+}
+
+pub(super) struct Segment {
+    pub(super) file: File,
+    pub(super) number: u64,
+    /// The secret that is the filler and salts the records' checksums.
+    pub(super) key: u64,
+    /// The end of the records in the previous segment.
+    pub(super) previous_end: u64,
+}
+
+impl Series {
+    pub(super) fn name(&self, number: u64) -> String {
+        SegmentName { series: self.series, number }.to_string()
+    }
+
+    pub(super) fn key(&self, number: u64) -> u64 {
+        SnapshotDigest::of([self.id.to_le_bytes(), number.to_le_bytes()].as_flattened())
+    }
+
+    /// Creates a durable segment of `len` bytes without records.
+    pub(super) fn create(
+        &self,
+        number: u64,
+        previous_end: u64,
+        len: u64,
+    ) -> Result<Segment, StoreError> {
+        let file = self.dir.create(&self.name(number))?;
+        let segment = Segment { file, number, key: self.key(number), previous_end };
+        segment.file.write(0, &seal(MAGIC, &[self.id, number, previous_end]))?;
+        segment.fill(RECORDS_START, len)?;
+        segment.file.sync()?;
+        self.dir.sync()?;
+        Ok(segment)
+    }
+
+    pub(super) fn open(&self, number: u64) -> Result<Segment, StoreError> {
+        let file = self.dir.open(&self.name(number))?;
+        match unseal::<3>(MAGIC, &file.read(0, RECORDS_START)?) {
+            Some([id, ..]) if id != self.id => {
+                Err(file.corrupt("it belongs to another data directory"))
+            }
+            Some([_, found, _]) if found != number => {
+                Err(file.corrupt(format_args!("it contains segment {found}")))
+            }
+            Some([.., previous_end]) => {
+                Ok(Segment { file, number, key: self.key(number), previous_end })
+            }
+            None => Err(file.corrupt("the checksum of its header does not match")),
+        }
+    }
+}
+
+impl Segment {
+    /// Writes filler from `start` to `end`, which are aligned.
+    pub(super) fn fill(&self, mut start: u64, end: u64) -> Result<(), StoreError> {
+        let words = end.saturating_sub(start).min(FILL_BYTES) as usize / ALIGNMENT;
+        let filler = self.key.to_le_bytes().repeat(words);
+        while start < end {
+            let next = (start + 1).next_multiple_of(FILL_BYTES).min(end);
+            self.file.write(start, &filler[..(next - start) as usize])?;
+            start = next;
+        }
+        Ok(())
+    }
+
+    /// Returns for each aligned word of `bytes` whether it is filler.
+    pub(super) fn filler_words(&self, bytes: &[u8]) -> impl Iterator<Item = bool> {
+        let filler = self.key.to_le_bytes();
+        bytes.as_chunks().0.iter().map(move |word| *word == filler)
+    }
+
+    pub(super) fn corrupt_record(&self, offset: u64) -> StoreError {
+        self.file.corrupt(format_args!("the record at byte {offset} is corrupt or missing"))
+    }
+
+    /// Verifies the records in `bytes`, which were read from `offset`, and returns each with its
+    /// data. The last item is an error if the bytes do not end with a valid record.
+    pub(super) fn records<'a>(
+        &'a self,
+        mut offset: u64,
+        mut bytes: &'a [u8],
+    ) -> impl Iterator<Item = Result<(Header, Record, &'a [u8]), StoreError>> {
+        std::iter::from_fn(move || {
+            let rest = std::mem::take(&mut bytes);
+            if rest.is_empty() {
+                return None;
+            }
+            let header = Header::read(self.key, offset, rest);
+            let Some((header, (record, data))) = header.and_then(|it| Some((it, it.record(rest)?)))
+            else {
+                return Some(Err(self.corrupt_record(offset)));
+            };
+            (offset, bytes) = (record.end, &rest[header.record_bytes() as usize..]);
+            Some(Ok((header, record, data)))
+        })
+    }
+}

@@ -1,0 +1,111 @@
+//! Starting, deleting and scrubbing segments.
+
+use super::{
+    Log, initial_len,
+    record::{HEADER_BYTES, Header},
+    segment::RECORDS_START,
+};
+use crate::store::{StoreError, dir::unless_busy};
+
+/// The number of bytes that one step of the scrub verifies.
+const SCRUB_BYTES: u64 = 256 << 10;
+
+impl Log {
+    /// Starts a new segment if the newest one is full.
+    pub(super) fn roll_over(&mut self) -> Result<(), StoreError> {
+        if self.end < self.segment_bytes {
+            return Ok(());
+        }
+        let (number, len) = (self.newest.number + 1, initial_len(self.segment_bytes));
+        let Ok(next) = self.series.create(number, self.end, len) else {
+            // Without space or file descriptors, the current segment can still take the save. If
+            // the disk is broken, that save reports it.
+            return self.series.dir.remove(&self.series.name(number));
+        };
+        self.sealed.insert(self.newest.number, self.end);
+        (self.newest, self.end, self.len) = (next, RECORDS_START, len);
+        self.manifest.commit(self.extent())
+    }
+
+    /// Deletes the oldest segments while they hold little that is needed, or while more than half
+    /// of the log is obsolete. What they still hold is first copied to the newest segment.
+    pub(super) fn remove_old_segments(&mut self) -> Result<(), StoreError> {
+        let (mut removed, mut copied) = (Vec::new(), 0);
+        while let Some((&oldest, _)) = self.sealed.first_key_value()
+            && copied < self.segment_bytes
+        {
+            let live = self.index.live.of(oldest);
+            let allowed = 2 * (self.index.live.total() + self.segment_bytes);
+            let is_wasteful = self.sealed.values().sum::<u64>() > allowed;
+            if live > self.segment_bytes / 8 && !is_wasteful || !self.copy_forward(oldest)? {
+                break;
+            }
+            copied += live;
+            self.sealed.remove(&oldest);
+            removed.push(oldest);
+        }
+        if removed.is_empty() {
+            return Ok(());
+        }
+        self.reading = None;
+        self.manifest.commit(self.extent())?;
+        removed.iter().try_for_each(|number| self.series.dir.remove(&self.series.name(*number)))
+    }
+
+    /// Copies what is needed of `segment` to the newest segment. Returns `false` if that must wait,
+    /// for example because the disk is full.
+    fn copy_forward(&mut self, segment: u64) -> Result<bool, StoreError> {
+        let has_room = match self.collect(segment) {
+            Ok(()) if self.save.records.is_empty() => return Ok(true),
+            Ok(()) => self.reserve(self.save.bytes.len() as u64)?.is_ok(),
+            Err(error) if error.is_corruption() => return Err(error),
+            Err(_) => false,
+        };
+        if has_room {
+            self.append()?;
+        }
+        self.save.clear();
+        Ok(has_room)
+    }
+
+    /// Adds the state records and entries that are needed of `segment` to the next save.
+    fn collect(&mut self, segment: u64) -> Result<(), StoreError> {
+        let (mut states, mut spans) = (Vec::new(), Vec::new());
+        for (&id, group) in &self.index.groups {
+            states.extend(group.state.filter(|it| it.segment == segment).map(|it| (id, it)));
+            let here = group.spans.values().filter(|span| span.place.segment == segment);
+            spans.extend(here.map(|span| (id, *span)));
+        }
+        for (group, place) in states {
+            let state = self.read_state(place)?;
+            self.save.add_state(group, &state);
+        }
+        for (group, span) in spans {
+            let entries = self.read_span(group, span)?;
+            self.save.add_entries(group, &entries);
+        }
+        Ok(())
+    }
+
+    /// Verifies the next records, continuing with the oldest segment after the newest.
+    pub(super) fn scrub_records(&mut self) -> Result<(), StoreError> {
+        let extent = self.extent();
+        let is_listed = (extent.first..=extent.last).contains(&self.scrubbed.0);
+        let (number, start) = if is_listed { self.scrubbed } else { (extent.first, RECORDS_START) };
+        let end = self.sealed.get(&number).copied().unwrap_or(self.end);
+        // Open the file by its name, so that a deleted or replaced file is noticed.
+        let Some(segment) = unless_busy(self.series.open(number))? else { return Ok(()) };
+        let mut offset = start;
+        if start < end {
+            let header = segment.file.read(start, HEADER_BYTES as u64)?;
+            let header = Header::read(segment.key, start, &header);
+            let first_bytes = header.ok_or_else(|| segment.corrupt_record(start))?.record_bytes();
+            let bytes = segment.file.read(start, first_bytes.max(SCRUB_BYTES).min(end - start))?;
+            // An invalid record may only be incomplete. The next step starts with it and decides.
+            let last = segment.records(start, &bytes).map_while(Result::ok).last();
+            offset = last.ok_or_else(|| segment.corrupt_record(start))?.1.end;
+        }
+        self.scrubbed = if offset < end { (number, offset) } else { (number + 1, RECORDS_START) };
+        Ok(())
+    }
+}

@@ -1,0 +1,92 @@
+//! The file `FORMAT`, which identifies a data directory, its format and its kind of store.
+
+use super::{StoreError, dir::Dir};
+
+pub(super) const FORMAT_FILE: &str = "FORMAT";
+/// The next `FORMAT`. Its presence shows that a creation or migration has not finished, so the new
+/// store holds nothing that was acknowledged.
+pub(super) const NEXT_FORMAT_FILE: &str = "FORMAT.new";
+/// The first word of every format, by which older releases recognise a directory as newer.
+const PREFIX: &str = "raft-kv";
+const VERSION: u32 = 3;
+const BYTES_MAX: u64 = 512;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Format {
+    pub(super) store: String,
+    pub(super) id: u64,
+    pub(super) is_migrated: bool,
+}
+
+/// The contents of a `FORMAT` file.
+pub(super) enum Found {
+    Current(Format),
+    /// Format 1 or 2, with the name of the store.
+    Old(String),
+    Newer(u32),
+    Invalid,
+}
+
+impl Format {
+    fn text(&self) -> String {
+        let origin = if self.is_migrated { "migrated" } else { "created" };
+        let line = format!("{PREFIX} {VERSION} {} {:016x} {origin}", self.store, self.id);
+        format!("{line} {:08x}\n", crc32fast::hash(line.as_bytes()))
+    }
+
+    /// Announces that a store of this format is about to be created.
+    pub(super) fn begin(&self, dir: &Dir) -> Result<(), StoreError> {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+        if !(1..=64).contains(&self.store.len()) || !self.store.chars().all(is_plain) {
+            return Err(StoreError::other(format!(
+                "invalid store name {:?}: use 1 to 64 ASCII letters, digits, `-` and `_`",
+                self.store
+            )));
+        }
+        // Overwrite in place, because an earlier attempt's files must not be left without this one.
+        let (file, text) = (dir.open_or_create(NEXT_FORMAT_FILE)?, self.text());
+        file.write(0, text.as_bytes())?;
+        file.set_len(text.len() as u64)?;
+        file.sync()?;
+        dir.sync()
+    }
+
+    /// Makes the store that was created since [`Format::begin`] the directory's store.
+    pub(super) fn commit(dir: &Dir) -> Result<(), StoreError> {
+        dir.rename(NEXT_FORMAT_FILE, FORMAT_FILE)
+    }
+}
+
+impl Found {
+    /// Reads the file `name`, or returns `None` if it is missing.
+    pub(super) fn read(dir: &Dir, name: &str) -> Result<Option<Self>, StoreError> {
+        let Some(file) = dir.find(name)? else { return Ok(None) };
+        let bytes = file.read(0, file.size()?.min(BYTES_MAX))?;
+        Ok(Some(str::from_utf8(&bytes).ok().and_then(Self::parse).unwrap_or(Self::Invalid)))
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let [PREFIX, version, rest @ ..] = words.as_slice() else { return None };
+        if let [store, id, origin, _] = *rest {
+            let id = u64::from_str_radix(id, 16).ok();
+            let is_migrated = origin == "migrated";
+            let format = Format { store: store.into(), id: id.unwrap_or_default(), is_migrated };
+            let expected = format.text();
+            // If only the version differs and the checksum is still ours, the version is corrupt.
+            if expected.split_whitespace().last() == words.last().copied() {
+                return (expected == text).then_some(Self::Current(format));
+            }
+        }
+        match (version.parse().ok()?, rest) {
+            (1 | 2, [store @ ("File" | "Redb")]) => Some(Self::Old((*store).into())),
+            (version, _) => (version > VERSION).then_some(Self::Newer(version)),
+        }
+    }
+}
+
+/// Returns the error for a directory of the newer format `version`.
+pub(super) fn newer(dir: &Dir, version: u32) -> StoreError {
+    let cause = format!("the data is of format {version}, and this release reads up to {VERSION}");
+    StoreError::Newer { file: dir.path(FORMAT_FILE), cause }
+}

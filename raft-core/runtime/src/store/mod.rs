@@ -1,0 +1,171 @@
+//! Durable storage: the log, the hard state and the snapshots of a server.
+//!
+//! | Layer | Responsibility | Shipped |
+//! |---|---|---|
+//! | [`Store`] | A state record and log entries for each group | [`Files`] (the default), `Redb` (feature `redb`), [`Memory`] |
+//! | [`Fs`] | One directory of files | `OsFs` (feature `io`), [`MemoryFs`] |
+//!
+//! Implement [`Store`] and [`OpenStore`] to keep the log in your own database, and test them with
+//! `raft_proptest::store`. Snapshots are always files in the data directory. `docs/FORMATS.md`
+//! describes the files.
+
+mod backup;
+mod dir;
+mod entries;
+mod error;
+mod files;
+mod format;
+mod fs;
+mod manifest;
+mod memory;
+mod migrate;
+#[cfg(feature = "redb")]
+mod redb;
+mod snapshots;
+mod storage;
+
+use std::{fmt::Debug, sync::Arc};
+
+use bytes::Bytes;
+use raft_core::{Entries, GroupId, LogIndex};
+
+#[cfg(feature = "redb")]
+pub use self::redb::Redb;
+#[cfg(feature = "io")]
+pub use backup::restore;
+pub use backup::{BACKUP_MAGIC, restore_into};
+pub use error::StoreError;
+pub use files::Files;
+#[cfg(feature = "io")]
+pub use fs::OsFs;
+pub use fs::{Fs, FsFile, FsLock, MemoryFs};
+pub use memory::Memory;
+pub use storage::StorageOptions;
+#[doc(hidden)]
+pub use {snapshots::Snapshots, storage::Storage};
+
+/// A database that holds one opaque state record and a range of log entries for each group.
+///
+/// A store must never return less than it has acknowledged: if data is missing or corrupt, it
+/// returns [`StoreError::corrupt`], because a node that forgets a vote or an entry can destroy
+/// committed data on other nodes. After [`Store::close`] or a failed save, the store is only
+/// dropped.
+pub trait Store: Send {
+    /// Returns the groups that have a state record, in any order.
+    fn groups(&mut self) -> Result<Vec<GroupId>, StoreError>;
+
+    /// Returns the newest state record of `group`, if it has one.
+    fn state(&mut self, group: GroupId) -> Result<Option<Bytes>, StoreError>;
+
+    /// Returns stored entries of `group` with indexes from `first` to `last`, starting with the
+    /// lowest one.
+    ///
+    /// The result may be any non-empty prefix of those entries, and is empty only if there are
+    /// none. Its payloads take at most `bytes_max` bytes, unless it is a single entry.
+    fn read(
+        &mut self,
+        group: GroupId,
+        first: LogIndex,
+        last: LogIndex,
+        bytes_max: u64,
+    ) -> Result<Entries, StoreError>;
+
+    /// Applies `updates`, which belong to different groups, ideally with one sync.
+    ///
+    /// When the call returns `Ok`, the updates and everything that was readable before are durable.
+    /// After a crash or an error, each update is either complete or absent.
+    fn save(&mut self, updates: &[Update]) -> Result<(), StoreError>;
+
+    /// Records a clean shutdown, after which no write can be mistaken for a torn one.
+    fn close(&mut self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    /// Verifies the next small part of the stored data. The runtime calls this once a second.
+    fn scrub(&mut self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    /// Returns whether calls can wait for a disk, so that they need a thread of their own.
+    fn blocks(&self) -> bool {
+        true
+    }
+}
+
+/// A kind of [`Store`], and the way to open it for a data directory.
+pub trait OpenStore: Debug + Send + Sync {
+    /// Returns the name that the data directory records, so that it is never opened with another
+    /// kind of store. The name consists of ASCII letters, digits, `-` and `_`.
+    fn name(&self) -> &str;
+
+    /// Creates or opens the store. Unless [`Opening::is_new`] is set, a missing database is
+    /// corruption.
+    fn open(&self, opening: &Opening) -> Result<Box<dyn Store>, StoreError>;
+}
+
+/// The data directory for which a [`Store`] is opened.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Opening {
+    /// The locked data directory. A store may keep files there whose names start with `journal`.
+    pub fs: Arc<dyn Fs>,
+    /// The directory's random id. A store that records the id can recognise foreign files.
+    pub id: u64,
+    /// Whether to create an empty store, durably. An earlier attempt may have been interrupted.
+    pub is_new: bool,
+    /// The size in bytes at which a store that uses segment files starts the next one.
+    pub segment_bytes: u64,
+    /// Whether the directory was created in an older format, whose files must not be overwritten.
+    is_migrated: bool,
+}
+
+impl Opening {
+    /// Describes the directory `fs`, for opening a store directly, as tests do.
+    pub fn new(fs: Arc<dyn Fs>, id: u64, is_new: bool) -> Self {
+        let segment_bytes = StorageOptions::default().segment_bytes;
+        Self { fs, id, is_new, segment_bytes, is_migrated: false }
+    }
+}
+
+/// An atomic change to one group. Apply the fields in their order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Update {
+    /// The group to change.
+    pub group: GroupId,
+    /// Whether to remove the group's state record and all its entries.
+    pub remove: bool,
+    /// The new state record, if it has changed. The update that creates a group has one.
+    pub state: Option<Bytes>,
+    /// Remove the entry at this index and all later entries.
+    pub truncate_from: Option<LogIndex>,
+    /// Remove the entry at this index and all earlier entries.
+    pub compact_to: Option<LogIndex>,
+    /// The entries to append. They follow the last stored entry, or start at any index if no entry
+    /// is left.
+    pub entries: Entries,
+}
+
+impl Update {
+    /// Returns an update of `group` that changes nothing.
+    pub const fn new(group: GroupId) -> Self {
+        Self {
+            group,
+            remove: false,
+            state: None,
+            truncate_from: None,
+            compact_to: None,
+            entries: Entries::EMPTY,
+        }
+    }
+
+    fn of(group: GroupId, changes: &raft_core::driver::Changes) -> Self {
+        Self {
+            state: changes.state.clone(),
+            truncate_from: changes.truncate_from,
+            compact_to: changes.compact_to,
+            entries: changes.entries.clone(),
+            ..Self::new(group)
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The file of a redb database.
+//!
+//! redb writes to its file when it opens it. The backend holds those writes back until the first
+//! save, so that a start that fails leaves the file as it was.
+
+use std::{
+    io::{self, ErrorKind},
+    sync::{Arc, Mutex},
+};
+
+use redb::{BackendError, StorageBackend};
+
+use crate::store::{FsFile, memory::locked};
+
+#[derive(Debug)]
+enum Operation {
+    Write(u64, Vec<u8>),
+    SetLen(u64),
+    Sync,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Backend {
+    file: Arc<dyn FsFile>,
+    /// The operations that are held back, or `None` once they have been released.
+    held: Arc<Mutex<Option<Vec<Operation>>>>,
+}
+
+impl Backend {
+    pub(super) fn new(file: Box<dyn FsFile>) -> Self {
+        Self { file: file.into(), held: Arc::new(Mutex::new(Some(Vec::new()))) }
+    }
+
+    /// Performs the operations that were held back, and all later ones immediately.
+    pub(super) fn release(&self) -> io::Result<()> {
+        let mut held = locked(&self.held);
+        for operation in held.iter().flatten() {
+            match operation {
+                Operation::Write(offset, bytes) => self.file.write_at(*offset, bytes)?,
+                Operation::SetLen(len) => self.file.set_len(*len)?,
+                Operation::Sync => self.file.sync()?,
+            }
+        }
+        *held = None;
+        Ok(())
+    }
+
+    /// Returns whether the operation was held back.
+    fn hold(&self, operation: impl FnOnce() -> Operation) -> bool {
+        locked(&self.held).as_mut().map(|held| held.push(operation())).is_some()
+    }
+
+    fn size(&self, held: &[Operation]) -> io::Result<u64> {
+        Ok(held.iter().fold(self.file.size()?, |size, operation| match operation {
+            Operation::Write(offset, bytes) => size.max(offset + bytes.len() as u64),
+            Operation::SetLen(len) => *len,
+            Operation::Sync => size,
+        }))
+    }
+
+    fn read_held(&self, held: &[Operation], start: u64, out: &mut [u8]) -> io::Result<()> {
+        let end = start.saturating_add(out.len() as u64);
+        if end > self.size(held)? {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+        let within = |offset: u64| (offset.clamp(start, end) - start) as usize;
+        let (stored, beyond) = out.split_at_mut(within(self.file.size()?));
+        beyond.fill(0);
+        if !stored.is_empty() {
+            self.file.read_at(start, stored)?;
+        }
+        for operation in held {
+            match operation {
+                Operation::Write(offset, bytes) => {
+                    let part = &mut out[within(*offset)..within(offset + bytes.len() as u64)];
+                    if !part.is_empty() {
+                        let skipped = start.saturating_sub(*offset) as usize;
+                        part.copy_from_slice(&bytes[skipped..skipped + part.len()]);
+                    }
+                }
+                Operation::SetLen(len) => out[within(*len)..].fill(0),
+                Operation::Sync => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+impl StorageBackend for Backend {
+    fn len(&self) -> Result<u64, BackendError> {
+        self.size(locked(&self.held).as_deref().unwrap_or_default()).map_err(BackendError::Io)
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        let read = match &*locked(&self.held) {
+            Some(held) => self.read_held(held, offset, out),
+            None => self.file.read_at(offset, out),
+        };
+        read.map_err(BackendError::Io)
+    }
+
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        if self.hold(|| Operation::SetLen(len)) {
+            return Ok(());
+        }
+        self.file.set_len(len).map_err(BackendError::Io)
+    }
+
+    fn sync_data(&self) -> Result<(), BackendError> {
+        if self.hold(|| Operation::Sync) {
+            return Ok(());
+        }
+        self.file.sync().map_err(BackendError::Io)
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        if self.hold(|| Operation::Write(offset, data.to_vec())) {
+            return Ok(());
+        }
+        self.file.write_at(offset, data).map_err(BackendError::Io)
+    }
+}

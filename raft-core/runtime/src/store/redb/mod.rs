@@ -1,0 +1,340 @@
+//! A store in the embedded database redb.
+
+mod backend;
+
+use std::{
+    io::ErrorKind,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
+
+use bytes::Bytes;
+use raft_core::{
+    Entries, GroupId, LogIndex,
+    wire::{decode_entries, encode_entries},
+};
+use redb::{
+    Database, Error, ReadableDatabase, ReadableTable, Table, TableDefinition, TableError,
+    WriteTransaction,
+};
+
+use super::{
+    OpenStore, Opening, Store, StoreError, Update,
+    dir::{Dir, File, unless_busy},
+    entries::{Reading, pieces},
+    manifest::{Extent, MANIFEST_FILE, Manifest},
+};
+use backend::Backend;
+
+const FILE: &str = "journal.redb";
+/// The id of the data directory and the number of saves.
+const HEAD: TableDefinition<'_, (), (u64, u64)> = TableDefinition::new("head");
+const STATES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("states");
+/// Pieces of entries by group and last index.
+const ENTRIES: TableDefinition<'_, (u64, u64), &[u8]> = TableDefinition::new("entries");
+/// The journal of format 1.
+const OLD_RECORDS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("records");
+/// The page cache is small because the journal caches the newest entries.
+const CACHE_BYTES: usize = 8 << 20;
+/// The number of bytes that one step of the scrub verifies.
+const SCRUB_BYTES: usize = 256 << 10;
+
+/// A store in the embedded database [redb](https://docs.rs/redb), in the file `journal.redb`.
+///
+/// It detects the same faults as [`Files`](super::Files), but a save takes two syncs, because redb
+/// can otherwise not tell a corrupt last transaction from a torn one.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Redb;
+
+impl OpenStore for Redb {
+    fn name(&self) -> &str {
+        "Redb"
+    }
+
+    fn open(&self, opening: &Opening) -> Result<Box<dyn Store>, StoreError> {
+        let (dir, id) = (Dir(opening.fs.clone()), opening.id);
+        let (database, manifest) = if opening.is_new {
+            let file =
+                if opening.is_migrated { dir.open_or_create(FILE) } else { dir.create(FILE) };
+            let database = Guarded::open(file?)?;
+            database.write(|transaction| {
+                transaction.delete_table(STATES)?;
+                transaction.delete_table(ENTRIES)?;
+                transaction.open_table(HEAD)?.insert((), (id, 0))?;
+                apply(transaction, &[])
+            })?;
+            (database, Manifest::create(&dir, id, Extent::default())?)
+        } else {
+            let manifest = Manifest::open(&dir, id)?;
+            (Guarded::open(dir.open(FILE)?)?, manifest)
+        };
+        let head = database.run(|database| {
+            Ok(database.begin_read()?.open_table(HEAD)?.get(())?.map(|head| head.value()))
+        })?;
+        let Some((_, saves)) = head.filter(|(owner, _)| *owner == id) else {
+            return Err(dir.corrupt(FILE, "it belongs to another data directory"));
+        };
+        let Extent { is_clean, end: expected, .. } = manifest.extent();
+        if saves < expected {
+            return Err(dir.corrupt(FILE, format!("it holds {saves} of {expected} transactions")));
+        } else if is_clean && saves > expected {
+            return Err(dir.corrupt(MANIFEST_FILE, format!("it is older than {FILE}")));
+        }
+        // The old table must survive until the migration is committed.
+        let has_old_table = opening.is_migrated && !opening.is_new;
+        let (is_writing, scrubbed) = (false, (0, 0));
+        Ok(Box::new(Open {
+            dir,
+            id,
+            database,
+            manifest,
+            saves,
+            has_old_table,
+            is_writing,
+            scrubbed,
+        }))
+    }
+}
+
+/// Returns the file's name and the journal that format 1 stored in it, if there is one.
+pub(super) fn load_old(dir: &Dir) -> Result<Option<(String, Vec<u8>)>, StoreError> {
+    let Some(file) = dir.find(FILE)? else { return Ok(None) };
+    let bytes = Guarded::open(file)?.run(|database| {
+        let mut bytes = Vec::new();
+        match database.begin_read()?.open_table(OLD_RECORDS) {
+            Err(TableError::TableDoesNotExist(_)) => {}
+            table => {
+                for record in table?.iter()? {
+                    bytes.extend_from_slice(record?.1.value());
+                }
+            }
+        }
+        Ok(bytes)
+    })?;
+    Ok((!bytes.is_empty()).then(|| (FILE.into(), bytes)))
+}
+
+/// A database whose errors and panics become [`StoreError`]s. redb verifies its pages only when it
+/// is opened, and may panic on a page that is corrupted later.
+struct Guarded {
+    /// `None` once the database is closed.
+    database: Option<Database>,
+    backend: Backend,
+    path: String,
+}
+
+fn guard<T>(path: &str, call: impl FnOnce() -> Result<T, Error>) -> Result<T, StoreError> {
+    let result = catch_unwind(AssertUnwindSafe(call));
+    result.map_err(|_| StoreError::corrupt(path, "redb cannot read it"))?.map_err(|it| match it {
+        Error::Io(error)
+            if !matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof) =>
+        {
+            StoreError::io("access", path, error)
+        }
+        Error::PreviousIo | Error::DatabaseClosed | Error::ValueTooLarge(_) => {
+            StoreError::other(format!("cannot access {path}: {it}"))
+        }
+        error => StoreError::corrupt(path, error),
+    })
+}
+
+impl Guarded {
+    fn open(file: File) -> Result<Self, StoreError> {
+        let path = file.path.clone();
+        let backend = Backend::new(file.into_inner());
+        let mut builder = Database::builder();
+        builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
+        let database = guard(&path, || Ok(builder.create_with_backend(backend.clone())?))?;
+        Ok(Self { database: Some(database), backend, path })
+    }
+
+    fn run<T>(&self, call: impl FnOnce(&Database) -> Result<T, Error>) -> Result<T, StoreError> {
+        guard(&self.path, || call(self.database.as_ref().ok_or(Error::DatabaseClosed)?))
+    }
+
+    fn write(
+        &self,
+        change: impl FnOnce(&WriteTransaction) -> Result<(), Error>,
+    ) -> Result<(), StoreError> {
+        self.run(|database| {
+            self.backend.release()?;
+            let mut transaction = database.begin_write()?;
+            transaction.set_two_phase_commit(true);
+            change(&transaction)?;
+            Ok(transaction.commit()?)
+        })
+    }
+
+    fn close(&mut self) -> Result<(), StoreError> {
+        let database = self.database.take();
+        guard(&self.path, || Ok(database.map(Database::close).transpose().map(drop)?))
+    }
+}
+
+impl Drop for Guarded {
+    fn drop(&mut self) {
+        let _like_a_crash = self.close();
+    }
+}
+
+struct Open {
+    dir: Dir,
+    id: u64,
+    database: Guarded,
+    manifest: Manifest,
+    saves: u64,
+    has_old_table: bool,
+    /// Whether the manifest durably says that the store is in use.
+    is_writing: bool,
+    /// The key at which the scrub continues.
+    scrubbed: (u64, u64),
+}
+
+/// Appends a checksum to a value.
+fn sealed(mut value: Vec<u8>) -> Vec<u8> {
+    value.extend_from_slice(&crc32fast::hash(&value).to_le_bytes());
+    value
+}
+
+fn verified(value: &[u8]) -> Result<&[u8], Error> {
+    match value.split_last_chunk() {
+        Some((value, sum)) if crc32fast::hash(value) == u32::from_le_bytes(*sum) => Ok(value),
+        _ => Err(Error::Corrupted("the checksum of a value does not match".into())),
+    }
+}
+
+fn decode(value: &[u8]) -> Result<Entries, Error> {
+    decode_entries(Bytes::copy_from_slice(verified(value)?))
+        .map_err(|error| Error::Corrupted(format!("invalid entries: {error}")))
+}
+
+type EntryTable<'a> = Table<'a, (u64, u64), &'static [u8]>;
+
+fn insert(table: &mut EntryTable<'_>, group: u64, entries: &Entries) -> Result<(), Error> {
+    for piece in pieces(entries) {
+        let mut value = Vec::new();
+        encode_entries(&piece, &mut value);
+        let last = piece.last().unwrap_or_default().index;
+        table.insert((group, last.0), sealed(value).as_slice())?;
+    }
+    Ok(())
+}
+
+/// Returns the entries from `first` to `last` in the first piece that ends at or after `from`.
+fn part_of_piece(
+    table: &EntryTable<'_>,
+    (group, from): (u64, u64),
+    first: LogIndex,
+    last: LogIndex,
+) -> Result<Entries, Error> {
+    let mut part = Reading::new(first, last, u64::MAX);
+    if let Some(piece) = table.range((group, from)..=(group, u64::MAX))?.next() {
+        part.take(decode(piece?.1.value())?.runs());
+    }
+    Ok(part.entries)
+}
+
+fn apply(transaction: &WriteTransaction, updates: &[Update]) -> Result<(), Error> {
+    let (mut states, mut table) =
+        (transaction.open_table(STATES)?, transaction.open_table(ENTRIES)?);
+    for update in updates {
+        let group = update.group.0;
+        if update.remove {
+            states.remove(group)?;
+            table.retain_in((group, 0)..=(group, u64::MAX), |_, _| false)?;
+        }
+        if let Some(state) = &update.state {
+            states.insert(group, sealed(state.to_vec()).as_slice())?;
+        }
+        if let Some(from) = update.truncate_from {
+            let kept = part_of_piece(&table, (group, from.0), LogIndex::ZERO, from.prev())?;
+            table.retain_in((group, from.0)..=(group, u64::MAX), |_, _| false)?;
+            insert(&mut table, group, &kept)?;
+        }
+        if let Some(upto) = update.compact_to {
+            table.retain_in((group, 0)..=(group, upto.0), |_, _| false)?;
+            // The rest of the first piece keeps its key, and so replaces the piece.
+            let kept = part_of_piece(&table, (group, 0), upto.next(), LogIndex(u64::MAX))?;
+            insert(&mut table, group, &kept)?;
+        }
+        insert(&mut table, group, &update.entries)?;
+    }
+    Ok(())
+}
+
+impl Store for Open {
+    fn groups(&mut self) -> Result<Vec<GroupId>, StoreError> {
+        self.database.run(|database| {
+            let states = database.begin_read()?.open_table(STATES)?;
+            states.iter()?.map(|state| Ok(GroupId(state?.0.value()))).collect()
+        })
+    }
+
+    fn state(&mut self, group: GroupId) -> Result<Option<Bytes>, StoreError> {
+        self.database.run(|database| {
+            let states = database.begin_read()?.open_table(STATES)?;
+            let state = states.get(group.0)?;
+            state.map(|state| verified(state.value()).map(Bytes::copy_from_slice)).transpose()
+        })
+    }
+
+    fn read(
+        &mut self,
+        group: GroupId,
+        first: LogIndex,
+        last: LogIndex,
+        bytes_max: u64,
+    ) -> Result<Entries, StoreError> {
+        self.database.run(|database| {
+            let table = database.begin_read()?.open_table(ENTRIES)?;
+            let mut reading = Reading::new(first, last, bytes_max);
+            for piece in table.range((group.0, first.0)..=(group.0, u64::MAX))? {
+                if !reading.take(decode(piece?.1.value())?.runs()) {
+                    break;
+                }
+            }
+            Ok(reading.entries)
+        })
+    }
+
+    fn save(&mut self, updates: &[Update]) -> Result<(), StoreError> {
+        if !self.is_writing {
+            self.manifest
+                .commit(Extent { end: self.manifest.extent().end, ..Extent::default() })?;
+            self.is_writing = true;
+        }
+        self.database.write(|transaction| {
+            if std::mem::take(&mut self.has_old_table) {
+                transaction.delete_table(OLD_RECORDS)?;
+            }
+            transaction.open_table(HEAD)?.insert((), (self.id, self.saves + 1))?;
+            apply(transaction, updates)
+        })?;
+        self.saves += 1;
+        self.manifest.note(Extent { end: self.saves, ..Extent::default() })
+    }
+
+    fn close(&mut self) -> Result<(), StoreError> {
+        if !self.is_writing {
+            self.save(&[])?; // What was found may not be durable yet.
+        }
+        self.database.close()?;
+        self.manifest.commit(Extent { is_clean: true, end: self.saves, ..Extent::default() })
+    }
+
+    fn scrub(&mut self) -> Result<(), StoreError> {
+        self.manifest.scrub(&self.dir)?;
+        unless_busy(self.dir.open(FILE))?;
+        self.scrubbed = self.database.run(|database| {
+            let (table, mut bytes) = (database.begin_read()?.open_table(ENTRIES)?, 0);
+            for piece in table.range(self.scrubbed..)? {
+                let (key, value) = piece?;
+                if bytes >= SCRUB_BYTES {
+                    return Ok(key.value());
+                }
+                bytes += verified(value.value())?.len();
+            }
+            Ok((0, 0))
+        })?;
+        Ok(())
+    }
+}

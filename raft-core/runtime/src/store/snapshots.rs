@@ -1,0 +1,146 @@
+//! The snapshot files of one group.
+//!
+//! A snapshot file counts only once the group's state record refers to it, so it is written under
+//! its final name. Whatever a crash leaves of other snapshot files is removed at the next start.
+
+use std::io::ErrorKind;
+
+use bytes::Bytes;
+use raft_core::{
+    SnapshotMeta,
+    driver::{FileWork, NOTE_FILE, SnapshotFile},
+    rsm::{Format, MachineHalf},
+};
+
+use super::{
+    StorageOptions, StoreError,
+    backup::{self, RESTORED_FILE},
+    dir::{Dir, File},
+    format::FORMAT_FILE,
+};
+
+/// The snapshot files of one group.
+#[derive(Debug)]
+pub struct Snapshots {
+    dir: Dir,
+    options: StorageOptions,
+    /// The file that is being received.
+    incoming: Option<(SnapshotFile, File)>,
+}
+
+impl Snapshots {
+    pub(super) const fn new(dir: Dir, options: StorageOptions) -> Self {
+        Self { dir, options, incoming: None }
+    }
+
+    /// Writes a snapshot durably, or removes what it wrote if that fails.
+    pub fn save(
+        &mut self,
+        file: SnapshotFile,
+        pieces: impl Iterator<Item = Bytes>,
+    ) -> Result<(), StoreError> {
+        let pieces = pieces.map(|piece| self.check_room(file, piece.len()).map(|()| piece));
+        self.dir.write(&file.to_string(), pieces)
+    }
+
+    /// Fails if writing `len` bytes would take the last space, which the log needs more urgently.
+    fn check_room(&self, file: SnapshotFile, len: usize) -> Result<(), StoreError> {
+        let reserved = self.options.reserve_bytes.min(self.options.segment_bytes);
+        if self.free_bytes() < reserved.saturating_add(len as u64) {
+            let path = self.dir.path(&file.to_string());
+            return Err(StoreError::io("write", path, ErrorKind::StorageFull.into()));
+        }
+        Ok(())
+    }
+
+    fn free_bytes(&self) -> u64 {
+        // If the free space is unknown, a write that fails reports the problem.
+        self.dir.0.free_bytes().unwrap_or(u64::MAX)
+    }
+
+    /// Performs a file operation of a snapshot transfer, and returns the data if it is a read.
+    pub fn transfer(&mut self, work: &FileWork) -> Result<Bytes, StoreError> {
+        match work {
+            FileWork::Read { file, offset, len, .. } => {
+                return self.read_piece(*file, *offset, *len);
+            }
+            // A torn note fails its checksum, which only restarts the transfer.
+            FileWork::Note(note) => self.dir.write(NOTE_FILE, [Ok(note)])?,
+            FileWork::Write { file, offset, bytes } => {
+                self.check_room(*file, bytes.len())?;
+                self.incoming(*file)?.write(*offset, bytes)?;
+            }
+            FileWork::Finish(file) => {
+                let synced = self.incoming(*file)?.sync().and_then(|()| self.dir.sync());
+                self.incoming = None;
+                // After a failed sync the data only appears to be there, so it must not be resumed.
+                synced.inspect_err(|_| drop(self.dir.remove(&file.to_string())))?;
+            }
+        }
+        Ok(Bytes::new())
+    }
+
+    fn incoming(&mut self, file: SnapshotFile) -> Result<&File, StoreError> {
+        let open = match self.incoming.take() {
+            Some((name, open)) if name == file => open,
+            _ => self.dir.open_or_create(&file.to_string())?,
+        };
+        Ok(&self.incoming.insert((file, open)).1)
+    }
+
+    /// Reads `len` bytes of a snapshot file.
+    pub fn read_piece(
+        &mut self,
+        file: SnapshotFile,
+        offset: u64,
+        len: u32,
+    ) -> Result<Bytes, StoreError> {
+        Ok(self.dir.open(&file.to_string())?.read(offset, len.into())?.into())
+    }
+
+    /// Removes the file `name` if it exists.
+    pub fn remove(&mut self, name: &str) -> Result<(), StoreError> {
+        // An open file would keep its space.
+        self.incoming.take_if(|(file, _)| name.parse() == Ok(*file));
+        self.dir.remove(name)
+    }
+
+    /// Loads the snapshot `meta` from `file` into the state machine.
+    pub fn install<F: Format>(
+        &mut self,
+        machine: &mut MachineHalf<F>,
+        meta: &SnapshotMeta,
+        file: Option<SnapshotFile>,
+    ) -> Result<(), StoreError> {
+        let name = file.map(|file| file.to_string());
+        // A superseded snapshot may have been removed, and the state machine then ignores the data.
+        let data = name.as_ref().map(|name| self.dir.read(name)).transpose()?.flatten();
+        let installed = machine.install(meta, data.unwrap_or_default().into());
+        installed.map_err(|why| self.dir.corrupt(name.as_deref().unwrap_or("the snapshot"), why))
+    }
+
+    /// If a restore has left a backup, verifies it, copies its data to `file` and returns its
+    /// metadata.
+    pub fn stage_backup(&mut self, file: SnapshotFile) -> Result<Option<SnapshotMeta>, StoreError> {
+        let Some(backup) = backup::restored(&self.dir)? else { return Ok(None) };
+        let meta = backup.meta.clone();
+        self.dir.write(&file.to_string(), backup)?;
+        Ok(Some(meta))
+    }
+
+    /// Removes the backup that a restore has left, once the cluster has been bootstrapped.
+    pub fn remove_backup(&mut self) -> Result<(), StoreError> {
+        self.dir.remove(RESTORED_FILE)
+    }
+
+    /// Returns whether the disk has more free space than the reserve, or an error if the directory
+    /// was deleted or replaced.
+    pub fn has_room(&mut self) -> Result<bool, StoreError> {
+        // Other errors, such as a lack of file descriptors, say nothing about the directory.
+        let is_emptied = matches!(self.dir.find(FORMAT_FILE), Ok(None));
+        if is_emptied || matches!(self.dir.0.exists(), Ok(false)) {
+            return Err(StoreError::Gone { dir: self.dir.0.path() });
+        }
+        Ok(self.free_bytes() > self.options.reserve_bytes)
+    }
+}

@@ -1,0 +1,386 @@
+//! An open data directory: its lock, its store, and the start of a server from them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raft_core::{
+    ChooseError, Configuration, FetchFailure, GroupId, HardState, Input, LogIndex, Options,
+    ReadEntries,
+    client::protocol::Hello,
+    driver::{Batch, Folder, Journal, JournalError, Mistake, Server, SnapshotFile},
+    rsm::{self, MachineHalf, StartError},
+};
+
+use super::{
+    Files, Fs, FsLock, OpenStore, Opening, Snapshots, Store, StoreError, Update,
+    backup::{RESTORED_FILE, RESTORING_FILE},
+    dir::{Dir, PIECE_BYTES},
+    format::{self, FORMAT_FILE, Format, Found, NEXT_FORMAT_FILE},
+    manifest::MANIFEST_FILE,
+    migrate,
+};
+
+/// The group whose state record is the host record. No cluster name maps to this id.
+const HOST: GroupId = GroupId(u64::MAX);
+
+/// The settings of a data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StorageOptions {
+    /// Whether an empty directory may become a new node. The default is `false`, because a node
+    /// that has lost its disk must not be taken for a new one.
+    pub may_create: bool,
+    /// The memory for each group's newest entries, in bytes. Older ones are read from the store.
+    pub cache_bytes: u64,
+    /// The size at which the log starts a new segment file, in bytes.
+    pub segment_bytes: u64,
+    /// The free space below which the disk counts as nearly full, in bytes.
+    pub reserve_bytes: u64,
+}
+
+impl Default for StorageOptions {
+    fn default() -> Self {
+        Self {
+            may_create: false,
+            cache_bytes: 32 << 20,
+            segment_bytes: 16 << 20,
+            reserve_bytes: 256 << 20,
+        }
+    }
+}
+
+/// An open, locked data directory with its store. Dropping it without [`Storage::close`] is like a
+/// crash.
+pub struct Storage {
+    dir: Dir,
+    store: Box<dyn Store>,
+    options: StorageOptions,
+    host_record: Option<Bytes>,
+    /// Whether the store was closed or has failed, so that it must not be written again.
+    has_ended: bool,
+    _lock: FsLock,
+}
+
+impl Storage {
+    /// Locks and opens a data directory, creating or migrating it if necessary. Without a `store`,
+    /// an existing directory keeps its kind of store, and a new one uses [`Files`].
+    pub fn open(
+        fs: Arc<dyn Fs>,
+        store: Option<&dyn OpenStore>,
+        mut options: StorageOptions,
+    ) -> Result<Self, StoreError> {
+        let dir = Dir(fs);
+        let lock = dir.lock()?;
+        let mut store = open_store(&dir, store, options)?;
+        if !store.blocks() {
+            options.cache_bytes = u64::MAX; // Eviction would free nothing.
+        }
+        let host_record = store.state(HOST)?;
+        Ok(Self { dir, store, options, host_record, has_ended: false, _lock: lock })
+    }
+
+    /// Starts the server of the group in `new`, recovering its journal or creating it from `new`,
+    /// which is a blank hard state and a random secret.
+    pub fn start_server<F: rsm::Format, C: Clone>(
+        &mut self,
+        new: (HardState, u64),
+        options: Options,
+        frame_bytes_max: u32,
+        machine: F,
+    ) -> Result<(Server<F, C>, MachineHalf<F>), StoreError> {
+        let (group, node) = (new.0.group, new.0.node);
+        let journal = match self.store.groups()?.into_iter().find(|found| *found != HOST) {
+            Some(found) => self.recover(found)?,
+            None => self.create(new)?,
+        };
+        let owner = journal.log().hard_state();
+        if (owner.group, owner.node) != (group, node) {
+            return Err(StoreError::OtherNode { dir: self.dir.0.path(), node: owner.node });
+        }
+        let newest = journal.snapshot().and_then(|newest| newest.file());
+        let mut folder = Starting { storage: self, group };
+        let hello = Hello::default();
+        let started = Server::start(options, frame_bytes_max, hello, journal, machine, &mut folder);
+        started.map_err(|failure| match failure {
+            Failure::Store(error) => error,
+            Failure::Snapshot => self.dir.corrupt(
+                &newest.map(|file| file.to_string()).unwrap_or_default(),
+                "the snapshot is missing or corrupt, and the log no longer has its entries",
+            ),
+            Failure::Start(why) => StoreError::other(format!(
+                "the node does not start from {}: {why}",
+                self.dir.0.path()
+            )),
+        })
+    }
+
+    fn create(&mut self, (hard_state, secret): (HardState, u64)) -> Result<Journal, StoreError> {
+        if let Some(name) = self.dir.list()?.iter().find(|name| is_snapshot(name)) {
+            let cause = format!("it contains {name}, but the log is missing");
+            return Err(StoreError::corrupt(self.dir.0.path(), cause));
+        }
+        if !self.options.may_create {
+            return Err(StoreError::NoData { dir: self.dir.0.path() });
+        }
+        let journal = Journal::new(hard_state, Configuration::default(), secret);
+        Ok(journal.in_database(self.options.cache_bytes))
+    }
+
+    fn recover(&mut self, group: GroupId) -> Result<Journal, StoreError> {
+        let state = self.store.state(group)?.unwrap_or_default();
+        let (mut next, mut failure) = (LogIndex(1), None);
+        let entries = std::iter::from_fn(|| {
+            let read = self.store.read(group, next, LogIndex(u64::MAX), PIECE_BYTES);
+            let entries = read.map_err(|error| failure = Some(error)).ok()?;
+            next = entries.last()?.index.next();
+            Some(entries)
+        });
+        let journal = Journal::recover(&state, entries, self.options.cache_bytes);
+        let file = format!("the log in {}", self.dir.0.path());
+        failure.map_or_else(|| journal.map_err(|error| unreadable(file, error)), Err)
+    }
+
+    /// Returns the engine's opaque record, as it was when the directory was opened.
+    pub fn host_record(&self) -> Option<Bytes> {
+        self.host_record.clone()
+    }
+
+    /// Makes `batches` and a new host record durable with one sync. After an error, nothing more
+    /// can be saved.
+    pub fn save(
+        &mut self,
+        batches: &[(GroupId, Box<Batch>)],
+        host_record: Option<Bytes>,
+    ) -> Result<(), StoreError> {
+        let updates = batches.iter().map(|(group, batch)| update(*group, batch));
+        let host = host_record.map(|state| Ok(Update { state: Some(state), ..Update::new(HOST) }));
+        let updates = updates.chain(host).collect::<Result<Vec<_>, _>>()?;
+        self.write(|store| store.save(&updates))
+    }
+
+    /// Runs `write` unless an earlier write has failed, because what that left on disk is unknown.
+    fn write(
+        &mut self,
+        write: impl FnOnce(&mut dyn Store) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        let written = write(self.store()?);
+        self.has_ended = written.is_err();
+        written
+    }
+
+    fn store(&mut self) -> Result<&mut dyn Store, StoreError> {
+        if self.has_ended {
+            let dir = self.dir.0.path();
+            return Err(StoreError::other(format!(
+                "the log in {dir} was closed or has failed; restart the server"
+            )));
+        }
+        Ok(&mut *self.store)
+    }
+
+    /// Reads entries that the journal has evicted, and returns the input for the node.
+    pub fn read(&mut self, group: GroupId, ask: &ReadEntries) -> Result<Input, StoreError> {
+        let entries = self.store()?.read(group, ask.first, ask.last, ask.bytes_max)?;
+        let failure = match entries.first() {
+            Some(first) if first == ask.first => {
+                return Ok(Input::EntriesRead { id: ask.id, entries });
+            }
+            Some(_) => FetchFailure::Compacted,
+            // The range was truncated or compacted after the request, so the node asks for another.
+            None => FetchFailure::Busy,
+        };
+        Ok(Input::EntriesReadFailed { id: ask.id, failure })
+    }
+
+    /// Verifies the next small part of the log. Call this once a second.
+    pub fn scrub(&mut self) -> Result<(), StoreError> {
+        self.write(|store| store.scrub())
+    }
+
+    /// Records a clean shutdown. Nothing can be saved or read afterwards.
+    pub fn close(&mut self) -> Result<(), StoreError> {
+        let closed = self.write(|store| store.close());
+        self.has_ended = true;
+        closed
+    }
+
+    /// Returns whether calls can wait for a disk.
+    pub fn blocks(&self) -> bool {
+        self.store.blocks()
+    }
+
+    /// Switches off the eviction of entries. Call this before [`Storage::start_server`].
+    pub const fn keep_log_in_memory(&mut self) {
+        self.options.cache_bytes = u64::MAX;
+    }
+
+    /// Returns access to the snapshot files of `group`, which is the directory's only group.
+    pub fn files(&self, _group: GroupId) -> Snapshots {
+        Snapshots::new(self.dir.clone(), self.options)
+    }
+}
+
+fn update(group: GroupId, batch: &Batch) -> Result<Update, StoreError> {
+    let changes = batch.changes().ok_or_else(|| StoreError::other(Mistake::OtherBatch))?;
+    Ok(Update::of(group, changes))
+}
+
+pub(super) fn is_snapshot(name: &str) -> bool {
+    name.parse::<SnapshotFile>().is_ok()
+}
+
+/// Converts the error of a journal that is stored in `file`.
+pub(super) fn unreadable(file: String, error: JournalError) -> StoreError {
+    match error {
+        JournalError::Unreadable { why, .. } => StoreError::Newer { file, cause: why.to_string() },
+        JournalError::Damaged { at } => {
+            StoreError::corrupt(file, format!("the record at byte {at} is corrupt or missing"))
+        }
+        error => StoreError::corrupt(file, error),
+    }
+}
+
+/// Returns the kind of store called `found`, which must be the `wanted` one if there is one.
+fn kind_of<'a>(
+    dir: &Dir,
+    found: &str,
+    wanted: Option<&'a dyn OpenStore>,
+) -> Result<&'a dyn OpenStore, StoreError> {
+    let shipped: &[&'static dyn OpenStore] = &[
+        &Files,
+        #[cfg(feature = "redb")]
+        &super::Redb,
+    ];
+    let kind = wanted.or_else(|| shipped.iter().copied().find(|kind| kind.name() == found));
+    kind.filter(|kind| kind.name() == found)
+        .ok_or_else(|| StoreError::OtherStore { dir: dir.0.path(), found: found.into() })
+}
+
+fn open_store(
+    dir: &Dir,
+    wanted: Option<&dyn OpenStore>,
+    options: StorageOptions,
+) -> Result<Box<dyn Store>, StoreError> {
+    let opening = |format: &Format, is_new| Opening {
+        fs: dir.0.clone(),
+        id: format.id,
+        is_new,
+        segment_bytes: options.segment_bytes,
+        is_migrated: format.is_migrated,
+    };
+    let (kind, old) = match Found::read(dir, FORMAT_FILE)? {
+        Some(Found::Current(format)) => {
+            let store = kind_of(dir, &format.store, wanted)?.open(&opening(&format, false))?;
+            // The previous start may have ended before it had made the name `FORMAT` durable.
+            dir.sync()?;
+            if format.is_migrated {
+                migrate::remove_old_files(dir)?;
+            }
+            return Ok(store);
+        }
+        Some(Found::Old(store)) => {
+            (kind_of(dir, &store, wanted)?, Some(migrate::load(dir, &store, options.may_create)?))
+        }
+        Some(Found::Newer(version)) => return Err(format::newer(dir, version)),
+        found => {
+            check_empty(dir, found.is_some())?;
+            if !options.may_create {
+                return Err(StoreError::NoData { dir: dir.0.path() });
+            }
+            (wanted.unwrap_or(&Files), None)
+        }
+    };
+    let format =
+        Format { store: kind.name().into(), id: dir.0.random(), is_migrated: old.is_some() };
+    format.begin(dir)?;
+    let mut store = kind.open(&opening(&format, true))?;
+    if !store.groups()?.is_empty() {
+        return Err(StoreError::other(format!(
+            "{} is empty, but the store {} already holds a log; give each node its own store, and \
+             keep it together with its data directory",
+            dir.0.path(),
+            format.store
+        )));
+    }
+    if let Some(journal) = old.flatten() {
+        migrate::copy(journal, &mut *store)?;
+    }
+    Format::commit(dir)?;
+    if format.is_migrated {
+        migrate::remove_old_files(dir)?;
+    }
+    Ok(store)
+}
+
+/// Checks that a directory without a valid `FORMAT` has never held acknowledged data.
+fn check_empty(dir: &Dir, has_format: bool) -> Result<(), StoreError> {
+    let names = dir.list()?;
+    if names.iter().any(|name| name == RESTORING_FILE) {
+        let cause = "the restore was interrupted; run it again".into();
+        return Err(StoreError::Backup { file: dir.path(RESTORING_FILE), cause });
+    }
+    let is_of_store = |name: &str| name == MANIFEST_FILE || name.starts_with("journal");
+    let was_interrupted = match Found::read(dir, NEXT_FORMAT_FILE)? {
+        Some(Found::Current(format)) => !format.is_migrated,
+        _ => false,
+    };
+    let is_harmless = |name: &String| {
+        name == RESTORED_FILE || name == NEXT_FORMAT_FILE || was_interrupted && is_of_store(name)
+    };
+    let names: Vec<String> = names.into_iter().filter(|name| !is_harmless(name)).collect();
+    if let Some(name) = names.iter().find(|name| is_of_store(name) || is_snapshot(name)) {
+        let state = if has_format { "corrupt" } else { "missing" };
+        let cause = format!("the file is {state}, but the directory contains {name}");
+        return Err(dir.corrupt(FORMAT_FILE, cause));
+    }
+    let not_empty = |name| Err(StoreError::NotEmpty { dir: dir.0.path(), name });
+    names.into_iter().next().map_or(Ok(()), not_empty)
+}
+
+/// The data directory as [`Server::start`] sees it.
+struct Starting<'a> {
+    storage: &'a mut Storage,
+    group: GroupId,
+}
+
+/// The reason why [`Server::start`] failed.
+enum Failure {
+    Store(StoreError),
+    Snapshot,
+    Start(String),
+}
+
+impl From<Mistake> for Failure {
+    fn from(mistake: Mistake) -> Self {
+        Self::Start(mistake.to_string())
+    }
+}
+
+impl From<StartError> for Failure {
+    fn from(error: StartError) -> Self {
+        Self::Start(error.to_string())
+    }
+}
+
+impl From<ChooseError> for Failure {
+    fn from(_: ChooseError) -> Self {
+        Self::Snapshot
+    }
+}
+
+impl Folder for Starting<'_> {
+    type Error = Failure;
+
+    fn names(&mut self) -> Result<Vec<String>, Failure> {
+        self.storage.dir.list().map_err(Failure::Store)
+    }
+
+    fn read(&mut self, name: &str) -> Result<Vec<u8>, Failure> {
+        self.storage.dir.read(name).map(Option::unwrap_or_default).map_err(Failure::Store)
+    }
+
+    fn write(&mut self, batch: &Batch) -> Result<(), Failure> {
+        let update = update(self.group, batch).map_err(Failure::Store)?;
+        self.storage.write(|store| store.save(&[update])).map_err(Failure::Store)
+    }
+}
