@@ -118,6 +118,10 @@ impl Node {
             let told = self.abort_transfer(OperationFailure::TimedOut);
             if told.is_some() {
                 self.note_declined_transfer(to, offered);
+            } else {
+                // The target did not catch up and may never do so, for example if its disk hangs.
+                // Forget earlier refusals, because this target would otherwise always rank first.
+                self.peers.iter_mut().for_each(|peer| peer.declined_transfer = false);
             }
             self.lead_on(told);
         }
