@@ -46,6 +46,10 @@ pub(crate) struct SnapshotSupply {
     /// serialized, because the stored form of a node cannot gain a field.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) applied_earlier: Cached<LogIndex>,
+    /// The peer's match index and the time since which it has not risen. Updated only while a change
+    /// waits for this peer to store a copy of the data, and not serialized.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(crate) matched_since: Cached<(LogIndex, Instant)>,
 }
 
 impl SnapshotSupply {
@@ -79,6 +83,7 @@ impl Empty for SnapshotSupply {
         failures: 0,
         replaced_by: Incarnation(0),
         applied_earlier: Cached(LogIndex::ZERO),
+        matched_since: Cached((LogIndex::ZERO, Instant(0))),
     };
 }
 

@@ -11,12 +11,13 @@
 //! without that copy.
 
 use crate::{
+    base::cached::Cached,
     membership::{
         configuration::Configuration,
         guard::{drops_data, takes_back},
     },
     node::Node,
-    peer::Peer,
+    peer::{Peer, progress::ProgressState},
     role::state::RoleState,
     types::LogIndex,
 };
@@ -78,6 +79,7 @@ impl Node {
     /// either commits without the missing copy or reverts the change.
     pub(crate) fn settle_data_gate(&mut self) {
         let Some(gate) = self.changes.data_gate else { return };
+        self.watch_copies(gate);
         self.advance_commit();
         let RoleState::Leader(leader) = &self.role else { return };
         let waits = self.changes.data_gate.is_some() && leader.transfer.is_none();
@@ -93,6 +95,28 @@ impl Node {
             // If the log has no room now, a later pass retries.
             let _no_room = self.append_configuration(&before);
         }
+    }
+
+    /// Records, at a leader, the progress of the data voters that lack the log up to `gate`.
+    fn watch_copies(&mut self, gate: LogIndex) {
+        let RoleState::Leader(_) = self.role else { return };
+        let lacks = |peer: &&mut Peer| peer.seat.may_lead() && peer.progress.matched < gate;
+        for Peer { progress, .. } in self.peers.iter_mut().filter(lacks) {
+            let (matched, _) = progress.supply.matched_since.0;
+            if matched != progress.matched || progress.state != ProgressState::Replicate {
+                progress.supply.matched_since = Cached((progress.matched, self.now));
+            }
+        }
+    }
+
+    /// Returns whether `peer` is being sent entries but has acknowledged none for the gate timeout.
+    /// A peer whose disk hangs still responds to heartbeats, so it never counts as unresponsive.
+    fn stores_nothing(&self, peer: &Peer) -> bool {
+        let RoleState::Leader(leader) = &self.role else { return false };
+        let (matched, since) = peer.progress.supply.matched_since.0;
+        peer.progress.state == ProgressState::Replicate
+            && peer.progress.matched == matched
+            && self.now.since(since.max(leader.in_force_since)) >= self.gate_timeout()
     }
 
     /// Returns the previous configuration if the newest one only turned voters into witnesses.
@@ -118,8 +142,8 @@ impl Node {
     }
 
     /// Returns whether the leader may commit the gated change because all data voters that lack the
-    /// log up to `gate` have been unresponsive for the gate timeout. Ordinary entries are also
-    /// committed without such voters.
+    /// log up to `gate` have been unresponsive, or have stored nothing, for the gate timeout.
+    /// Ordinary entries are also committed without such voters.
     fn may_commit_without_copies(&self, gate: LogIndex) -> bool {
         let timeout_ns = self.gate_timeout();
         let holds = |peer: &Peer| peer.counted_match() >= gate;
@@ -131,7 +155,7 @@ impl Node {
         let copied = own || data.clone().any(holds);
         copied
             && (!own || self.writes.durable() >= gate)
-            && data.all(|peer| holds(peer) || gone(peer))
+            && data.all(|peer| holds(peer) || gone(peer) || self.stores_nothing(peer))
             && self.config_before_data_drop().is_none_or(|before| {
                 // Do not revert if the future witness may have dropped its data already, because as
                 // a data voter it could not vote until it had the data again.
