@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::{
     codec::{Codec, Reader},
     machine::{Applying, HostFailure, Machine, SessionId},
+    pieces::Pieces,
     watch::Scope,
 };
 use crate::wire::CursorError;
@@ -70,6 +71,24 @@ pub trait Format: Machine + Sized {
     /// Returns a [`FormatError`] if the state cannot be decoded. The state machine is not used
     /// again until a later restore succeeds.
     fn restore(&mut self, version: u32, state: Bytes) -> Result<(), FormatError>;
+
+    /// Replaces the state like [`Format::restore`], but reads it in pieces, so that the serialized
+    /// state need not fit in memory. The default collects and verifies the pieces, and calls
+    /// `restore`.
+    ///
+    /// The checksum is verified last, so an implementation must not panic on corrupt bytes. If the
+    /// checksum is wrong, the result is discarded even if this method returns `Ok`.
+    ///
+    /// # Errors
+    /// Returns a [`FormatError`] if the state is corrupt or cannot be decoded. The state machine is
+    /// not used again until a later restore succeeds.
+    fn restore_from_pieces(
+        &mut self,
+        version: u32,
+        state: &mut Pieces<'_>,
+    ) -> Result<(), FormatError> {
+        self.restore(version, state.rest()?)
+    }
 }
 
 /// The error returned when a value cannot be encoded or decoded.
@@ -80,6 +99,8 @@ pub enum FormatError {
     Bytes(CursorError),
     /// The format cannot represent the value, as happens with some serde attributes.
     Unsupported,
+    /// The snapshot data that the state is read from is corrupt or truncated.
+    Corrupt,
 }
 
 impl From<CursorError> for FormatError {
@@ -92,6 +113,7 @@ impl fmt::Display for FormatError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Bytes(error) => error.fmt(f),
+            Self::Corrupt => f.write_str("the snapshot data is corrupt or truncated"),
             Self::Unsupported => f.write_str(
                 "the format cannot represent this value; check its nesting depth and its \
                  serde attributes",

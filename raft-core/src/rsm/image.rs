@@ -5,7 +5,7 @@
 //! state machine restored without its sessions could execute a command twice.
 
 use alloc::{collections::BTreeMap, string::String, sync::Arc, vec::Vec};
-use core::fmt;
+use core::{fmt, iter::Once};
 
 use bytes::Bytes;
 
@@ -14,6 +14,7 @@ use super::{
     error::ImageError,
     format::{Format, FormatError},
     limits::Limits,
+    pieces::Pieces,
     sessions::{Sessions, SessionsSnapshot},
     state::State,
     timer::{Suspension, Timer},
@@ -21,6 +22,7 @@ use super::{
 use crate::{
     snapshot::{SnapshotId, SnapshotTaken, chunk::SnapshotDigest, meta::SnapshotMeta},
     types::{LogIndex, NodeId},
+    wire::CursorError,
 };
 
 const MAGIC: &[u8; 8] = b"raft-rsm";
@@ -28,7 +30,6 @@ const MAGIC: &[u8; 8] = b"raft-rsm";
 const BASIC: u8 = 1;
 /// The format with an [`Extension`] after the head.
 const EXTENDED: u8 = 2;
-const SUM_BYTES: usize = 8;
 
 struct Head {
     machine_id: u64,
@@ -72,6 +73,9 @@ impl<M: Format> fmt::Debug for Image<M> {
 
 impl<M: Format> Image<M> {
     pub(super) fn of(state: &State<M>, machine_id: u64) -> Result<Self, FormatError> {
+        if state.is_torn {
+            return Err(FormatError::Corrupt);
+        }
         let older = (state.version < M::VERSION).then(|| state.machine.capture_as(state.version));
         let (written_by, capture) = match older.flatten() {
             Some(capture) => (state.version, capture),
@@ -128,9 +132,8 @@ impl<M: Format> Iterator for Image<M> {
 
     fn next(&mut self) -> Option<Bytes> {
         let piece = if let Some((head, extension, sessions)) = self.head.take() {
-            let mut out = MAGIC.to_vec();
             let is_extended = extension != Extension::default();
-            out.push(if is_extended { EXTENDED } else { BASIC });
+            let mut out = Preamble(if is_extended { EXTENDED } else { BASIC }).to_bytes();
             head.write(&mut out);
             if is_extended {
                 extension.write(&mut out);
@@ -150,31 +153,64 @@ impl<M: Format> Iterator for Image<M> {
     }
 }
 
+/// The first bytes of snapshot data: [`MAGIC`] and the format version.
+struct Preamble(u8);
+
+impl Codec for Preamble {
+    fn write(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(MAGIC);
+        out.push(self.0);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, CursorError> {
+        for byte in MAGIC {
+            if from.tag()? != *byte {
+                return Err(CursorError::Value);
+            }
+        }
+        from.tag().map(Self)
+    }
+}
+
+/// Snapshot data to load, and its expected size in bytes.
+pub(super) struct Incoming<I>(pub(super) I, pub(super) u64);
+
+impl Incoming<Once<Bytes>> {
+    /// Wraps data that is in memory. Its checksum is verified before the state is touched.
+    pub(super) fn whole(image: Bytes) -> Self {
+        let size_bytes = image.len() as u64;
+        Self(core::iter::once(image), size_bytes)
+    }
+}
+
 impl<M: Format> State<M> {
     /// Replaces the whole state with the snapshot data `image`, whose metadata is `meta`. After an
     /// error, the state may be partly overwritten, and must not be used except to load another
     /// snapshot.
     pub(super) fn load(
         &mut self,
-        image: Bytes,
+        Incoming(mut pieces, size_bytes): Incoming<impl Iterator<Item = Bytes>>,
         machine_id: u64,
         meta: &SnapshotMeta,
     ) -> Result<(), ImageError> {
-        let index = meta.index();
-        let end = image.len().checked_sub(SUM_BYTES).ok_or(ImageError::Damaged)?;
-        let (whole, sum) = (image.slice(..end), image.slice(end..));
-        if whole.get(..MAGIC.len()) != Some(MAGIC)
-            || *sum != SnapshotDigest::of(&whole).to_le_bytes()
-        {
-            return Err(ImageError::Damaged);
-        }
-        let whole = whole.slice(MAGIC.len()..);
-        let mut from = Reader::copying(&whole);
-        let format = from.tag()?;
+        let mut from = Pieces::of_image(&mut pieces, size_bytes);
+        let result = self.decode(&mut from, machine_id, meta);
+        // Corruption can look like any other error.
+        result.map_err(|error| if from.is_intact() { error } else { ImageError::Damaged })
+    }
+
+    fn decode(
+        &mut self,
+        from: &mut Pieces<'_>,
+        machine_id: u64,
+        meta: &SnapshotMeta,
+    ) -> Result<(), ImageError> {
+        let (index, damaged) = (meta.index(), |_| ImageError::Damaged);
+        let Preamble(format) = from.read().map_err(damaged)?;
         if !matches!(format, BASIC | EXTENDED) {
             return Err(ImageError::Format(format));
         }
-        let head: Head = from.read()?;
+        let head: Head = from.read().map_err(damaged)?;
         if head.machine_id != machine_id {
             return Err(ImageError::WrongMachine { found: head.machine_id });
         }
@@ -185,10 +221,15 @@ impl<M: Format> State<M> {
         if version > M::VERSION {
             return Err(ImageError::NewerVersion { version, known: M::VERSION });
         }
-        let extension = if format == EXTENDED { from.read()? } else { Extension::default() };
-        let sessions = Sessions::read(&mut from)?;
-        let state = whole.slice_ref(from.as_slice());
-        self.machine.restore(head.written_by, state).map_err(ImageError::State)?;
+        let extension =
+            if format == EXTENDED { from.read().map_err(damaged)? } else { Extension::default() };
+        let sessions = Sessions::read(from).map_err(damaged)?;
+        self.is_torn = true;
+        self.machine.restore_from_pieces(head.written_by, from).map_err(ImageError::State)?;
+        if !from.is_intact() {
+            return Err(ImageError::Damaged);
+        }
+        self.is_torn = false;
         (self.index, self.clock, self.version) = (head.index, head.clock, head.version);
         (self.limits, self.sessions) = (head.limits, sessions);
         self.addresses = Arc::new(extension.addresses);

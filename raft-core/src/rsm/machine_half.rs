@@ -15,7 +15,7 @@ use super::{
     event::{Event, Save},
     event_queue::EventQueue,
     format::Format,
-    image::Image,
+    image::{Image, Incoming},
     machine::Applying,
     ran::UnreportedCommands,
     response::Response,
@@ -220,6 +220,29 @@ impl<M: Format> MachineHalf<M> {
     /// Returns an [`ImageError`] if `image` is not the valid data of that snapshot. The state
     /// machine then keeps waiting for the correct data.
     pub fn install(&mut self, meta: &SnapshotMeta, image: Bytes) -> Result<(), ImageError> {
+        self.load(meta, Incoming::whole(image))
+    }
+
+    /// Installs a snapshot like [`MachineHalf::install`], but reads its `meta.size_bytes` bytes from
+    /// `pieces`, which may be cut anywhere. If reading fails, end the iterator early.
+    ///
+    /// # Errors
+    /// Returns an [`ImageError`] like `install`, which is `Damaged` for any corrupt or missing byte.
+    /// No command, query or snapshot then runs until the correct data is installed, and
+    /// [`MachineHalf::machine`] may return a partly loaded state.
+    pub fn install_from_pieces(
+        &mut self,
+        meta: &SnapshotMeta,
+        pieces: impl IntoIterator<Item = Bytes>,
+    ) -> Result<(), ImageError> {
+        self.load(meta, Incoming(pieces.into_iter(), meta.size_bytes))
+    }
+
+    fn load(
+        &mut self,
+        meta: &SnapshotMeta,
+        image: Incoming<impl Iterator<Item = Bytes>>,
+    ) -> Result<(), ImageError> {
         if self.loading.as_deref() != Some(meta) {
             let is_superseded = Some(meta.index()) <= self.superseded;
             return if is_superseded { Ok(()) } else { Err(ImageError::NotAskedFor) };
@@ -259,7 +282,8 @@ impl<M: Format> MachineHalf<M> {
     /// bytes, provided that the state machine serializes deterministically.
     ///
     /// # Errors
-    /// Returns a [`FormatError`](super::FormatError) if the state cannot be serialized.
+    /// Returns a [`FormatError`](super::FormatError) if the state cannot be serialized, or if a
+    /// failed install has left it incomplete.
     pub fn image(&self) -> Result<Image<M>, super::FormatError> {
         Image::of(&self.state, self.machine_id)
     }

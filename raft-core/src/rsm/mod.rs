@@ -74,6 +74,7 @@
 //!
 //! [`Event::Save`] delivers an [`Image`] of all replicated state, which the driver stores as the
 //! snapshot's data. Pass the newest snapshot's data to [`Replica::boot`], which fails without it.
+//! [`Replica::boot_from_pieces`] reads that data as a stream.
 //!
 //! # Upgrades
 //!
@@ -98,6 +99,7 @@ pub mod machines;
 #[cfg(feature = "postcard")]
 pub(crate) mod nesting;
 mod pages;
+mod pieces;
 mod protocol_half;
 mod ran;
 mod ranges;
@@ -122,6 +124,7 @@ pub use image::Image;
 pub use limits::{Limits, LimitsError};
 pub use machine::{Applying, HostFailure, Machine, SessionId};
 pub use machine_half::{Job, MachineHalf, Report};
+pub use pieces::Pieces;
 pub use protocol_half::{ProtocolHalf, Work, WriteError};
 pub use ran::Ran;
 pub use replica::Replica;

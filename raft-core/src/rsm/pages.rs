@@ -11,7 +11,7 @@ use alloc::{
 
 use bytes::Bytes;
 
-use super::codec::{Codec, Reader};
+use super::{codec::Codec, format::FormatError, pieces::Pieces};
 use crate::wire::CursorError;
 
 /// The maximum number of entries per page. An insertion shifts about half a page, and about one
@@ -102,6 +102,8 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
             // When appending at the end, split so that the old page stays full.
             let cut = if place >= PAGE { PAGE } else { PAGE / 2 };
             let upper = entries.split_off(cut);
+            // The insertion has doubled the capacity, which a page never needs.
+            entries.shrink_to(PAGE);
             if let Some((first, _)) = upper.first() {
                 self.pages.insert(at.saturating_add(1), (first.clone(), Arc::new(upper)));
             }
@@ -167,21 +169,21 @@ impl<K: Codec + Ord + Clone, V: Codec + Clone> Pages<K, V> {
     /// keeps changing.
     pub(super) fn capture(&self, mut head: Vec<u8>) -> Captured<K, V> {
         self.len.write(&mut head);
-        Captured { head, pages: self.pages.clone().into_iter() }
+        Captured { head, pages: self.pages.clone().into_iter(), written: 0 }
     }
 
     /// Decodes a captured map from the rest of the input. The caller must have consumed the prefix.
-    pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, CursorError> {
+    pub(super) fn read(from: &mut Pieces<'_>) -> Result<Self, FormatError> {
         let mut map = Self::default();
         for _ in 0..from.read::<u64>()? {
             let (key, value) = (from.read()?, from.read()?);
             let last = map.pages.last().and_then(|(_, page)| page.last());
             if last.is_some_and(|(last, _)| *last >= key) {
-                return Err(CursorError::Value);
+                return Err(CursorError::Value.into());
             }
             map.insert(key, value);
         }
-        if from.rest().is_empty() { Ok(map) } else { Err(CursorError::Trailing) }
+        if from.next_piece()?.is_none() { Ok(map) } else { Err(CursorError::Trailing.into()) }
     }
 }
 
@@ -189,6 +191,8 @@ impl<K: Codec + Ord + Clone, V: Codec + Clone> Pages<K, V> {
 pub struct Captured<K, V> {
     head: Vec<u8>,
     pages: vec::IntoIter<(K, Page<K, V>)>,
+    /// The number of entries of the first remaining page that have been serialized.
+    written: usize,
 }
 
 impl<K: Codec, V: Codec> Iterator for Captured<K, V> {
@@ -197,11 +201,15 @@ impl<K: Codec, V: Codec> Iterator for Captured<K, V> {
     fn next(&mut self) -> Option<Bytes> {
         let mut out = core::mem::take(&mut self.head);
         while out.len() < PIECE_BYTES
-            && let Some((_, page)) = self.pages.next()
+            && let Some((_, page)) = self.pages.as_slice().first()
         {
-            for (key, value) in page.iter() {
+            if let Some((key, value)) = page.get(self.written) {
                 key.write(&mut out);
                 value.write(&mut out);
+                self.written = self.written.saturating_add(1);
+            } else {
+                self.pages.next();
+                self.written = 0;
             }
         }
         (!out.is_empty()).then(|| out.into())

@@ -6,6 +6,7 @@ use super::{
     error::{ImageError, StartError, Stop},
     event::Event,
     format::Format,
+    image::Incoming,
     limits::Limits,
     machine_half::MachineHalf,
     protocol_half::{ProtocolHalf, Work, WriteError},
@@ -49,6 +50,34 @@ impl<M: Format> Replica<M> {
         boot: Boot,
         machine: M,
         image: Option<Bytes>,
+        now: Instant,
+    ) -> Result<Self, StartError> {
+        Self::start(options, boot, machine, image.map(Incoming::whole), now)
+    }
+
+    /// Starts a replica like [`Replica::boot`], but reads the snapshot's data from `pieces`, which
+    /// may be cut anywhere. If reading fails, end the iterator early.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`] like `boot`. Any corrupt or missing byte gives
+    /// [`ImageError::Damaged`].
+    pub fn boot_from_pieces(
+        options: Options,
+        boot: Boot,
+        machine: M,
+        pieces: Option<impl IntoIterator<Item = Bytes>>,
+        now: Instant,
+    ) -> Result<Self, StartError> {
+        let size_bytes = boot.snapshot.as_ref().map_or(0, |meta| meta.size_bytes);
+        let image = pieces.map(|pieces| Incoming(pieces.into_iter(), size_bytes));
+        Self::start(options, boot, machine, image, now)
+    }
+
+    fn start(
+        options: Options,
+        boot: Boot,
+        machine: M,
+        image: Option<Incoming<impl Iterator<Item = Bytes>>>,
         now: Instant,
     ) -> Result<Self, StartError> {
         let mut state = State::new(machine);
@@ -230,6 +259,24 @@ impl<M: Format> Replica<M> {
     ) -> Result<(), ImageError> {
         self.now = self.now.max(now);
         self.machine.install(meta, image)?;
+        self.settle();
+        Ok(())
+    }
+
+    /// Installs a snapshot like [`Replica::install`], but reads its data from `pieces`; see
+    /// [`MachineHalf::install_from_pieces`].
+    ///
+    /// # Errors
+    /// Returns an [`ImageError`] if the data is invalid or was not requested. The state machine
+    /// keeps waiting for the right data.
+    pub fn install_from_pieces(
+        &mut self,
+        now: Instant,
+        meta: &SnapshotMeta,
+        pieces: impl IntoIterator<Item = Bytes>,
+    ) -> Result<(), ImageError> {
+        self.now = self.now.max(now);
+        self.machine.install_from_pieces(meta, pieces)?;
         self.settle();
         Ok(())
     }

@@ -13,10 +13,12 @@ use alloc::{
 use bytes::Bytes;
 
 use super::{
-    codec::{Codec, Reader, codec},
+    codec::{Codec, codec},
+    format::FormatError,
     limits::Limits,
     machine::SessionId,
     pages::Pages,
+    pieces::Pieces,
     response::Refusal,
 };
 use crate::{snapshot::chunk::SnapshotDigest, types::LogIndex, wire::CursorError};
@@ -271,7 +273,7 @@ impl SessionsSnapshot {
 }
 
 impl Sessions {
-    pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, CursorError> {
+    pub(super) fn read(from: &mut Pieces<'_>) -> Result<Self, FormatError> {
         let mut sessions = Self::default();
         let mut last = None;
         for _ in 0..from.read::<u64>()? {
@@ -280,7 +282,7 @@ impl Sessions {
             let above = session.replies.first().is_none_or(|(s, _)| *s > session.acknowledged);
             let fresh = sessions.nonces.insert(session.nonce, id).is_none();
             if last >= Some(id) || !(sorted && above && fresh) {
-                return Err(CursorError::Value);
+                return Err(CursorError::Value.into());
             }
             last = Some(id);
             sessions.deadlines.insert((session.deadline, id));

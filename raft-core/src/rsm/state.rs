@@ -48,6 +48,8 @@ pub(super) struct State<M> {
     /// The index of the backup that this cluster was restored from, if this replica has loaded
     /// that backup since it started; otherwise 0. Not replicated.
     pub(super) restored_at: LogIndex,
+    /// Whether a load has failed after it began to replace `machine`.
+    pub(super) is_torn: bool,
 }
 
 impl<M: Format> State<M> {
@@ -64,6 +66,7 @@ impl<M: Format> State<M> {
             addresses: Arc::default(),
             effects: Effects::default(),
             restored_at: LogIndex::ZERO,
+            is_torn: false,
         }
     }
 

@@ -9,7 +9,7 @@ use super::kv_types::{
     KvReply,
 };
 use crate::rsm::{
-    Applying, Codec, Format, FormatError, Machine, Reader, Scope, SessionId,
+    Applying, Codec, Format, FormatError, Machine, Pieces, Reader, Scope, SessionId,
     pages::{Captured, Pages},
 };
 
@@ -48,6 +48,14 @@ pub fn shard(key: &[u8], shards: core::num::NonZeroU64) -> u64 {
 }
 
 impl Kv {
+    fn decode(from: &mut Pieces<'_>) -> Result<Self, FormatError> {
+        let limits = from.read()?;
+        let items: Pages<Bytes, Item> = Pages::read(from)?;
+        let owner = |(key, item): (&Bytes, &Item)| Some((item.owner?, key.clone()));
+        let owned = items.iter().filter_map(owner).collect();
+        Ok(Self { items, owned, limits })
+    }
+
     fn holds(&self, key: &Bytes, expect: &Expect) -> bool {
         let item = self.items.get(key);
         match expect {
@@ -270,12 +278,14 @@ impl Format for Kv {
     }
 
     fn restore(&mut self, _: u32, state: Bytes) -> Result<(), FormatError> {
-        let mut from = Reader::copying(&state);
-        let limits = from.read()?;
-        let items: Pages<Bytes, Item> = Pages::read(&mut from)?;
-        let owner = |(key, item): (&Bytes, &Item)| Some((item.owner?, key.clone()));
-        let owned = items.iter().filter_map(owner).collect();
-        *self = Self { items, owned, limits };
+        *self = Self::decode(&mut state.into())?;
+        Ok(())
+    }
+
+    fn restore_from_pieces(&mut self, _: u32, state: &mut Pieces<'_>) -> Result<(), FormatError> {
+        // Drop the old state first, so that two states are never in memory together.
+        *self = Self::default();
+        *self = Self::decode(state)?;
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::rsm::{
-    Applying, Codec, Format, FormatError, Machine, Reader,
+    Applying, Codec, Format, FormatError, Machine, Pieces, Reader,
     codec::codec,
     pages::{Captured, Pages},
 };
@@ -129,7 +129,7 @@ impl Format for Queue {
     }
 
     fn restore(&mut self, _: u32, state: Bytes) -> Result<(), FormatError> {
-        let mut from = Reader::copying(&state);
+        let mut from = Pieces::from(state);
         *self = Self { newest: from.read()?, items: Pages::read(&mut from)? };
         Ok(())
     }

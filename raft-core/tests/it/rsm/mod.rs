@@ -19,6 +19,7 @@ pub(crate) mod servers;
 pub(crate) mod session_expiry;
 pub(crate) mod sessions;
 pub(crate) mod stored_data;
+pub(crate) mod streams;
 pub(crate) mod timers;
 pub(crate) mod upgrade;
 pub(crate) mod walkthroughs;

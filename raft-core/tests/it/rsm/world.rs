@@ -101,6 +101,9 @@ pub(crate) struct World<M: Format> {
     pub(crate) not_armed: BTreeMap<(usize, ReadTicket), NotArmed>,
     pub(crate) stops: Vec<(usize, Stop)>,
     pub(crate) loaded: u32,
+    /// Whether a received snapshot is put into `held_load` instead of being installed.
+    pub(crate) holds_loads: bool,
+    pub(crate) held_load: Option<(SnapshotMeta, Bytes)>,
     /// The number of session endings that leaders have reported.
     pub(crate) ended: u32,
     /// The applied commands that leaders have reported, each with the reporting node and its boot
@@ -129,6 +132,8 @@ impl<M: Format> World<M> {
             not_armed: BTreeMap::new(),
             stops: Vec::new(),
             loaded: 0,
+            holds_loads: false,
+            held_load: None,
             ended: 0,
             ran: Vec::new(),
             again: None,
@@ -215,7 +220,11 @@ impl<M: Format> World<M> {
                 Event::Load(meta) => {
                     self.loaded += 1;
                     let data = host.disk.image(&meta).expect("it was published");
-                    host.replica.install(now, &meta, data).unwrap();
+                    if self.holds_loads {
+                        self.held_load = Some((*meta, data));
+                    } else {
+                        host.replica.install(now, &meta, data).unwrap();
+                    }
                 }
                 Event::NotArmed { ticket, why } => {
                     self.not_armed.insert((at, ticket), why);
