@@ -50,6 +50,10 @@ pub(crate) struct SnapshotSupply {
     /// waits for this peer to store a copy of the data, and not serialized.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) matched_since: Cached<(LogIndex, Instant)>,
+    /// The number of the latest leadership transfer that the peer declined or let time out, or 0.
+    /// It is not serialized.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(crate) failed_transfer: Cached<u64>,
 }
 
 impl SnapshotSupply {
@@ -83,6 +87,7 @@ impl Empty for SnapshotSupply {
         failures: 0,
         replaced_by: Incarnation(0),
         applied_earlier: Cached(LogIndex::ZERO),
+        failed_transfer: Cached(0),
         matched_since: Cached((LogIndex::ZERO, Instant(0))),
     };
 }

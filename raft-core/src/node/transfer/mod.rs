@@ -7,6 +7,8 @@
 pub(crate) mod send;
 pub(crate) mod target;
 
+use core::cmp::Reverse;
+
 use crate::{
     error::{OperationFailure, ReadFailure, Rejected},
     input::{Accepted, Input, Issued},
@@ -127,10 +129,13 @@ impl Node {
     }
 
     /// Returns the most up-to-date ready voter, breaking ties by the lowest id. Voters that have
-    /// refused a transfer rank last.
+    /// refused a transfer or let one time out rank last, the most recent of them at the very end.
     fn best_target(&self) -> Option<NodeId> {
         let ready = self.peers.iter().rev().filter(|peer| self.check_target(peer).is_ok());
-        let rank = |peer: &&Peer| (!peer.declined_transfer, peer.progress.matched, peer.applied);
+        let turn = |peer: &Peer| {
+            (!peer.declined_transfer, Reverse(peer.progress.supply.failed_transfer.0))
+        };
+        let rank = |peer: &&Peer| (turn(peer), peer.progress.matched, peer.applied);
         ready.max_by_key(rank).map(|peer| peer.id)
     }
 

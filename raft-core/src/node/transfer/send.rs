@@ -8,6 +8,7 @@
 use alloc::boxed::Box;
 
 use crate::{
+    base::cached::Cached,
     error::{HaltReason, OperationFailure, Rejected, UnknownReason},
     message::{AppendReply, Message, TimeoutNow, TransferRefusal, TransferRefused},
     node::Node,
@@ -70,10 +71,20 @@ impl Node {
         let offered = leader.transfer.as_ref().is_some_and(|transfer| transfer.ticket.is_none());
         let told = self.abort_transfer(OperationFailure::Refused(answer.reason));
         if answer.reason == TransferRefusal::Ineligible {
+            self.note_failed_transfer(from);
             self.note_declined_transfer(from, offered);
         }
         self.lead_on(told);
         Ok(())
+    }
+
+    /// Records that the latest transfer, to `to`, failed, so that all other voters are tried first.
+    fn note_failed_transfer(&mut self, to: NodeId) {
+        let RoleState::Leader(leader) = &self.role else { return };
+        let number = leader.transfers;
+        if let Some(peer) = self.peer_mut(to) {
+            peer.progress.supply.failed_transfer = Cached(number);
+        }
     }
 
     /// Records that `from` declined to lead. Once every possible target has declined, the earlier
@@ -116,6 +127,7 @@ impl Node {
             // refusal message.
             let (to, offered) = (transfer.to, transfer.ticket.is_none());
             let told = self.abort_transfer(OperationFailure::TimedOut);
+            self.note_failed_transfer(to);
             if told.is_some() {
                 self.note_declined_transfer(to, offered);
             } else {

@@ -98,9 +98,11 @@ impl Healthy {
             _ => (leader != before, Defect::CannotTransfer, "transfer the leadership".to_owned()),
         };
         self.ineffective = if done { 0 } else { self.ineffective + 1 };
+        // A leader learns only by asking which voters decline, so it may have to try each of them.
+        let targets = if defect == Defect::CannotTransfer { view.voters.len() } else { 0 };
         let check = match self.ineffective {
             0 => return None,
-            1..ATTEMPTS_MAX => Ok(()),
+            count if count < ATTEMPTS_MAX || count as usize + 1 < targets => Ok(()),
             count => defect
                 .at(id, format!("{id} accepted {count} requests to {request}, and none succeeded")),
         };
