@@ -1,7 +1,322 @@
 //! Everything that a server or a client decides, without any I/O.
+//!
+//! An [`Engine`] receives bytes, connection events, finished work and the time. It emits bytes,
+//! dials and work. The I/O shell and the simulator both run it in the same way:
+//!
+//! 1. Pass all events that have happened to [`Engine::handle`].
+//! 2. Call [`Engine::poll`] and carry out the actions, until it returns `None`.
+//! 3. Wait for an event, for [`Engine::deadline`], or for the waker given to [`Engine::register`].
+//!
+//! This module is public only for the simulator, and is not part of the stable interface.
 
+mod client;
 mod event;
+mod group;
+mod host;
+mod join;
+mod loopback;
+mod network;
 mod settings;
 
-pub use event::{Action, Completion, ConnectionId, Event, Identity, Level, Queue, Work};
-pub use settings::{Entropy, Observer, ServerSettings, Settings, Start};
+use std::{mem, sync::Arc, task::Waker};
+
+use raft_core::{Instant, Node, NodeId, driver::Figure, rsm::Format};
+use rand::SeedableRng;
+use rand_chacha::ChaCha8Rng;
+
+pub(crate) use self::network::frame::{Command, CommandReply};
+use self::{
+    client::Client,
+    host::Host,
+    join::Join,
+    loopback::Loopback,
+    network::{Failure, Network, Owner},
+};
+pub use self::{
+    event::{Action, Completion, ConnectionId, Event, Identity, Level, Queue, Work},
+    settings::{Entropy, Observer, ServerSettings, Settings, Start},
+};
+use crate::{
+    Error, Handle, Replicated, Result,
+    handle::{
+        feed::{EndSender, feed},
+        mailbox::{Doorbell, Mailbox},
+        port::Port,
+        request::EngineRequest,
+    },
+    store::Storage,
+    util::earliest,
+};
+
+/// One server process or one client process, without its I/O.
+pub struct Engine {
+    network: Network,
+    host: Option<Host>,
+    client: Client,
+    join: Option<Join>,
+    /// The latest leader that the client was told about, and the host's current belief.
+    leader: (Option<NodeId>, Option<NodeId>),
+    requests: Arc<Mailbox<EngineRequest>>,
+    doorbell: Arc<Doorbell>,
+    needs_turn: bool,
+    deadline: Option<Instant>,
+    outcome: Option<Result<()>>,
+    has_emitted_stop: bool,
+    /// Declared last, so that handles learn of the end only after the storage has been released.
+    end: Ending,
+}
+
+/// Reports the engine's outcome to its handles when it is dropped.
+struct Ending(EndSender, Error);
+
+impl Drop for Ending {
+    fn drop(&mut self) {
+        self.0.end(self.1.clone());
+    }
+}
+
+impl Engine {
+    /// Creates a server and its handle. This reads the data directory and loads the newest snapshot.
+    ///
+    /// # Errors
+    /// Returns an error if the settings are invalid or the data directory cannot be used.
+    pub fn server<M, F>(
+        settings: Settings,
+        server: ServerSettings,
+        storage: Storage,
+        machine: F,
+        entropy: Entropy,
+    ) -> Result<(Self, Handle<M>)>
+    where
+        M: Replicated,
+        F: Format<Command = M::Command, Reply = M::Reply, Query = M::Query, Answer = M::Answer>
+            + Send
+            + 'static,
+    {
+        let (id, loopback) = (server.id, Loopback::<M>::default());
+        let mut random = ChaCha8Rng::from_seed(entropy.seed);
+        let machine = (machine, Arc::clone(&loopback));
+        let host =
+            Host::start((&settings, server), storage, machine, (&mut random, entropy.unix_ms))?;
+        let (mut engine, handle, port) = Self::new(&settings, Some(id), loopback, random);
+        engine.join = host.is_joining().then(|| Join::new(port, id, host.incarnation()));
+        engine.host = Some(host);
+        Ok((engine, handle))
+    }
+
+    /// Creates a client and its handle. The client connects when the first call needs a server.
+    #[must_use]
+    pub fn client<M: Replicated>(settings: Settings, entropy: Entropy) -> (Self, Handle<M>) {
+        let random = ChaCha8Rng::from_seed(entropy.seed);
+        let (engine, handle, _) = Self::new(&settings, None, Loopback::<M>::default(), random);
+        (engine, handle)
+    }
+
+    fn new<M: Replicated>(
+        settings: &Settings,
+        node: Option<NodeId>,
+        loopback: Loopback<M>,
+        random: ChaCha8Rng,
+    ) -> (Self, Handle<M>, Port) {
+        let (doorbell, (end, stopped)) = (Arc::new(Doorbell::default()), feed());
+        let requests = Arc::new(Mailbox::new(Arc::clone(&doorbell)));
+        let calls = Arc::new(Mailbox::new(Arc::clone(&doorbell)));
+        let port = Port::owning(Arc::clone(&requests), stopped);
+        let own_port = port.detached();
+        let engine = Self {
+            network: Network::new(settings),
+            host: None,
+            client: Client::new(settings, node, (Arc::clone(&calls), loopback), random),
+            join: None,
+            leader: (None, None),
+            requests,
+            doorbell,
+            needs_turn: true,
+            deadline: None,
+            outcome: None,
+            has_emitted_stop: false,
+            end: Ending(end, Error::Halted("its thread or task was ended from outside".into())),
+        };
+        (engine, Handle::new(calls, port, node), own_port)
+    }
+
+    /// Returns the server's Raft node, or `None` for a client.
+    #[must_use]
+    pub fn node(&self) -> Option<&Node> {
+        self.host.as_ref().map(Host::node)
+    }
+
+    /// Returns the server's metrics. A client has none.
+    #[must_use]
+    pub fn figures(&self) -> Vec<Figure> {
+        self.host.as_ref().map(Host::figures).unwrap_or_default()
+    }
+
+    /// Sets the waker that is woken when a handle has a request. Call [`Engine::poll`] afterwards.
+    pub fn register(&self, waker: &Waker) {
+        self.doorbell.register(waker);
+    }
+
+    /// Returns when to poll again if nothing else happens. Valid after a poll has returned `None`.
+    #[must_use]
+    pub const fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    /// Takes in an event. Passing several before the next poll batches their writes and messages.
+    pub fn handle(&mut self, now: Instant, event: Event) {
+        self.needs_turn = true;
+        let network = &mut self.network;
+        match event {
+            Event::Accepted { connection, identity, from } => {
+                network.accept(now, connection, identity, from);
+                match self.host.as_mut().filter(|host| !host.has_ended()) {
+                    Some(host) => host.on_accepted(network, connection),
+                    None => network.close(connection, Failure::of_io(None)),
+                }
+            }
+            Event::NotAccepted { from, error } => {
+                let failure = Failure::of_io(Some(error));
+                self.host.iter_mut().for_each(|host| host.note_failure(&from, &failure));
+            }
+            Event::Connected { connection, identity } => {
+                network.on_connected(connection, identity);
+                match (network.owner(connection), &self.host) {
+                    (Some(Owner::Host), Some(host)) => host.on_connected(now, network, connection),
+                    _ => self.client.on_connected(now, network, connection),
+                }
+            }
+            Event::Received { connection, bytes } => {
+                let owner = network.owner(connection);
+                network.receive(now, connection, bytes);
+                while let Some(incoming) = network.next(connection) {
+                    match (owner, &mut self.host) {
+                        (Some(Owner::Host), Some(host)) => {
+                            host.on_incoming(now, network, connection, incoming)
+                        }
+                        _ => self.client.on_incoming(now, network, connection, incoming),
+                    }
+                }
+            }
+            Event::Sent { connection, bytes } => network.on_sent(now, connection, bytes),
+            Event::Closed { connection, error } => network.close(connection, Failure::of_io(error)),
+            Event::Finished(completion) => {
+                if let Some(host) = &mut self.host {
+                    host.on_finished(now, completion);
+                }
+            }
+        }
+        self.report_closed(now);
+    }
+
+    /// Returns the next action, or `None` if there is none until the next event or deadline.
+    pub fn poll(&mut self, now: Instant) -> Option<Action> {
+        loop {
+            // Messages go first, so that the followers write in parallel with the leader.
+            if let Some(action) = self.network.poll().or_else(|| self.host.as_mut()?.poll()) {
+                return Some(action);
+            }
+            if self.outcome.is_some() {
+                return (!mem::replace(&mut self.has_emitted_stop, true)).then_some(Action::Stop);
+            }
+            let is_due = self.deadline.is_some_and(|deadline| deadline <= now);
+            if !(self.doorbell.take() | mem::take(&mut self.needs_turn) | is_due) {
+                return None;
+            }
+            self.turn(now);
+        }
+    }
+
+    fn report_closed(&mut self, now: Instant) {
+        while let Some(closed) = self.network.pop_closed() {
+            match (closed.owner, &mut self.host) {
+                (Owner::Host, Some(host)) => host.on_closed(now, &self.network, &closed),
+                _ => self.client.on_closed(now, closed),
+            }
+        }
+    }
+
+    fn turn(&mut self, now: Instant) {
+        self.network.run_timers(now);
+        self.report_closed(now);
+        self.take_requests(now);
+        self.client.turn(now, &mut self.network);
+        self.run_host(now);
+        self.network.flush(now);
+        self.needs_turn |= self.network.has_closed();
+
+        self.outcome = match &self.host {
+            Some(host) => host.outcome(),
+            None => self.client.has_stopped().then_some(Ok(())),
+        };
+        if let Some(outcome) = &self.outcome {
+            self.end.1 = outcome.clone().err().unwrap_or(Error::Stopped);
+            self.network.finish_all(now);
+            self.deadline = None;
+            return;
+        }
+        let host = self.host.as_ref().and_then(Host::deadline);
+        let deadline = earliest([self.network.deadline(), self.client.deadline(), host]);
+        // A timer that a turn did not clear must not cause a busy loop.
+        self.deadline = deadline.map(|deadline| deadline.max(now.plus(1)));
+    }
+
+    fn take_requests(&mut self, now: Instant) {
+        let mut requests = Vec::new();
+        self.requests.take(&mut requests);
+        for request in requests {
+            match (request, &mut self.host) {
+                (EngineRequest::Lead(reply), Some(host)) => host.wait_for_leadership(reply),
+                (request, _) => self.client.on_request(now, &mut self.network, request),
+            }
+        }
+    }
+
+    /// Runs the host, and passes on what the host and the client have for each other.
+    fn run_host(&mut self, now: Instant) {
+        let Some(host) = &mut self.host else { return };
+        if let Some(book) = self.client.take_heard() {
+            host.hear(&book);
+        }
+        self.client
+            .take_local_requests()
+            .iter()
+            .for_each(|frame| host.on_local_request(now, frame));
+        if self.client.has_stopped() {
+            host.retire(now);
+        }
+        host.turn(now, &mut self.network);
+
+        for frame in host.take_local_responses() {
+            self.client.on_local_response(now, &frame);
+            self.needs_turn = true;
+        }
+        if let Some(greeting) = host.take_new_greeting() {
+            self.client.on_local_greeting(greeting);
+            self.needs_turn = true;
+        }
+        let hint = host.node().leader_hint();
+        if let Some(leader) = hint.filter(|_| self.leader.1 != hint) {
+            self.client.on_local_leader(now, (self.leader.0.replace(leader), leader));
+            self.needs_turn = true;
+        }
+        self.leader.1 = hint;
+        self.needs_turn |= self.client.has_local_answers();
+
+        self.join.take_if(|_| !host.is_joining());
+        if let Some(join) = &mut self.join {
+            if hint.is_none() {
+                self.client.search();
+            }
+            if let Some(problem) = join.poll(&Waker::from(Arc::clone(&self.doorbell))) {
+                host.log(Level::Warn, problem);
+            }
+        }
+    }
+}
+
+impl Drop for Engine {
+    fn drop(&mut self) {
+        self.requests.close();
+    }
+}

@@ -35,7 +35,7 @@ impl Default for Settings {
             seeds: Vec::new(),
             link_timeout: Duration::from_secs(3),
             call_timeout: Duration::from_secs(10),
-            session_ttl: Duration::from_secs(10),
+            session_ttl: Duration::from_secs(30),
             frame_bytes_max: 1 << 20,
         }
     }

@@ -1,0 +1,157 @@
+//! Requests that need no session, because they can be repeated safely: reads and administration.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_core::{
+    Instant, NodeId,
+    client::{Action, Answer, CallId, LightSession, Peers, Repeat, Request, Tag},
+    rsm::Machine,
+};
+
+use super::{backlog::Backlog, context::Context};
+use crate::{
+    Error, Result,
+    handle::call::{Effect, Reply, complete},
+    util::earliest,
+};
+
+/// The maximum number of requests in flight, which is the limit of a [`LightSession`].
+const IN_FLIGHT_MAX: usize = 1_024;
+
+pub(super) type RequestOf<M> = Request<<M as Machine>::Command, <M as Machine>::Query>;
+pub(super) type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
+
+/// Requests whose callers wait for a `T`, which `convert` extracts from the final answer.
+pub(super) struct Asks<M: Machine, T> {
+    client: LightSession<M>,
+    convert: fn(AnswerOf<M>) -> Result<T>,
+    backlog: Backlog<(RequestOf<M>, Reply<T>)>,
+    in_flight: BTreeMap<CallId, (Instant, Effect, Reply<T>)>,
+    deadlines: BTreeSet<(Instant, CallId)>,
+}
+
+impl<M: Machine<Command: Clone, Query: Clone>, T> Asks<M, T> {
+    pub(super) fn new(
+        peers: Peers,
+        answer_ns: u64,
+        nonce: u128,
+        convert: fn(AnswerOf<M>) -> Result<T>,
+    ) -> Self {
+        Self {
+            client: LightSession::new(peers, answer_ns).with_nonce(nonce),
+            convert,
+            backlog: Backlog::default(),
+            in_flight: BTreeMap::new(),
+            deadlines: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn push(&mut self, deadline: Instant, request: RequestOf<M>, reply: Reply<T>) {
+        if let Err((_, reply)) = self.backlog.push(deadline, (request, reply)) {
+            complete(reply, Err(Error::Overloaded));
+        }
+    }
+
+    /// Returns the core's client if the request with this tag is one of these.
+    pub(super) fn owner_of(&mut self, tag: Tag) -> Option<&mut LightSession<M>> {
+        self.in_flight.contains_key(&tag.call).then_some(&mut self.client)
+    }
+
+    pub(super) const fn client(&mut self) -> &mut LightSession<M> {
+        &mut self.client
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.backlog.is_empty() && self.in_flight.is_empty()
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        earliest([
+            self.backlog.deadline(),
+            self.deadlines.first().map(|(at, _)| *at),
+            self.client.deadline(),
+        ])
+    }
+
+    /// Completes the requests that have ended, and passes those that are due to `send`.
+    pub(super) fn turn(
+        &mut self,
+        context: &mut Context<'_>,
+        mut send: impl FnMut(
+            &mut Context<'_>,
+            NodeId,
+            Tag,
+            RequestOf<M>,
+        ) -> Result<(), raft_core::client::Never>,
+    ) {
+        if self.is_idle() {
+            return;
+        }
+        loop {
+            self.admit(context);
+            match self.client.poll(context.now) {
+                None if self.expire(context) => {}
+                None => break,
+                Some(Action::Send { to, tag, request }) => {
+                    if let Err(never) = send(context, to, tag, request) {
+                        self.client.answer(context.now, tag, Answer::Never(never));
+                    }
+                }
+                Some(Action::Done { call, result, .. }) => {
+                    if let Some((deadline, _, reply)) = self.in_flight.remove(&call) {
+                        self.deadlines.remove(&(deadline, call));
+                        complete(
+                            reply,
+                            result.map_err(|it| context.error(it)).and_then(self.convert),
+                        );
+                    }
+                }
+            }
+        }
+    }
+
+    fn admit(&mut self, context: &mut Context<'_>) {
+        if self.backlog.is_empty() || !context.links.ensure_connected() {
+            return;
+        }
+        while self.in_flight.len() < IN_FLIGHT_MAX
+            && let Some((deadline, (request, reply))) = self.backlog.pop()
+        {
+            let is_write = matches!(request, Request::Write(_) | Request::Change(_));
+            let effect = if is_write { Effect::Possible } else { Effect::None };
+            // Without a deadline, the core's client keeps retrying even if all servers are down.
+            let call = self.client.ask(request, Repeat::Safe, None);
+            self.in_flight.insert(call, (deadline, effect, reply));
+            self.deadlines.insert((deadline, call));
+        }
+    }
+
+    /// Fails the requests whose deadline has passed. Returns whether that has made room for others.
+    fn expire(&mut self, context: &Context<'_>) -> bool {
+        let before = self.in_flight.len();
+        for (_, reply) in self.backlog.take_expired(context.now) {
+            complete(reply, Err(context.timed_out()));
+        }
+        while let Some(&(deadline, call)) =
+            self.deadlines.first().filter(|(at, _)| *at <= context.now)
+        {
+            self.deadlines.remove(&(deadline, call));
+            let was_sent = self.client.cancel(call) != Some(false);
+            if let Some((_, effect, reply)) = self.in_flight.remove(&call) {
+                let error = match effect {
+                    Effect::Possible if was_sent => {
+                        Error::Unknown("the request has not completed in time".into())
+                    }
+                    _ => context.timed_out(),
+                };
+                complete(reply, Err(error));
+            }
+        }
+        self.in_flight.len() < before
+    }
+
+    /// Fails the requests that have not been sent.
+    pub(super) fn fail_backlog(&mut self, error: &Error) {
+        self.backlog.take_all().for_each(|(_, reply)| complete(reply, Err(error.clone())));
+    }
+}

@@ -1,0 +1,246 @@
+//! The calls of a handle that involve the types of the state machine.
+
+use std::{mem, sync::Arc};
+
+use bytes::BytesMut;
+use raft_core::{
+    Instant, NodeId, ReadLevel, ReadRequest,
+    client::{
+        self, Answer, Never, Tag,
+        protocol::{Frame, FrameOf},
+    },
+};
+use rand::RngExt;
+use rand_chacha::ChaCha8Rng;
+
+use super::{
+    asks::{AnswerOf, Asks, RequestOf},
+    context::Context,
+    links::Links,
+    writer::Writer,
+};
+use crate::{
+    Error, Replicated, Result,
+    engine::{loopback::Loopback, network::Failure},
+    handle::{call::complete, mailbox::Mailbox, request::Request},
+    util::{earliest, lock},
+};
+
+/// The interface of [`TypedCalls`] without the state machine's types.
+pub(super) trait Calls: Send {
+    /// Takes new requests and the local server's responses, and sends what is due.
+    fn turn(&mut self, context: &mut Context<'_>);
+
+    fn deadline(&self) -> Option<Instant>;
+
+    /// Returns whether responses of the local server wait for the next turn.
+    fn has_local_answers(&self) -> bool;
+
+    /// Handles an encoded response. Returns whether it shows that its sender is the leader.
+    fn on_answer(&mut self, now: Instant, frame: BytesMut) -> Result<bool, Failure>;
+
+    fn on_not_sent(&mut self, now: Instant, tag: Tag);
+
+    fn on_hung_up(&mut self, now: Instant, node: NodeId);
+
+    fn on_servers_changed(&mut self, servers: &[NodeId]);
+
+    /// Directs requests to `leader`, which the local server has recognized.
+    fn on_leader(&mut self, leader: NodeId);
+
+    fn has_watches(&self) -> bool;
+
+    /// Fails the calls that have not been sent.
+    fn fail_backlog(&mut self, error: &Error);
+
+    /// Accepts no more calls. Returns whether the accepted ones have completed.
+    fn drain(&mut self, context: &mut Context<'_>) -> bool;
+
+    fn close_sessions(&mut self);
+
+    fn has_sessions(&self) -> bool;
+}
+
+pub(super) struct TypedCalls<M: Replicated> {
+    mailbox: Arc<Mailbox<Request<M>>>,
+    /// An empty buffer that is exchanged with the mailbox's.
+    inbox: Vec<Request<M>>,
+    loopback: Loopback<M>,
+    writer: Writer<M>,
+    reads: Asks<M, M::Answer>,
+    /// The reads that the local server serves itself, if there is one.
+    local_reads: Option<Asks<M, M::Answer>>,
+}
+
+fn read_result<R, A>(answer: Answer<R, A>) -> Result<A> {
+    match answer {
+        Answer::Read { answer, .. } => Ok(answer),
+        _ => Err(Error::Declined("the server sent a reply of the wrong kind".into())),
+    }
+}
+
+impl<M: Replicated> TypedCalls<M> {
+    pub(super) fn new(
+        mailbox: Arc<Mailbox<Request<M>>>,
+        loopback: Loopback<M>,
+        links: &Links,
+        (ttl_ns, mut random): (u64, ChaCha8Rng),
+    ) -> Self {
+        let mut asks = |peers| Asks::new(peers, links.answer_ns(), random.random(), read_result);
+        let (reads, local_reads) =
+            (asks(links.peers(None)), links.local().map(|me| asks(links.only(me))));
+        Self {
+            mailbox,
+            inbox: Vec::new(),
+            loopback,
+            writer: Writer::new(ttl_ns, random),
+            reads,
+            local_reads,
+        }
+    }
+
+    fn on_request(&mut self, context: &Context<'_>, request: Request<M>) {
+        match request {
+            Request::Write { session, command, timeout, reply } => {
+                self.writer.write(session, command, context.deadline(timeout), reply);
+            }
+            Request::Read { query, level, timeout, reply } => {
+                let request =
+                    client::Request::Read(ReadRequest { level, ..ReadRequest::default() }, query);
+                let local = self.local_reads.as_mut().filter(|_| level == ReadLevel::Local);
+                local.unwrap_or(&mut self.reads).push(context.deadline(timeout), request, reply);
+            }
+            Request::OpenSession { key, open, timeout } => {
+                self.writer.open(key, open, context.deadline(timeout))
+            }
+            Request::CloseSession { key } => self.writer.close(key),
+            Request::Watch { key, query, answers } => {
+                self.writer.watches.insert(key, query, answers)
+            }
+            Request::Next { key } => self.writer.watches.want(key),
+            Request::Unwatch { key } => self.writer.unwatch(context.now, key),
+            Request::Subscribe(subscriber) if context.links.local().is_some() => {
+                lock(&self.loopback).subscribers.push(subscriber);
+            }
+            Request::Subscribe(_) => {}
+        }
+    }
+
+    fn all_reads(&mut self) -> impl Iterator<Item = &mut Asks<M, M::Answer>> {
+        [&mut self.reads].into_iter().chain(&mut self.local_reads)
+    }
+
+    fn answer(&mut self, now: Instant, tag: Tag, answer: AnswerOf<M>) {
+        let reader = self.all_reads().find_map(|reads| reads.owner_of(tag));
+        match reader {
+            Some(reader) => reader.answer(now, tag, answer),
+            None => self.writer.on_answer(now, tag, answer),
+        }
+    }
+}
+
+impl<M: Replicated> Calls for TypedCalls<M> {
+    fn turn(&mut self, context: &mut Context<'_>) {
+        let answers = mem::take(&mut lock(&self.loopback).answers);
+        answers.into_iter().for_each(|(tag, answer)| self.answer(context.now, tag, *answer));
+        let mut inbox = mem::take(&mut self.inbox);
+        self.mailbox.take(&mut inbox);
+        inbox.drain(..).for_each(|request| self.on_request(context, request));
+        self.inbox = inbox;
+
+        let mut queues = lock(&self.loopback);
+        let mut send =
+            |context: &mut Context<'_>, to, tag, request: RequestOf<M>| -> Result<(), Never> {
+                if context.links.local() != Some(to) {
+                    return context.send(to, tag, request);
+                }
+                queues.requests.push((tag, Box::new(request)));
+                Ok(())
+            };
+        self.writer.turn(context, &mut send);
+        self.reads.turn(context, &mut send);
+        if let Some(reads) = &mut self.local_reads {
+            reads.turn(context, &mut send);
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        earliest([
+            self.writer.deadline(),
+            self.reads.deadline(),
+            self.local_reads.as_ref().and_then(Asks::deadline),
+        ])
+    }
+
+    fn has_local_answers(&self) -> bool {
+        !lock(&self.loopback).answers.is_empty()
+    }
+
+    fn on_answer(&mut self, now: Instant, mut frame: BytesMut) -> Result<bool, Failure> {
+        let Ok(Some(Frame::Answer(tag, answer))) = FrameOf::<M>::cut(&mut frame, usize::MAX) else {
+            return Err(Failure::garbage(
+                "a response cannot be decoded; check that the server runs the same state machine",
+            ));
+        };
+        let is_from_leader = matches!(*answer, Answer::Written(_));
+        self.answer(now, tag, *answer);
+        Ok(is_from_leader)
+    }
+
+    fn on_not_sent(&mut self, now: Instant, tag: Tag) {
+        let reader = self.all_reads().find_map(|reads| reads.owner_of(tag));
+        match reader {
+            Some(reader) => reader.unreachable(now, tag),
+            None => self.writer.on_not_sent(now, tag),
+        }
+    }
+
+    fn on_hung_up(&mut self, now: Instant, node: NodeId) {
+        self.all_reads().for_each(|reads| reads.client().hung_up(now, node));
+        self.writer.for_each_session(|session| session.hung_up(now, node));
+    }
+
+    fn on_servers_changed(&mut self, servers: &[NodeId]) {
+        self.reads.client().peers_mut().members(servers);
+        self.writer.for_each_session(|session| session.peers_mut().members(servers));
+    }
+
+    fn on_leader(&mut self, leader: NodeId) {
+        self.reads.client().peers_mut().success(leader);
+        self.writer.for_each_session(|session| session.peers_mut().success(leader));
+    }
+
+    fn has_watches(&self) -> bool {
+        !self.writer.watches.is_empty()
+    }
+
+    fn fail_backlog(&mut self, error: &Error) {
+        self.writer.fail_backlog(error);
+        self.all_reads().for_each(|reads| reads.fail_backlog(error));
+    }
+
+    fn drain(&mut self, context: &mut Context<'_>) -> bool {
+        self.mailbox.close().into_iter().for_each(|request| self.on_request(context, request));
+        !self.writer.has_writes() && self.all_reads().all(|reads| reads.is_idle())
+    }
+
+    fn close_sessions(&mut self) {
+        self.writer.close_all();
+    }
+
+    fn has_sessions(&self) -> bool {
+        self.writer.has_sessions()
+    }
+}
+
+/// Gives the writes that were never sent a definite result, even if the engine is dropped.
+impl<M: Replicated> Drop for TypedCalls<M> {
+    fn drop(&mut self) {
+        for request in self.mailbox.close() {
+            if let Request::Write { reply, .. } = request {
+                complete(reply, Err(Error::Stopped));
+            }
+        }
+        self.writer.fail_backlog(&Error::Stopped);
+    }
+}

@@ -1,0 +1,58 @@
+//! What the parts of a client need in order to send a request.
+
+use std::time::Duration;
+
+use raft_core::{
+    Instant, NodeId,
+    client::{self, Never, Tag, protocol::Frame},
+};
+use serde::Serialize;
+
+use super::links::{Links, Sender};
+use crate::{Error, engine::network::Network, handle::call::Timeout};
+
+pub(super) struct Context<'a> {
+    pub(super) now: Instant,
+    pub(super) links: &'a mut Links,
+    pub(super) network: &'a mut Network,
+    pub(super) call_timeout: Duration,
+    /// The server that is most likely the leader.
+    pub(super) leader: Option<NodeId>,
+}
+
+impl Context<'_> {
+    pub(super) fn deadline(&self, timeout: Timeout) -> Instant {
+        timeout.deadline(self.now, self.call_timeout)
+    }
+
+    /// Encodes and sends a request, or returns the reason why no server could ever accept it.
+    pub(super) fn send<C: Serialize, Q: Serialize>(
+        &mut self,
+        to: NodeId,
+        tag: Tag,
+        request: client::Request<C, Q>,
+    ) -> Result<(), Never> {
+        let bytes_max = self.network.frame_bytes_max();
+        let frame = Frame::<C, Q, (), ()>::Ask(tag, Box::new(request)).encode(bytes_max);
+        let frame = frame.map_err(|error| match error {
+            client::protocol::Garbage::TooLong(_) => Never::TooLarge { max: bytes_max as u64 },
+            _ => Never::Unwritable,
+        })?;
+        self.links.send(self.now, self.network, to, Sender::Call(tag), frame);
+        Ok(())
+    }
+
+    pub(super) fn timed_out(&self) -> Error {
+        Error::TimedOut(self.links.diagnosis())
+    }
+
+    /// Converts the failure of a request into the error for its caller.
+    pub(super) fn error(&self, failure: client::Failure) -> Error {
+        match failure {
+            client::Failure::TimedOut | client::Failure::AllFailed(_) => self.timed_out(),
+            client::Failure::Never(never) => Error::Rejected(never),
+            client::Failure::QueueFull => Error::Overloaded,
+            _ => Error::Unknown(self.links.diagnosis()),
+        }
+    }
+}

@@ -1,0 +1,429 @@
+//! A client's connections to the servers, and its knowledge of their addresses.
+//!
+//! A client starts with seed addresses, and learns the others from the servers' greetings. Whenever
+//! a server cannot be reached, the client also dials some other address, in case its knowledge is
+//! outdated.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    mem,
+};
+
+use raft_core::{
+    ClusterId, Instant, LogIndex, NodeId,
+    client::{
+        Peers, Tag,
+        protocol::{Book, Hello, Stranger},
+    },
+};
+
+use crate::{
+    Error,
+    engine::{
+        ConnectionId, Identity, Settings,
+        network::{
+            Closed, Failure, FailureKind, Network, Owner, Watchdog,
+            frame::{Control, Extension, Greeting},
+        },
+    },
+    util::nanos,
+};
+
+/// The maximum number of frames that wait for one dial.
+const WAITING_MAX: usize = 4_096;
+/// The maximum number of servers that a client remembers.
+const SERVERS_MAX: usize = 256;
+/// An id that no server has. It stands in for the servers until one has been reached.
+const NO_SERVER: NodeId = NodeId(0);
+
+/// Identifies the request in a frame, so that its sender can be told if the frame was not sent.
+#[derive(Clone, Copy)]
+pub(super) enum Sender {
+    Call(Tag),
+    Operation(u64),
+    /// An operation that a server which predates the runtime would not understand.
+    Command(u64),
+}
+
+pub(super) enum LinkEvent {
+    /// The request was not sent, because the server cannot be reached.
+    NotSent(Sender),
+    /// The command with this number was not sent, because the server is too old.
+    Unsupported(u64),
+    /// The connection to this server has broken, and the requests on it may be lost.
+    HungUp(NodeId),
+    /// The set of known servers has changed.
+    ServersChanged,
+    /// This server is the only one that is connected, so requests should go there first.
+    FirstConnected(NodeId),
+}
+
+#[derive(Default)]
+enum State {
+    #[default]
+    Closed,
+    Dialing(ConnectionId, Vec<(Sender, Vec<u8>)>),
+    Open {
+        connection: ConnectionId,
+        is_extended: bool,
+    },
+}
+
+#[derive(Default)]
+struct Link {
+    advertised: String,
+    /// The seed address at which the server was found, which may be a route through a proxy.
+    route: Option<String>,
+    state: State,
+    /// The number of failed dials, which selects between the two addresses.
+    attempt: usize,
+    dial_not_before: Instant,
+    failure: Option<String>,
+}
+
+pub(super) struct Links {
+    greeting: Greeting,
+    /// The server in this process, which needs no connection.
+    local: Option<NodeId>,
+    pub(super) local_requests: Vec<Vec<u8>>,
+    links: BTreeMap<NodeId, Link>,
+    /// The server at the other end of each connection. `Err` has the address of a search.
+    connections: BTreeMap<ConnectionId, Result<NodeId, String>>,
+    /// The index of the newest configuration whose address book has been adopted.
+    book_index: LogIndex,
+    /// The latest address book from a remote server, until the local server has read it.
+    pub(super) heard: Option<Book>,
+    /// Each seed address, with its latest failure until any server has been reached.
+    seeds: Vec<(String, Option<Failure>)>,
+    is_searching: bool,
+    searches: usize,
+    /// The end of the pause after the latest search. The callers that still wait then ask again.
+    pause_until: Option<Instant>,
+    last_failure: Option<String>,
+    timeout_ns: u64,
+    events: VecDeque<LinkEvent>,
+}
+
+impl Links {
+    pub(super) fn new(settings: &Settings, local: Option<NodeId>) -> Self {
+        let hello = Hello { cluster: settings.cluster.clone(), ..Hello::default() };
+        Self {
+            greeting: Greeting { hello, extension: Some(Extension::default()) },
+            local,
+            local_requests: Vec::new(),
+            links: BTreeMap::new(),
+            connections: BTreeMap::new(),
+            book_index: LogIndex::ZERO,
+            heard: None,
+            seeds: settings.seeds.iter().map(|address| (address.clone(), None)).collect(),
+            is_searching: false,
+            searches: 0,
+            pause_until: None,
+            last_failure: None,
+            timeout_ns: nanos(settings.link_timeout),
+            events: VecDeque::new(),
+        }
+    }
+
+    pub(super) const fn local(&self) -> Option<NodeId> {
+        self.local
+    }
+
+    pub(super) fn node(&self, connection: ConnectionId) -> Option<NodeId> {
+        self.connections.get(&connection)?.as_ref().ok().copied()
+    }
+
+    pub(super) fn servers(&self) -> Vec<NodeId> {
+        self.links.keys().copied().collect()
+    }
+
+    pub(super) fn book(&self) -> Book {
+        self.links.iter().map(|(node, link)| (*node, link.advertised.clone())).collect()
+    }
+
+    /// The time after which a request is sent to another server.
+    pub(super) const fn answer_ns(&self) -> u64 {
+        self.timeout_ns / 2
+    }
+
+    /// The time before a server that has failed, or is not the leader, is tried again.
+    pub(super) const fn backoff_ns(&self) -> u64 {
+        self.timeout_ns / 30
+    }
+
+    /// Returns the core's view of the known servers, in which `first` is tried first.
+    pub(super) fn peers(&self, first: Option<NodeId>) -> Peers {
+        let mut peers = self.only(first.or(self.local).unwrap_or(NO_SERVER));
+        peers.members(&self.servers());
+        let open = self.links.iter().find(|(_, link)| matches!(link.state, State::Open { .. }));
+        if let Some((open, _)) = open.filter(|_| first.or(self.local).is_none()) {
+            peers.success(*open);
+        }
+        peers
+    }
+
+    /// Returns a view that consists of `node` alone.
+    pub(super) fn only(&self, node: NodeId) -> Peers {
+        Peers::new([node], self.backoff_ns()).expect("the list has one server")
+    }
+
+    /// Returns whether a request could be sent to some server now. If not, starts a search for one.
+    pub(super) fn ensure_connected(&mut self) -> bool {
+        let is_connected = self.is_connected();
+        self.is_searching |= !is_connected;
+        is_connected
+    }
+
+    fn is_connected(&self) -> bool {
+        self.local.is_some()
+            || self.links.values().any(|link| matches!(link.state, State::Open { .. }))
+    }
+
+    /// Dials a seed or a known address soon, to learn the current address book.
+    pub(super) const fn search(&mut self) {
+        self.is_searching = true;
+    }
+
+    /// Returns an error if no server has ever been reached and every seed has failed. With
+    /// `needs_permanent`, only failures that a retry cannot fix count.
+    pub(super) fn failure_of_seeds(&self, needs_permanent: bool) -> Option<Error> {
+        if self.is_connected() || !self.links.is_empty() {
+            return None;
+        }
+        let reasons = self.seeds.iter().map(|(address, failure)| {
+            let failure = failure.as_ref().filter(|it| it.is_permanent() || !needs_permanent)?;
+            Some(format!("{address}: {failure}"))
+        });
+        let reasons = reasons.collect::<Option<Vec<_>>>()?.join("; ");
+        Some(Error::Unreachable(format!("no server responds ({reasons})")))
+    }
+
+    /// Returns the most likely reason why calls time out.
+    pub(super) fn diagnosis(&self) -> String {
+        match &self.last_failure {
+            Some(failure) if !self.is_connected() => format!("no server responds ({failure})"),
+            _ => "no leader responded; check that a majority of the servers is running".into(),
+        }
+    }
+
+    /// Returns the reason why a request to `node` was not sent.
+    pub(super) fn why_unreachable(&self, node: NodeId) -> String {
+        match self.links.get(&node) {
+            None => format!("the address of {node} is unknown"),
+            Some(Link { failure: Some(failure), .. }) => {
+                format!("{node} is unreachable ({failure})")
+            }
+            Some(_) => format!("too many requests wait for {node}"),
+        }
+    }
+
+    pub(super) fn send(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        to: NodeId,
+        sender: Sender,
+        frame: Vec<u8>,
+    ) {
+        if self.local == Some(to) {
+            return self.local_requests.push(frame);
+        }
+        let Some(link) = self.links.get_mut(&to) else {
+            self.is_searching = true;
+            return self.events.push_back(LinkEvent::NotSent(sender));
+        };
+        match (&mut link.state, sender) {
+            (State::Open { is_extended: false, .. }, Sender::Command(number)) => {
+                self.events.push_back(LinkEvent::Unsupported(number));
+            }
+            (State::Open { connection, .. }, _) if network.send(now, *connection, &frame) => {}
+            (State::Dialing(_, waiting), _) if waiting.len() < WAITING_MAX => {
+                waiting.push((sender, frame))
+            }
+            (State::Closed, _) if link.dial_not_before <= now => {
+                let route = link.route.as_ref().filter(|_| link.attempt.is_multiple_of(2));
+                let address = route.unwrap_or(&link.advertised).clone();
+                let connection = network.dial(now, Owner::Client, address, Some(to));
+                link.state = State::Dialing(connection, vec![(sender, frame)]);
+                self.connections.insert(connection, Ok(to));
+            }
+            _ => self.events.push_back(LinkEvent::NotSent(sender)),
+        }
+    }
+
+    /// Makes each open connection prove that it works, because notifications may be due on it.
+    pub(super) fn ping(&self, now: Instant, network: &mut Network) {
+        for link in self.links.values() {
+            if let State::Open { connection, is_extended: true } = link.state {
+                network.send(now, connection, &Control::Ping.encode());
+            }
+        }
+    }
+
+    pub(super) fn pop_event(&mut self) -> Option<LinkEvent> {
+        self.events.pop_front()
+    }
+
+    pub(super) fn has_events(&self) -> bool {
+        !self.events.is_empty()
+    }
+
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.pause_until
+    }
+
+    /// Dials the next address if a search is due.
+    pub(super) fn run_search(&mut self, now: Instant, network: &mut Network) {
+        self.pause_until.take_if(|until| *until <= now);
+        if self.pause_until.is_some() || !mem::take(&mut self.is_searching) {
+            return;
+        }
+        let seeds = self.seeds.iter().map(|(address, _)| address);
+        // The local server keeps its handle's address book current once it is a member.
+        let known =
+            self.links.values().filter(|_| self.local.is_none()).map(|link| &link.advertised);
+        let addresses: Vec<&String> = seeds.chain(known).collect();
+        let Some(address) =
+            self.searches.checked_rem(addresses.len()).map(|at| addresses[at].clone())
+        else {
+            return;
+        };
+        self.searches += 1;
+        let is_first_round = self.searches < self.seeds.len();
+        let pause_ns = if is_first_round || !self.is_connected() {
+            self.timeout_ns / 12
+        } else {
+            self.timeout_ns / 3
+        };
+        self.pause_until = Some(now.plus(pause_ns.max(1)));
+        let connection = network.dial(now, Owner::Client, address.clone(), None);
+        self.connections.insert(connection, Err(address));
+    }
+
+    pub(super) fn on_connected(
+        &self,
+        now: Instant,
+        network: &mut Network,
+        connection: ConnectionId,
+    ) {
+        network.greet(now, connection, &self.greeting);
+    }
+
+    pub(super) fn on_handshake(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        connection: ConnectionId,
+        theirs: &Greeting,
+    ) -> Result<(), Failure> {
+        let (expected, route) = match self.connections.get(&connection) {
+            Some(Ok(node)) => (Some(*node), None),
+            Some(Err(address)) => (None, Some(address.clone())),
+            None => return Ok(()),
+        };
+        let foreign = |stranger: Stranger| Failure::new(FailureKind::Foreign, stranger);
+        let node = self.greeting.hello.meets(&theirs.hello, expected).map_err(foreign)?;
+        if ![Some(Identity::Unverified), Some(Identity::Node(node))]
+            .contains(&network.identity(connection))
+        {
+            let why = format!("its certificate is not that of {node}");
+            return Err(Failure::new(FailureKind::Unauthenticated, why));
+        }
+        self.on_greeting(theirs)?;
+        self.last_failure = None;
+        if !self.is_connected() {
+            self.events.push_back(LinkEvent::FirstConnected(node));
+        }
+        let is_seed = |address: &String| self.seeds.iter().any(|(seed, _)| seed == address);
+        let is_extended = theirs.extension.is_some();
+        let link =
+            self.links.get_mut(&node).filter(|link| !matches!(link.state, State::Open { .. }));
+        let Some(link) = link.filter(|_| self.local != Some(node)) else {
+            self.connections.remove(&connection);
+            return Err(Failure::new(FailureKind::Ended, "only the address book was needed"));
+        };
+        if let Some(route) = route.filter(is_seed) {
+            (link.route, link.attempt) = (Some(route), 0);
+        }
+        link.failure = None;
+        network.watch(connection, Watchdog { expects_replies: true, ..Watchdog::default() });
+        self.connections.insert(connection, Ok(node));
+        if let State::Dialing(other, waiting) =
+            mem::replace(&mut link.state, State::Open { connection, is_extended })
+        {
+            if other != connection {
+                self.connections.remove(&other);
+                network.close(other, Failure::new(FailureKind::Ended, "another dial was faster"));
+            }
+            waiting
+                .into_iter()
+                .for_each(|(sender, frame)| self.send(now, network, node, sender, frame));
+        }
+        Ok(())
+    }
+
+    /// Handles the greeting of a remote server, or a later update of it.
+    pub(super) fn on_greeting(&mut self, theirs: &Greeting) -> Result<(), Failure> {
+        self.greeting.check_same_cluster(theirs)?;
+        self.heard = self.local.map(|_| theirs.hello.book.clone());
+        self.adopt(theirs);
+        Ok(())
+    }
+
+    /// Adopts the cluster id and the addresses in a server's greeting.
+    pub(super) fn adopt(&mut self, theirs: &Greeting) {
+        let own = self.greeting.extension.get_or_insert_default();
+        if own.cluster == ClusterId(0) {
+            own.cluster = theirs.cluster_id().unwrap_or_default();
+        }
+        let (before, book) = (self.servers(), &theirs.hello.book);
+        let index = theirs.extension.as_ref().map_or(self.book_index, |it| it.configuration_index);
+        if index > self.book_index {
+            self.book_index = index;
+            self.links.retain(|node, link| {
+                book.contains_key(node) || !matches!(link.state, State::Closed)
+            });
+        }
+        // A server with an outdated configuration is trusted only about itself.
+        let is_current = index == self.book_index;
+        for (node, address) in
+            book.iter().filter(|(node, _)| is_current || theirs.hello.node == Some(**node))
+        {
+            if self.links.len() < SERVERS_MAX || self.links.contains_key(node) {
+                self.links.entry(*node).or_default().advertised.clone_from(address);
+            }
+        }
+        if !self.links.keys().eq(&before) {
+            self.events.push_back(LinkEvent::ServersChanged);
+        }
+    }
+
+    pub(super) fn on_closed(&mut self, now: Instant, closed: Closed) {
+        let Closed { connection, address, failure, .. } = closed;
+        let Some(target) = self.connections.remove(&connection) else { return };
+        let description = format!("{address}: {failure}");
+        self.last_failure = Some(description.clone());
+        let Some((node, link)) =
+            target.ok().and_then(|node| Some((node, self.links.get_mut(&node)?)))
+        else {
+            if let Some((_, latest)) = self.seeds.iter_mut().find(|(seed, _)| *seed == address) {
+                *latest = Some(failure);
+            }
+            if self.searches < self.seeds.len() {
+                self.pause_until = None; // Try each seed once without delay.
+            }
+            return;
+        };
+        link.failure = Some(description);
+        match mem::take(&mut link.state) {
+            State::Dialing(_, waiting) => {
+                link.attempt = link.attempt.wrapping_add(1);
+                link.dial_not_before = now.plus(self.timeout_ns / 30);
+                self.is_searching = true;
+                self.events
+                    .extend(waiting.into_iter().map(|(sender, _)| LinkEvent::NotSent(sender)));
+            }
+            _ => self.events.push_back(LinkEvent::HungUp(node)),
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! The sessions of one engine's handles, with their timers and the routing of their responses.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
+
+use raft_core::{
+    Instant,
+    client::{CallId, SessionClient, Tag},
+    rsm::{Machine, SessionId},
+};
+use slab::Slab;
+
+use crate::handle::{call::Reply, feed::EndSender};
+
+/// Who waits for the result of a session's request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Waiter {
+    /// A write, by the position of its reply channel.
+    Write(usize),
+    /// A watch, by its key.
+    Watch(u64),
+}
+
+pub(super) enum Purpose {
+    /// The session owns nothing, and is closed when it is unused.
+    Implicit,
+    Explicit {
+        key: u64,
+        opened: Option<Reply<SessionId>>,
+        ended: EndSender,
+    },
+}
+
+pub(super) struct Session<M: Machine> {
+    pub(super) client: SessionClient<M, Waiter>,
+    pub(super) purpose: Purpose,
+    /// The number of writes that the cluster lets the session have in flight.
+    pub(super) window: usize,
+    pub(super) writes: usize,
+    /// The key of each watch in this session, by the number that the session has given it.
+    pub(super) watches: BTreeMap<u64, u64>,
+    /// When the session last had a write or a watch.
+    pub(super) used_at: Instant,
+    pub(super) end: Option<raft_core::client::SessionEnd>,
+    /// The lowest id of the session's requests. The others follow it closely.
+    first_call: Option<CallId>,
+    timer: Option<Instant>,
+    needs_poll: bool,
+}
+
+/// A set of sessions, each identified by its position.
+pub(super) struct Sessions<M: Machine> {
+    all: Slab<Session<M>>,
+    by_first_call: BTreeMap<CallId, usize>,
+    /// Each session with a deadline, under a time that is no later than that deadline.
+    timers: BTreeSet<(Instant, usize)>,
+    to_poll: Vec<usize>,
+}
+
+impl<M: Machine> Sessions<M> {
+    pub(super) const fn new() -> Self {
+        Self {
+            all: Slab::new(),
+            by_first_call: BTreeMap::new(),
+            timers: BTreeSet::new(),
+            to_poll: Vec::new(),
+        }
+    }
+
+    pub(super) fn insert(
+        &mut self,
+        now: Instant,
+        client: SessionClient<M, Waiter>,
+        purpose: Purpose,
+    ) -> usize {
+        let at = self.all.insert(Session {
+            client,
+            purpose,
+            window: 1,
+            writes: 0,
+            watches: BTreeMap::new(),
+            used_at: now,
+            end: None,
+            first_call: None,
+            timer: None,
+            needs_poll: false,
+        });
+        self.touch(at);
+        at
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    pub(super) fn get(&self, at: usize) -> Option<&Session<M>> {
+        self.all.get(at)
+    }
+
+    /// Returns a session for a change that does not need a poll.
+    pub(super) fn get_mut(&mut self, at: usize) -> Option<&mut Session<M>> {
+        self.all.get_mut(at)
+    }
+
+    /// Returns a session for a change, and arranges for it to be polled.
+    pub(super) fn touch(&mut self, at: usize) -> Option<&mut Session<M>> {
+        let session = self.all.get_mut(at)?;
+        if !mem::replace(&mut session.needs_poll, true) {
+            self.to_poll.push(at);
+        }
+        Some(session)
+    }
+
+    pub(super) fn touch_all(&mut self, mut change: impl FnMut(&mut Session<M>)) {
+        let positions: Vec<usize> = self.all.iter().map(|(at, _)| at).collect();
+        for at in positions {
+            self.touch(at).map(&mut change);
+        }
+    }
+
+    /// Returns the only session that can have sent the request with this tag. A session ignores the
+    /// tags of others.
+    pub(super) fn touch_owner_of(&mut self, tag: Tag) -> Option<&mut Session<M>> {
+        let (_, at) = self.by_first_call.range(..=tag.call).next_back()?;
+        self.touch(*at)
+    }
+
+    /// Records that the session at `at` sends a request with this tag.
+    pub(super) fn on_send(&mut self, at: usize, tag: Tag) {
+        let Some(session) = self.all.get_mut(at) else { return };
+        if session.first_call.is_none_or(|first| tag.call < first) {
+            if let Some(first) = session.first_call.replace(tag.call) {
+                self.by_first_call.remove(&first);
+            }
+            self.by_first_call.insert(tag.call, at);
+        }
+    }
+
+    /// Returns a session that was changed or whose timer has expired.
+    pub(super) fn next_to_poll(&mut self, now: Instant) -> Option<usize> {
+        while let Some(&(timer, at)) = self.timers.first().filter(|(timer, _)| *timer <= now) {
+            self.timers.remove(&(timer, at));
+            if let Some(session) = self.touch(at) {
+                session.timer = None;
+            }
+        }
+        let at = self.to_poll.pop()?;
+        if let Some(session) = self.all.get_mut(at) {
+            session.needs_poll = false;
+        }
+        Some(at)
+    }
+
+    /// Sets the deadline of a session that has been polled, and removes the session if it has ended
+    /// and has nothing left to do.
+    pub(super) fn set_deadline(&mut self, at: usize, deadline: Option<Instant>) {
+        let Some(session) = self.all.get_mut(at) else { return };
+        match deadline {
+            Some(deadline) if session.timer.is_none_or(|timer| deadline < timer) => {
+                if let Some(timer) = session.timer.replace(deadline) {
+                    self.timers.remove(&(timer, at));
+                }
+                self.timers.insert((deadline, at));
+            }
+            None if session.end.is_some() => {
+                let Session { timer, first_call, .. } = self.all.remove(at);
+                timer.map(|timer| self.timers.remove(&(timer, at)));
+                first_call.map(|first| self.by_first_call.remove(&first));
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.timers.first().map(|(at, _)| *at)
+    }
+}

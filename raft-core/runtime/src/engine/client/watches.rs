@@ -1,0 +1,147 @@
+//! Turning the core's one-shot watches into a sequence of distinct answers.
+//!
+//! A query is evaluated again only when its reader asks for the next answer, so a slow reader causes
+//! no backlog.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_core::{Instant, client::Answer, rsm::NotArmed};
+
+use super::asks::AnswerOf;
+use crate::{Error, Replicated, Result, handle::feed::FeedSender};
+
+struct Watch<M: Replicated> {
+    query: M::Query,
+    answers: FeedSender<Result<M::Answer>>,
+    /// The encoding of the latest answer that the reader was given.
+    latest: Option<Vec<u8>>,
+    /// Whether the reader waits for another answer.
+    is_wanted: bool,
+    /// The session in which the watch is requested or armed, and its number there.
+    registration: Option<(usize, u64)>,
+}
+
+pub(super) struct Watches<M: Replicated> {
+    watches: BTreeMap<u64, Watch<M>>,
+    /// The watches whose query must be evaluated.
+    due: BTreeSet<u64>,
+    /// The earliest time for the next evaluation, after one has failed.
+    retry_at: Option<Instant>,
+    /// The number of evaluations in flight.
+    in_flight: usize,
+}
+
+/// The maximum number of evaluations in flight, which leaves a session room for its writes.
+const IN_FLIGHT_MAX: usize = 512;
+
+impl<M: Replicated> Watches<M> {
+    pub(super) const fn new() -> Self {
+        Self { watches: BTreeMap::new(), due: BTreeSet::new(), retry_at: None, in_flight: 0 }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.watches.is_empty()
+    }
+
+    pub(super) fn insert(
+        &mut self,
+        key: u64,
+        query: M::Query,
+        answers: FeedSender<Result<M::Answer>>,
+    ) {
+        self.watches.insert(
+            key,
+            Watch { query, answers, latest: None, is_wanted: false, registration: None },
+        );
+    }
+
+    /// Removes a watch, and returns its registration.
+    pub(super) fn remove(&mut self, key: u64) -> Option<(usize, u64)> {
+        self.due.remove(&key);
+        self.watches.remove(&key)?.registration
+    }
+
+    pub(super) fn want(&mut self, key: u64) {
+        if let Some(watch) = self.watches.get_mut(&key) {
+            watch.is_wanted = true;
+            if watch.registration.is_none() {
+                self.due.insert(key);
+            }
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.retry_at
+    }
+
+    pub(super) fn has_due(&mut self, now: Instant) -> bool {
+        self.retry_at.take_if(|at| *at <= now);
+        !self.due.is_empty() && self.retry_at.is_none() && self.in_flight < IN_FLIGHT_MAX
+    }
+
+    /// Starts the evaluations that are due. `register` sends one, and returns its registration.
+    pub(super) fn start(
+        &mut self,
+        now: Instant,
+        mut register: impl FnMut(u64, M::Query) -> (usize, u64),
+    ) {
+        while self.has_due(now)
+            && let Some(key) = self.due.pop_first()
+            && let Some(watch) = self.watches.get_mut(&key)
+        {
+            watch.registration = Some(register(key, watch.query.clone()));
+            self.in_flight += 1;
+        }
+    }
+
+    /// Handles the result of an evaluation. If it has failed, returns the watch's number in its
+    /// session, and retries at `retry_at` unless the reader must know.
+    pub(super) fn on_result(
+        &mut self,
+        key: u64,
+        result: Result<AnswerOf<M>>,
+        retry_at: Instant,
+    ) -> Option<u64> {
+        self.in_flight -= 1;
+        let watch = self.watches.get_mut(&key)?;
+        let error = match result {
+            Ok(Answer::Read { answer, .. }) => {
+                let encoded = postcard::to_allocvec(&answer).ok();
+                if encoded.is_none() || encoded != watch.latest {
+                    (watch.latest, watch.is_wanted) = (encoded, false);
+                    watch.answers.send(Ok(answer));
+                }
+                return None;
+            }
+            Ok(Answer::NotArmed(why @ NotArmed::TooMany)) => Some(Error::Watch(why)),
+            Err(error @ Error::Rejected(_)) => Some(error),
+            _ => None,
+        };
+        if let Some(error) = error {
+            watch.is_wanted = false;
+            watch.answers.send(Err(error));
+        } else {
+            self.due.insert(key);
+            self.retry_at = Some(retry_at);
+        }
+        watch.registration.take().map(|(_, number)| number)
+    }
+
+    /// Records that the answer of a watch may have changed.
+    pub(super) fn on_fired(&mut self, key: u64) {
+        if let Some(watch) = self.watches.get_mut(&key) {
+            watch.registration = None;
+            if watch.is_wanted {
+                self.due.insert(key);
+            }
+        }
+    }
+
+    /// Reports `error` to the readers that wait for an evaluation to start.
+    pub(super) fn fail_due(&mut self, error: &Error) {
+        while let Some(watch) = self.due.pop_first().and_then(|key| self.watches.get_mut(&key)) {
+            watch.is_wanted = false;
+            watch.answers.send(Err(error.clone()));
+        }
+    }
+}

@@ -1,0 +1,400 @@
+//! Writes, sessions and watches: everything of a handle that needs a session.
+//!
+//! A write waits in a backlog until a session has room for it. It then keeps that session and its
+//! serial number through all retries. The cluster limits the writes in flight per session, so a
+//! busy handle opens several implicit sessions.
+
+use std::collections::BTreeMap;
+
+use raft_core::{
+    Instant, NodeId,
+    client::{Answer, Failure, Never, SessionAction, SessionClient, SessionEnd, Tag},
+    rsm::Response,
+};
+use rand::RngExt;
+use rand_chacha::ChaCha8Rng;
+use slab::Slab;
+
+use super::{
+    asks::{AnswerOf, RequestOf},
+    backlog::Backlog,
+    context::Context,
+    sessions::{Purpose, Session, Sessions, Waiter},
+    watches::Watches,
+};
+use crate::{
+    Error, Replicated, Result,
+    handle::{
+        call::{Reply, complete},
+        request::OpenSession,
+    },
+    util::{earliest, nanos},
+};
+
+/// The maximum number of implicit sessions of one engine.
+const IMPLICIT_MAX: usize = 128;
+/// The number of writes in flight that a session is assumed to allow before it is open.
+const USUAL_WINDOW: usize = 64;
+
+pub(super) struct Writer<M: Replicated> {
+    sessions: Sessions<M>,
+    /// The implicit sessions that are open or opening, oldest first.
+    implicit: Vec<usize>,
+    /// The explicit sessions that have not ended, by key.
+    explicit: BTreeMap<u64, usize>,
+    /// The reason why each explicit session ended, until its handle is dropped.
+    ended: BTreeMap<u64, SessionEnd>,
+    to_open: Backlog<(u64, OpenSession)>,
+    backlog: Backlog<(M::Command, Reply<M::Reply>)>,
+    replies: Slab<Reply<M::Reply>>,
+    pub(super) watches: Watches<M>,
+    /// After the cluster has rejected an implicit session, when to try again.
+    reopen_at: Option<Instant>,
+    ttl_ns: u64,
+    random: ChaCha8Rng,
+}
+
+impl<M: Replicated> Writer<M> {
+    pub(super) fn new(ttl_ns: u64, random: ChaCha8Rng) -> Self {
+        Self {
+            sessions: Sessions::new(),
+            implicit: Vec::new(),
+            explicit: BTreeMap::new(),
+            ended: BTreeMap::new(),
+            to_open: Backlog::default(),
+            backlog: Backlog::default(),
+            replies: Slab::new(),
+            watches: Watches::new(),
+            reopen_at: None,
+            ttl_ns,
+            random,
+        }
+    }
+
+    /// Queues a write for the explicit session with the given key, or for any implicit session.
+    pub(super) fn write(
+        &mut self,
+        key: Option<u64>,
+        command: M::Command,
+        deadline: Instant,
+        reply: Reply<M::Reply>,
+    ) {
+        let Some(key) = key else {
+            if let Err((_, reply)) = self.backlog.push(deadline, (command, reply)) {
+                complete(reply, Err(Error::Overloaded));
+            }
+            return;
+        };
+        match self.explicit.get(&key).and_then(|at| self.sessions.touch(*at)) {
+            Some(session) => submit(session, &mut self.replies, deadline, (command, reply)),
+            None => {
+                let why = self.ended.get(&key).copied().unwrap_or(SessionEnd::Closed);
+                complete(reply, Err(Error::SessionEnded(why)));
+            }
+        }
+    }
+
+    pub(super) fn open(&mut self, key: u64, open: OpenSession, deadline: Instant) {
+        if let Err((_, open)) = self.to_open.push(deadline, (key, open)) {
+            complete(open.opened, Err(Error::Overloaded));
+        }
+    }
+
+    pub(super) fn close(&mut self, key: u64) {
+        self.ended.remove(&key);
+        if let Some(session) = self.explicit.remove(&key).and_then(|at| self.sessions.touch(at)) {
+            session.client.close();
+        }
+    }
+
+    pub(super) fn unwatch(&mut self, now: Instant, key: u64) {
+        if let Some((at, number)) = self.watches.remove(key)
+            && let Some(session) = self.sessions.touch(at)
+        {
+            session.watches.remove(&number);
+            session.used_at = now;
+            session.client.unwatch(now, number);
+        }
+    }
+
+    pub(super) fn on_answer(&mut self, now: Instant, tag: Tag, answer: AnswerOf<M>) {
+        let Some(session) = self.sessions.touch_owner_of(tag) else { return };
+        if let Answer::Written(Response::Opened { window, .. }) = answer {
+            session.window = usize::try_from(window).unwrap_or(usize::MAX).clamp(1, 512);
+        }
+        session.client.answer(now, tag, answer);
+    }
+
+    pub(super) fn on_not_sent(&mut self, now: Instant, tag: Tag) {
+        if let Some(session) = self.sessions.touch_owner_of(tag) {
+            session.client.unreachable(now, tag);
+        }
+    }
+
+    pub(super) fn for_each_session(
+        &mut self,
+        mut change: impl FnMut(&mut SessionClient<M, Waiter>),
+    ) {
+        self.sessions.touch_all(|session| change(&mut session.client));
+    }
+
+    /// Returns whether any session has a write whose caller waits, or will get one.
+    pub(super) fn has_writes(&self) -> bool {
+        !self.backlog.is_empty() || !self.replies.is_empty()
+    }
+
+    pub(super) fn has_sessions(&self) -> bool {
+        !self.sessions.is_empty()
+    }
+
+    /// Fails everything that no session has taken yet.
+    pub(super) fn fail_backlog(&mut self, error: &Error) {
+        self.backlog.take_all().for_each(|(_, reply)| complete(reply, Err(error.clone())));
+        self.to_open.take_all().for_each(|(_, open)| complete(open.opened, Err(error.clone())));
+        self.watches.fail_due(error);
+    }
+
+    /// Closes all sessions before a shutdown.
+    pub(super) fn close_all(&mut self) {
+        self.fail_backlog(&Error::Stopped);
+        self.implicit.clear();
+        self.reopen_at = Some(Instant(u64::MAX));
+        self.for_each_session(SessionClient::close);
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let (backlog, to_open) = (self.backlog.deadline(), self.to_open.deadline());
+        earliest([
+            self.sessions.deadline(),
+            backlog,
+            to_open,
+            self.watches.deadline(),
+            self.reopen_at,
+        ])
+    }
+
+    pub(super) fn turn(
+        &mut self,
+        context: &mut Context<'_>,
+        mut send: impl FnMut(&mut Context<'_>, NodeId, Tag, RequestOf<M>) -> Result<(), Never>,
+    ) {
+        self.expire(context);
+        // The first pass makes room in the sessions, and the second sends what was then added.
+        loop {
+            while let Some(at) = self.sessions.next_to_poll(context.now) {
+                self.poll_session(context, at, &mut send);
+            }
+            if !self.distribute(context) {
+                break;
+            }
+        }
+    }
+
+    fn expire(&mut self, context: &Context<'_>) {
+        let is_full = self.reopen_at.is_some() && self.implicit.is_empty();
+        for (_, reply) in self.backlog.take_expired(context.now) {
+            let error = if is_full {
+                Error::SessionEnded(SessionEnd::TooMany)
+            } else {
+                context.timed_out()
+            };
+            complete(reply, Err(error));
+        }
+        for (_, open) in self.to_open.take_expired(context.now) {
+            complete(open.opened, Err(context.timed_out()));
+        }
+        self.reopen_at.take_if(|at| *at <= context.now);
+    }
+
+    /// Gives the waiting writes and watches to sessions, and opens the sessions that are needed.
+    /// Returns whether any session has changed.
+    fn distribute(&mut self, context: &mut Context<'_>) -> bool {
+        let now = context.now;
+        let has_work =
+            !self.backlog.is_empty() || !self.to_open.is_empty() || self.watches.has_due(now);
+        // While no server is connected, a write is better off in the backlog, where it cannot end
+        // with a session.
+        if !has_work || !context.links.ensure_connected() {
+            return false;
+        }
+        let (mut has_changed, mut opening) = (false, 0);
+        while let Some((deadline, (key, OpenSession { ttl, opened, ended }))) = self.to_open.pop() {
+            if !opened.is_canceled() {
+                let purpose = Purpose::Explicit { key, opened: Some(opened), ended };
+                let at = self.new_session(context, (nanos(ttl), deadline), purpose);
+                self.explicit.insert(key, at);
+                has_changed = true;
+            }
+        }
+        for &at in &self.implicit {
+            let Some(session) = self.sessions.get(at) else { continue };
+            if session.client.session().is_none() {
+                opening += 1;
+                continue;
+            }
+            let has_room = session.writes < session.window && !self.backlog.is_empty();
+            if (has_room || self.watches.has_due(now))
+                && let Some(session) = self.sessions.touch(at)
+            {
+                while session.writes < session.window
+                    && let Some((deadline, write)) = self.backlog.pop()
+                {
+                    submit(session, &mut self.replies, deadline, write);
+                }
+                let deadline = now.plus(nanos(context.call_timeout));
+                self.watches.start(now, |key, query| {
+                    let number = session.client.watch(Waiter::Watch(key), query, deadline);
+                    session.watches.insert(number, key);
+                    (at, number)
+                });
+                has_changed = true;
+            }
+        }
+        let needed =
+            self.backlog.len().div_ceil(USUAL_WINDOW).max(self.watches.has_due(now).into());
+        for _ in opening..needed {
+            if self.implicit.len() < IMPLICIT_MAX && self.reopen_at.is_none() {
+                let at = self.new_session(
+                    context,
+                    (self.ttl_ns, now.plus(self.ttl_ns)),
+                    Purpose::Implicit,
+                );
+                self.implicit.push(at);
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
+
+    fn new_session(
+        &mut self,
+        context: &Context<'_>,
+        (ttl_ns, deadline): (u64, Instant),
+        purpose: Purpose,
+    ) -> usize {
+        let (peers, answer_ns) = (context.links.peers(context.leader), context.links.answer_ns());
+        let client = SessionClient::open(
+            peers,
+            answer_ns,
+            (self.random.random(), ttl_ns),
+            (context.now, deadline),
+        );
+        self.sessions.insert(context.now, client, purpose)
+    }
+
+    fn poll_session(
+        &mut self,
+        context: &mut Context<'_>,
+        at: usize,
+        send: &mut impl FnMut(&mut Context<'_>, NodeId, Tag, RequestOf<M>) -> Result<(), Never>,
+    ) {
+        let now = context.now;
+        while let Some(action) =
+            self.sessions.get_mut(at).and_then(|session| session.client.poll(now))
+        {
+            if let SessionAction::Send { to, tag, request } = action {
+                self.sessions.on_send(at, tag);
+                if let Err(never) = send(context, to, tag, request) {
+                    self.on_answer(now, tag, Answer::Never(never));
+                }
+            } else {
+                self.on_action(context, at, action);
+            }
+        }
+        let Some(session) = self.sessions.get(at) else { return };
+        let is_unused = matches!(session.purpose, Purpose::Implicit)
+            && session.client.session().is_some()
+            && session.writes == 0
+            && session.watches.is_empty();
+        // An unused session is closed shortly before it would need its first keep-alive.
+        let close_at = is_unused.then(|| session.used_at.plus(self.ttl_ns / 4));
+        if close_at.is_some_and(|close_at| close_at <= now) {
+            self.implicit.retain(|other| *other != at);
+            self.sessions.touch(at).into_iter().for_each(|session| session.client.close());
+        } else {
+            self.sessions.set_deadline(at, earliest([session.client.deadline(), close_at]));
+        }
+    }
+
+    fn on_action(&mut self, context: &Context<'_>, at: usize, action: SessionAction<M, Waiter>) {
+        let Some(session) = self.sessions.get_mut(at) else { return };
+        session.used_at = context.now;
+        match action {
+            SessionAction::Opened(id) => {
+                if let Purpose::Explicit { opened, .. } = &mut session.purpose {
+                    opened.take().into_iter().for_each(|opened| complete(opened, Ok(id)));
+                }
+            }
+            SessionAction::Done { caller: Waiter::Write(slot), result } => {
+                session.writes -= 1;
+                if let Some(reply) = self.replies.try_remove(slot) {
+                    complete(reply, write_result(context, session.end, result));
+                }
+            }
+            SessionAction::Done { caller: Waiter::Watch(key), result } => {
+                let retry_at = context.now.plus(context.links.backoff_ns().max(1));
+                let result = result.map_err(|failure| context.error(failure));
+                if let Some(number) = self.watches.on_result(key, result, retry_at) {
+                    session.watches.remove(&number);
+                }
+            }
+            SessionAction::Fired { watch, .. } => {
+                session
+                    .watches
+                    .remove(&watch)
+                    .into_iter()
+                    .for_each(|key| self.watches.on_fired(key));
+            }
+            SessionAction::Ended(why) => self.on_ended(context, at, why),
+            SessionAction::Send { .. } => {}
+        }
+    }
+
+    fn on_ended(&mut self, context: &Context<'_>, at: usize, why: SessionEnd) {
+        let Some(session) = self.sessions.get_mut(at) else { return };
+        session.end = Some(why);
+        let Purpose::Explicit { key, opened, ended } = &mut session.purpose else {
+            self.implicit.retain(|other| *other != at);
+            if why == SessionEnd::TooMany {
+                self.reopen_at.get_or_insert(context.now.plus(context.links.answer_ns().max(1)));
+            }
+            return;
+        };
+        if self.explicit.remove(key).is_some() {
+            self.ended.insert(*key, why);
+        }
+        let error = if why == SessionEnd::NotOpened {
+            context.timed_out()
+        } else {
+            Error::SessionEnded(why)
+        };
+        opened.take().into_iter().for_each(|opened| complete(opened, Err(error.clone())));
+        ended.end(error);
+    }
+}
+
+fn submit<M: Replicated>(
+    session: &mut Session<M>,
+    replies: &mut Slab<Reply<M::Reply>>,
+    deadline: Instant,
+    (command, reply): (M::Command, Reply<M::Reply>),
+) {
+    session.writes += 1;
+    session.client.write(Waiter::Write(replies.insert(reply)), command, Some(deadline));
+}
+
+fn write_result<R, A>(
+    context: &Context<'_>,
+    end: Option<SessionEnd>,
+    result: Result<Answer<R, A>, Failure>,
+) -> Result<R> {
+    match result {
+        Ok(Answer::Written(Response::Reply(reply) | Response::Replayed(reply))) => Ok(reply),
+        Ok(Answer::Written(Response::Refused(refusal))) => Err(Error::Refused(refusal)),
+        Ok(Answer::Written(Response::Skipped)) => Err(Error::Skipped),
+        Ok(Answer::Written(Response::ReplyLost { .. })) => Err(Error::ReplyLost),
+        Ok(_) => Err(Error::Unknown("the server sent a reply of the wrong kind".into())),
+        Err(Failure::SessionOver) => Err(Error::SessionEnded(end.unwrap_or(SessionEnd::Expired))),
+        Err(failure) => Err(context.error(failure)),
+    }
+}

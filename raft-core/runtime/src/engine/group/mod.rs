@@ -1,0 +1,107 @@
+//! One replica of a Raft group, as the host sees it.
+//!
+//! The [`Group`] trait hides the state machine's types, so that the rest of the engine is compiled
+//! only once.
+
+mod replica;
+mod work;
+
+use std::{any::Any, sync::Arc};
+
+use bytes::BytesMut;
+use raft_core::{
+    Bootstrap, BootstrapError, Envelope, Input, Instant, Node, NodeId, ReadEntries,
+    client::protocol::Book,
+    driver::{Batch, Figure},
+};
+
+pub(super) use self::replica::Replica;
+use super::{ConnectionId, Level, Observer, Work, network::Failure};
+use crate::Result;
+
+/// The sender of a request, to which the response must go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Caller {
+    /// This process's handle, through the loopback.
+    Handle,
+    /// This process's administrative requests, which are encoded like those of a remote client.
+    Admin,
+    Remote(ConnectionId),
+}
+
+/// Something that a group needs from its host.
+pub(super) enum GroupOutput {
+    Message(Box<Envelope>),
+    /// An encoded frame of a snapshot transfer.
+    Chunk(NodeId, Vec<u8>),
+    /// An encoded response.
+    Response(Caller, Vec<u8>),
+    Save(Box<Batch>),
+    Read(ReadEntries),
+    Run(Work),
+    Log(Level, String),
+    /// The replicated address book has changed.
+    Addresses(Arc<Book>),
+    /// The node's term, role, configuration or lifecycle has changed.
+    Changed,
+    /// The node is now a durable member of a group that it has bootstrapped.
+    Bootstrapped,
+}
+
+pub(super) trait Group: Send {
+    fn node(&self) -> &Node;
+
+    /// Returns the application version of the state machine's code.
+    fn version(&self) -> u32;
+
+    fn figures(&self) -> Vec<Figure>;
+
+    /// Passes an input to the node, and returns the reason if the node rejects it.
+    fn step(&mut self, now: Instant, input: Input) -> Result<(), raft_core::Rejected>;
+
+    /// Handles an encoded frame of a snapshot transfer.
+    fn on_peer_frame(&mut self, now: Instant, from: NodeId, frame: BytesMut)
+    -> Result<(), Failure>;
+
+    /// Handles an encoded request.
+    fn on_request(&mut self, now: Instant, from: Caller, frame: BytesMut) -> Result<(), Failure>;
+
+    fn on_saved(&mut self, now: Instant, batch: Box<Batch>);
+
+    /// Handles the result of a [`GroupOutput::Run`].
+    fn on_finished(&mut self, now: Instant, result: Box<dyn Any + Send>);
+
+    /// Handles the timers and the requests of the local handle. Call this before polling.
+    fn begin_turn(&mut self, now: Instant);
+
+    /// Returns the next output.
+    ///
+    /// # Errors
+    /// Returns the reason if the group cannot continue.
+    fn poll(&mut self, now: Instant) -> Result<Option<GroupOutput>>;
+
+    fn deadline(&self) -> Option<Instant>;
+
+    /// Passes the steps since the last call to `observer`.
+    fn report_to(&mut self, now: Instant, observer: &mut dyn Observer);
+
+    fn bootstrap(&mut self, now: Instant, bootstrap: Bootstrap) -> Result<(), BootstrapError>;
+
+    /// Proposes a new replicated address book. The proposal may be lost.
+    fn propose_addresses(&mut self, now: Instant, book: Book);
+
+    /// Proposes to skip an entry, or returns the reason why that is impossible.
+    fn skip(&mut self, now: Instant, index: raft_core::LogIndex, digest: u64)
+    -> Result<(), String>;
+
+    /// Sets whether only the commands that free space are accepted.
+    fn set_out_of_space(&mut self, is_out_of_space: bool);
+
+    /// Starts to transfer leadership before a shutdown.
+    fn retire(&mut self, now: Instant);
+
+    fn has_retired(&self, now: Instant) -> bool;
+
+    /// Shuts the node down, and returns the final response for each caller that still waits.
+    fn end(&mut self, now: Instant) -> Vec<(Caller, Vec<u8>)>;
+}

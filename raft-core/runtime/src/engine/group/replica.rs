@@ -1,0 +1,364 @@
+//! The implementation of [`Group`] for a state machine type, on top of the core's `Server`.
+
+use std::{
+    any::Any,
+    collections::VecDeque,
+    mem,
+    sync::{Arc, Mutex},
+};
+
+use bytes::BytesMut;
+use raft_core::{
+    Bootstrap, BootstrapError, GroupId, HaltReason, Input, Instant, LogIndex, Node, NodeId,
+    OperationTicket, Output, ReadLevel, Rejected,
+    client::{
+        Answer, Request, Tag,
+        protocol::{Book, Frame, FrameOf},
+    },
+    driver::{Batch, Fact, Figure, Halted, Server, Todo, Who},
+    rsm::{Event, Format, MachineHalf, Ran, Write},
+};
+
+use super::{
+    Caller, Group, GroupOutput,
+    work::{Done, MachineWorker, Progress, Task, run_file_task},
+};
+use crate::{
+    Applied, Error, Replicated, Result,
+    engine::{Level, Observer, Queue, Work, loopback::Loopback, network::Failure},
+    handle::{feed::FeedSender, mailbox::CALLS_MAX},
+    store::{Snapshots, Storage},
+    util::lock,
+};
+
+type AnswerOf<F> =
+    Answer<<F as raft_core::rsm::Machine>::Reply, <F as raft_core::rsm::Machine>::Answer>;
+
+pub(in crate::engine) struct Replica<F: Format> {
+    id: GroupId,
+    server: Server<F, Caller>,
+    machine: Arc<Mutex<MachineWorker<F>>>,
+    /// The tasks for the state machine, which are batched while it is busy.
+    tasks: Vec<Task<F>>,
+    is_machine_busy: bool,
+    apply_inline: bool,
+    files: Arc<Mutex<Snapshots>>,
+    loopback: Loopback<F>,
+    /// The responses for the local handle that are not in the loopback yet.
+    answers: Vec<(Tag, Box<AnswerOf<F>>)>,
+    /// `None` until the first subscription switches the reporting of commands on.
+    subscribers: Option<Vec<FeedSender<Applied<F::Command, F::Reply>>>>,
+    addresses: Arc<Book>,
+    bootstrap: Option<OperationTicket>,
+    frame_bytes_max: usize,
+    outputs: VecDeque<GroupOutput>,
+    failure: Option<Error>,
+}
+
+impl<F: Format + Replicated + Send> Replica<F> {
+    pub(in crate::engine) fn new(
+        (mut server, machine): (Server<F, Caller>, MachineHalf<F>),
+        storage: &Storage,
+        loopback: Loopback<F>,
+        frame_bytes_max: u32,
+        apply_inline: bool,
+    ) -> Self {
+        server.emit_messages();
+        let (id, addresses) = (server.node().origin().group, Arc::clone(machine.addresses()));
+        Self {
+            id,
+            server,
+            machine: Arc::new(Mutex::new(MachineWorker { machine, files: storage.files(id) })),
+            tasks: Vec::new(),
+            is_machine_busy: false,
+            apply_inline,
+            files: Arc::new(Mutex::new(storage.files(id))),
+            loopback,
+            answers: Vec::new(),
+            subscribers: None,
+            outputs: [GroupOutput::Addresses(Arc::clone(&addresses))].into(),
+            addresses,
+            bootstrap: None,
+            frame_bytes_max: frame_bytes_max as usize,
+            failure: None,
+        }
+    }
+
+    fn take(&mut self, now: Instant, fact: Fact<F, Caller>) {
+        if let Err(halted) = self.server.take(now, fact) {
+            self.failure.get_or_insert(explain(halted));
+        }
+    }
+
+    fn decode(mut frame: BytesMut, from: Option<NodeId>) -> Result<FrameOf<F>, Failure> {
+        let frame = Frame::cut(&mut frame, usize::MAX).map_err(Failure::garbage)?;
+        let frame = frame.filter(|frame| frame.is_said_by(from));
+        frame.ok_or_else(|| {
+            Failure::garbage("the other side sent a frame that its role may not send")
+        })
+    }
+
+    fn on_client_frame(&mut self, now: Instant, from: Caller, mut frame: FrameOf<F>) {
+        // Without a lease, for example because leases are off, a quorum confirms the read instead.
+        if let Frame::Ask(_, request) = &mut frame
+            && let Request::Read(how, _) = &mut **request
+            && how.level == ReadLevel::Lease
+            && self.server.node().lease().is_err()
+        {
+            how.level = ReadLevel::Linearizable;
+        }
+        self.take(now, Fact::Said(Who::Client(from), frame));
+    }
+
+    fn on_progress(&mut self, now: Instant, progress: Progress<F>) {
+        let Progress { events, report, addresses } = progress;
+        self.is_machine_busy = false;
+        if !Arc::ptr_eq(&addresses, &self.addresses) {
+            self.addresses = Arc::clone(&addresses);
+            self.outputs.push_back(GroupOutput::Addresses(addresses));
+        }
+        self.take(now, Fact::Machine(events, report));
+    }
+
+    /// Sends a response to the local handle, or returns its encoding for any other caller.
+    fn respond(&mut self, to: Caller, frame: FrameOf<F>) -> Option<(Caller, Vec<u8>)> {
+        match (to, frame) {
+            (Caller::Handle, Frame::Answer(tag, answer)) => {
+                self.answers.push((tag, answer));
+                None
+            }
+            (to, frame) => Some((to, frame.encode(self.frame_bytes_max).ok()?)),
+        }
+    }
+
+    fn on_todo(&mut self, todo: Todo<F, Caller>) -> Option<GroupOutput> {
+        Some(match todo {
+            Todo::Greet(_) => GroupOutput::Changed,
+            Todo::Send(to, frame) => {
+                GroupOutput::Chunk(to, frame.encode(self.frame_bytes_max).ok()?)
+            }
+            Todo::Answer(to, frame) => {
+                let (to, bytes) = self.respond(to, frame)?;
+                GroupOutput::Response(to, bytes)
+            }
+            Todo::Write(batch) => GroupOutput::Save(batch),
+            Todo::Machine(task) => {
+                self.tasks.push(Task::Core(task));
+                return None;
+            }
+            Todo::File(task) => {
+                let files = Arc::clone(&self.files);
+                let job = move || run_file_task(&mut lock(&files), task);
+                GroupOutput::Run(Work::new(Queue::Files, Some(self.id), false, job))
+            }
+            Todo::Say(line) => GroupOutput::Log(Level::Info, line),
+            Todo::Tell(event) => return self.on_event(event),
+        })
+    }
+
+    fn on_event(&mut self, event: Event<F>) -> Option<GroupOutput> {
+        match event {
+            Event::Output(Output::Send(envelope)) => Some(GroupOutput::Message(envelope)),
+            Event::Output(Output::ReadEntries(ask)) => Some(GroupOutput::Read(ask)),
+            Event::Output(Output::RoleChanged { .. } | Output::LifecycleChanged { .. }) => {
+                Some(GroupOutput::Changed)
+            }
+            Event::Output(Output::OperationEnded { ticket, result: Ok(_) })
+                if self.bootstrap == Some(ticket) =>
+            {
+                Some(GroupOutput::Bootstrapped)
+            }
+            Event::Stopped(_) => {
+                let advice = "this server applies no more commands; docs/OPERATIONS.md describes \
+                              how to fix or skip a command that crashes the state machine";
+                Some(GroupOutput::Log(Level::Error, advice.into()))
+            }
+            Event::Ran(ran) => {
+                self.publish(*ran);
+                None
+            }
+            _ => None,
+        }
+    }
+
+    /// Passes an applied command to every subscriber.
+    fn publish(&mut self, ran: Ran<F>) {
+        let Ran { term, index, session, command, reply, .. } = ran;
+        // Replies need not implement `Clone`, so each subscriber decodes its own copy.
+        let mut encoded = Vec::new();
+        let Ok(()) = F::write_reply(&reply, &mut encoded) else { return };
+        let encoded = encoded.into();
+        self.subscribers.get_or_insert_default().retain(|subscriber| {
+            let Ok(reply) = F::read_reply(&mut raft_core::rsm::Reader::new(&encoded)) else {
+                return true;
+            };
+            let command = command.clone();
+            if subscriber.send(Applied { term, index, session, command, reply }) >= CALLS_MAX {
+                subscriber.end(Error::Lagged);
+                return false;
+            }
+            subscriber.has_receiver()
+        });
+    }
+
+    fn start_machine(&mut self) -> Option<GroupOutput> {
+        if self.is_machine_busy || self.tasks.is_empty() {
+            return None;
+        }
+        self.is_machine_busy = true;
+        let (machine, tasks) = (Arc::clone(&self.machine), mem::take(&mut self.tasks));
+        let job = move || Done::Machine(lock(&machine).run(tasks));
+        let work = Work::new(Queue::Machine(self.id), Some(self.id), self.apply_inline, job);
+        Some(GroupOutput::Run(work))
+    }
+
+    fn deliver_answers(&mut self) {
+        if !self.answers.is_empty() {
+            lock(&self.loopback).answers.append(&mut self.answers);
+        }
+    }
+}
+
+fn explain(halted: Halted) -> Error {
+    Error::Halted(match halted {
+        Halted::Node(HaltReason::SkipDecided { .. }) => {
+            "the cluster has skipped the command that crashed the state machine; start the server \
+             again"
+                .into()
+        }
+        halted => halted.to_string(),
+    })
+}
+
+impl<F: Format + Replicated + Send> Group for Replica<F> {
+    fn node(&self) -> &Node {
+        self.server.node()
+    }
+
+    fn version(&self) -> u32 {
+        F::VERSION
+    }
+
+    fn figures(&self) -> Vec<Figure> {
+        self.server.figures().into()
+    }
+
+    fn step(&mut self, now: Instant, input: Input) -> Result<(), Rejected> {
+        self.server.step(now, input).map(drop)
+    }
+
+    fn on_peer_frame(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        frame: BytesMut,
+    ) -> Result<(), Failure> {
+        self.take(now, Fact::Said(Who::Node(from), Self::decode(frame, Some(from))?));
+        Ok(())
+    }
+
+    fn on_request(&mut self, now: Instant, from: Caller, frame: BytesMut) -> Result<(), Failure> {
+        self.on_client_frame(now, from, Self::decode(frame, None)?);
+        Ok(())
+    }
+
+    fn on_saved(&mut self, now: Instant, batch: Box<Batch>) {
+        self.take(now, Fact::Written(batch));
+    }
+
+    fn on_finished(&mut self, now: Instant, result: Box<dyn Any + Send>) {
+        let Ok(done) = result.downcast::<Done<F>>() else { return };
+        match *done {
+            Done::Machine(Ok(progress)) => self.on_progress(now, progress),
+            Done::Machine(Err(error)) => _ = self.failure.get_or_insert(error),
+            Done::File { fact, response, warning } => {
+                self.outputs.extend(warning.map(|line| GroupOutput::Log(Level::Warn, line)));
+                if let Some((to, number, reply)) = response
+                    && let Some((to, bytes)) =
+                        self.respond(to, Frame::Operated(number, reply.into()))
+                {
+                    self.outputs.push_back(GroupOutput::Response(to, bytes));
+                }
+                if let Some(fact) = fact {
+                    self.take(now, fact);
+                }
+            }
+        }
+    }
+
+    fn begin_turn(&mut self, now: Instant) {
+        let mut queues = lock(&self.loopback);
+        let (requests, subscribers) =
+            (mem::take(&mut queues.requests), mem::take(&mut queues.subscribers));
+        drop(queues);
+        if !subscribers.is_empty() {
+            if self.subscribers.is_none() {
+                self.tasks.push(Task::ReportCommands(self.server.node().last()));
+            }
+            self.subscribers.get_or_insert_default().extend(subscribers);
+        }
+        if self.server.deadline().is_some_and(|deadline| deadline <= now) {
+            let _halted = self.server.step(now, Input::Tick);
+        }
+        for (tag, request) in requests {
+            self.on_client_frame(now, Caller::Handle, Frame::Ask(tag, request));
+        }
+    }
+
+    fn poll(&mut self, now: Instant) -> Result<Option<GroupOutput>> {
+        if let Some(output) = self.outputs.pop_front() {
+            return Ok(Some(output));
+        } else if let Some(failure) = self.failure.take() {
+            return Err(failure);
+        }
+        while let Some(todo) = self.server.poll(now).map_err(explain)? {
+            if let Some(output) = self.on_todo(todo) {
+                return Ok(Some(output));
+            }
+        }
+        self.deliver_answers();
+        Ok(self.start_machine())
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.server.deadline()
+    }
+
+    fn report_to(&mut self, now: Instant, observer: &mut dyn Observer) {
+        let happened = self.server.replica_mut().take_recorded();
+        observer.observe(now, self.server.node(), self.server.journal().log(), happened);
+    }
+
+    fn bootstrap(&mut self, now: Instant, bootstrap: Bootstrap) -> Result<(), BootstrapError> {
+        self.bootstrap = Some(self.server.replica_mut().bootstrap(now, bootstrap)?);
+        Ok(())
+    }
+
+    fn propose_addresses(&mut self, now: Instant, book: Book) {
+        let _retried_later = self.server.replica_mut().write(now, &Write::SetAddresses(book));
+    }
+
+    fn skip(&mut self, now: Instant, index: LogIndex, digest: u64) -> Result<(), String> {
+        self.step(now, Input::SkipEntry { index, digest }).map_err(|why| why.to_string())
+    }
+
+    fn set_out_of_space(&mut self, is_out_of_space: bool) {
+        self.server.set_out_of_space(is_out_of_space);
+    }
+
+    fn retire(&mut self, now: Instant) {
+        self.server.retire(now);
+    }
+
+    fn has_retired(&self, now: Instant) -> bool {
+        self.server.has_retired(now)
+    }
+
+    fn end(&mut self, now: Instant) -> Vec<(Caller, Vec<u8>)> {
+        let frames: Vec<_> = self.server.end(now).collect();
+        let responses =
+            frames.into_iter().filter_map(|(to, frame)| self.respond(to, frame)).collect();
+        self.deliver_answers();
+        responses
+    }
+}

@@ -1,0 +1,117 @@
+//! The work of a group that runs outside the engine: calls into the state machine, and operations on
+//! snapshot files.
+
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
+
+use raft_core::{
+    LogPosition,
+    client::protocol::{Book, Operated},
+    driver::{Fact, FileTask, MachineTask},
+    rsm::{Event, Format, MachineHalf, Report},
+};
+
+use super::Caller;
+use crate::{Error, Result, store::Snapshots};
+
+/// The number of commands that a new leader reports again, from its time as a follower.
+const COMMANDS_REPORTED_AGAIN: usize = 1_024;
+
+pub(super) enum Task<F: Format> {
+    Core(MachineTask<F>),
+    /// Starts to report the commands after this position.
+    ReportCommands(LogPosition),
+}
+
+/// A state machine, with the files from which it loads snapshots.
+pub(super) struct MachineWorker<F: Format> {
+    pub(super) machine: MachineHalf<F>,
+    pub(super) files: Snapshots,
+}
+
+/// The result of a group's work.
+pub(super) enum Done<F: Format> {
+    Machine(Result<Progress<F>>),
+    File {
+        fact: Option<Fact<F, Caller>>,
+        response: Option<(Caller, u64, Operated)>,
+        warning: Option<String>,
+    },
+}
+
+pub(super) struct Progress<F: Format> {
+    pub(super) events: Vec<Event<F>>,
+    pub(super) report: Option<Report>,
+    pub(super) addresses: Arc<Book>,
+}
+
+/// Runs `call`, and returns `None` if it panics. `MachineHalf` records which call it was.
+fn contain<T>(call: impl FnOnce() -> T) -> Option<T> {
+    catch_unwind(AssertUnwindSafe(call)).ok()
+}
+
+impl<F: Format> MachineWorker<F> {
+    pub(super) fn run(&mut self, tasks: Vec<Task<F>>) -> Result<Progress<F>> {
+        let Self { machine, files } = self;
+        for task in tasks {
+            match task {
+                Task::Core(MachineTask::Run(job)) => _ = contain(|| machine.run(job)),
+                Task::Core(MachineTask::Install(meta, file)) => {
+                    let installed = contain(|| files.install(machine, &meta, file));
+                    // An install also runs the jobs that waited for it, and one of those may panic.
+                    if installed.transpose()?.is_none() && machine.applied() < meta.index() {
+                        let why = "the state machine panicked while it loaded a snapshot";
+                        return Err(Error::Halted(why.into()));
+                    }
+                }
+                Task::ReportCommands(log_end) => {
+                    machine.report_commands(COMMANDS_REPORTED_AGAIN, log_end);
+                }
+            }
+        }
+        let mut events = Vec::new();
+        // Recovering from a panic runs the queued jobs, each of which may panic in turn.
+        while contain(|| events.extend(std::iter::from_fn(|| machine.poll()))).is_none() {}
+        Ok(Progress {
+            events,
+            report: machine.report(),
+            addresses: Arc::clone(machine.addresses()),
+        })
+    }
+}
+
+pub(super) fn run_file_task<F: Format>(
+    files: &mut Snapshots,
+    task: FileTask<F, Caller>,
+) -> Done<F> {
+    let (mut fact, mut response, mut warning) = (None, None, None);
+    match task {
+        FileTask::Save(file, mut save) => {
+            let saved =
+                contain(|| files.save(file, save.image.by_ref()).map_err(|it| it.to_string()));
+            match saved.unwrap_or_else(|| Err("the state machine panicked".into())) {
+                Ok(()) => fact = Some(Fact::Saved(file, save)),
+                Err(why) => {
+                    warning =
+                        Some(format!("cannot write a snapshot, so the log keeps growing: {why}"));
+                    fact = Some(Fact::NotSaved(save.id));
+                }
+            }
+        }
+        FileTask::Transfer(work) => {
+            let result = files.transfer(&work);
+            warning = result.as_ref().err().map(|why| format!("a snapshot transfer failed: {why}"));
+            fact = work.report(result.ok()).map(Fact::File);
+        }
+        FileTask::Piece { to: (caller, number), file, offset, len } => {
+            let piece = files.read_piece(file, offset, len);
+            let reply =
+                piece.map_or_else(|why| Operated::Refused(why.to_string()), Operated::Piece);
+            response = Some((caller, number, reply));
+        }
+        FileTask::Remove(name) => warning = files.remove(&name).err().map(|why| why.to_string()),
+    }
+    Done::File { fact, response, warning }
+}

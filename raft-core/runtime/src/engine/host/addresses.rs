@@ -1,0 +1,122 @@
+//! What a server knows about the addresses of the other nodes.
+//!
+//! No single source is always right. The command line may be outdated, a node's own address may be
+//! unreachable from here, and the replicated book cannot change without a quorum. So a server tries
+//! all of them in turn. The handshake rejects an address that leads to another node.
+
+use std::sync::Arc;
+
+use raft_core::{NodeId, client::protocol::Book};
+
+/// The maximum number of addresses that are accepted from one peer.
+const HEARSAY_MAX: usize = 128;
+/// The maximum length of an address, which leaves room for any host name and port.
+const ADDRESS_BYTES_MAX: usize = 300;
+
+#[derive(Default)]
+pub(super) struct Addresses {
+    /// The addresses from this server's configuration.
+    configured: Book,
+    /// The address that each node has stated for itself.
+    claimed: Book,
+    replicated: Arc<Book>,
+    /// The addresses that this server knew before its restart.
+    stored: Book,
+    /// The addresses that other nodes have reported.
+    hearsay: Book,
+}
+
+impl Addresses {
+    pub(super) fn new(configured: Book, stored: Book) -> Self {
+        Self { configured, stored, ..Self::default() }
+    }
+
+    /// Returns the address to try at the given attempt. The configured one comes first, because it
+    /// may be a route that works only from here.
+    pub(super) fn candidate(&self, node: NodeId, attempt: usize) -> Option<&String> {
+        let mut candidates = Vec::new();
+        for book in [&self.configured, &self.claimed, &self.replicated, &self.stored, &self.hearsay]
+        {
+            candidates.extend(book.get(&node).filter(|address| !candidates.contains(address)));
+        }
+        candidates.get(attempt.checked_rem(candidates.len())?).copied()
+    }
+
+    /// Returns the address of `node` that is most likely to work for others.
+    pub(super) fn public(&self, node: NodeId) -> Option<&String> {
+        let books =
+            [&self.claimed, &self.replicated, &self.stored, &self.hearsay, &self.configured];
+        books.into_iter().find_map(|book| book.get(&node))
+    }
+
+    pub(super) fn replicated(&self) -> &Book {
+        &self.replicated
+    }
+
+    /// Returns the nodes that a server should contact while it does not know the members.
+    pub(super) fn rumored_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.configured.keys().chain(self.hearsay.keys()).copied()
+    }
+
+    pub(super) fn claim(&mut self, node: NodeId, address: &str) {
+        if address.len() <= ADDRESS_BYTES_MAX {
+            self.claimed.insert(node, address.into());
+        }
+    }
+
+    pub(super) fn hear(&mut self, book: &Book) {
+        let plausible = book.iter().filter(|(_, address)| address.len() <= ADDRESS_BYTES_MAX);
+        let plausible = plausible.take(HEARSAY_MAX);
+        self.hearsay.extend(plausible.map(|(node, address)| (*node, address.clone())));
+    }
+
+    /// Adopts a new replicated book. An address that has changed in it replaces the node's earlier
+    /// claim, unless the node is connected and can speak for itself.
+    pub(super) fn replicate(&mut self, book: Arc<Book>, is_connected: impl Fn(NodeId) -> bool) {
+        let has_moved = |node: &NodeId| {
+            self.replicated.get(node).is_some_and(|old| Some(old) != book.get(node))
+        };
+        self.claimed.retain(|node, _| is_connected(*node) || !has_moved(node));
+        self.replicated = book;
+    }
+
+    /// Forgets what was learned about the nodes that are no longer needed.
+    pub(super) fn retain(&mut self, is_needed: impl Fn(NodeId) -> bool) {
+        self.claimed.retain(|node, _| is_needed(*node));
+        self.stored.retain(|node, _| is_needed(*node));
+        self.hearsay.retain(|node, _| is_needed(*node));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NODE: NodeId = NodeId(2);
+
+    fn book(address: &str) -> Book {
+        Book::from([(NODE, address.into())])
+    }
+
+    #[test]
+    fn every_known_address_is_tried_once_per_round() {
+        let mut addresses = Addresses::new(book("route"), book("stored"));
+        addresses.replicate(book("route").into(), |_| false);
+        addresses.hear(&book("heard"));
+        let tried: Vec<_> =
+            (0..4).filter_map(|attempt| addresses.candidate(NODE, attempt)).collect();
+        assert_eq!(tried, ["route", "stored", "heard", "route"]);
+        assert_eq!(addresses.candidate(NodeId(3), 0), None);
+    }
+
+    #[test]
+    fn a_replicated_move_replaces_the_claim_of_an_absent_node_only() {
+        for (is_connected, expected) in [(false, "new"), (true, "claimed")] {
+            let mut addresses = Addresses::default();
+            addresses.replicate(book("old").into(), |_| false);
+            addresses.claim(NODE, "claimed");
+            addresses.replicate(book("new").into(), |_| is_connected);
+            assert_eq!(addresses.public(NODE).unwrap(), expected);
+        }
+    }
+}

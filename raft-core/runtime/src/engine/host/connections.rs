@@ -1,0 +1,261 @@
+//! How a server admits connections, and where it passes their frames.
+
+use bytes::BytesMut;
+use raft_core::{
+    Input, Instant, NodeId,
+    client::protocol::{Frame, Stranger},
+};
+
+use super::Host;
+use crate::engine::{
+    Command, CommandReply, ConnectionId, Identity, Level,
+    group::Caller,
+    network::{
+        Closed, Failure, FailureKind, Incoming, Network, Watchdog,
+        frame::{self, Control, Greeting, PREFACE, kind},
+    },
+};
+
+/// The number of handshakes that may be in progress even when all client slots are taken, so that
+/// peers can always connect.
+const SPARE_HANDSHAKES: usize = 16;
+/// The maximum number of connected nodes that are not members, such as those about to join.
+const VISITORS_MAX: usize = 64;
+
+impl Host {
+    pub(in crate::engine) fn on_accepted(
+        &mut self,
+        network: &mut Network,
+        connection: ConnectionId,
+    ) {
+        self.handshakes.insert(connection);
+        if self.handshakes.len() + self.clients.len()
+            > self.clients_max.saturating_add(SPARE_HANDSHAKES)
+            && let Some(oldest) = self.handshakes.pop_first()
+        {
+            let why = "too many connections are open, and this one has not completed its handshake";
+            network.close(oldest, Failure::new(FailureKind::Excess, why));
+        }
+    }
+
+    pub(in crate::engine) fn on_connected(
+        &self,
+        now: Instant,
+        network: &mut Network,
+        connection: ConnectionId,
+    ) {
+        network.greet(now, connection, &self.greeting);
+    }
+
+    pub(in crate::engine) fn on_incoming(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        connection: ConnectionId,
+        incoming: Incoming,
+    ) {
+        let result = match (incoming, self.peers.node(connection)) {
+            (Incoming::Frame(frame), Some(node)) => {
+                self.peers.on_frame(network, node);
+                self.on_peer_frame(now, node, frame)
+            }
+            (Incoming::Frame(frame), None) => {
+                self.group.on_request(now, Caller::Remote(connection), frame)
+            }
+            (Incoming::Handshake(greeting), dialed) => {
+                self.on_handshake(now, network, connection, dialed, *greeting)
+            }
+            (Incoming::Control(Control::Greeting(greeting)), Some(node)) => {
+                self.check_peer(&greeting, node).map(|()| {
+                    self.learn_from(node, &greeting);
+                    self.peers.on_greeting(node, *greeting);
+                })
+            }
+            (Incoming::Control(Control::Command(number, command)), None) => {
+                let reply = Control::Reply(number, self.on_command(now, &command));
+                network.respond(now, connection, &reply.encode());
+                Ok(())
+            }
+            (Incoming::Control(_), _) => Ok(()),
+            (Incoming::Http(path), _) => {
+                network.send(now, connection, self.http_response(&path).as_bytes());
+                Err(Failure::new(FailureKind::Ended, "the page was served"))
+            }
+        };
+        if let Err(failure) = result {
+            network.finish(now, connection, failure);
+        }
+    }
+
+    /// Handles an encoded administrative request from this process.
+    pub(in crate::engine) fn on_local_request(&mut self, now: Instant, frame: &[u8]) {
+        match frame::split(frame) {
+            (Some(kind::CONTROL), body) => {
+                if let Some(Control::Command(number, command)) = Control::decode(body) {
+                    let reply = Control::Reply(number, self.on_command(now, &command));
+                    self.local_responses.push(reply.encode());
+                }
+            }
+            _ => _ = self.group.on_request(now, Caller::Admin, frame.into()),
+        }
+    }
+
+    fn on_command(&mut self, now: Instant, command: &Command) -> CommandReply {
+        match command {
+            Command::Status => CommandReply::Status(self.status()),
+            Command::Skip { index, digest } => self
+                .group
+                .skip(now, *index, *digest)
+                .map_or_else(CommandReply::Declined, |()| CommandReply::Begun),
+        }
+    }
+
+    /// `dialed` is the node that this server expects, if it has dialed the connection.
+    fn on_handshake(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        connection: ConnectionId,
+        dialed: Option<NodeId>,
+        theirs: Greeting,
+    ) -> Result<(), Failure> {
+        self.handshakes.remove(&connection);
+        if dialed.is_none() {
+            if let Some(why) = self.limit_reached(theirs.hello.node) {
+                if theirs.extension.is_some() {
+                    network.send(
+                        now,
+                        connection,
+                        &[PREFACE, &Control::Rejected(why.clone()).encode()[..]].concat(),
+                    );
+                }
+                return Err(Failure::new(FailureKind::Excess, why));
+            }
+            // The greeting also shows a stranger why it is rejected.
+            network.greet(now, connection, &self.greeting);
+        }
+        let Some(node) = dialed.or(theirs.hello.node) else {
+            self.greeting.check_same_cluster(&theirs)?;
+            let acknowledges = theirs.extension.is_some();
+            network.watch(connection, Watchdog { acknowledges, ..Watchdog::default() });
+            self.clients.insert(connection, acknowledges);
+            return Ok(());
+        };
+        self.check_peer(&theirs, node)?;
+        if ![Some(Identity::Unverified), Some(Identity::Node(node))]
+            .contains(&network.identity(connection))
+        {
+            let why = format!("its certificate is not that of {node}");
+            return Err(Failure::new(FailureKind::Unauthenticated, why));
+        }
+        self.learn_from(node, &theirs);
+        self.peers.on_open(now, network, connection, (node, theirs));
+        if dialed.is_some() {
+            // This server's greeting may have changed since it dialed.
+            self.peers.update(now, network, node, &self.greeting);
+        }
+        Ok(())
+    }
+
+    /// Returns the reason why there is no room for another client, or for the node `node`.
+    fn limit_reached(&self, node: Option<NodeId>) -> Option<String> {
+        let me = self.node().id();
+        let is_member = |node| self.node().configuration_in_force_ref().is_member(node);
+        match node {
+            None if self.clients.len() >= self.clients_max => Some(format!(
+                "{me} has reached its limit of {} client connections; retry later, or raise the \
+                 limit and the number of files that the server may open",
+                self.clients_max
+            )),
+            Some(node)
+                if !is_member(node)
+                    && self.peers.visitors().filter(|it| !is_member(*it)).count()
+                        >= VISITORS_MAX =>
+            {
+                Some(format!(
+                    "{VISITORS_MAX} servers that are not members are connected to {me}; stop some"
+                ))
+            }
+            _ => None,
+        }
+    }
+
+    fn check_peer(&self, theirs: &Greeting, node: NodeId) -> Result<(), Failure> {
+        self.greeting.check_same_cluster(theirs)?;
+        if theirs.hello.node != Some(node) {
+            Err(Failure::new(FailureKind::Foreign, Stranger::OtherNode(theirs.hello.node)))
+        } else if node == self.node().id() {
+            Err(Failure::new(
+                FailureKind::Foreign,
+                format!("another server also has the id {node}"),
+            ))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn learn_from(&mut self, node: NodeId, greeting: &Greeting) {
+        self.addresses.hear(&greeting.hello.book);
+        if let Some(address) = greeting.hello.book.get(&node) {
+            self.addresses.claim(node, address);
+        }
+        let extension = greeting.extension.as_ref();
+        self.record.replicates_addresses |= extension.is_some_and(|it| it.replicates_addresses);
+        self.is_stale = true;
+    }
+
+    fn on_peer_frame(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        frame: BytesMut,
+    ) -> Result<(), Failure> {
+        match frame::split(&frame) {
+            (Some(kind::RAFT), body) => {
+                let decoded = self.messages.decode(body);
+                self.counters.invalid_frames += u64::from(decoded.is_none());
+                for envelope in decoded.into_iter().flatten() {
+                    // The node trusts the `from` field, so it must be the connection's peer.
+                    let is_accepted = envelope.from == from
+                        && self.group.step(now, Input::Receive(Box::new(envelope))).is_ok();
+                    self.counters.rejected_messages += u64::from(!is_accepted);
+                }
+                Ok(())
+            }
+            (Some(kind::BOOK), _) => {
+                let Some(Frame::Book(book)) = frame::decode_untyped(frame) else {
+                    return Err(Failure::garbage("an address book is malformed"));
+                };
+                self.addresses.hear(&book);
+                self.is_stale = true;
+                Ok(())
+            }
+            _ => self.group.on_peer_frame(now, from, frame),
+        }
+    }
+
+    pub(in crate::engine) fn on_closed(
+        &mut self,
+        now: Instant,
+        network: &Network,
+        closed: &Closed,
+    ) {
+        let Closed { connection, address, failure, .. } = closed;
+        self.handshakes.remove(connection);
+        self.clients.remove(connection);
+        let peer = self.peers.node(*connection);
+        if let Some(node) = self.peers.on_closed(now, network.timeout_ns(), *connection) {
+            self.messages.forget(node);
+            let _not_the_leader = self.group.step(now, Input::Unreachable(node));
+        }
+        self.is_stale |= peer.is_some();
+        let who = peer.map_or_else(|| address.clone(), |node| format!("{node} at {address}"));
+        self.note_failure(&who, failure);
+    }
+
+    pub(in crate::engine) fn note_failure(&mut self, who: &str, failure: &Failure) {
+        if self.counters.count_failure(failure.kind) {
+            self.log(Level::Warn, format!("closed the connection with {who}: {failure}"));
+        }
+    }
+}

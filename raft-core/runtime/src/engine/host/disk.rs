@@ -1,0 +1,130 @@
+//! The host's work on its data directory: saving and reading the log, and regular checks.
+
+use std::{
+    mem,
+    sync::{Arc, Mutex},
+};
+
+use bytes::Bytes;
+use raft_core::{GroupId, Input, Instant, ReadEntries, driver::Batch};
+
+use crate::{
+    engine::{Queue, Work},
+    store::{Snapshots, Storage, StoreError},
+    util::lock,
+};
+
+/// The interval between checks of the free space, and between steps of the scrub.
+const CHECK_INTERVAL_NS: u64 = 1_000_000_000;
+
+/// The result of work that [`Disk`] has created.
+pub(super) type DiskResult = Result<DiskDone, StoreError>;
+
+pub(super) enum DiskDone {
+    Saved(Vec<(GroupId, Box<Batch>)>),
+    Read(Input),
+    Scrubbed,
+    HasRoom(bool),
+    /// The work needs no reaction.
+    Other,
+}
+
+pub(super) struct Disk {
+    storage: Arc<Mutex<Storage>>,
+    files: Arc<Mutex<Snapshots>>,
+    is_quick: bool,
+    /// The changes that wait for the save in flight, so that they share the next sync.
+    batches: Vec<(GroupId, Box<Batch>)>,
+    record: Option<Bytes>,
+    saving_since: Option<Instant>,
+    /// When to scrub and to check the free space next. `None` while that work is in flight.
+    scrub_at: Option<Instant>,
+    check_at: Option<Instant>,
+    pub(super) saves: u64,
+    pub(super) save_time_ns: u64,
+}
+
+impl Disk {
+    pub(super) fn new(storage: Storage, group: GroupId) -> Self {
+        Self {
+            files: Arc::new(Mutex::new(storage.files(group))),
+            is_quick: !storage.blocks(),
+            storage: Arc::new(Mutex::new(storage)),
+            batches: Vec::new(),
+            record: None,
+            saving_since: None,
+            scrub_at: Some(Instant(CHECK_INTERVAL_NS)),
+            check_at: Some(Instant(0)),
+            saves: 0,
+            save_time_ns: 0,
+        }
+    }
+
+    fn on_log(&self, job: impl FnOnce(&mut Storage) -> DiskResult + Send + 'static) -> Work {
+        let storage = Arc::clone(&self.storage);
+        Work::new(Queue::Log, None, self.is_quick, move || job(&mut lock(&storage)))
+    }
+
+    fn on_files(&self, job: impl FnOnce(&mut Snapshots) -> DiskResult + Send + 'static) -> Work {
+        let files = Arc::clone(&self.files);
+        Work::new(Queue::Files, None, false, move || job(&mut lock(&files)))
+    }
+
+    pub(super) fn save(&mut self, group: GroupId, batch: Box<Batch>) {
+        self.batches.push((group, batch));
+    }
+
+    /// Replaces the host's own record with the next save.
+    pub(super) fn save_record(&mut self, record: Bytes) {
+        self.record = Some(record);
+    }
+
+    pub(super) fn read(&self, group: GroupId, ask: ReadEntries) -> Work {
+        self.on_log(move |storage| storage.read(group, &ask).map(DiskDone::Read))
+    }
+
+    pub(super) fn remove_backup(&self) -> Work {
+        self.on_files(|files| {
+            let _retried_at_the_next_start = files.remove_backup();
+            Ok(DiskDone::Other)
+        })
+    }
+
+    /// Returns the work that records a clean shutdown. No other work may follow it.
+    pub(super) fn close(&self) -> Work {
+        self.on_log(|storage| storage.close().map(|()| DiskDone::Other))
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.scrub_at.into_iter().chain(self.check_at).min()
+    }
+
+    /// Returns the next work that is due.
+    pub(super) fn poll(&mut self, now: Instant) -> Option<Work> {
+        if self.saving_since.is_none() && (!self.batches.is_empty() || self.record.is_some()) {
+            self.saving_since = Some(now);
+            let (batches, record) = (mem::take(&mut self.batches), self.record.take());
+            Some(self.on_log(|storage| {
+                storage.save(&batches, record).map(|()| DiskDone::Saved(batches))
+            }))
+        } else if self.scrub_at.take_if(|at| *at <= now).is_some() {
+            Some(self.on_log(|storage| storage.scrub().map(|()| DiskDone::Scrubbed)))
+        } else if self.check_at.take_if(|at| *at <= now).is_some() {
+            Some(self.on_files(|files| files.has_room().map(DiskDone::HasRoom)))
+        } else {
+            None
+        }
+    }
+
+    pub(super) fn on_done(&mut self, now: Instant, done: &DiskDone) {
+        match done {
+            DiskDone::Saved(_) => {
+                self.saves += 1;
+                self.save_time_ns += self.saving_since.take().map_or(0, |since| now.since(since));
+            }
+            DiskDone::Scrubbed => self.scrub_at = Some(now.plus(CHECK_INTERVAL_NS)),
+            DiskDone::HasRoom(_) => self.check_at = Some(now.plus(CHECK_INTERVAL_NS)),
+            DiskDone::Read(_) | DiskDone::Other => {}
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Notifying the application when this server gains and loses leadership.
+
+use raft_core::{Node, Role, Term};
+
+use crate::{
+    Error,
+    handle::{
+        call::{Reply, complete},
+        feed::{End, EndSender, feed},
+        mailbox::CALLS_MAX,
+    },
+};
+
+#[derive(Default)]
+pub(super) struct LeadershipEvents {
+    waiting: Vec<Reply<(Term, End)>>,
+    /// The term that callers were told about. Dropping the sender reports its end.
+    current: Option<(Term, EndSender, End)>,
+}
+
+impl LeadershipEvents {
+    pub(super) fn wait(&mut self, reply: Reply<(Term, End)>) {
+        if self.waiting.len() == self.waiting.capacity() {
+            self.waiting.retain(|reply| !reply.is_canceled());
+        }
+        if self.waiting.len() < CALLS_MAX {
+            self.waiting.push(reply);
+        } else {
+            complete(reply, Err(Error::Overloaded));
+        }
+    }
+
+    pub(super) fn update(&mut self, node: &Node) {
+        let term = (node.role() == Role::Leader && node.halted().is_none()).then(|| node.term());
+        self.current.take_if(|(current, ..)| Some(*current) != term);
+        // The state machine is current once it has applied an entry of the leader's own term.
+        let Some(term) =
+            term.filter(|_| !self.waiting.is_empty() && node.term_at(node.applied()) == term)
+        else {
+            return;
+        };
+        let (_, _, end) = self.current.get_or_insert_with(|| {
+            let (sender, end) = feed();
+            (term, sender, end)
+        });
+        self.waiting.drain(..).for_each(|reply| complete(reply, Ok((term, end.clone()))));
+    }
+}

@@ -1,0 +1,195 @@
+//! How a server keeps up with the membership: its greeting, its address book and its bootstrap.
+
+use std::collections::BTreeSet;
+
+use raft_core::{
+    BootstrapError, Instant, NodeId, Role,
+    client::protocol::{Book, Hello},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{Host, bootstrap::Decision};
+use crate::{
+    Error, Result,
+    engine::{
+        Level,
+        network::{
+            Network,
+            frame::{Control, Extension, Greeting},
+        },
+    },
+};
+
+/// The durable state of a host that belongs to no group. New fields may only be appended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct HostRecord {
+    /// The addresses of the members, which a restart needs before it has applied the log.
+    pub(super) addresses: Book,
+    /// Whether all members understand the log record for addresses.
+    pub(super) replicates_addresses: bool,
+    /// Whether this node has asked to join, and has not been promoted yet.
+    pub(super) is_joining: bool,
+}
+
+impl Host {
+    /// Adds addresses that this process's client has learned from a server.
+    pub(in crate::engine) fn hear(&mut self, book: &Book) {
+        self.addresses.hear(book);
+        self.is_stale = true;
+    }
+
+    pub(in crate::engine) const fn is_joining(&self) -> bool {
+        self.record.is_joining
+    }
+
+    /// Brings everything up to date that depends on the configuration or on the peers.
+    pub(super) fn refresh(&mut self, now: Instant, network: &mut Network) -> Result<()> {
+        self.advance_bootstrap(now)?;
+        let (me, configuration) =
+            (self.node().id(), self.node().configuration_in_force_ref().clone());
+        let members: BTreeSet<NodeId> = configuration.members().into_iter().collect();
+        let mut needed = members.clone();
+        if !configuration.is_member(me) {
+            // The members that this node knows, if any, may all have been replaced.
+            needed.extend(self.addresses.rumored_nodes());
+        }
+        needed.remove(&me);
+        self.peers.set_needed(now, network, &needed);
+        needed.extend(self.peers.visitors().chain([me]));
+        self.addresses.retain(|node| needed.contains(&node));
+
+        self.record.is_joining &= !configuration.is_voter(me);
+        if !members.is_empty() {
+            self.record.addresses = self.book_of(members.iter().copied());
+        }
+        if self.record != self.saved_record {
+            self.saved_record = self.record.clone();
+            self.disk.save_record(postcard::to_allocvec(&self.record).unwrap_or_default().into());
+        }
+        self.replicate_addresses(now);
+        let listed: Vec<_> = members.into_iter().chain(self.peers.visitors()).chain([me]).collect();
+        self.publish_greeting(now, network, self.new_greeting(self.book_of(listed)));
+        self.warn_if_replaced();
+        Ok(())
+    }
+
+    fn book_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> Book {
+        let address = |node| match node == self.node().id() {
+            true => Some(&self.advertise),
+            false => self.addresses.public(node),
+        };
+        nodes.into_iter().filter_map(|node| Some((node, address(node)?.clone()))).collect()
+    }
+
+    fn new_greeting(&self, book: Book) -> Greeting {
+        let node = self.node();
+        let configuration = node.configuration_in_force_ref();
+        let members = configuration.members().into_iter();
+        let disks = members.map(|member| (member, configuration.incarnation(member)));
+        let hello = Hello {
+            cluster: self.greeting.hello.cluster.clone(),
+            node: Some(node.id()),
+            book,
+            disks: disks.chain([(node.id(), self.incarnation)]).collect(),
+            term: node.term(),
+        };
+        let extension = Extension {
+            cluster: node.origin().cluster,
+            configuration_index: node.configuration_index(),
+            proposal: self.bootstrap.as_ref().map(|bootstrap| bootstrap.proposal.clone()),
+            replicates_addresses: self.record.replicates_addresses,
+            is_disk_low: self.is_disk_low,
+        };
+        Greeting { hello, extension: Some(extension) }
+    }
+
+    fn publish_greeting(&mut self, now: Instant, network: &mut Network, greeting: Greeting) {
+        if greeting == self.greeting {
+            return;
+        }
+        for (node, _) in self.peers.connected() {
+            self.peers.update(now, network, node, &greeting);
+        }
+        if greeting.hello.book != self.greeting.hello.book
+            || greeting.cluster_id() != self.greeting.cluster_id()
+        {
+            let frame = Control::Greeting(greeting.clone().into()).encode();
+            for (client, _) in self.clients.iter().filter(|(_, is_extended)| **is_extended) {
+                network.respond(now, *client, &frame);
+            }
+        }
+        (self.greeting, self.has_new_greeting) = (greeting, true);
+    }
+
+    /// On the leader, proposes the members' addresses if the replicated book differs from them.
+    fn replicate_addresses(&mut self, now: Instant) {
+        let replicated = self.addresses.replicated();
+        let is_enabled = self.record.replicates_addresses || !replicated.is_empty();
+        if !is_enabled || self.node().role() != Role::Leader || *replicated == self.record.addresses
+        {
+            self.refresh_at = None;
+        } else if self.refresh_at.is_none_or(|at| at <= now) {
+            // The next refresh repeats the proposal if it was lost.
+            self.refresh_at = Some(now.plus(self.node().options().election_max_ns));
+            self.group.propose_addresses(now, self.record.addresses.clone());
+        }
+    }
+
+    fn advance_bootstrap(&mut self, now: Instant) -> Result<()> {
+        let is_blank = self.node().configuration_in_force_ref().is_blank();
+        self.bootstrap.take_if(|_| !is_blank);
+        let Some(pending) = &mut self.bootstrap else { return Ok(()) };
+        match pending.decide(&self.peers) {
+            Decision::Wait(why) => {
+                if pending.take_report(now) {
+                    self.log(Level::Warn, why);
+                }
+                return Ok(());
+            }
+            Decision::Abandon(node) => self.log(
+                Level::Warn,
+                format!(
+                    "{node} already belongs to a cluster, so this node waits to be added to it"
+                ),
+            ),
+            Decision::Bootstrap(arguments, are_all_extended) => {
+                match self.group.bootstrap(now, arguments) {
+                    Ok(()) => self.record.replicates_addresses |= are_all_extended,
+                    // A leader has contacted this node first, and will send it the initial state.
+                    Err(BootstrapError::NotEmpty(_) | BootstrapError::AlreadyBootstrapped) => {}
+                    Err(error) => {
+                        return Err(Error::Halted(format!(
+                            "cannot bootstrap the cluster: {error}"
+                        )));
+                    }
+                }
+            }
+        }
+        self.bootstrap = None;
+        Ok(())
+    }
+
+    /// Explains once why an empty node with a member's id gets no data.
+    fn warn_if_replaced(&mut self) {
+        let me = self.node().id();
+        let knows_another_disk = |greeting: &Greeting| {
+            greeting
+                .hello
+                .disks
+                .get(&me)
+                .is_some_and(|disk| disk.0 != 0 && *disk != self.incarnation)
+        };
+        let is_replaced = self.node().configuration_in_force_ref().is_blank()
+            && self.peers.connected().any(|(_, greeting)| knows_another_disk(greeting));
+        if is_replaced && !self.has_warned_of_disk {
+            self.has_warned_of_disk = true;
+            self.log(
+                Level::Error,
+                format!(
+                    "the cluster knows another disk of {me}, so this node cannot vote; if that disk \
+                     is lost, remove the node from the cluster and add it again"
+                ),
+            );
+        }
+    }
+}

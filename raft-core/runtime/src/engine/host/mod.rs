@@ -1,0 +1,285 @@
+//! The server side of an engine: a group, its data directory, and its peers and clients.
+
+mod addresses;
+mod bootstrap;
+mod connections;
+mod disk;
+mod leadership;
+mod membership;
+mod messages;
+mod peers;
+mod report;
+mod start;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    mem,
+};
+
+use raft_core::{Incarnation, Input, Instant, Node, Role, Term, TransferRequest};
+
+use self::{
+    addresses::Addresses,
+    bootstrap::PendingBootstrap,
+    disk::{Disk, DiskDone, DiskResult},
+    leadership::LeadershipEvents,
+    membership::HostRecord,
+    messages::Messages,
+    peers::{Lane, Peers},
+    report::Counters,
+};
+use super::{
+    Action, Completion, ConnectionId, Level, Observer, Work,
+    group::{Caller, Group, GroupOutput},
+    network::{Network, frame::Greeting},
+};
+use crate::{
+    Error, Result,
+    handle::{call::Reply, feed::End},
+    util::earliest,
+};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Running,
+    /// The node is transferring leadership before it stops.
+    Retiring,
+    /// The node has shut down, and the host waits for its work in flight.
+    Ended,
+}
+
+pub(super) struct Host {
+    group: Box<dyn Group>,
+    incarnation: Incarnation,
+    advertise: String,
+    greeting: Greeting,
+    /// Whether the greeting has changed since this process's client last read it.
+    has_new_greeting: bool,
+    /// Whether something has happened that [`Host::refresh`] must consider.
+    is_stale: bool,
+    refresh_at: Option<Instant>,
+    addresses: Addresses,
+    record: HostRecord,
+    saved_record: HostRecord,
+    bootstrap: Option<PendingBootstrap>,
+    has_warned_of_disk: bool,
+
+    peers: Peers,
+    messages: Messages,
+    /// The accepted connections whose handshake has not arrived, oldest first.
+    handshakes: BTreeSet<ConnectionId>,
+    /// The connections of clients, and whether each knows the runtime's frames.
+    clients: BTreeMap<ConnectionId, bool>,
+    clients_max: usize,
+    /// The encoded responses to this process's administrative requests.
+    local_responses: Vec<Vec<u8>>,
+
+    disk: Disk,
+    is_disk_low: bool,
+    leadership: LeadershipEvents,
+    observer: Option<Box<dyn Observer>>,
+    counters: Counters,
+    metrics_prefix: String,
+    phase: Phase,
+    failure: Option<Error>,
+    work_in_flight: usize,
+    actions: VecDeque<Action>,
+}
+
+impl Host {
+    pub(super) fn node(&self) -> &Node {
+        self.group.node()
+    }
+
+    pub(super) const fn incarnation(&self) -> Incarnation {
+        self.incarnation
+    }
+
+    /// Returns this server's greeting if it has changed since the last call.
+    pub(super) fn take_new_greeting(&mut self) -> Option<&Greeting> {
+        mem::take(&mut self.has_new_greeting).then_some(&self.greeting)
+    }
+
+    pub(super) fn take_local_responses(&mut self) -> Vec<Vec<u8>> {
+        mem::take(&mut self.local_responses)
+    }
+
+    pub(super) fn wait_for_leadership(&mut self, reply: Reply<(Term, End)>) {
+        self.leadership.wait(reply);
+    }
+
+    pub(super) fn log(&mut self, level: Level, line: String) {
+        self.actions.push_back(Action::Log(level, line));
+    }
+
+    pub(super) fn poll(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        if self.phase == Phase::Ended {
+            return None;
+        }
+        earliest([
+            self.group.deadline(),
+            self.disk.deadline(),
+            self.peers.deadline(),
+            self.next_refresh(),
+        ])
+    }
+
+    fn next_refresh(&self) -> Option<Instant> {
+        earliest([self.refresh_at, self.bootstrap.as_ref().map(|bootstrap| bootstrap.report_at)])
+    }
+
+    /// Handles the timers, and everything that follows from the events since the last turn.
+    pub(super) fn turn(&mut self, now: Instant, network: &mut Network) {
+        if self.phase == Phase::Ended {
+            return;
+        }
+        if self.failure.is_none() {
+            self.failure = self.advance(now, network).err();
+        }
+        if self.failure.is_some() || self.phase == Phase::Retiring && self.group.has_retired(now) {
+            self.end(now, network);
+        }
+        self.leadership.update(self.group.node());
+        if let Some(observer) = &mut self.observer {
+            self.group.report_to(now, observer.as_mut());
+        }
+    }
+
+    fn advance(&mut self, now: Instant, network: &mut Network) -> Result<()> {
+        self.group.begin_turn(now);
+        self.is_stale |= self.next_refresh().is_some_and(|at| at <= now);
+        loop {
+            while let Some(output) = self.group.poll(now)? {
+                self.on_output(now, network, output);
+            }
+            if !mem::take(&mut self.is_stale) {
+                break;
+            }
+            self.refresh(now, network)?;
+        }
+        self.peers.dial(now, network, &self.addresses);
+        while let Some(work) = self.disk.poll(now) {
+            self.run(work);
+        }
+        Ok(())
+    }
+
+    fn on_output(&mut self, now: Instant, network: &mut Network, output: GroupOutput) {
+        let group = self.node().origin().group;
+        match output {
+            GroupOutput::Message(envelope) => {
+                self.messages.send(now, network, &self.peers, self.group.node(), &envelope);
+            }
+            GroupOutput::Chunk(to, frame) => {
+                let connection = self.peers.connection(to, Lane::Bulk);
+                let is_sent =
+                    connection.is_some_and(|connection| network.send(now, connection, &frame));
+                self.messages.dropped += u64::from(!is_sent);
+            }
+            GroupOutput::Response(to, frame) => self.respond(now, network, to, frame),
+            GroupOutput::Save(batch) => self.disk.save(group, batch),
+            GroupOutput::Read(ask) => self.run(self.disk.read(group, ask)),
+            GroupOutput::Run(work) => self.run(work),
+            GroupOutput::Log(level, line) => self.log(level, line),
+            GroupOutput::Addresses(book) => {
+                self.addresses.replicate(book, |node| self.peers.greeting(node).is_some());
+                (self.is_stale, self.refresh_at) = (true, None);
+            }
+            GroupOutput::Changed => self.is_stale = true,
+            GroupOutput::Bootstrapped => self.run(self.disk.remove_backup()),
+        }
+    }
+
+    fn respond(&mut self, now: Instant, network: &mut Network, to: Caller, frame: Vec<u8>) {
+        match to {
+            Caller::Remote(connection) => network.respond(now, connection, &frame),
+            Caller::Admin | Caller::Handle => self.local_responses.push(frame),
+        }
+    }
+
+    fn run(&mut self, work: Work) {
+        self.work_in_flight += 1;
+        self.actions.push_back(Action::Run(work));
+    }
+
+    pub(super) fn on_finished(&mut self, now: Instant, completion: Completion) {
+        self.work_in_flight = self.work_in_flight.saturating_sub(1);
+        if completion.group.is_some() {
+            if self.phase != Phase::Ended {
+                self.group.on_finished(now, completion.result);
+            }
+        } else if let Ok(result) = completion.result.downcast::<DiskResult>() {
+            match *result {
+                Ok(done) if self.phase != Phase::Ended => self.on_disk_done(now, done),
+                Ok(_) => {}
+                Err(error) => _ = self.failure.get_or_insert(error.into()),
+            }
+        }
+    }
+
+    fn on_disk_done(&mut self, now: Instant, done: DiskDone) {
+        self.disk.on_done(now, &done);
+        match done {
+            DiskDone::Saved(batches) => {
+                batches.into_iter().for_each(|(_, batch)| self.group.on_saved(now, batch))
+            }
+            DiskDone::Read(input) => _ = self.group.step(now, input),
+            DiskDone::HasRoom(has_room) => self.on_disk_checked(now, !has_room),
+            DiskDone::Scrubbed | DiskDone::Other => {}
+        }
+    }
+
+    fn on_disk_checked(&mut self, now: Instant, is_low: bool) {
+        if mem::replace(&mut self.is_disk_low, is_low) != is_low {
+            match is_low {
+                true => self.log(Level::Warn, "the disk is nearly full; free some space".into()),
+                false => self.log(Level::Info, "the disk has room again".into()),
+            }
+            self.group.set_out_of_space(is_low);
+            self.is_stale = true;
+        }
+        if is_low && self.node().role() == Role::Leader {
+            let has_room =
+                |greeting: &Greeting| !greeting.extension.as_ref().is_some_and(|it| it.is_disk_low);
+            let successors = self.peers.connected().filter(|(_, greeting)| has_room(greeting));
+            // The node rejects a successor that is not a voter, and any after it has accepted one.
+            for (to, _) in successors {
+                let transfer = TransferRequest { to: Some(to), replace: false };
+                let _unsuitable = self.group.step(now, Input::TransferLeader(transfer));
+            }
+        }
+    }
+
+    /// Starts a graceful shutdown, unless one has begun.
+    pub(super) fn retire(&mut self, now: Instant) {
+        if self.phase == Phase::Running {
+            self.phase = Phase::Retiring;
+            self.group.retire(now);
+        }
+    }
+
+    fn end(&mut self, now: Instant, network: &mut Network) {
+        self.phase = Phase::Ended;
+        for (to, frame) in self.group.end(now) {
+            self.respond(now, network, to, frame);
+        }
+        match &self.failure {
+            Some(failure) => self.log(Level::Error, failure.to_string()),
+            None => self.run(self.disk.close()),
+        }
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.phase == Phase::Ended
+    }
+
+    /// Returns the result of the host, once it has ended and has no work in flight.
+    pub(super) fn outcome(&self) -> Option<Result<()>> {
+        (self.has_ended() && self.work_in_flight == 0)
+            .then(|| self.failure.clone().map_or(Ok(()), Err))
+    }
+}

@@ -1,0 +1,220 @@
+//! The connections between a server and the other nodes.
+//!
+//! Each server dials one connection to each peer. It sends votes and heartbeats on that connection,
+//! and entries and snapshots on the one that the peer has dialed. A slow link therefore cannot
+//! delay a heartbeat behind bulk data. A server that predates the runtime reads nothing on the
+//! connection that it has dialed, so everything for it uses the other one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_core::{Instant, NodeId};
+
+use super::addresses::Addresses;
+use crate::engine::{
+    ConnectionId,
+    network::{
+        Failure, FailureKind, Network, Owner, Watchdog,
+        frame::{self, Control, Greeting},
+    },
+};
+
+/// The number of failed dials after which the pause between dials stops growing.
+const BACKOFF_STEPS_MAX: u64 = 10;
+
+/// Which of a peer's connections a frame should use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lane {
+    Urgent,
+    Bulk,
+}
+
+#[derive(Default)]
+struct Peer {
+    /// The connection that this server has dialed, and whether its handshake is complete.
+    dialed: Option<(ConnectionId, bool)>,
+    accepted: Option<ConnectionId>,
+    /// The peer's latest greeting, while it is connected.
+    greeting: Option<Greeting>,
+    /// Selects the address for the next dial.
+    attempt: usize,
+    failures: u64,
+    /// When to dial next, if the server needs a connection that it does not have.
+    dial_at: Option<Instant>,
+    is_needed: bool,
+}
+
+impl Peer {
+    fn open_dialed(&self) -> Option<ConnectionId> {
+        self.dialed.filter(|(_, is_open)| *is_open).map(|(connection, _)| connection)
+    }
+
+    fn is_extended(&self) -> bool {
+        self.greeting.as_ref().is_some_and(|greeting| greeting.extension.is_some())
+    }
+
+    fn connection(&self, lane: Lane) -> Option<ConnectionId> {
+        let accepted = self.accepted.filter(|_| self.is_extended());
+        match lane {
+            Lane::Urgent => self.open_dialed().or(accepted),
+            Lane::Bulk => accepted.or(self.open_dialed()),
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Peers {
+    peers: BTreeMap<NodeId, Peer>,
+    nodes: BTreeMap<ConnectionId, NodeId>,
+}
+
+impl Peers {
+    /// Returns the node at the other end of `connection`, or the one that was dialed.
+    pub(super) fn node(&self, connection: ConnectionId) -> Option<NodeId> {
+        self.nodes.get(&connection).copied()
+    }
+
+    pub(super) fn greeting(&self, node: NodeId) -> Option<&Greeting> {
+        self.peers.get(&node)?.greeting.as_ref()
+    }
+
+    /// Returns the connected nodes and their greetings.
+    pub(super) fn connected(&self) -> impl Iterator<Item = (NodeId, &Greeting)> {
+        self.peers.iter().filter_map(|(node, peer)| Some((*node, peer.greeting.as_ref()?)))
+    }
+
+    /// Returns the nodes that have dialed this server.
+    pub(super) fn visitors(&self) -> impl Iterator<Item = NodeId> {
+        self.peers.iter().filter(|(_, peer)| peer.accepted.is_some()).map(|(node, _)| *node)
+    }
+
+    pub(super) fn connection(&self, node: NodeId, lane: Lane) -> Option<ConnectionId> {
+        self.peers.get(&node)?.connection(lane)
+    }
+
+    /// Sets the nodes to which this server needs a connection.
+    pub(super) fn set_needed(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        needed: &BTreeSet<NodeId>,
+    ) {
+        for node in needed {
+            self.peers.entry(*node).or_default();
+        }
+        self.peers.retain(|node, peer| {
+            // A visitor gets its replies on its own connection, unless it predates the runtime.
+            peer.is_needed =
+                needed.contains(node) || peer.accepted.is_some() && !peer.is_extended();
+            match peer.dialed {
+                None => peer.dial_at = peer.dial_at.or(Some(now)).filter(|_| peer.is_needed),
+                // A node that was just removed has dialed this server too, and learns of its removal
+                // on that connection.
+                Some((connection, _)) if !peer.is_needed => {
+                    network
+                        .close(connection, Failure::new(FailureKind::Ended, "it is not a member"));
+                }
+                Some(_) => {}
+            }
+            peer.is_needed || peer.dialed.is_some() || peer.accepted.is_some()
+        });
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.peers.values().filter_map(|peer| peer.dial_at).min()
+    }
+
+    /// Starts the dials that are due.
+    pub(super) fn dial(&mut self, now: Instant, network: &mut Network, addresses: &Addresses) {
+        for (node, peer) in &mut self.peers {
+            if peer.dial_at.take_if(|at| *at <= now).is_some()
+                && let Some(address) = addresses.candidate(*node, peer.attempt)
+            {
+                let connection = network.dial(now, Owner::Host, address.clone(), Some(*node));
+                peer.dialed = Some((connection, false));
+                self.nodes.insert(connection, *node);
+            }
+        }
+    }
+
+    /// Records a completed handshake with `node`.
+    pub(super) fn on_open(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        connection: ConnectionId,
+        (node, greeting): (NodeId, Greeting),
+    ) {
+        let peer = self.peers.entry(node).or_default();
+        let (is_extended, is_dialed) =
+            (greeting.extension.is_some(), self.nodes.contains_key(&connection));
+        let expects_replies = is_extended || is_dialed;
+        network.watch(
+            connection,
+            Watchdog { expects_replies, acknowledges: is_extended, pings: is_extended },
+        );
+        peer.greeting = Some(greeting);
+        if is_dialed {
+            (peer.dialed, peer.failures) = (Some((connection, true)), 0);
+            return;
+        }
+        self.nodes.insert(connection, node);
+        if let Some(older) = peer.accepted.replace(connection) {
+            network.close(older, Failure::new(FailureKind::Ended, "the node has connected again"));
+        }
+        // The node is evidently running, so do not wait for the end of the backoff.
+        peer.dial_at = peer.dial_at.map(|_| now);
+    }
+
+    pub(super) fn on_greeting(&mut self, node: NodeId, greeting: Greeting) {
+        if let Some(peer) = self.peers.get_mut(&node) {
+            peer.greeting = Some(greeting);
+        }
+    }
+
+    /// Records that a frame from `node` has arrived. For a server that predates the runtime, that is
+    /// the only evidence that the connection to it works.
+    pub(super) fn on_frame(&self, network: &mut Network, node: NodeId) {
+        let peer = self.peers.get(&node).filter(|peer| !peer.is_extended());
+        if let Some(connection) = peer.and_then(Peer::open_dialed) {
+            network.confirm(connection);
+        }
+    }
+
+    /// Forgets a connection. Returns its node if messages may have been lost with it.
+    pub(super) fn on_closed(
+        &mut self,
+        now: Instant,
+        timeout_ns: u64,
+        connection: ConnectionId,
+    ) -> Option<NodeId> {
+        let node = self.nodes.remove(&connection)?;
+        let peer = self.peers.get_mut(&node)?;
+        let mut was_open = true;
+        peer.accepted.take_if(|accepted| *accepted == connection);
+        if let Some((_, is_open)) = peer.dialed.take_if(|(dialed, _)| *dialed == connection) {
+            was_open = is_open;
+            peer.attempt = peer.attempt.wrapping_add((!is_open).into());
+            peer.failures = BACKOFF_STEPS_MAX.min(peer.failures + 1);
+            // With the default timeout, the pause grows from 100 ms to one second.
+            let pause_ns = timeout_ns / 3 / BACKOFF_STEPS_MAX * peer.failures;
+            peer.dial_at = peer.is_needed.then(|| now.plus(pause_ns));
+        }
+        if peer.accepted.is_none() && peer.open_dialed().is_none() {
+            peer.greeting = None;
+        }
+        was_open.then_some(node)
+    }
+
+    /// Sends this server's new greeting to `node`. A server that predates the runtime accepts only
+    /// the address book.
+    pub(super) fn update(&self, now: Instant, network: &mut Network, node: NodeId, own: &Greeting) {
+        let Some(peer) = self.peers.get(&node) else { return };
+        let Some(connection) = peer.connection(Lane::Urgent) else { return };
+        if peer.is_extended() {
+            network.send(now, connection, &Control::Greeting(own.clone().into()).encode());
+        } else {
+            network.send(now, connection, &frame::encode_book(&own.hello.book));
+            network.confirm(connection); // No reply follows.
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! The path between a server's own handle and its group, on which nothing is serialized.
+
+use std::sync::{Arc, Mutex};
+
+use raft_core::{
+    client::{Answer, Request, Tag},
+    rsm::Machine,
+};
+
+use crate::handle::{Applied, feed::FeedSender};
+
+pub(super) struct Queues<C, Q, R, A> {
+    pub(super) requests: Vec<(Tag, Box<Request<C, Q>>)>,
+    pub(super) answers: Vec<(Tag, Box<Answer<R, A>>)>,
+    pub(super) subscribers: Vec<FeedSender<Applied<C, R>>>,
+}
+
+impl<C, Q, R, A> Default for Queues<C, Q, R, A> {
+    fn default() -> Self {
+        Self { requests: Vec::new(), answers: Vec::new(), subscribers: Vec::new() }
+    }
+}
+
+/// The queues for the state machine `M`. Both ends run in the engine, so the lock is never contended.
+pub(super) type Loopback<M> = Arc<
+    Mutex<
+        Queues<
+            <M as Machine>::Command,
+            <M as Machine>::Query,
+            <M as Machine>::Reply,
+            <M as Machine>::Answer,
+        >,
+    >,
+>;

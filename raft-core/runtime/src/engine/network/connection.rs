@@ -1,0 +1,337 @@
+//! One connection: cutting its bytes into frames, and deciding when it is dead.
+
+use std::{fmt, io};
+
+use bytes::{Buf, Bytes, BytesMut};
+use raft_core::Instant;
+
+use super::frame::{self, Control, Greeting, HEADER_BYTES, PREFACE, kind};
+use crate::{engine::Identity, util::earliest};
+
+const SECOND_NS: u64 = 1_000_000_000;
+/// The time for an accepted connection's handshake, and the longest pause inside a frame.
+const STALL_NS: u64 = 10 * SECOND_NS;
+/// The time after which an unused connection is closed.
+const IDLE_NS: u64 = 600 * SECOND_NS;
+const IDLE: &str = "the connection was idle";
+/// The size limit of a handshake or an HTTP request, whose sender is not known yet.
+const HANDSHAKE_BYTES_MAX: usize = 64 << 10;
+
+/// The part of the engine that uses a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum Owner {
+    Host,
+    Client,
+}
+
+/// How a side finds out that a connection is dead, and helps the other side to do so.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::engine) struct Watchdog {
+    /// Close the connection if nothing arrives within the link timeout after a frame was sent.
+    pub(in crate::engine) expects_replies: bool,
+    /// Send [`Control::Pong`] if something has arrived and there is nothing else to send.
+    pub(in crate::engine) acknowledges: bool,
+    /// Send [`Control::Ping`] on an idle connection.
+    pub(in crate::engine) pings: bool,
+}
+
+/// The category of a [`Failure`], by which it is counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum FailureKind {
+    /// The connection was closed or could not be established, which is ordinary.
+    Ended,
+    /// The other side does not follow the protocol.
+    Garbage,
+    /// The other side has stopped sending or reading.
+    Slow,
+    /// The other side has no valid certificate.
+    Unauthenticated,
+    /// The other side is not the expected node or cluster.
+    Foreign,
+    /// The server is at a limit.
+    Excess,
+}
+
+/// The reason why a connection has ended.
+#[derive(Clone, Debug)]
+pub(in crate::engine) struct Failure {
+    pub(in crate::engine) kind: FailureKind,
+    reason: String,
+}
+
+impl Failure {
+    pub(in crate::engine) fn new(kind: FailureKind, reason: impl fmt::Display) -> Self {
+        Self { kind, reason: reason.to_string() }
+    }
+
+    pub(in crate::engine) fn of_io(error: Option<io::Error>) -> Self {
+        let Some(error) = error else {
+            return Self::new(FailureKind::Ended, "the other side closed the connection");
+        };
+        let kind = match error.kind() {
+            io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData => {
+                FailureKind::Unauthenticated
+            }
+            io::ErrorKind::TimedOut => FailureKind::Slow,
+            _ => FailureKind::Ended,
+        };
+        Self::new(kind, error)
+    }
+
+    pub(in crate::engine) fn garbage(reason: impl fmt::Display) -> Self {
+        Self::new(FailureKind::Garbage, reason)
+    }
+
+    /// Returns whether only a change of configuration can make another attempt succeed.
+    pub(in crate::engine) const fn is_permanent(&self) -> bool {
+        matches!(
+            self.kind,
+            FailureKind::Garbage | FailureKind::Unauthenticated | FailureKind::Foreign
+        )
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.reason)
+    }
+}
+
+/// Something that has arrived on a connection.
+pub(in crate::engine) enum Incoming {
+    /// The other side's first frame.
+    Handshake(Box<Greeting>),
+    /// A complete core frame, including its header.
+    Frame(BytesMut),
+    Control(Control),
+    /// An HTTP request for this path.
+    Http(String),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Preface,
+    Handshake,
+    Open,
+}
+
+pub(super) struct Connection {
+    pub(super) owner: Owner,
+    pub(super) address: String,
+    pub(super) identity: Identity,
+    pub(super) watchdog: Watchdog,
+    /// The bytes that the engine has not emitted yet.
+    pub(super) output: Vec<u8>,
+    /// The emitted bytes that the transport has not taken yet.
+    pub(super) unsent_bytes: usize,
+    /// The time under which the connection is listed in the network's timers.
+    pub(super) timer: Instant,
+    is_accepted: bool,
+    phase: Phase,
+    input: BytesMut,
+    created_at: Instant,
+    received_at: Instant,
+    sent_at: Instant,
+    /// When the transport last took bytes, or was given some after it had taken all.
+    progress_at: Instant,
+    /// When the oldest frame was sent after which nothing has arrived.
+    unanswered_since: Option<Instant>,
+    /// When the oldest bytes arrived after which nothing has been sent.
+    unacknowledged_since: Option<Instant>,
+}
+
+impl Connection {
+    pub(super) fn new(now: Instant, owner: Owner, address: String, is_accepted: bool) -> Self {
+        Self {
+            owner,
+            address,
+            identity: Identity::Unverified,
+            watchdog: Watchdog::default(),
+            output: Vec::new(),
+            unsent_bytes: 0,
+            timer: Instant(u64::MAX),
+            is_accepted,
+            phase: Phase::Preface,
+            input: BytesMut::new(),
+            created_at: now,
+            received_at: now,
+            sent_at: now,
+            progress_at: now,
+            unanswered_since: None,
+            unacknowledged_since: None,
+        }
+    }
+
+    pub(super) fn input_bytes(&self) -> usize {
+        self.input.len()
+    }
+
+    pub(super) fn queued_bytes(&self) -> usize {
+        self.unsent_bytes + self.output.len()
+    }
+
+    pub(super) fn receive(&mut self, now: Instant, bytes: Bytes) {
+        (self.received_at, self.unanswered_since) = (now, None);
+        if self.input.is_empty() {
+            self.input = bytes.into();
+        } else {
+            self.input.extend_from_slice(&bytes);
+        }
+    }
+
+    /// Records that a reply has arrived on another connection.
+    pub(super) const fn confirm(&mut self) {
+        self.unanswered_since = None;
+    }
+
+    /// Records that a frame was added to the output.
+    pub(super) fn on_frame_sent(&mut self, now: Instant) {
+        (self.sent_at, self.unacknowledged_since) = (now, None);
+        self.unanswered_since.get_or_insert(now);
+    }
+
+    /// Returns the output for the transport.
+    pub(super) fn take_output(&mut self, now: Instant) -> Bytes {
+        if self.unsent_bytes == 0 {
+            self.progress_at = now;
+        }
+        self.unsent_bytes += self.output.len();
+        std::mem::take(&mut self.output).into()
+    }
+
+    pub(super) const fn on_bytes_taken(&mut self, now: Instant, bytes: usize) {
+        self.unsent_bytes = self.unsent_bytes.saturating_sub(bytes);
+        self.progress_at = now;
+    }
+
+    /// Returns the next complete item of the input, if there is one.
+    pub(super) fn next(&mut self, frame_bytes_max: usize) -> Result<Option<Incoming>, Failure> {
+        if self.phase == Phase::Preface {
+            if self.is_accepted && self.input.starts_with(b"GET ") {
+                return self.http_request();
+            } else if self.input.len() < PREFACE.len() {
+                return Ok(None);
+            } else if !self.input.starts_with(PREFACE) {
+                return Err(Failure::garbage(
+                    "the other side uses another protocol; check the address, and whether both \
+                     sides use certificates",
+                ));
+            }
+            self.input.advance(PREFACE.len());
+            self.phase = Phase::Handshake;
+        }
+        let limit = if self.phase == Phase::Open { frame_bytes_max } else { HANDSHAKE_BYTES_MAX };
+        while let Some(frame) = self.cut(limit)? {
+            let incoming = match (frame::split(&frame), self.phase) {
+                ((Some(kind::CONTROL), body), _) => match Control::decode(body) {
+                    Some(Control::Pong) => continue,
+                    Some(Control::Rejected(why)) => {
+                        return Err(Failure::new(FailureKind::Excess, why));
+                    }
+                    Some(Control::Ping) | None => None,
+                    Some(control) => {
+                        Some(Incoming::Control(control)).filter(|_| self.phase == Phase::Open)
+                    }
+                },
+                (_, Phase::Open) => Some(Incoming::Frame(frame)),
+                ((kind, body), _) => {
+                    let greeting = Greeting::decode(body).filter(|_| kind == Some(kind::HELLO));
+                    let invalid = || Failure::garbage("the other side sent no valid handshake");
+                    self.phase = Phase::Open;
+                    return Ok(Some(Incoming::Handshake(Box::new(greeting.ok_or_else(invalid)?))));
+                }
+            };
+            self.unacknowledged_since.get_or_insert(self.received_at);
+            if incoming.is_some() {
+                return Ok(incoming);
+            }
+        }
+        if self.input.is_empty() {
+            self.input = BytesMut::new(); // An idle connection keeps no buffer.
+        } else {
+            // A large frame on a slow link may take longer than the other side's link timeout.
+            self.unacknowledged_since.get_or_insert(self.received_at);
+        }
+        Ok(None)
+    }
+
+    fn cut(&mut self, bytes_max: usize) -> Result<Option<BytesMut>, Failure> {
+        let Some([_, length @ ..]) = self.input.first_chunk::<HEADER_BYTES>() else {
+            return Ok(None);
+        };
+        let length = u32::from_le_bytes(*length) as usize;
+        if length > bytes_max {
+            return Err(Failure::garbage(format!(
+                "a frame has {length} bytes, but the limit is {bytes_max}"
+            )));
+        }
+        let end = HEADER_BYTES + length;
+        Ok((self.input.len() >= end).then(|| self.input.split_to(end)))
+    }
+
+    /// Waits for the whole head of the request, because closing a socket with unread bytes would
+    /// reset it and lose the response.
+    fn http_request(&self) -> Result<Option<Incoming>, Failure> {
+        if !self.input.ends_with(b"\r\n\r\n") && !self.input.ends_with(b"\n\n") {
+            let is_too_long = self.input.len() > HANDSHAKE_BYTES_MAX;
+            return if is_too_long {
+                Err(Failure::garbage("an HTTP request is too long"))
+            } else {
+                Ok(None)
+            };
+        }
+        let path = self.input[..].split(|byte| b" ?\r\n".contains(byte)).nth(1).unwrap_or_default();
+        Ok(Some(Incoming::Http(String::from_utf8_lossy(path).into_owned())))
+    }
+
+    /// Returns when the connection is to be closed unless something happens, and why.
+    fn expiry(&self, timeout_ns: u64) -> (Instant, &'static str) {
+        if self.phase != Phase::Open {
+            let limit_ns = if self.is_accepted { STALL_NS.max(timeout_ns) } else { timeout_ns };
+            return (self.created_at.plus(limit_ns), "the handshake timed out");
+        }
+        let unanswered_since = self.unanswered_since.filter(|_| self.watchdog.expects_replies);
+        let limits = [
+            unanswered_since
+                .map(|since| (since.plus(timeout_ns), "the connection carries no replies")),
+            (!self.input.is_empty())
+                .then(|| (self.received_at.plus(STALL_NS), "a frame stopped halfway")),
+            (self.unsent_bytes > 0 && !self.watchdog.pings)
+                .then(|| (self.progress_at.plus(STALL_NS), "the other side has stopped reading")),
+        ];
+        let idle = (self.received_at.max(self.sent_at).plus(IDLE_NS), IDLE);
+        limits.into_iter().flatten().fold(idle, |a, b| if b.0 < a.0 { b } else { a })
+    }
+
+    fn ping_at(&self, timeout_ns: u64) -> Option<Instant> {
+        self.watchdog.pings.then(|| self.sent_at.plus(timeout_ns / 3))
+    }
+
+    fn pong_at(&self, timeout_ns: u64) -> Option<Instant> {
+        let since = self.unacknowledged_since.filter(|_| self.watchdog.acknowledges);
+        since.map(|since| since.plus(timeout_ns / 4))
+    }
+
+    pub(super) fn deadline(&self, timeout_ns: u64) -> Instant {
+        let (expires_at, _) = self.expiry(timeout_ns);
+        let signal_at = earliest([self.ping_at(timeout_ns), self.pong_at(timeout_ns)]);
+        signal_at.map_or(expires_at, |at| at.min(expires_at))
+    }
+
+    /// Adds a ping or a pong to the output if one is due, or reports that the connection is dead.
+    pub(super) fn on_timer(&mut self, now: Instant, timeout_ns: u64) -> Result<(), Failure> {
+        let (expires_at, reason) = self.expiry(timeout_ns);
+        if expires_at <= now {
+            let kind = if reason == IDLE { FailureKind::Ended } else { FailureKind::Slow };
+            return Err(Failure::new(kind, reason));
+        }
+        if self.ping_at(timeout_ns).is_some_and(|at| at <= now) {
+            self.output.extend(Control::Ping.encode());
+            self.on_frame_sent(now);
+        } else if self.pong_at(timeout_ns).is_some_and(|at| at <= now) {
+            self.output.extend(Control::Pong.encode());
+            self.unacknowledged_since = None;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,200 @@
+//! The frames that the runtime adds to the core's protocol. `docs/WIRE.md` specifies them.
+//!
+//! A side that knows these frames appends an [`Extension`] to its `Hello`, which older releases
+//! ignore. [`Control`] frames are sent only on connections where both sides have done so.
+
+use bytes::{Bytes, BytesMut};
+use raft_core::{
+    ClusterId, LogIndex, LogPosition, NodeId,
+    client::protocol::{Book, Frame, Hello, Stranger},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{Failure, FailureKind};
+use crate::NodeStatus;
+
+/// The first bytes in each direction of a connection.
+pub(in crate::engine) const PREFACE: &[u8; 8] = b"raft-kv1";
+/// One byte for the kind of a frame, and four for the length of its body.
+pub(in crate::engine) const HEADER_BYTES: usize = 5;
+
+/// The kind bytes of the frames that the engine inspects without the state machine's types.
+pub(in crate::engine) mod kind {
+    pub(in crate::engine) const HELLO: u8 = 0;
+    pub(in crate::engine) const BOOK: u8 = 1;
+    pub(in crate::engine) const RAFT: u8 = 2;
+    pub(in crate::engine) const ANSWER: u8 = 5;
+    pub(in crate::engine) const CONTROL: u8 = 8;
+}
+
+/// A core frame that carries no value of the state machine.
+pub(in crate::engine) type UntypedFrame = Frame<(), (), (), ()>;
+
+/// What one side of a connection states about itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct Greeting {
+    pub(in crate::engine) hello: Hello,
+    /// `None` if the sender predates the runtime.
+    pub(in crate::engine) extension: Option<Extension>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct Extension {
+    /// The id of the sender's cluster, or 0 if the sender does not know it yet.
+    pub(in crate::engine) cluster: ClusterId,
+    /// The index of the sender's configuration, which tells the newer of two address books.
+    pub(in crate::engine) configuration_index: LogIndex,
+    /// The cluster that the sender waits to bootstrap.
+    pub(in crate::engine) proposal: Option<Proposal>,
+    /// Whether the cluster keeps its address book in the log.
+    pub(in crate::engine) replicates_addresses: bool,
+    pub(in crate::engine) is_disk_low: bool,
+}
+
+/// Everything that the initial members must agree on before they bootstrap.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct Proposal {
+    pub(in crate::engine) members: Vec<NodeId>,
+    /// The position and the digest of the initial data.
+    pub(in crate::engine) data: (LogPosition, u64),
+    /// The encoding of the initial settings.
+    pub(in crate::engine) settings: Bytes,
+}
+
+/// A frame of the runtime. Variants are only ever appended, and unknown ones are ignored.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::engine) enum Control {
+    /// Makes the receiver send something soon, which proves that the connection works.
+    Ping,
+    /// Acknowledges received bytes when there is nothing else to send.
+    Pong,
+    /// Replaces the sender's earlier greeting.
+    Greeting(Box<Greeting>),
+    /// Gives the reason why the sender closes the connection.
+    Rejected(String),
+    Command(u64, Command),
+    Reply(u64, CommandReply),
+}
+
+/// An administrative request for which the core's protocol has no frame.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Command {
+    Status,
+    Skip { index: LogIndex, digest: u64 },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum CommandReply {
+    Status(NodeStatus),
+    Begun,
+    Declined(String),
+}
+
+/// Appends a frame of the given kind to `out`, unless `write_body` returns `false`.
+pub(in crate::engine) fn write_frame(
+    out: &mut Vec<u8>,
+    kind: u8,
+    write_body: impl FnOnce(&mut Vec<u8>) -> bool,
+) -> bool {
+    let start = out.len();
+    out.extend_from_slice(&[kind, 0, 0, 0, 0]);
+    let length = write_body(out).then(|| u32::try_from(out.len() - start - HEADER_BYTES).ok());
+    match length.flatten() {
+        Some(length) => out[start + 1..start + HEADER_BYTES].copy_from_slice(&length.to_le_bytes()),
+        None => out.truncate(start),
+    }
+    out.len() > start
+}
+
+fn encode(kind: u8, body: &impl Serialize) -> Vec<u8> {
+    let mut out = Vec::new();
+    write_frame(&mut out, kind, |out| postcard::to_allocvec(body).map(|it| out.extend(it)).is_ok());
+    out
+}
+
+/// Returns the kind and the body of a complete frame.
+pub(in crate::engine) fn split(frame: &[u8]) -> (Option<u8>, &[u8]) {
+    (frame.first().copied(), frame.get(HEADER_BYTES..).unwrap_or_default())
+}
+
+pub(in crate::engine) fn decode_untyped(mut frame: BytesMut) -> Option<UntypedFrame> {
+    UntypedFrame::cut(&mut frame, usize::MAX).ok().flatten()
+}
+
+/// Encodes the frame that gives an address book to a server that predates the runtime.
+pub(in crate::engine) fn encode_book(book: &Book) -> Vec<u8> {
+    encode(kind::BOOK, book)
+}
+
+impl Greeting {
+    /// Returns the id of the sender's cluster, if the sender knows and states it.
+    pub(in crate::engine) fn cluster_id(&self) -> Option<ClusterId> {
+        self.extension.as_ref().map(|it| it.cluster).filter(|id| *id != ClusterId(0))
+    }
+
+    /// Checks that `theirs` comes from the same cluster as this greeting.
+    pub(in crate::engine) fn check_same_cluster(&self, theirs: &Self) -> Result<(), Failure> {
+        let why = if theirs.hello.cluster != self.hello.cluster {
+            Stranger::OtherCluster(theirs.hello.cluster.clone()).to_string()
+        } else if self
+            .cluster_id()
+            .zip(theirs.cluster_id())
+            .is_some_and(|(own, other)| own != other)
+        {
+            "the other side belongs to a cluster of the same name that was bootstrapped separately, \
+             for example from a backup; check the address, or restart the client"
+                .into()
+        } else {
+            return Ok(());
+        };
+        Err(Failure::new(FailureKind::Foreign, why))
+    }
+
+    /// Encodes the greeting as the first frame of a connection.
+    pub(in crate::engine) fn encode(&self) -> Vec<u8> {
+        encode(kind::HELLO, self)
+    }
+
+    pub(in crate::engine) fn decode(body: &[u8]) -> Option<Self> {
+        // The zeros stand for the fields and the extension that older releases omit.
+        postcard::from_bytes(&[body, &[0; 3]].concat()).ok()
+    }
+}
+
+impl Control {
+    pub(in crate::engine) fn encode(&self) -> Vec<u8> {
+        encode(kind::CONTROL, self)
+    }
+
+    pub(in crate::engine) fn decode(body: &[u8]) -> Option<Self> {
+        postcard::from_bytes(body).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hello() -> Hello {
+        let book = Book::from([(NodeId(1), "a:1".into())]);
+        Hello { cluster: "kv".into(), node: Some(NodeId(1)), book, ..Hello::default() }
+    }
+
+    #[test]
+    fn a_release_without_the_extension_reads_an_extended_hello() {
+        let extension = Extension { cluster: ClusterId(7), ..Extension::default() };
+        let greeting = Greeting { hello: hello(), extension: Some(extension) };
+        let frame = greeting.encode();
+        assert_eq!(decode_untyped(frame[..].into()), Some(Frame::Hello(hello())));
+        assert_eq!(Greeting::decode(split(&frame).1), Some(greeting));
+    }
+
+    #[test]
+    fn a_hello_without_the_extension_is_read() {
+        let frame = UntypedFrame::Hello(hello()).encode(usize::MAX).unwrap();
+        let expected = Some(Greeting { hello: hello(), extension: None });
+        assert_eq!(Greeting::decode(split(&frame).1), expected);
+        // The oldest release has neither `disks` nor `term`.
+        assert_eq!(Greeting::decode(split(&frame[..frame.len() - 2]).1), expected);
+    }
+}

@@ -1,0 +1,108 @@
+//! The error type of the runtime.
+
+use std::{fmt, io, sync::Arc};
+
+use raft_core::{
+    client::{Never, SessionEnd},
+    rsm::{NotArmed, Refusal},
+};
+
+use crate::store::StoreError;
+
+/// A result whose error is the runtime's [`Error`].
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// The reason why a server did not start or has stopped, or why a call failed.
+///
+/// A call that fails has had no effect and never will, with two exceptions: [`Error::Unknown`] and
+/// [`Error::ReplyLost`].
+#[derive(Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The configuration is invalid.
+    #[error("{0}")]
+    Config(String),
+    /// The operating system reported an error.
+    #[error("cannot {action}: {source}")]
+    #[non_exhaustive]
+    Io {
+        /// What the runtime tried to do, such as "listen at 127.0.0.1:7001".
+        action: String,
+        /// The error of the operating system.
+        source: Arc<io::Error>,
+    },
+    /// The data directory cannot be used.
+    #[error(transparent)]
+    Store(Arc<StoreError>),
+    /// The server cannot continue, for the given reason.
+    #[error("the server has halted: {0}")]
+    Halted(String),
+    /// No server could be reached, for the given reason.
+    #[error("{0}")]
+    Unreachable(String),
+    /// The call did not complete before its timeout. Contains the most likely reason.
+    #[error("the call timed out and had no effect: {0}")]
+    TimedOut(String),
+    /// The call may have taken effect, or may still do so. Contains the reason for the doubt.
+    #[error("the outcome is unknown, so read the state before you retry: {0}")]
+    Unknown(String),
+    /// The command was applied, but its reply could not be delivered.
+    #[error("the command was applied, but its reply was too large to return; read the state")]
+    ReplyLost,
+    /// The request is invalid, so a retry would fail as well.
+    #[error(transparent)]
+    Rejected(Never),
+    /// The replicas rejected the command when they reached it in the log.
+    #[error(transparent)]
+    Refused(Refusal),
+    /// An operator made the cluster skip the command.
+    #[error("the cluster skipped the command, so it had no effect")]
+    Skipped,
+    /// The leader could not register a watch.
+    #[error("{0}")]
+    Watch(NotArmed),
+    /// The session has ended or could not be opened.
+    #[error("{0}")]
+    SessionEnded(SessionEnd),
+    /// A server rejected an administrative request, for the given reason.
+    #[error("{0}")]
+    Declined(String),
+    /// The handle has too many pending calls.
+    #[error("the call was not sent because too many are pending; retry when some have completed")]
+    Overloaded,
+    /// The reader of [`Handle::applied`](crate::Handle::applied) has fallen too far behind.
+    #[error("applied commands were dropped because they were not read in time; subscribe again")]
+    Lagged,
+    /// The call needs the handle of a server, but this handle is from `connect`.
+    #[error("this call works only on the handle that `start` returned")]
+    NotAServer,
+    /// The server or client of this handle has been shut down.
+    #[error("the handle has been shut down")]
+    Stopped,
+}
+
+impl Error {
+    /// Returns whether the call may have taken effect, or may still do so.
+    #[must_use]
+    pub const fn is_unknown(&self) -> bool {
+        matches!(self, Self::Unknown(_))
+    }
+
+    /// Creates an [`Error::Io`]. `action` completes the sentence "cannot ...".
+    pub fn io(action: impl Into<String>, source: io::Error) -> Self {
+        Self::Io { action: action.into(), source: Arc::new(source) }
+    }
+}
+
+impl From<StoreError> for Error {
+    fn from(error: StoreError) -> Self {
+        Self::Store(Arc::new(error))
+    }
+}
+
+/// Prints the same text as `Display`, because a `main` that returns an error prints it with `Debug`.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}

@@ -1,0 +1,279 @@
+//! Administration of a cluster: membership, leadership, versions and poison commands.
+
+use std::{fmt, time::Duration};
+
+use raft_core::{
+    ChangeError, ConfigAction, ConfigChange, Incarnation, Instant, LogIndex, NodeId,
+    client::{
+        Answer, Never, Request,
+        protocol::{Book, Operate, Operated},
+    },
+    rsm::{Limits, Response, Write},
+};
+
+use super::{
+    Call,
+    call::Timeout,
+    port::Port,
+    request::{Operation, OperationReply},
+};
+use crate::{
+    Error, Result,
+    engine::{Command, CommandReply},
+};
+
+/// The interval at which an operation checks for the state that it waits for.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The administrative interface of a cluster. Obtain it from [`Handle::admin`](super::Handle::admin).
+///
+/// All operations can safely be repeated after an unknown outcome.
+#[derive(Clone)]
+pub struct Admin {
+    pub(super) port: Port,
+    /// The application version of this process's code.
+    version: u32,
+}
+
+pub(super) fn unexpected_reply() -> Error {
+    Error::Unknown("the server sent a reply of the wrong kind".into())
+}
+
+impl Admin {
+    pub(crate) const fn new(port: Port, version: u32) -> Self {
+        Self { port, version }
+    }
+
+    /// Creates a call whose steps share one deadline.
+    fn call<T, F>(&self, run: impl FnOnce(Self, Instant) -> F + Send + 'static) -> Call<T>
+    where
+        F: Future<Output = Result<T>> + Send,
+    {
+        let admin = self.clone();
+        Call::steps(|timeout| async move {
+            let deadline = admin.port.deadline(timeout).await?;
+            run(admin, deadline).await
+        })
+    }
+
+    /// Returns the ids of the members, with the leader first.
+    pub fn members(&self) -> Call<Vec<NodeId>> {
+        self.call(|admin, deadline| async move { admin.ask_members(Timeout::At(deadline)).await })
+    }
+
+    /// Adds the running server `node` as a learner, and makes it a voter once it has caught up.
+    ///
+    /// A server that was started with an address to join does this by itself.
+    pub fn add(&self, node: NodeId) -> Call<()> {
+        self.call(move |admin, deadline| async move {
+            let incarnation = admin.incarnation_of(node, deadline).await?;
+            let action = ConfigAction::AddVoter { node, incarnation, witness: false };
+            admin.apply(action, Timeout::At(deadline)).await.map(drop)
+        })
+    }
+
+    /// Adds the running server `node` as a learner, which receives all data but does not vote.
+    pub fn add_learner(&self, node: NodeId) -> Call<()> {
+        self.call(move |admin, deadline| async move {
+            let incarnation = admin.incarnation_of(node, deadline).await?;
+            let action = ConfigAction::AddLearner { node, incarnation, witness: false };
+            admin.apply(action, Timeout::At(deadline)).await.map(drop)
+        })
+    }
+
+    /// Makes the learner `node` a voter, once it has caught up.
+    pub fn promote(&self, node: NodeId) -> Call<()> {
+        let action = ConfigAction::Promote { node, if_ready: true };
+        self.change(ConfigChange { expect: None, action, force: false })
+    }
+
+    /// Removes `node` from the cluster. If it is the leader, it transfers leadership first.
+    pub fn remove(&self, node: NodeId) -> Call<()> {
+        self.call(move |admin, deadline| async move {
+            loop {
+                match admin.apply(ConfigAction::Remove { node }, Timeout::At(deadline)).await {
+                    Err(Error::Rejected(Never::Change(error)))
+                        if *error == ChangeError::CannotRemoveLeader =>
+                    {
+                        admin.transfer_from(node, None, deadline).await?;
+                    }
+                    result => return result.map(drop),
+                }
+            }
+        })
+    }
+
+    /// Makes any change of membership or settings that the core supports, such as replacing several
+    /// voters in one step.
+    pub fn change(&self, change: ConfigChange) -> Call<()> {
+        let port = self.port.clone();
+        Call::steps(|timeout| async move {
+            port.ask(timeout, Request::Change(Box::new(change))).await.map(drop)
+        })
+    }
+
+    /// Transfers leadership to `to`, or to any suitable voter, and returns the new leader.
+    pub fn transfer(&self, to: Option<NodeId>) -> Call<NodeId> {
+        self.call(move |admin, deadline| async move {
+            let mut leader = admin.leader(Timeout::At(deadline)).await?;
+            while Some(leader) != to {
+                leader = admin.transfer_from(leader, to, deadline).await?;
+                if to.is_none() {
+                    break;
+                }
+            }
+            Ok(leader)
+        })
+    }
+
+    /// Replaces the limits on sessions, such as their number and their time to live.
+    pub fn set_limits(&self, limits: Limits) -> Call<()> {
+        self.call(move |admin, deadline| async move {
+            admin.write(Write::SetLimits(limits), deadline).await
+        })
+    }
+
+    /// Completes a rolling upgrade, after which servers with older code can no longer follow.
+    ///
+    /// The cluster moves to the [`Machine::VERSION`](raft_core::rsm::Machine::VERSION) of this
+    /// process, and starts to use the newest log records and snapshot format. The call fails
+    /// without any effect unless every member is running and has been upgraded.
+    pub fn raise_version(&self) -> Call<()> {
+        self.call(|admin, deadline| async move {
+            let addresses = admin.upgraded_members(deadline).await?;
+            admin.write(Write::RaiseVersion(admin.version), deadline).await?;
+            // A leader keeps the address book current from the moment that it is not empty.
+            let written = admin.write(Write::SetAddresses(addresses), deadline).await;
+            written.map_err(|error| Error::Unknown(format!("the second step failed: {error}")))
+        })
+    }
+
+    /// Makes the cluster skip a command that crashes the state machine. Take the arguments from
+    /// [`NodeStatus::failed_entry`](super::NodeStatus::failed_entry).
+    ///
+    /// The call completes when the leader has proposed the skip. Once that is committed, each
+    /// server whose state machine had failed stops, and must be started again.
+    pub fn skip(&self, index: LogIndex, digest: u64) -> Call<()> {
+        self.call(move |admin, deadline| async move {
+            let timeout = Timeout::At(deadline);
+            let leader = admin.leader(timeout).await?;
+            let skip = Operation::Command(Command::Skip { index, digest });
+            match admin.port.operate(timeout, leader, skip).await? {
+                OperationReply::Command(CommandReply::Begun) => Ok(()),
+                OperationReply::Unsupported => Err(too_old(leader)),
+                _ => Err(unexpected_reply()),
+            }
+        })
+    }
+
+    async fn ask_members(&self, timeout: Timeout) -> Result<Vec<NodeId>> {
+        match self.port.ask(timeout, Request::Members).await? {
+            Answer::Members(members) => Ok(members),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    pub(super) async fn leader(&self, timeout: Timeout) -> Result<NodeId> {
+        self.ask_members(timeout).await?.first().copied().ok_or_else(unexpected_reply)
+    }
+
+    /// Changes the membership, and returns the index of the entry that records the result.
+    pub(crate) async fn apply(&self, action: ConfigAction, timeout: Timeout) -> Result<LogIndex> {
+        let change = Box::new(ConfigChange { expect: None, action, force: false });
+        match self.port.ask(timeout, Request::Change(change)).await? {
+            Answer::Changed { index, .. } => Ok(index),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    async fn write(&self, write: Write<()>, deadline: Instant) -> Result<()> {
+        match self.port.ask(Timeout::At(deadline), Request::Write(write)).await? {
+            Answer::Written(Response::Set) => Ok(()),
+            Answer::Written(Response::Refused(refusal)) => Err(Error::Refused(refusal)),
+            Answer::Written(Response::Skipped) => Err(Error::Skipped),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    pub(super) async fn operate(
+        &self,
+        node: NodeId,
+        what: Operate,
+        timeout: Timeout,
+    ) -> Result<Operated> {
+        match self.port.operate(timeout, node, Operation::Core(what)).await? {
+            OperationReply::Core(reply) => Ok(reply),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    /// Waits briefly, and returns whether there is still time for another attempt.
+    pub(super) async fn pause(&self, deadline: Instant) -> Result<bool> {
+        Ok(self.port.sleep(POLL_INTERVAL).await? < deadline)
+    }
+
+    /// Asks `node` which disk it has. It may have started so recently that its address is unknown.
+    async fn incarnation_of(&self, node: NodeId, deadline: Instant) -> Result<Incarnation> {
+        loop {
+            match self.operate(node, Operate::Disk(node), Timeout::At(deadline)).await {
+                Ok(Operated::Disk(incarnation, _)) => return Ok(incarnation),
+                Ok(_) => return Err(unexpected_reply()),
+                Err(Error::Unreachable(_) | Error::TimedOut(_)) if self.pause(deadline).await? => {}
+                Err(Error::Unreachable(why) | Error::TimedOut(why)) => {
+                    return Err(Error::Unreachable(format!(
+                        "{node} must be running before it can be added: {why}"
+                    )));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Asks the leader `old` to transfer leadership, and returns its successor.
+    async fn transfer_from(
+        &self,
+        old: NodeId,
+        to: Option<NodeId>,
+        deadline: Instant,
+    ) -> Result<NodeId> {
+        let timeout = Timeout::At(deadline);
+        self.operate(old, Operate::Transfer(to), timeout).await?;
+        while self.pause(deadline).await? {
+            match self.leader(timeout).await {
+                Ok(leader) if leader != old => return Ok(leader),
+                Ok(_) => {}
+                Err(_) => break,
+            }
+        }
+        Err(Error::Unknown(format!("no other server took over leadership from {old} in time")))
+    }
+
+    /// Returns the addresses of the members, or an error if one of them is not known to be upgraded.
+    async fn upgraded_members(&self, deadline: Instant) -> Result<Book> {
+        let members = self.ask_members(Timeout::At(deadline)).await?;
+        let servers = self.statuses(Timeout::At(deadline)).await?;
+        let address_of = |member: NodeId| {
+            let server = servers.iter().find(|server| server.id == member);
+            match server.map(|server| (&server.address, &server.status)) {
+                Some((address, Ok(status))) if status.version >= Some(self.version) => {
+                    Ok((member, address.clone()))
+                }
+                Some((_, Ok(_))) => Err(too_old(member)),
+                _ => Err(Error::Declined(format!(
+                    "{member} does not respond, so its version is unknown; start it or remove it"
+                ))),
+            }
+        };
+        members.into_iter().map(address_of).collect()
+    }
+}
+
+fn too_old(node: NodeId) -> Error {
+    Error::Declined(format!("{node} runs an older release; upgrade it first"))
+}
+
+impl fmt::Debug for Admin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Admin").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,85 @@
+//! Taking a backup of a running cluster.
+
+use std::io::Write;
+
+use raft_core::{
+    ConfigAction, LogIndex, NodeId, SnapshotMeta, StageId,
+    chunk::SnapshotDigest,
+    client::protocol::{Operate, Operated},
+};
+
+use super::{Admin, Call, admin::unexpected_reply, call::Timeout};
+use crate::{Error, Result, store::BACKUP_MAGIC};
+
+/// A description of a backup that was written and verified.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Backup {
+    /// The index of the last log entry that the backup includes.
+    pub index: LogIndex,
+    /// The size of the replicated state, in bytes.
+    pub size_bytes: u64,
+}
+
+impl Admin {
+    /// Writes a backup to `out`, and returns `out` with a description. The backup includes every
+    /// write that completed before the call. If the call fails, discard what it has written.
+    ///
+    /// The timeout applies to each step, because the whole transfer may take much longer.
+    pub fn backup_to<W: Write + Send + 'static>(&self, mut out: W) -> Call<(W, Backup)> {
+        let admin = self.clone();
+        Call::steps(|timeout| async move {
+            let backup = admin.download(&mut out, timeout).await.map_err(|error| match error {
+                // A backup changes nothing, so its outcome is never in doubt.
+                Error::Unknown(why) => Error::TimedOut(why),
+                error => error,
+            })?;
+            Ok((out, backup))
+        })
+    }
+
+    async fn download(&self, out: &mut impl Write, timeout: Timeout) -> Result<Backup> {
+        let cannot_write = |error| Error::io("write the backup", error);
+        let (server, stage, meta) = self.current_snapshot(timeout).await?;
+        out.write_all(&meta.backup_head(BACKUP_MAGIC)).map_err(cannot_write)?;
+        let mut digest = SnapshotDigest::new();
+        while digest.len_bytes() < meta.size_bytes {
+            let offset = digest.len_bytes();
+            let len = u32::try_from(meta.size_bytes - offset).unwrap_or(u32::MAX);
+            match self.operate(server, Operate::Piece(stage, offset, len), timeout).await? {
+                Operated::Piece(bytes) if !bytes.is_empty() => {
+                    out.write_all(&bytes).map_err(cannot_write)?;
+                    digest.update(&bytes);
+                }
+                _ => return Err(unexpected_reply()),
+            }
+        }
+        if digest.finish() != meta.digest {
+            return Err(Error::Declined(format!(
+                "the snapshot on {server} is corrupt, so no backup was taken; check that server's \
+                 disk and try again"
+            )));
+        }
+        out.flush().map_err(cannot_write)?;
+        Ok(Backup { index: meta.index(), size_bytes: meta.size_bytes })
+    }
+
+    /// Makes the leader take a snapshot that includes all completed writes.
+    async fn current_snapshot(&self, timeout: Timeout) -> Result<(NodeId, StageId, SnapshotMeta)> {
+        // This entry changes nothing, but its index is above those of all completed writes.
+        let index = self.apply(ConfigAction::Refresh, timeout).await?;
+        let leader = self.leader(timeout).await?;
+        let deadline = self.port.deadline(timeout).await?;
+        loop {
+            let reply = self.operate(leader, Operate::Snapshot(index), timeout).await?;
+            if let Operated::Snapshot(stage, meta) = reply {
+                let meta = SnapshotMeta::decode(meta).map_err(|_| unexpected_reply())?;
+                return Ok((leader, stage, meta));
+            }
+            if !self.pause(deadline).await? {
+                let why = format!("{leader} is still writing the snapshot; use a longer timeout");
+                return Err(Error::TimedOut(why));
+            }
+        }
+    }
+}

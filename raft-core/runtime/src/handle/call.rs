@@ -1,0 +1,188 @@
+//! The future that every method of a handle returns.
+
+use std::{
+    fmt,
+    marker::PhantomData,
+    mem,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use futures_channel::oneshot;
+use raft_core::{Instant, ReadLevel};
+
+use crate::{Error, Result, util::nanos};
+
+/// The channel on which an engine completes a call.
+pub(crate) type Reply<T> = oneshot::Sender<Result<T>>;
+
+/// Completes a call, unless its caller has stopped waiting.
+pub(crate) fn complete<T>(reply: Reply<T>, result: Result<T>) {
+    let _caller_is_gone = reply.send(result);
+}
+
+/// The time limit of a call.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum Timeout {
+    #[default]
+    Default,
+    After(Duration),
+    /// An instant of the engine's clock, for one step of a longer operation.
+    At(Instant),
+}
+
+impl Timeout {
+    pub(crate) fn deadline(self, now: Instant, default: Duration) -> Instant {
+        match self {
+            Self::Default => now.plus(nanos(default)),
+            Self::After(duration) => now.plus(nanos(duration)),
+            Self::At(deadline) => deadline,
+        }
+    }
+}
+
+/// What a caller may set before a call starts.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct CallOptions {
+    pub(crate) timeout: Timeout,
+    pub(crate) level: ReadLevel,
+}
+
+/// Whether a request can change anything, which determines its result if the engine disappears.
+#[derive(Clone, Copy)]
+pub(crate) enum Effect {
+    None,
+    Possible,
+}
+
+/// A call that has started.
+pub(crate) enum Pending<T> {
+    /// The engine holds the [`Reply`]. The last field keeps the engine running.
+    Reply(
+        oneshot::Receiver<Result<T>>,
+        Effect,
+        #[expect(dead_code, reason = "only dropped")] Guard,
+    ),
+    Future(Pin<Box<dyn Future<Output = Result<T>> + Send>>),
+    Failed(Error),
+}
+
+type Guard = Arc<dyn Send + Sync>;
+
+impl<T> Pending<T> {
+    /// Starts a call whose request `submit` passes to the engine that `owner` keeps running.
+    pub(crate) fn submit<O: Send + Sync + 'static>(
+        owner: Arc<O>,
+        effect: Effect,
+        submit: impl FnOnce(&O, Reply<T>) -> Result<()>,
+    ) -> Self {
+        let (reply, receiver) = oneshot::channel();
+        match submit(&owner, reply) {
+            Ok(()) => Self::Reply(receiver, effect, owner),
+            Err(error) => Self::Failed(error),
+        }
+    }
+}
+
+impl<T> Future for Pending<T> {
+    type Output = Result<T>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<T>> {
+        match self.get_mut() {
+            Self::Reply(receiver, effect, _) => Pin::new(receiver).poll(context).map(|result| {
+                result.unwrap_or_else(|_| match effect {
+                    Effect::None => Err(Error::Stopped),
+                    Effect::Possible => Err(Error::Unknown(Error::Stopped.to_string())),
+                })
+            }),
+            Self::Future(future) => future.as_mut().poll(context),
+            Self::Failed(error) => Poll::Ready(Err(error.clone())),
+        }
+    }
+}
+
+enum State<T> {
+    Unsent(Box<dyn FnOnce(CallOptions) -> Pending<T> + Send>),
+    Started(Pending<T>),
+}
+
+/// A request to the cluster, which starts when it is first polled or when [`Call::wait`] is called.
+///
+/// A call is a future that works on any executor. Dropping it after it has started does not cancel
+/// the request, so a write may still be applied.
+#[must_use = "a call does nothing until you `.await` it or call `.wait()`"]
+pub struct Call<T, Kind = ()> {
+    state: State<T>,
+    options: CallOptions,
+    kind: PhantomData<fn() -> Kind>,
+}
+
+/// Marks the [`Call`] of a read, which has a [`level`](Call::level).
+#[derive(Debug)]
+pub enum Read {}
+
+impl<T, Kind> Call<T, Kind> {
+    pub(crate) fn new(start: impl FnOnce(CallOptions) -> Pending<T> + Send + 'static) -> Self {
+        let (state, options) = (State::Unsent(Box::new(start)), CallOptions::default());
+        Self { state, options, kind: PhantomData }
+    }
+
+    /// Creates a call that consists of several steps.
+    pub(crate) fn steps<F>(run: impl FnOnce(Timeout) -> F + Send + 'static) -> Self
+    where
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        Self::new(|options| Pending::Future(Box::pin(run(options.timeout))))
+    }
+
+    /// Sets the time after which the call fails, including all retries.
+    ///
+    /// The default is 10 seconds, unless the configuration sets another. Calls that wait for an
+    /// event, such as [`Watch::next`](crate::Watch::next), have no timeout by default.
+    pub const fn timeout(mut self, timeout: Duration) -> Self {
+        self.options.timeout = Timeout::After(timeout);
+        self
+    }
+
+    /// Blocks the current thread until the call completes. In async code, use `.await` instead.
+    ///
+    /// # Errors
+    /// Returns the same errors as the future.
+    pub fn wait(self) -> Result<T> {
+        pollster::block_on(self)
+    }
+}
+
+impl<T> Call<T, Read> {
+    /// Sets the consistency of the read. The default is [`ReadLevel::Linearizable`].
+    pub const fn level(mut self, level: ReadLevel) -> Self {
+        self.options.level = level;
+        self
+    }
+}
+
+impl<T, Kind> Future for Call<T, Kind> {
+    type Output = Result<T>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<T>> {
+        let this = self.get_mut();
+        let finished = State::Started(Pending::Failed(Error::Stopped));
+        let mut pending = match mem::replace(&mut this.state, finished) {
+            State::Unsent(start) => start(this.options),
+            State::Started(pending) => pending,
+        };
+        let result = Pin::new(&mut pending).poll(context);
+        if result.is_pending() {
+            this.state = State::Started(pending);
+        }
+        result
+    }
+}
+
+impl<T, Kind> fmt::Debug for Call<T, Kind> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Call").field("options", &self.options).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,97 @@
+//! The queues through which handles pass requests to their engine.
+
+use std::{
+    mem,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::{Wake, Waker},
+};
+
+use atomic_waker::AtomicWaker;
+
+use crate::{Error, Result, util::lock};
+
+/// The maximum number of calls that may wait in one queue.
+pub(crate) const CALLS_MAX: usize = 65_536;
+
+/// Notifies an engine that it has something to do.
+#[derive(Default)]
+pub(crate) struct Doorbell {
+    has_rung: AtomicBool,
+    waker: AtomicWaker,
+}
+
+impl Doorbell {
+    pub(crate) fn register(&self, waker: &Waker) {
+        self.waker.register(waker);
+    }
+
+    /// Returns whether the bell has rung since the last call.
+    pub(crate) fn take(&self) -> bool {
+        self.has_rung.swap(false, Ordering::AcqRel)
+    }
+}
+
+impl Wake for Doorbell {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        self.has_rung.store(true, Ordering::Release);
+        self.waker.wake();
+    }
+}
+
+/// A bounded queue from any number of handles to one engine.
+pub(crate) struct Mailbox<T> {
+    /// The requests, or `None` once the engine accepts no more.
+    queue: Mutex<Option<Vec<T>>>,
+    doorbell: Arc<Doorbell>,
+}
+
+impl<T> Mailbox<T> {
+    pub(crate) const fn new(doorbell: Arc<Doorbell>) -> Self {
+        Self { queue: Mutex::new(Some(Vec::new())), doorbell }
+    }
+
+    /// Queues a request, unless the queue is full or closed.
+    pub(crate) fn push(&self, request: T) -> Result<()> {
+        self.push_below(CALLS_MAX, request)
+    }
+
+    /// Queues a request that releases something. It is exempt from the limit, because each object
+    /// is released only once.
+    pub(crate) fn push_release(&self, request: T) {
+        let _already_stopped = self.push_below(usize::MAX, request);
+    }
+
+    fn push_below(&self, limit: usize, request: T) -> Result<()> {
+        let mut guard = lock(&self.queue);
+        let queue = guard.as_mut().ok_or(Error::Stopped)?;
+        if queue.len() >= limit {
+            return Err(Error::Overloaded);
+        }
+        queue.push(request);
+        let is_first = queue.len() == 1;
+        drop(guard);
+        if is_first {
+            self.doorbell.wake_by_ref();
+        }
+        Ok(())
+    }
+
+    /// Exchanges the queued requests for the empty buffer `into`.
+    pub(crate) fn take(&self, into: &mut Vec<T>) {
+        if let Some(queue) = &mut *lock(&self.queue) {
+            mem::swap(queue, into);
+        }
+    }
+
+    /// Rejects all later requests, and returns those that are still queued.
+    pub(crate) fn close(&self) -> Vec<T> {
+        lock(&self.queue).take().unwrap_or_default()
+    }
+}

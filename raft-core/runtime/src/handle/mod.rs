@@ -1,0 +1,168 @@
+//! The handle through which an application uses a cluster.
+//!
+//! A handle only queues requests for its engine and waits for the results. It has no clock and
+//! makes no decisions, so it runs unchanged in the simulator.
+
+mod admin;
+mod backup;
+pub(crate) mod call;
+pub(crate) mod feed;
+mod leadership;
+pub(crate) mod mailbox;
+pub(crate) mod port;
+pub(crate) mod request;
+mod session;
+mod status;
+mod watch;
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use raft_core::{NodeId, rsm::Machine};
+use serde::{Serialize, de::DeserializeOwned};
+
+pub use self::{
+    admin::Admin,
+    backup::Backup,
+    call::{Call, Read},
+    leadership::{Applied, AppliedCommands, Leadership},
+    session::Session,
+    status::{FailedEntry, Health, NodeStatus, ServerStatus},
+    watch::Watch,
+};
+use self::{
+    call::{Effect, Pending},
+    mailbox::Mailbox,
+    port::Port,
+    request::Request,
+};
+
+/// A value that can be sent between threads and over the network.
+pub trait Message: Serialize + DeserializeOwned + Send + 'static {}
+
+impl<T: Serialize + DeserializeOwned + Send + 'static> Message for T {}
+
+/// A state machine whose commands, queries and results can be sent over the network.
+///
+/// Every [`Machine`] implements this trait if these four types implement serde's traits, and if its
+/// commands and queries implement `Clone`, which is needed to retry them.
+pub trait Replicated:
+    Machine<Command: Message + Clone, Query: Message + Clone, Reply: Message, Answer: Message> + 'static
+{
+}
+
+impl<M> Replicated for M where
+    M: Machine<Command: Message + Clone, Query: Message + Clone, Reply: Message, Answer: Message>
+        + 'static
+{
+}
+
+struct Inner<M: Machine> {
+    mailbox: Arc<Mailbox<Request<M>>>,
+    port: Port,
+    /// The id of the server in this process, if there is one.
+    node: Option<NodeId>,
+}
+
+/// A connection to the cluster that replicates the state machine `M`, from inside one of its
+/// servers or from another process.
+///
+/// Clone a handle to share it between tasks or threads. Each call finds the leader and retries
+/// until its timeout. Calls that are pending at the same time may take effect in any order.
+///
+/// When the last clone is dropped, the server or client shuts down in the background. Call
+/// [`Handle::shutdown`] to wait for that.
+pub struct Handle<M: Machine>(Arc<Inner<M>>);
+
+impl<M: Replicated> Handle<M> {
+    pub(crate) fn new(mailbox: Arc<Mailbox<Request<M>>>, port: Port, node: Option<NodeId>) -> Self {
+        Self(Arc::new(Inner { mailbox, port, node }))
+    }
+
+    /// Applies `command` exactly once, and returns its reply.
+    ///
+    /// If the call fails, the command was not applied and never will be, unless the error is
+    /// [`Unknown`](crate::Error::Unknown) or [`ReplyLost`](crate::Error::ReplyLost).
+    ///
+    /// The command runs in a session that the handle closes when it is unused. To own a lock or
+    /// other ephemeral data, use [`Handle::session`].
+    pub fn write(&self, command: M::Command) -> Call<M::Reply> {
+        self.write_in(None, command)
+    }
+
+    fn write_in(&self, session: Option<u64>, command: M::Command) -> Call<M::Reply> {
+        let inner = Arc::clone(&self.0);
+        Call::new(move |options| {
+            Pending::submit(inner, Effect::Possible, |inner, reply| {
+                let timeout = options.timeout;
+                inner.mailbox.push(Request::Write { session, command, timeout, reply })
+            })
+        })
+    }
+
+    /// Evaluates `query`. The result reflects every write that completed before the call, unless
+    /// you choose a weaker [`level`](Call::level).
+    pub fn read(&self, query: M::Query) -> Call<M::Answer, Read> {
+        let inner = Arc::clone(&self.0);
+        Call::new(move |options| {
+            Pending::submit(inner, Effect::None, |inner, reply| {
+                let (level, timeout) = (options.level, options.timeout);
+                inner.mailbox.push(Request::Read { query, level, timeout, reply })
+            })
+        })
+    }
+
+    /// Returns the interface for changing the membership, taking backups and other administration.
+    #[must_use]
+    pub fn admin(&self) -> Admin {
+        Admin::new(self.0.port.clone(), M::VERSION)
+    }
+
+    /// Returns the id of the server in this process, or `None` for a handle from `connect`.
+    #[must_use]
+    pub fn node(&self) -> Option<NodeId> {
+        self.0.node
+    }
+
+    /// Waits until a server has been reached. Unlike other calls, this one fails as soon as each
+    /// address has failed once, so that a command-line tool can report a wrong address quickly.
+    pub fn connected(&self) -> Call<()> {
+        let port = self.0.port.clone();
+        Call::steps(|timeout| async move { port.servers(timeout, true).await.map(drop) })
+    }
+
+    /// Waits for `duration`. This works on any executor, and uses virtual time in a simulation.
+    pub fn sleep(&self, duration: Duration) -> Call<()> {
+        let port = self.0.port.clone();
+        self.0.port.wait_for(async move { port.sleep(duration).await.map(drop) })
+    }
+
+    /// Shuts down the server or client, for all clones of this handle.
+    ///
+    /// Pending calls get a short time to complete, and sessions are closed. A leader then transfers
+    /// leadership. When the call completes, the data directory can be opened again.
+    pub fn shutdown(&self) -> Call<()> {
+        let port = self.0.port.clone();
+        self.0.port.wait_for(async move {
+            port.shut_down();
+            port.stopped().await
+        })
+    }
+
+    /// Waits until the server or client has stopped. Fails with the cause if it stopped because of
+    /// an error, such as a failed disk.
+    pub fn stopped(&self) -> Call<()> {
+        self.0.port.wait_for(self.0.port.clone().stopped())
+    }
+}
+
+impl<M: Machine> Clone for Handle<M> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<M: Machine> fmt::Debug for Handle<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handle").field("node", &self.0.node).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,152 @@
+//! A handle's connection to its engine, for the requests that all state machines have in common.
+
+use std::{
+    future::poll_fn,
+    pin::{Pin, pin},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    task::Poll,
+    time::Duration,
+};
+
+use raft_core::{
+    Instant, NodeId,
+    client::{self, Answer, protocol::Book},
+};
+
+use super::{
+    call::{Call, Effect, Pending, Reply, Timeout},
+    feed::End,
+    mailbox::Mailbox,
+    request::{EngineRequest, Operation, OperationReply},
+};
+use crate::{Error, Result};
+
+struct Inner {
+    mailbox: Arc<Mailbox<EngineRequest>>,
+    stopped: End,
+    last_key: AtomicU64,
+    /// Whether the engine stops when this value is dropped.
+    is_owner: bool,
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        if self.is_owner {
+            self.mailbox.push_release(EngineRequest::Shutdown);
+        }
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Port(Arc<Inner>);
+
+impl Port {
+    /// Creates the port of an application, which stops the engine when its last clone is dropped.
+    pub(crate) fn owning(mailbox: Arc<Mailbox<EngineRequest>>, stopped: End) -> Self {
+        Self(Arc::new(Inner { mailbox, stopped, last_key: AtomicU64::new(0), is_owner: true }))
+    }
+
+    /// Returns a port for the engine's own use, which does not keep it running.
+    pub(crate) fn detached(&self) -> Self {
+        let (mailbox, stopped) = (Arc::clone(&self.0.mailbox), self.0.stopped.clone());
+        Self(Arc::new(Inner { mailbox, stopped, last_key: AtomicU64::new(0), is_owner: false }))
+    }
+
+    /// Returns a number that identifies a new session or watch.
+    pub(super) fn new_key(&self) -> u64 {
+        self.0.last_key.fetch_add(1, Ordering::Relaxed)
+    }
+
+    pub(super) fn submit<T>(
+        &self,
+        effect: Effect,
+        request: impl FnOnce(Reply<T>) -> EngineRequest,
+    ) -> Pending<T> {
+        Pending::submit(Arc::clone(&self.0), effect, |it, reply| it.mailbox.push(request(reply)))
+    }
+
+    /// Converts `timeout` to an instant, which all steps of an operation can then share.
+    pub(super) fn deadline(&self, timeout: Timeout) -> Pending<Instant> {
+        self.submit(Effect::None, |reply| EngineRequest::Deadline(timeout, reply))
+    }
+
+    /// Waits for `duration`, and returns the time at which it has passed.
+    pub(crate) fn sleep(&self, duration: Duration) -> Pending<Instant> {
+        self.submit(Effect::None, |reply| EngineRequest::Sleep(Timeout::After(duration), reply))
+    }
+
+    pub(super) fn servers(&self, timeout: Timeout, fails_early: bool) -> Pending<Book> {
+        self.submit(Effect::None, |reply| EngineRequest::Servers(timeout, fails_early, reply))
+    }
+
+    pub(crate) fn ask(
+        &self,
+        timeout: Timeout,
+        request: client::Request<(), ()>,
+    ) -> Pending<Answer<(), ()>> {
+        let effect =
+            if request == client::Request::Members { Effect::None } else { Effect::Possible };
+        self.submit(effect, |reply| EngineRequest::Ask(timeout, request, reply))
+    }
+
+    pub(super) fn operate(
+        &self,
+        timeout: Timeout,
+        node: NodeId,
+        operation: Operation,
+    ) -> Pending<OperationReply> {
+        self.submit(operation.effect(), |reply| {
+            EngineRequest::Operate(timeout, node, operation, reply)
+        })
+    }
+
+    pub(super) fn shut_down(&self) {
+        self.0.mailbox.push_release(EngineRequest::Shutdown);
+    }
+
+    /// Waits until the engine has stopped, and returns the error that stopped it, if any.
+    pub(super) async fn stopped(self) -> Result<()> {
+        match self.0.stopped.clone().reason().await {
+            Error::Stopped => Ok(()),
+            error => Err(error),
+        }
+    }
+
+    /// Creates a call that waits for `event`, without a timeout unless the caller sets one.
+    pub(super) fn wait_for<T>(
+        &self,
+        event: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Call<T> {
+        let port = self.clone();
+        Call::steps(|timeout| async move {
+            let mut timer = match timeout {
+                Timeout::After(duration) => Some(port.sleep(duration)),
+                _ => None,
+            };
+            let mut event = pin!(event);
+            poll_fn(|context| {
+                let result = event.as_mut().poll(context);
+                match timer
+                    .as_mut()
+                    .filter(|_| result.is_pending())
+                    .map(|it| Pin::new(it).poll(context))
+                {
+                    Some(Poll::Ready(Ok(_))) => {
+                        Poll::Ready(Err(Error::TimedOut("the awaited event did not occur".into())))
+                    }
+                    // An engine that stops also ends everything that a caller can wait for.
+                    Some(Poll::Ready(Err(Error::Stopped))) => {
+                        timer = None;
+                        Poll::Pending
+                    }
+                    Some(Poll::Ready(Err(error))) => Poll::Ready(Err(error)),
+                    _ => result,
+                }
+            })
+            .await
+        })
+    }
+}

@@ -1,0 +1,111 @@
+//! The requests that handles pass to their engine.
+
+use std::time::Duration;
+
+use raft_core::{
+    Instant, NodeId, ReadLevel, Term,
+    client::{
+        self, Answer,
+        protocol::{Book, Operate, Operated},
+    },
+    rsm::{Machine, SessionId},
+};
+
+use super::{
+    call::{Effect, Reply, Timeout},
+    feed::{End, EndSender, FeedSender},
+    leadership::Applied,
+};
+use crate::{
+    Result,
+    engine::{Command, CommandReply},
+};
+
+/// A request that involves the types of the state machine. A `key` is chosen by the handle, and is
+/// unique in its engine.
+pub(crate) enum Request<M: Machine> {
+    /// Applies a command in the explicit session with this key, or in an implicit session.
+    Write {
+        session: Option<u64>,
+        command: M::Command,
+        timeout: Timeout,
+        reply: Reply<M::Reply>,
+    },
+    Read {
+        query: M::Query,
+        level: ReadLevel,
+        timeout: Timeout,
+        reply: Reply<M::Answer>,
+    },
+    OpenSession {
+        key: u64,
+        open: OpenSession,
+        timeout: Timeout,
+    },
+    CloseSession {
+        key: u64,
+    },
+    Watch {
+        key: u64,
+        query: M::Query,
+        answers: FeedSender<Result<M::Answer>>,
+    },
+    /// Asks for the next answer of a watch.
+    Next {
+        key: u64,
+    },
+    Unwatch {
+        key: u64,
+    },
+    /// Reports the commands that are applied while this node leads.
+    Subscribe(FeedSender<Applied<M::Command, M::Reply>>),
+}
+
+pub(crate) struct OpenSession {
+    pub(crate) ttl: Duration,
+    pub(crate) opened: Reply<SessionId>,
+    pub(crate) ended: EndSender,
+}
+
+/// A request that is the same for every state machine.
+pub(crate) enum EngineRequest {
+    /// Returns the instant at which a call with this timeout would fail.
+    Deadline(Timeout, Reply<Instant>),
+    /// Returns the current time once the timeout has passed.
+    Sleep(Timeout, Reply<Instant>),
+    /// Returns the addresses of the servers, once one of them has been reached. If the flag is set,
+    /// fails as soon as each known address has failed once.
+    Servers(Timeout, bool, Reply<Book>),
+    /// Sends a request to the leader, with retries.
+    Ask(Timeout, client::Request<(), ()>, Reply<Answer<(), ()>>),
+    /// Sends a request to one server, once.
+    Operate(Timeout, NodeId, Operation, Reply<OperationReply>),
+    /// Returns the term and the end of this node's leadership, once it leads.
+    Lead(Reply<(Term, End)>),
+    Shutdown,
+}
+
+/// An administrative request to one server.
+pub(crate) enum Operation {
+    /// A request that servers of all releases understand.
+    Core(Operate),
+    Command(Command),
+}
+
+pub(crate) enum OperationReply {
+    Core(Operated),
+    Command(CommandReply),
+    /// The server runs a release that knows no [`Command`].
+    Unsupported,
+}
+
+impl Operation {
+    pub(crate) const fn effect(&self) -> Effect {
+        match self {
+            Self::Core(Operate::Transfer(_)) | Self::Command(Command::Skip { .. }) => {
+                Effect::Possible
+            }
+            _ => Effect::None,
+        }
+    }
+}

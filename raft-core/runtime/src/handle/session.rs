@@ -1,0 +1,100 @@
+//! Explicit sessions, which own ephemeral data such as locks.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use raft_core::{
+    client::SessionEnd,
+    rsm::{Machine, SessionId},
+};
+
+use super::{
+    Call, Handle, Replicated,
+    call::{Effect, Pending},
+    feed::{End, feed},
+    request::{OpenSession, Request},
+};
+use crate::Error;
+
+/// A session, which can own locks and other ephemeral data in the state machine.
+///
+/// The session survives changes of leader, and is kept alive in the background. It ends when it is
+/// closed or dropped, or when the cluster has been unreachable for its time to live. The cluster
+/// then calls [`Machine::session_ended`]. A session that has ended is never replaced.
+pub struct Session<M: Machine> {
+    handle: Handle<M>,
+    key: u64,
+    id: SessionId,
+    end: End,
+}
+
+impl<M: Replicated> Handle<M> {
+    /// Opens a session with the time to live `ttl`, which the cluster clamps to its limits (by
+    /// default, one second to one hour).
+    pub fn session(&self, ttl: Duration) -> Call<Session<M>> {
+        let handle = self.clone();
+        Call::steps(move |timeout| async move {
+            let ((ended, end), key) = (feed(), handle.0.port.new_key());
+            let opened = Pending::submit(Arc::clone(&handle.0), Effect::None, |inner, opened| {
+                let open = OpenSession { ttl, opened, ended };
+                inner.mailbox.push(Request::OpenSession { key, open, timeout })
+            });
+            // The value exists before the wait, so that a cancelled call closes the session.
+            let mut session = Session { handle, key, id: SessionId(0), end };
+            session.id = opened.await?;
+            Ok(session)
+        })
+    }
+}
+
+impl<M: Replicated> Session<M> {
+    /// Returns the id that the state machine sees in `Applying::session`.
+    #[must_use]
+    pub const fn id(&self) -> SessionId {
+        self.id
+    }
+
+    /// Applies `command` exactly once in this session, like [`Handle::write`].
+    pub fn write(&self, command: M::Command) -> Call<M::Reply> {
+        self.handle.write_in(Some(self.key), command)
+    }
+
+    /// Waits until the session has ended, and returns the reason.
+    ///
+    /// If the cluster is unreachable, the call completes shortly before the cluster could expire
+    /// the session. Stop any work that relies on the session as soon as the call completes, even if
+    /// it completes with an error.
+    pub fn ended(&self) -> Call<SessionEnd> {
+        let end = self.end.clone();
+        self.handle.0.port.wait_for(async move {
+            match end.reason().await {
+                Error::SessionEnded(why) => Ok(why),
+                error => Err(error),
+            }
+        })
+    }
+
+    /// Closes the session, and waits until the cluster has released everything that it owned.
+    /// Fails if the session has expired instead.
+    pub fn close(self) -> Call<()> {
+        let (port, ended) = (self.handle.0.port.clone(), self.ended());
+        port.wait_for(async move {
+            drop(self);
+            match ended.await? {
+                SessionEnd::Closed => Ok(()),
+                why => Err(Error::SessionEnded(why)),
+            }
+        })
+    }
+}
+
+impl<M: Machine> Drop for Session<M> {
+    fn drop(&mut self) {
+        self.handle.0.mailbox.push_release(Request::CloseSession { key: self.key });
+    }
+}
+
+impl<M: Machine> fmt::Debug for Session<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Session").field("id", &self.id).finish_non_exhaustive()
+    }
+}
