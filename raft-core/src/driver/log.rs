@@ -531,6 +531,53 @@ mod tests {
     use crate::types::{ClusterId, GroupId, Incarnation, NodeId, Term};
 
     #[test]
+    fn eviction_changes_neither_positions_nor_the_boot_state() {
+        use crate::{base::rng::mix, log::EntryKind};
+
+        let kinds = [1, 1, 1, 0, 2, 3, 5, 0x81].map(EntryKind);
+        for seed in 0..50 {
+            let hard = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(1));
+            let mut whole = MemoryLog::new(hard, Configuration::default());
+            let (mut evicting, mut term) = (whole.clone(), 1);
+            for round in 0..60 {
+                let random = |salt, below| mix(mix(seed, round), salt) % below;
+                let (covered, last) = (whole.snapshot_position().index, whole.last().index);
+                let kept = LogIndex(last.0.saturating_sub(random(1, 8))).max(covered);
+                // A truncated stub may still be counted, which is safe but differs.
+                let has_stubs = whole.summary(BootId(1), 0).stubs > kept;
+                let cut = (random(2, 4) == 0 && !has_stubs).then(|| kept.next());
+                term += u64::from(cut.is_some() || random(3, 5) == 0);
+                let entry = |at| Entry {
+                    kind: kinds[random(10 + at, 8) as usize],
+                    stamp: round,
+                    ..Entry::default()
+                };
+                let some = (0..=random(4, 3)).map(entry).collect();
+                let entries =
+                    Run::seal(Term(term), cut.unwrap_or(last.next()), some).unwrap().into();
+                let write = JournalWrite { cut, entries, ..JournalWrite::default() };
+                for log in [&mut whole, &mut evicting] {
+                    log.apply(&write).unwrap();
+                    if random(5, 6) == 0 {
+                        let (position, settings) =
+                            (log.position_at(kept).unwrap(), Options::default().settings());
+                        let voters = Configuration::default();
+                        log.snapshot_taken(SnapshotMeta::empty(position, voters, settings, 0))
+                            .unwrap();
+                        log.compact_to(LogIndex(kept.0.saturating_sub(random(6, 4)))).unwrap();
+                    }
+                }
+                evicting.evict(LogIndex(last.0.saturating_sub(random(7, 3))), 0);
+                assert_eq!(evicting.summary(BootId(1), 0), whole.summary(BootId(1), 0), "{seed}");
+                for index in (0..=whole.last().index.0 + 1).map(LogIndex) {
+                    assert_eq!(evicting.position_at(index), whole.position_at(index), "{seed}");
+                }
+            }
+            assert!(evicting.runs().count() <= 4);
+        }
+    }
+
+    #[test]
     fn the_running_sum_is_that_of_all_runs() {
         let hard = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(1));
         let mut log = MemoryLog::new(hard, Configuration::default());

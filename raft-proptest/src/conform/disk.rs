@@ -1,7 +1,10 @@
 //! An in-memory directory that simulates power failures.
 
+#[cfg(feature = "runtime")]
+mod fs;
+
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io::{Error, ErrorKind, Result},
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -47,12 +50,48 @@ struct Directory {
     left: Option<u32>,
     out: bool,
     dir: Option<TempDir>,
+    /// The number of file syncs that will still succeed, if a failure is scheduled.
+    syncs_left: Option<u32>,
+    has_failed: bool,
 }
 
 #[derive(Clone, Debug, Default)]
 struct File {
     now: Vec<u8>,
     synced: Vec<u8>,
+    /// The sectors that a failed sync has dropped, and that have not been written since.
+    dropped: BTreeSet<usize>,
+}
+
+impl File {
+    fn resize(&mut self, len: usize) {
+        let zeros = vec![0; len.saturating_sub(self.now.len())];
+        self.now.extend_from_slice(&zeros);
+        self.now.truncate(len);
+        self.dropped.retain(|sector| sector * SECTOR < len);
+    }
+
+    fn write_at(&mut self, offset: usize, bytes: &[u8]) {
+        let end = offset + bytes.len();
+        self.resize(self.now.len().max(end));
+        self.now[offset..end].copy_from_slice(bytes);
+        self.dropped.retain(|sector| !(offset / SECTOR..end.div_ceil(SECTOR)).contains(sector));
+    }
+
+    /// Returns the contents that are durable after a sync.
+    fn written(&self) -> Vec<u8> {
+        let mut written = self.now.clone();
+        for at in self.dropped.iter().flat_map(|sector| sector * SECTOR..(sector + 1) * SECTOR) {
+            if let Some(byte) = written.get_mut(at) {
+                *byte = self.synced.get(at).copied().unwrap_or_default();
+            }
+        }
+        written
+    }
+
+    fn sync(&mut self) {
+        self.synced = self.written();
+    }
 }
 
 impl Directory {
@@ -155,11 +194,7 @@ impl Disk {
     /// # Errors
     /// Fails during a simulated power failure.
     pub fn write_at(&self, name: &str, offset: usize, bytes: &[u8]) -> Result<()> {
-        let mut directory = self.begin()?;
-        let now = &mut directory.file(name).now;
-        let end = offset + bytes.len();
-        now.resize(now.len().max(end), 0);
-        now[offset..end].copy_from_slice(bytes);
+        self.begin()?.file(name).write_at(offset, bytes);
         Ok(())
     }
 
@@ -171,8 +206,7 @@ impl Disk {
     pub fn sync(&self, name: &str) -> Result<()> {
         let mut directory = self.begin()?;
         let at = directory.find(name)?;
-        let file = &mut directory.files[at];
-        file.synced.clone_from(&file.now);
+        directory.files[at].sync();
         Ok(())
     }
 
@@ -218,6 +252,7 @@ impl Disk {
     pub fn crash(&self, luck: u64) {
         let mut directory = self.lock();
         (directory.left, directory.out) = (None, false);
+        (directory.syncs_left, directory.has_failed) = (None, false);
         if luck == 1 {
             return;
         }
@@ -231,16 +266,16 @@ impl Disk {
             let new =
                 |sector: usize| luck > 0 && mix(luck ^ mix(number << 32 | sector as u64)) & 1 == 1;
             let sectors = file.now.len().max(file.synced.len()).div_ceil(SECTOR);
-            let mut left = Vec::new();
+            let (written, mut left) = (file.written(), Vec::new());
             for sector in 0..sectors {
-                let from = if new(sector) { &file.now } else { &file.synced };
+                let from = if new(sector) { &written } else { &file.synced };
                 let (start, end) = (sector * SECTOR, from.len().min((sector + 1) * SECTOR));
                 if start < end {
                     left.resize(start, 0);
                     left.extend_from_slice(&from[start..end]);
                 }
             }
-            *file = File { now: left.clone(), synced: left };
+            *file = File { now: left.clone(), synced: left, dropped: BTreeSet::new() };
         }
     }
 

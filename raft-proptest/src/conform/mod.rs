@@ -10,6 +10,7 @@
 //! |---|---|---|
 //! | the storage underneath a [`Journal`](raft_core::driver::Journal) | [`JournalFile`] | [`Kit::journal`] |
 //! | your own log store or a database | [`store::Store`] | [`Kit::store`] |
+//! | a store of `raft-runtime` (feature `runtime`) | `raft_runtime::store::{Store, OpenStore}` | `Kit::runtime_store` |
 //! | a state machine | [`machine::Machine`], or wrap an `rsm` state machine in [`machine::Typed`] | [`Kit::machine`] |
 //! | a transport | [`transport::Transport`] | [`Kit::transport`] |
 //! | a driver loop | [`driver::Driver`] | [`Kit::driver`] |
@@ -22,6 +23,8 @@ mod disk;
 pub mod driver;
 pub mod journal;
 pub mod machine;
+#[cfg(feature = "runtime")]
+pub mod runtime_store;
 pub mod store;
 pub mod transport;
 

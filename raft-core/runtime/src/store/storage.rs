@@ -302,14 +302,15 @@ fn open_store(
             format.store
         )));
     }
-    if let Some(journal) = old.flatten() {
+    let Some(journal) = old else { return Format::commit(dir).map(|()| store) };
+    if let Some(journal) = journal {
         migrate::copy(journal, &mut *store)?;
     }
+    store.close()?;
+    drop(store);
     Format::commit(dir)?;
-    if format.is_migrated {
-        migrate::remove_old_files(dir)?;
-    }
-    Ok(store)
+    // Opening the migrated directory removes the old journal.
+    open_store(dir, wanted, options)
 }
 
 /// Checks that a directory without a valid `FORMAT` has never held acknowledged data.

@@ -13,8 +13,8 @@ use raft_core::{
     wire::{decode_entries, encode_entries},
 };
 use redb::{
-    Database, Error, ReadableDatabase, ReadableTable, Table, TableDefinition, TableError,
-    WriteTransaction,
+    Database, Error, ReadableDatabase, ReadableTable, StorageBackend, Table, TableDefinition,
+    TableError, WriteTransaction,
 };
 
 use super::{
@@ -33,6 +33,7 @@ const STATES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("states");
 const ENTRIES: TableDefinition<'_, (u64, u64), &[u8]> = TableDefinition::new("entries");
 /// The journal of format 1.
 const OLD_RECORDS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("records");
+const PAGE_BYTES: u64 = 4 << 10;
 /// The page cache is small because the journal caches the newest entries.
 const CACHE_BYTES: usize = 8 << 20;
 /// The number of bytes that one step of the scrub verifies.
@@ -140,7 +141,12 @@ fn guard<T>(path: &str, call: impl FnOnce() -> Result<T, Error>) -> Result<T, St
 impl Guarded {
     fn open(file: File) -> Result<Self, StoreError> {
         let path = file.path.clone();
-        let backend = Backend::new(file.into_inner());
+        let (size, backend) = (file.size()?, Backend::new(file.into_inner()));
+        if size % PAGE_BYTES != 0 {
+            // A crash while the file grows can leave part of a page, which redb would reject. If
+            // data is missing instead, the checksums show that.
+            guard(&path, || Ok(backend.set_len(size.next_multiple_of(PAGE_BYTES))?))?;
+        }
         let mut builder = Database::builder();
         builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
         let database = guard(&path, || Ok(builder.create_with_backend(backend.clone())?))?;

@@ -1,0 +1,163 @@
+//! The file store's use of disk space and disk operations.
+
+use std::{
+    io::{self, ErrorKind},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use raft_core::{GroupId, LogIndex, StageId, driver::SnapshotFile};
+use raft_proptest::conform::Disk;
+use raft_runtime::store::{Files, Fs, FsFile, FsLock, OpenStore, Opening, Store};
+
+use crate::{GROUP, SEGMENT_BYTES, append, contents, entries, open, start};
+
+/// A disk that counts syncs, and on which no file can grow while it is full.
+#[derive(Clone, Debug, Default)]
+struct Metered<T = Disk>(T, Arc<Meter>);
+
+#[derive(Debug, Default)]
+struct Meter {
+    is_full: AtomicBool,
+    syncs: AtomicU64,
+}
+
+impl Fs for Metered {
+    fn path(&self) -> String {
+        self.0.path()
+    }
+    fn open(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
+        Ok(Box::new(Metered(self.0.open(name)?, self.1.clone())))
+    }
+    fn create(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
+        Ok(Box::new(Metered(Fs::create(&self.0, name)?, self.1.clone())))
+    }
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.0.rename(from, to)
+    }
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.0.remove(name)
+    }
+    fn list(&self) -> io::Result<Vec<String>> {
+        self.0.list()
+    }
+    fn sync_dir(&self) -> io::Result<()> {
+        self.0.sync_dir()
+    }
+    fn free_bytes(&self) -> io::Result<u64> {
+        Err(ErrorKind::Unsupported.into())
+    }
+    fn lock(&self) -> io::Result<FsLock> {
+        self.0.lock()
+    }
+    fn exists(&self) -> io::Result<bool> {
+        self.0.exists()
+    }
+    fn random(&self) -> u64 {
+        self.0.random()
+    }
+}
+
+impl FsFile for Metered<Box<dyn FsFile>> {
+    fn size(&self) -> io::Result<u64> {
+        self.0.size()
+    }
+    fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.0.read_at(offset, out)
+    }
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        if self.1.is_full.load(Relaxed) && offset + bytes.len() as u64 > self.size()? {
+            return Err(ErrorKind::StorageFull.into());
+        }
+        self.0.write_at(offset, bytes)
+    }
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.0.set_len(len)
+    }
+    fn sync(&self) -> io::Result<()> {
+        self.1.syncs.fetch_add(1, Relaxed);
+        self.0.sync()
+    }
+}
+
+fn store(fs: &Metered, is_new: bool, segment_bytes: u64) -> Box<dyn Store> {
+    let mut opening = Opening::new(Arc::new(fs.clone()), 1, is_new);
+    opening.segment_bytes = segment_bytes;
+    Files.open(&opening).unwrap()
+}
+
+#[test]
+fn a_save_of_many_groups_takes_one_sync() {
+    let fs = Metered::default();
+    let mut store = store(&fs, true, 16 << 20);
+    store.save(&[]).unwrap();
+    let before = fs.1.syncs.load(Relaxed);
+    for index in 1..=20 {
+        let updates: Vec<_> = (0..10).map(|id| append(GroupId(id), index, 1, 100)).collect();
+        store.save(&updates).unwrap();
+    }
+    assert_eq!(fs.1.syncs.load(Relaxed) - before, 20);
+}
+
+#[test]
+fn idle_groups_do_not_keep_old_segments() {
+    let fs = Metered::default();
+    let mut log = store(&fs, true, SEGMENT_BYTES);
+    // The first group holds little, and the second one more than a segment.
+    let idle = [(GroupId(1), 2), (GroupId(2), 60)];
+    for (group, count) in idle {
+        (1..=count).for_each(|index| log.save(&[append(group, index, 1, 100)]).unwrap());
+    }
+    for index in 1..500 {
+        let mut update = append(GROUP, index, 1, 500);
+        update.compact_to = Some(LogIndex(index.saturating_sub(3)));
+        log.save(&[update]).unwrap();
+        let files = fs.0.names().unwrap().len();
+        assert!(files <= 10, "{files} files after {index} saves");
+    }
+    let mut log = store(&fs, false, SEGMENT_BYTES);
+    for (group, count) in idle {
+        let found = log.read(group, LogIndex(1), LogIndex(u64::MAX), u64::MAX).unwrap();
+        assert_eq!(found, entries(1, count, 100));
+        assert_eq!(log.state(group).unwrap().unwrap(), format!("state {count}"));
+    }
+}
+
+#[test]
+fn a_full_disk_fails_a_save_without_losing_earlier_ones() {
+    for before in 1..30 {
+        let fs = Metered::default();
+        let mut log = store(&fs, true, SEGMENT_BYTES);
+        let mut index = 0;
+        let error = loop {
+            index += 1;
+            fs.1.is_full.store(index > before, Relaxed);
+            if let Err(error) = log.save(&[append(GROUP, index, 1, 200)]) {
+                break error;
+            }
+        };
+        assert!(error.is_full() && index > before + 2, "save {index}: {error}");
+        fs.0.crash(before);
+        let mut log = store(&fs, false, SEGMENT_BYTES);
+        let found = log.read(GROUP, LogIndex(1), LogIndex(u64::MAX), u64::MAX).unwrap();
+        assert_eq!(found, entries(1, index - 1, 200));
+    }
+}
+
+#[test]
+fn a_start_needs_no_free_space_and_a_failed_snapshot_leaves_nothing() {
+    let fs = Metered::default();
+    start(&mut open(&fs, None, true).unwrap(), 1).unwrap();
+    let names = fs.0.names().unwrap();
+    fs.1.is_full.store(true, Relaxed);
+    for _ in 0..3 {
+        let mut storage = open(&fs, None, false).unwrap();
+        start(&mut storage, 1).unwrap();
+        let saved =
+            storage.files(GROUP).save(SnapshotFile(StageId(9)), ["data".into()].into_iter());
+        assert!(saved.unwrap_err().is_full());
+    }
+    assert!(contents(&fs.0).into_keys().eq(names));
+}
