@@ -373,11 +373,22 @@ impl Partial {
     ///
     /// Pass the stage to [`Journal::keep`] before calling [`Journal::found`].
     pub fn resume(note: &[u8], read: impl FnOnce(SnapshotFile) -> Option<Vec<u8>>) -> Option<Self> {
+        Self::resume_from_digest(note, |file| {
+            let mut digest = SnapshotDigest::new();
+            digest.update(&read(file)?);
+            Some(digest)
+        })
+    }
+
+    /// Does the same as [`Partial::resume`], but needs only the digest of the file's contents.
+    pub(crate) fn resume_from_digest(
+        note: &[u8],
+        digest_of: impl FnOnce(SnapshotFile) -> Option<SnapshotDigest>,
+    ) -> Option<Self> {
         let (stage, meta) = note.split_first_chunk()?;
         let stage = StageId(u64::from_le_bytes(*stage));
         let meta = SnapshotMeta::decode(meta.to_vec().into()).ok()?;
-        let mut digest = SnapshotDigest::new();
-        digest.update(&read(SnapshotFile(stage))?);
+        let digest = digest_of(SnapshotFile(stage))?;
         (digest.len_bytes() <= meta.size_bytes).then_some(Self { stage, meta, digest })
     }
 }

@@ -11,6 +11,7 @@ mod bootstrap;
 mod downloads;
 mod duplicates;
 mod operate;
+mod pieces;
 mod work;
 
 use alloc::{
@@ -36,6 +37,7 @@ use crate::{
 use bootstrap::PendingBootstrap;
 use downloads::Downloads;
 use duplicates::Duplicates;
+use pieces::FilePieces;
 pub use work::{Fact, Figure, FileTask, Folder, Halted, MachineTask, Todo, Who};
 
 /// The file with the newest [`FileWork::Note`](crate::driver::FileWork::Note).
@@ -164,8 +166,8 @@ impl<M: Format, C: Clone> Server<M, C> {
         // Look for a snapshot that an earlier boot received in part.
         let part = match folder.read(NOTE_FILE)? {
             note if note.is_empty() => None,
-            note => Partial::resume(&note, |file| {
-                folder.read(&file.to_string()).ok().filter(|data| !data.is_empty())
+            note => Partial::resume_from_digest(&note, |file| {
+                FilePieces::new(folder, file).digest().ok().filter(|found| found.len_bytes() > 0)
             }),
         };
         if let Some(part) = &part {
@@ -173,11 +175,14 @@ impl<M: Format, C: Clone> Server<M, C> {
         }
         folder.names()?.iter().for_each(|name| journal.found(name));
         let mut todo = VecDeque::new();
-        let image = loop {
+        let snapshot_file = loop {
             let Some(file) = journal.snapshot().and_then(StoredSnapshot::file) else { break None };
-            let data = folder.read(&file.to_string())?;
-            if journal.snapshot().is_some_and(|newest| newest.is_whole(&data)) {
-                break Some(data.into());
+            // Verify the file before loading it, because a failed load leaves no state machine to
+            // load the previous snapshot into.
+            let found = FilePieces::new(folder, file).digest()?;
+            let expected = journal.snapshot().map(|it| (it.meta.size_bytes, it.meta.digest));
+            if expected == Some((found.len_bytes(), found.finish())) {
+                break Some(file);
             }
             journal.snapshot_is_damaged()?;
             let line = format!("snapshot file {file} is missing or corrupt; starting without it");
@@ -200,7 +205,10 @@ impl<M: Format, C: Clone> Server<M, C> {
         options.append_bytes_max = options.append_bytes_max.min(half);
         let desk = Desk::new(&options);
         let peers = wire::Peers::new(options.level).with_limits(limits);
-        let (replica, machine) = Replica::boot(options, boot, machine, image, Instant(0))?.split();
+        let mut pieces = snapshot_file.map(|file| FilePieces::new(folder, file));
+        let booted = Replica::boot_from_pieces(options, boot, machine, pieces.as_mut(), Instant(0));
+        pieces.map(FilePieces::finish).transpose()?;
+        let (replica, machine) = booted?.split();
         let mut server = Self {
             replica,
             journal,

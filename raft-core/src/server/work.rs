@@ -160,6 +160,18 @@ pub trait Folder {
     /// Returns an error if the file exists but cannot be read.
     fn read(&mut self, name: &str) -> Result<Vec<u8>, Self::Error>;
 
+    /// Returns the next bytes of the file `name` from `offset` on, or an empty vector at its end or
+    /// if it does not exist. Pieces are requested in order.
+    ///
+    /// The default returns the whole file as one piece. Return smaller pieces to load a snapshot
+    /// without holding all its data in memory.
+    ///
+    /// # Errors
+    /// Returns an error if the file exists but cannot be read.
+    fn read_piece(&mut self, name: &str, offset: u64) -> Result<Vec<u8>, Self::Error> {
+        if offset == 0 { self.read(name) } else { Ok(Vec::new()) }
+    }
+
     /// Writes and syncs the journal's first batch.
     ///
     /// # Errors

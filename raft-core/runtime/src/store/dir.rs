@@ -145,6 +145,14 @@ impl File {
         Ok(out)
     }
 
+    /// Reads the next piece from `offset` on, which is empty at the end of the file.
+    pub(super) fn read_piece(&self, offset: u64) -> Result<Vec<u8>, StoreError> {
+        match self.size()?.saturating_sub(offset) {
+            0 => Ok(Vec::new()),
+            left => self.read(offset, left.min(PIECE_BYTES)),
+        }
+    }
+
     pub(super) fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
         self.file.write_at(offset, bytes).map_err(self.failed("write"))
     }

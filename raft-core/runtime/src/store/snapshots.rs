@@ -9,7 +9,7 @@ use bytes::Bytes;
 use raft_core::{
     SnapshotMeta,
     driver::{FileWork, NOTE_FILE, SnapshotFile},
-    rsm::{Format, MachineHalf},
+    rsm::{Format, ImageError, MachineHalf},
 };
 
 use super::{
@@ -114,9 +114,19 @@ impl Snapshots {
     ) -> Result<(), StoreError> {
         let name = file.map(|file| file.to_string());
         // A superseded snapshot may have been removed, and the state machine then ignores the data.
-        let data = name.as_ref().map(|name| self.dir.read(name)).transpose()?.flatten();
-        let installed = machine.install(meta, data.unwrap_or_default().into());
-        installed.map_err(|why| self.dir.corrupt(name.as_deref().unwrap_or("the snapshot"), why))
+        let file = name.as_ref().map(|name| self.dir.find(name)).transpose()?.flatten();
+        let (mut offset, mut failure) = (0, None);
+        let pieces = std::iter::from_fn(|| {
+            let piece = file.as_ref()?.read_piece(offset).map_err(|it| failure = Some(it)).ok()?;
+            offset += piece.len() as u64;
+            (!piece.is_empty()).then(|| piece.into())
+        });
+        let Err(why) = machine.install_from_pieces(meta, pieces) else { return Ok(()) };
+        let path = self.dir.path(name.as_deref().unwrap_or_default());
+        Err(failure.unwrap_or_else(|| match why {
+            ImageError::Damaged => StoreError::corrupt(path, "the snapshot is missing or corrupt"),
+            why => StoreError::other(format!("cannot load the snapshot {path}: {why}")),
+        }))
     }
 
     /// If a restore has left a backup, verifies it, copies its data to `file` and returns its

@@ -380,6 +380,11 @@ impl Folder for Starting<'_> {
         self.storage.dir.read(name).map(Option::unwrap_or_default).map_err(Failure::Store)
     }
 
+    fn read_piece(&mut self, name: &str, offset: u64) -> Result<Vec<u8>, Failure> {
+        let file = self.storage.dir.find(name).map_err(Failure::Store)?;
+        file.map_or(Ok(Vec::new()), |file| file.read_piece(offset).map_err(Failure::Store))
+    }
+
     fn write(&mut self, batch: &Batch) -> Result<(), Failure> {
         let update = update(self.group, batch).map_err(Failure::Store)?;
         self.storage.write(|store| store.save(&[update])).map_err(Failure::Store)
