@@ -31,6 +31,20 @@ fn format_1() -> Contents {
     files
 }
 
+/// Returns the sample of the file store after a restart that wrote three segments, with the files
+/// that a crash can leave.
+fn segments() -> Contents {
+    let mut files = sample("file");
+    let mut journal = Journal::open(&files["journal-1-1"]).unwrap().in_segments(1);
+    for number in 1..=3 {
+        let batch = journal.next_batch().unwrap();
+        files.insert(format!("journal-2-{number}"), batch.pieces().flatten().collect());
+        journal.synced(batch).unwrap();
+    }
+    files.extend(["journal-1-1", "journal-2-4.new"].map(|name| (name.into(), "outdated".into())));
+    files
+}
+
 fn start(disk: &Disk) -> Result<MemoryLog, StoreError> {
     let mut storage = open(disk, None, false)?;
     storage.keep_log_in_memory();
@@ -45,12 +59,12 @@ fn start(disk: &Disk) -> Result<MemoryLog, StoreError> {
 fn the_migrated_log_is_the_old_one() {
     let old = Journal::open(&sample("file")["journal-1-1"]).unwrap();
     assert!(old.snapshot().is_some() && old.log().last().index.0 > 10);
-    for files in [sample("file"), format_1()] {
+    for files in [sample("file"), format_1(), segments()] {
         let disk = disk_with(&files);
         assert_eq!(&start(&disk).unwrap(), old.log());
         let files = contents(&disk);
         assert!(files["FORMAT"].starts_with(b"raft-kv 3 File "), "older releases reject format 3");
-        assert!(!files.contains_key("journal") && !files.contains_key("journal-1-1"));
+        assert!(files.keys().all(|it| !it.starts_with("journal") || it.starts_with("journal-0-")));
     }
     // Both samples were written by the same commands.
     let commands = |log: &MemoryLog| {
@@ -63,7 +77,9 @@ fn the_migrated_log_is_the_old_one() {
 
 #[test]
 fn a_migration_can_crash_at_any_point() {
-    for (files, lucks) in [(sample("file"), 6), (format_1(), 2), (sample("redb"), 3)] {
+    for (files, lucks) in
+        [(sample("file"), 6), (format_1(), 2), (segments(), 3), (sample("redb"), 3)]
+    {
         let expected = start(&disk_with(&files)).unwrap();
         for luck in 0..lucks {
             for after in 0.. {

@@ -88,6 +88,15 @@ pub(super) fn copy(journal: Journal, store: &mut dyn Store) -> Result<(), StoreE
     Ok(())
 }
 
+/// Frees the space of a copy that has failed. The next attempt removes whatever is left.
+pub(super) fn remove_copy(dir: &Dir) {
+    for name in dir.list().unwrap_or_default() {
+        if SegmentName::parse(&name).is_some() && old_segment(&name).is_none() {
+            let _reported_by_the_copy = dir.remove(&name);
+        }
+    }
+}
+
 /// Removes the files that a committed migration has replaced, and unfinished files of that time.
 pub(super) fn remove_old_files(dir: &Dir) -> Result<(), StoreError> {
     let is_old = |name: &str| name == SINGLE_FILE || old_segment(name).is_some();

@@ -304,7 +304,7 @@ fn open_store(
     }
     let Some(journal) = old else { return Format::commit(dir).map(|()| store) };
     if let Some(journal) = journal {
-        migrate::copy(journal, &mut *store)?;
+        migrate::copy(journal, &mut *store).inspect_err(|_| migrate::remove_copy(dir))?;
     }
     store.close()?;
     drop(store);
