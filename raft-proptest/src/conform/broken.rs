@@ -46,10 +46,16 @@ pub enum Promise {
     /// Any component: the code under test does not panic, and does not fail unless a fault was
     /// injected.
     Works,
+    /// Transport of `raft-runtime`: a connection delivers every byte once and in order.
+    OrderedStream,
+    /// Transport of `raft-runtime`: when one end closes a connection, the other end learns of it.
+    EndIsReported,
+    /// Transport of `raft-runtime`: a connection reports the true identity of its other end.
+    ProvenIdentity,
 }
 
 impl Promise {
-    /// All guarantees that the kit checks.
+    /// All guarantees that the kit checks for the parts around `raft-core`.
     pub const ALL: [Self; 18] = [
         Self::SyncedIsKept,
         Self::NewestHardState,
@@ -181,6 +187,21 @@ impl Promise {
                 "works",
                 "a valid call must succeed without an error or a panic",
                 "the node becomes unavailable to its group",
+            ),
+            Self::OrderedStream => (
+                "ordered-stream",
+                "a connection must deliver every flushed byte once and in order",
+                "frames are corrupt or never complete, so nodes and clients keep reconnecting",
+            ),
+            Self::EndIsReported => (
+                "end-is-reported",
+                "when one end closes a connection, a read at the other end must report it",
+                "every restart of a server stalls its peers and clients until they time out",
+            ),
+            Self::ProvenIdentity => (
+                "proven-identity",
+                "a connection must report the identity that its other end has",
+                "a client or another node can vote and replicate in the name of a member",
             ),
         }
     }

@@ -13,6 +13,7 @@
 //! | a store of `raft-runtime` (feature `runtime`) | `raft_runtime::store::{Store, OpenStore}` | `Kit::runtime_store` |
 //! | a state machine | [`machine::Machine`], or wrap an `rsm` state machine in [`machine::Typed`] | [`Kit::machine`] |
 //! | a transport | [`transport::Transport`] | [`Kit::transport`] |
+//! | a transport of `raft-runtime` (feature `runtime`) | its `Transport` | `Kit::streams` |
 //! | a driver loop | [`driver::Driver`] | [`Kit::driver`] |
 //!
 //! Code that writes to the [`Disk`] provided by the kit is exposed to realistic power failures: the
@@ -26,6 +27,8 @@ pub mod machine;
 #[cfg(feature = "runtime")]
 pub mod runtime_store;
 pub mod store;
+#[cfg(feature = "runtime")]
+pub mod streams;
 pub mod transport;
 
 use std::{

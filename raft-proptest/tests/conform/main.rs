@@ -6,6 +6,7 @@ mod example;
 mod journal;
 mod machine;
 mod store;
+mod streams;
 mod transport;
 
 use raft_proptest::conform::{Promise, Verdict};

@@ -1,0 +1,181 @@
+//! The command line of a server.
+
+use std::{ffi::OsString, path::PathBuf, time::Duration};
+
+use clap::{ArgMatches, Args, Command, FromArgMatches, error::ErrorKind};
+use humantime::parse_duration;
+
+use super::Config;
+use crate::{Error, Result, store::Files};
+
+#[derive(Args)]
+struct RaftFlags {
+    /// The id of this node, a number above 0 [default: 1 in a cluster of one]
+    #[arg(long)]
+    id: Option<u64>,
+    /// The data directory [default: raft-nID]
+    #[arg(long, value_name = "DIRECTORY")]
+    data: Option<PathBuf>,
+    /// The initial members, including this node: 1=127.0.0.1:7001,2=127.0.0.1:7002
+    #[arg(long, value_name = "ID=ADDRESS", value_delimiter = ',', value_parser = parse_peer)]
+    peers: Vec<(u64, String)>,
+    /// The address to listen at [default: the advertised address, or 127.0.0.1:7001]
+    #[arg(long, value_name = "ADDRESS")]
+    listen: Option<String>,
+    /// The address at which other processes reach this node [default: from --peers or --listen]
+    #[arg(long, value_name = "ADDRESS")]
+    advertise: Option<String>,
+    /// If the directory is empty, join the cluster at one of these addresses
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
+    join: Vec<String>,
+    /// If the directory is empty, wait until an operator adds this node
+    #[arg(long)]
+    wait_until_added: bool,
+    /// Never create a new cluster; recommended once the cluster exists
+    #[arg(long)]
+    no_bootstrap: bool,
+    /// The name of the cluster [default: raft]
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<String>,
+    /// Use mutual TLS with this identity file
+    #[arg(long, value_name = "FILE", hide = cfg!(not(feature = "tls")))]
+    certs: Option<PathBuf>,
+    /// Allow other hosts to connect without TLS
+    #[arg(long)]
+    insecure: bool,
+    /// The log store of a new directory [default: files]
+    #[arg(long)]
+    store: Option<StoreName>,
+    /// The time without a leader after which an election starts [default: 500ms]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    election_timeout: Option<Duration>,
+    /// The interval between heartbeats [default: a fifth of the election timeout]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    heartbeat: Option<Duration>,
+    /// The time after which a connection without replies is closed [default: 3s]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    link_timeout: Option<Duration>,
+    /// The maximum number of client connections [default: 16384]
+    #[arg(long, value_name = "NUMBER")]
+    clients_max: Option<usize>,
+}
+
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum StoreName {
+    Files,
+    #[cfg(feature = "redb")]
+    Redb,
+    Memory,
+}
+
+fn parse_peer(text: &str) -> Result<(u64, String), String> {
+    let (id, address) = text.split_once('=').ok_or("write ID=ADDRESS, as in 1=127.0.0.1:7001")?;
+    let id = id.trim().parse().map_err(|_| format!("`{id}` is not an id: use a number above 0"))?;
+    Ok((id, address.trim().to_owned()))
+}
+
+impl RaftFlags {
+    /// Overrides the settings of `config` for which a flag was given.
+    fn apply(self, mut config: Config) -> Result<Config> {
+        macro_rules! set {
+            ($($name:ident),*) => {$(
+                if let Some(value) = self.$name {
+                    config = config.$name(value);
+                }
+            )*};
+        }
+        set!(id, data, listen, advertise, cluster);
+        set!(election_timeout, heartbeat, link_timeout, clients_max);
+        if !self.peers.is_empty() {
+            config = config.peers(self.peers);
+        }
+        if !self.join.is_empty() {
+            config = config.join(self.join);
+        }
+        config.waits_until_added |= self.wait_until_added;
+        config.may_bootstrap &= !self.no_bootstrap;
+        config.is_insecure |= self.insecure;
+        config = match self.store {
+            None => config,
+            Some(StoreName::Files) => config.store(Files),
+            #[cfg(feature = "redb")]
+            Some(StoreName::Redb) => config.store(crate::store::Redb),
+            Some(StoreName::Memory) => config.in_memory(),
+        };
+        match self.certs {
+            None => Ok(config),
+            #[cfg(feature = "tls")]
+            Some(file) => Ok(config.transport(crate::transport::Tls::from_file(file)?)),
+            #[cfg(not(feature = "tls"))]
+            Some(_) => Err(Error::Config(
+                "--certs needs TLS: build this program with the feature `tls` of raft-runtime"
+                    .into(),
+            )),
+        }
+    }
+}
+
+impl Config {
+    /// Reads the configuration from the command line of this process. `--help` prints all flags and
+    /// exits.
+    ///
+    /// If the process has no `tracing` subscriber when the server starts, the server calls
+    /// [`log_to_stderr`](crate::log_to_stderr).
+    ///
+    /// # Errors
+    /// Returns an error if a flag is unknown or malformed, or if the identity file is unusable.
+    pub fn from_args() -> Result<Self> {
+        let matches = command().try_get_matches().map_err(|error| match error.kind() {
+            ErrorKind::DisplayHelp => error.exit(),
+            _ => usage_error(&error),
+        })?;
+        Self { logs_to_stderr: true, ..Self::new() }.with_matches(&matches)
+    }
+
+    /// Reads the configuration from a list of arguments without the name of a program, such as
+    /// `["--id", "1", "--data", "n1"]`. It prints nothing and installs no subscriber.
+    ///
+    /// # Errors
+    /// Returns an error in the same cases as [`Config::from_args`], and for `--help`.
+    pub fn from_arg_list(arguments: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self> {
+        let arguments = arguments.into_iter().map(Into::<OsString>::into);
+        let matches = command().no_binary_name(true).try_get_matches_from(arguments);
+        Self::new().with_matches(&matches.map_err(|error| usage_error(&error))?)
+    }
+
+    fn with_matches(self, matches: &ArgMatches) -> Result<Self> {
+        RaftFlags::from_arg_matches(matches).map_err(|error| usage_error(&error))?.apply(self)
+    }
+}
+
+fn command() -> Command {
+    Config::augment_args(Command::new("server").about("Runs one server of a Raft cluster"))
+}
+
+fn usage_error(error: &clap::Error) -> Error {
+    Error::Config(error.to_string().trim_start_matches("error: ").trim_end().to_owned())
+}
+
+impl FromArgMatches for Config {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let mut config = Self::new();
+        config.update_from_arg_matches(matches)?;
+        Ok(config)
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        let updated = std::mem::take(self).with_matches(matches);
+        *self = updated.map_err(|error| clap::Error::raw(ErrorKind::ValueValidation, error))?;
+        Ok(())
+    }
+}
+
+impl Args for Config {
+    fn augment_args(command: Command) -> Command {
+        RaftFlags::augment_args(command)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        RaftFlags::augment_args_for_update(command)
+    }
+}

@@ -1,0 +1,330 @@
+//! The configuration of servers and clients.
+
+mod check;
+mod client;
+mod flags;
+
+use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
+
+pub use client::ClientConfig;
+use raft_core::{NodeId, Options};
+use tokio::runtime;
+
+use crate::{
+    engine::{Observer, ServerSettings, Settings},
+    store::{Fs, Memory, MemoryFs, OpenStore, StorageOptions},
+    transport::{Listener, Tcp, Transport},
+};
+
+/// The configuration of a server, from [the command line](Config::from_args) or from code.
+///
+/// The default is a cluster of one: node 1 listens at `127.0.0.1:7001` and keeps its data in the
+/// directory `raft-n1`. The same configuration bootstraps a node and restarts it.
+/// [`start`](crate::start) checks the settings.
+///
+/// ```
+/// use std::time::Duration;
+/// use raft_runtime::Config;
+///
+/// let config = Config::new()
+///     .id(2)
+///     .data("/var/lib/queue")
+///     .peers([(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002"), (3, "127.0.0.1:7003")])
+///     .election_timeout(Duration::from_secs(1));
+/// ```
+///
+/// `Config` implements [`clap::Args`], so `#[command(flatten)]` adds its flags to the command line
+/// of your own program.
+#[must_use]
+pub struct Config {
+    id: Option<NodeId>,
+    data: Option<PathBuf>,
+    peers: Vec<(NodeId, String)>,
+    listen: Option<String>,
+    advertise: Option<String>,
+    join: Vec<String>,
+    waits_until_added: bool,
+    may_bootstrap: bool,
+    is_insecure: bool,
+    link_timeout: Option<Duration>,
+    heartbeat: Option<Duration>,
+    pub(crate) common: ClientConfig,
+    pub(crate) server: ServerSettings,
+    pub(crate) listener: Option<Box<dyn Listener>>,
+    pub(crate) handshake_timeout: Duration,
+    pub(crate) fs: Option<Arc<dyn Fs>>,
+    pub(crate) store: Option<Box<dyn OpenStore>>,
+    pub(crate) storage: StorageOptions,
+    pub(crate) logs_to_stderr: bool,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            id: None,
+            data: None,
+            peers: Vec::new(),
+            listen: None,
+            advertise: None,
+            join: Vec::new(),
+            waits_until_added: false,
+            may_bootstrap: true,
+            is_insecure: false,
+            link_timeout: None,
+            heartbeat: None,
+            common: ClientConfig {
+                settings: Settings::default(),
+                transport: Arc::new(Tcp),
+                executor: None,
+            },
+            server: ServerSettings::new(NodeId(1), String::new()),
+            listener: None,
+            handshake_timeout: Duration::from_secs(5),
+            fs: None,
+            store: None,
+            storage: StorageOptions::default(),
+            logs_to_stderr: false,
+        }
+    }
+}
+
+/// Identity and addresses.
+impl Config {
+    /// Creates the configuration of a cluster of one.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets the id of this node, which must be above 0. A cluster of one may omit it.
+    pub const fn id(mut self, id: u64) -> Self {
+        self.id = Some(NodeId(id));
+        self
+    }
+
+    /// Sets the name of the cluster. Servers and clients with different names reject each other.
+    /// The default is `raft`.
+    pub fn cluster(mut self, name: impl Into<String>) -> Self {
+        self.common.settings.cluster = name.into();
+        self
+    }
+
+    /// Sets the id and address of each initial member, including this node. The cluster bootstraps
+    /// when all of them are reachable and all their directories are empty.
+    pub fn peers(mut self, peers: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
+        self.peers = peers.into_iter().map(|(id, address)| (NodeId(id), address.into())).collect();
+        self
+    }
+
+    /// Sets the address to listen at. The default is the address at which the others reach this
+    /// node. With port 0, the system chooses a port, which [`Handle::address`](crate::Handle::address)
+    /// returns.
+    pub fn listen(mut self, address: impl Into<String>) -> Self {
+        self.listen = Some(address.into());
+        self
+    }
+
+    /// Accepts connections from `listener` instead of listening at an address. It can be a bound
+    /// [`std::net::TcpListener`], or a [`feed`](crate::transport::feed) from the application's own
+    /// listener.
+    pub fn listener(mut self, listener: impl Into<Box<dyn Listener>>) -> Self {
+        self.listener = Some(listener.into());
+        self
+    }
+
+    /// Sets the address at which other processes reach this node. The default is this node's entry
+    /// in [`peers`](Self::peers), or else the address that it listens at.
+    pub fn advertise(mut self, address: impl Into<String>) -> Self {
+        self.advertise = Some(address.into());
+        self
+    }
+
+    /// Makes a node with an empty directory ask the cluster at these addresses to add it as a
+    /// voter. One address that responds is enough.
+    pub fn join(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.join = addresses.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Makes a node with an empty directory wait until an operator adds it to a cluster.
+    pub const fn wait_until_added(mut self) -> Self {
+        self.waits_until_added = true;
+        self
+    }
+
+    /// Forbids this node to bootstrap a cluster. An empty directory is then an error, unless the
+    /// node joins or waits to be added.
+    ///
+    /// Use this in production once the cluster exists. Otherwise, if all volumes are missing, the
+    /// nodes create a new, empty cluster.
+    pub const fn no_bootstrap(mut self) -> Self {
+        self.may_bootstrap = false;
+        self
+    }
+
+    /// Sets the transport. The default is [`Tcp`].
+    pub fn transport(mut self, transport: impl Transport) -> Self {
+        self.common.transport = Arc::new(transport);
+        self
+    }
+
+    /// Allows listening at an address other than loopback without TLS. Every host that can reach
+    /// the port can then read, change and destroy the cluster's data.
+    pub const fn insecure(mut self) -> Self {
+        self.is_insecure = true;
+        self
+    }
+}
+
+/// Storage.
+impl Config {
+    /// Sets the data directory, which is created if necessary. The default is `raft-n1` for node 1,
+    /// and so on.
+    pub fn data(mut self, directory: impl Into<PathBuf>) -> Self {
+        self.data = Some(directory.into());
+        self
+    }
+
+    /// Sets the log store. By default, an existing directory keeps its store and a new one gets
+    /// [`Files`](crate::store::Files).
+    pub fn store(mut self, store: impl OpenStore + 'static) -> Self {
+        self.store = Some(Box::new(store));
+        self
+    }
+
+    /// Uses `fs` instead of a directory of the real file system.
+    pub fn fs(mut self, fs: Arc<dyn Fs>) -> Self {
+        self.fs = Some(fs);
+        self
+    }
+
+    /// Keeps the log and the snapshots in memory, for tests and benchmarks. Such a node loses its
+    /// data when it stops.
+    pub fn in_memory(self) -> Self {
+        self.store(Memory::new()).fs(Arc::new(MemoryFs::new()))
+    }
+
+    /// Changes the sizes of the log cache, of segments and of the disk reserve.
+    pub fn storage_options(mut self, change: impl FnOnce(&mut StorageOptions)) -> Self {
+        change(&mut self.storage);
+        self
+    }
+}
+
+/// Timeouts and limits.
+impl Config {
+    /// Sets the minimum time without a leader after which a node starts an election. The default is
+    /// 500 ms. The maximum is twice this value.
+    pub fn election_timeout(mut self, timeout: Duration) -> Self {
+        let (options, minimum) = (&mut self.server.options, nanoseconds(timeout));
+        options.election_min_ns = minimum;
+        options.election_max_ns = minimum.saturating_mul(2);
+        options.check_quorum_ns = options.election_max_ns;
+        options.heartbeat_ns = self.heartbeat.map_or(minimum / 5, nanoseconds);
+        self
+    }
+
+    /// Sets the interval between heartbeats. The default is a fifth of the election timeout.
+    pub fn heartbeat(mut self, interval: Duration) -> Self {
+        self.heartbeat = Some(interval);
+        self.server.options.heartbeat_ns = nanoseconds(interval);
+        self
+    }
+
+    /// Sets the time after which a connection that carries no replies is closed and dialed again.
+    /// The default is 3 s or six election timeouts, whichever is longer.
+    pub const fn link_timeout(mut self, timeout: Duration) -> Self {
+        self.link_timeout = Some(timeout);
+        self
+    }
+
+    /// Sets the time that an incoming connection has for the transport's handshake. The default is
+    /// 5 s.
+    pub const fn handshake_timeout(mut self, timeout: Duration) -> Self {
+        self.handshake_timeout = timeout;
+        self
+    }
+
+    /// Sets the default timeout of a call through this server's handle. The default is 10 s.
+    pub const fn call_timeout(mut self, timeout: Duration) -> Self {
+        self.common.settings.call_timeout = timeout;
+        self
+    }
+
+    /// Sets the time to live of the sessions that the handle opens for its writes. The default is
+    /// 10 s.
+    pub const fn session_ttl(mut self, ttl: Duration) -> Self {
+        self.common.settings.session_ttl = ttl;
+        self
+    }
+
+    /// Sets the maximum number of client connections. The default is 16,384. The effective value is
+    /// lower if the limit on file descriptors would not leave room for files and peers.
+    pub const fn clients_max(mut self, clients: usize) -> Self {
+        self.server.clients_max = clients;
+        self
+    }
+
+    /// Sets the maximum size of a frame, which all servers and clients must agree on. A command may
+    /// have half of this size. The default is 1 MiB.
+    pub const fn frame_bytes_max(mut self, bytes: u32) -> Self {
+        self.common.settings.frame_bytes_max = bytes;
+        self
+    }
+
+    /// Changes the options of the Raft node.
+    pub fn options(mut self, change: impl FnOnce(&mut Options)) -> Self {
+        change(&mut self.server.options);
+        self
+    }
+}
+
+/// Threads and monitoring.
+impl Config {
+    /// Runs the server as a task of this tokio runtime, which must have I/O and time enabled.
+    ///
+    /// By default, the server has a thread of its own. Sharing a runtime saves a thread switch per
+    /// call, but a task that blocks the runtime then delays heartbeats and can cause an election.
+    pub fn executor(mut self, executor: runtime::Handle) -> Self {
+        self.common.executor = Some(executor);
+        self
+    }
+
+    /// Runs the state machine on the server's own task instead of a separate thread. This is faster
+    /// if every command, query and snapshot is quick; a slow one delays heartbeats. With
+    /// [`executor`](Self::executor), the runtime's stacks must be large enough for your most deeply
+    /// nested value.
+    pub const fn apply_inline(mut self, inline: bool) -> Self {
+        self.server.apply_inline = inline;
+        self
+    }
+
+    /// Sets the prefix of all metric names. The default is `raft`.
+    pub fn metrics_prefix(mut self, prefix: impl Into<String>) -> Self {
+        self.server.metrics_prefix = prefix.into();
+        self
+    }
+
+    /// Passes every step of the Raft node to `observer`, for example to record it.
+    pub fn observer(mut self, observer: impl Observer + 'static) -> Self {
+        self.server.observer = Some(Box::new(observer));
+        self
+    }
+}
+
+impl fmt::Debug for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Config")
+            .field("id", &self.id)
+            .field("cluster", &self.common.settings.cluster)
+            .field("data", &self.data)
+            .field("peers", &self.peers)
+            .field("listen", &self.listen)
+            .field("advertise", &self.advertise)
+            .field("join", &self.join)
+            .finish_non_exhaustive()
+    }
+}
+
+fn nanoseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}

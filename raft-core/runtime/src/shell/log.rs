@@ -1,0 +1,107 @@
+//! A `tracing` subscriber that writes to standard error without ever blocking its caller.
+
+use std::{
+    io::{self, Write},
+    sync::{
+        OnceLock,
+        atomic::{AtomicU64, Ordering::Relaxed},
+        mpsc::{self, Receiver, SyncSender},
+    },
+    thread,
+    time::Duration,
+};
+
+use tokio::{sync::oneshot, time::timeout};
+use tracing::level_filters::LevelFilter;
+use tracing_subscriber::{filter::Targets, layer::SubscriberExt};
+
+use crate::{Error, Result};
+
+/// The number of lines that may wait for standard error. Further lines are dropped.
+const LINES_MAX: usize = 4_096;
+/// How long a shutdown waits for standard error.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
+
+static QUEUE: OnceLock<SyncSender<Item>> = OnceLock::new();
+static DROPPED: AtomicU64 = AtomicU64::new(0);
+
+enum Item {
+    Line(Vec<u8>),
+    Flush(oneshot::Sender<()>),
+}
+
+/// Installs a `tracing` subscriber that writes timestamped lines to standard error. It does nothing
+/// if the process already has a global subscriber.
+///
+/// Logging never blocks and never fails. If standard error is closed or full, lines are dropped,
+/// and a later line reports their number. A server writes its pending lines before it stops. The
+/// variable `RUST_LOG` selects the lines, for example `RUST_LOG=warn`; the default is `info`.
+///
+/// # Errors
+/// Returns an error if the thread that writes the lines cannot be started.
+pub fn log_to_stderr() -> Result<()> {
+    if QUEUE.get().is_some() {
+        return Ok(());
+    }
+    let (queue, items) = mpsc::sync_channel(LINES_MAX);
+    let thread = thread::Builder::new().name("raft-stderr".into());
+    let spawned = thread.spawn(move || write_lines(&items, io::stderr()));
+    spawned.map_err(|error| Error::io("start the thread that writes to standard error", error))?;
+
+    let filter = std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty());
+    let filter = filter.and_then(|text| text.parse().ok());
+    let filter = filter.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
+    let writer = queue.clone();
+    let lines = tracing_subscriber::fmt::layer()
+        .with_target(false)
+        .with_ansi(false)
+        .log_internal_errors(false)
+        .with_writer(move || LineWriter(writer.clone()));
+    // If another subscriber exists, all senders are dropped here, which ends the thread.
+    let subscriber = tracing_subscriber::registry().with(filter).with(lines);
+    if tracing::subscriber::set_global_default(subscriber).is_ok() {
+        QUEUE.get_or_init(|| queue);
+    }
+    Ok(())
+}
+
+/// Waits for a short time until all earlier lines have been written.
+pub(super) async fn flush() {
+    let (done, wait) = oneshot::channel();
+    if QUEUE.get().is_some_and(|queue| queue.try_send(Item::Flush(done)).is_ok()) {
+        let _ = timeout(FLUSH_TIMEOUT, wait).await;
+    }
+}
+
+fn write_lines(items: &Receiver<Item>, mut output: impl Write) {
+    for item in items {
+        match item {
+            Item::Line(line) if output.write_all(&line).is_err() => {
+                DROPPED.fetch_add(1, Relaxed);
+            }
+            Item::Line(_) => {
+                let dropped = DROPPED.swap(0, Relaxed);
+                if dropped > 0 {
+                    tracing::warn!("dropped {dropped} log lines that standard error did not take");
+                }
+            }
+            Item::Flush(done) => _ = done.send(()),
+        }
+    }
+}
+
+/// Queues each write as one line. The subscriber writes each event with a single call.
+struct LineWriter(SyncSender<Item>);
+
+impl Write for LineWriter {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if self.0.try_send(Item::Line(line.to_vec())).is_err() {
+            DROPPED.fetch_add(1, Relaxed);
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,155 @@
+//! Runs an engine with real threads, sockets and time. No protocol decision is made here.
+
+#![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "this is the real clock")]
+
+mod acceptor;
+mod clock;
+mod driver;
+mod executor;
+mod limits;
+mod log;
+mod network;
+mod ready;
+mod signal;
+mod socket;
+mod workers;
+
+use std::{
+    io,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+pub use log::log_to_stderr;
+use raft_core::rsm::{Format, Serde};
+use serde::{Serialize, de::DeserializeOwned};
+pub use signal::UntilSignal;
+
+use self::{
+    acceptor::Acceptor,
+    driver::{Driver, ServerParts},
+    executor::Executor,
+    limits::{Limits, raise_descriptor_limit},
+    network::Network,
+    workers::Workers,
+};
+use crate::{
+    ClientConfig, Config, Error, Handle, Replicated, Result,
+    engine::{Engine, Entropy},
+    store::{OsFs, Storage},
+};
+
+/// Starts a server that replicates `machine`, and returns its handle. `machine` is the state before
+/// the first command; a restarted server recovers its state from its data directory.
+///
+/// This function blocks while it opens the data directory, but it does not wait for a leader. It
+/// needs no async runtime. The server runs until [`Handle::shutdown`] is called or its last handle
+/// is dropped. Starting a server raises the process's soft limit on file descriptors to the hard
+/// limit.
+///
+/// # Errors
+/// Returns an error if the configuration is invalid, if the data directory is locked, corrupt or
+/// belongs to another node, if the address is in use, or if a thread cannot be started.
+pub fn start<M>(config: Config, machine: M) -> Result<Handle<M>>
+where
+    M: Replicated + Serialize + DeserializeOwned + Send,
+{
+    start_server(config, Serde(machine))
+}
+
+/// Starts a server like [`start`], for a state machine that defines its own encoding of commands
+/// and snapshots by implementing [`Format`].
+///
+/// # Errors
+/// Returns an error in the same cases as [`start`].
+pub fn start_with_format<M>(config: Config, machine: M) -> Result<Handle<M>>
+where
+    M: Replicated + Format + Send,
+{
+    start_server(config, machine)
+}
+
+fn start_server<M, F>(mut config: Config, machine: F) -> Result<Handle<M>>
+where
+    M: Replicated,
+    F: Format<Command = M::Command, Reply = M::Reply, Query = M::Query, Answer = M::Answer>,
+    F: Send + 'static,
+{
+    config.settle()?;
+    if config.logs_to_stderr {
+        log_to_stderr()?;
+    }
+    let limits = Limits::new(raise_descriptor_limit(), config.server.clients_max)?;
+    let executor = Executor::new(config.common.executor.take())?;
+    let workers = Workers::start()?;
+    // If a server is started twice, the locked directory explains more than the occupied port.
+    let storage = open_storage(&mut config)?;
+    let listener = executor.enter(|| config.bind())?;
+
+    let Config { common, mut server, handshake_timeout, .. } = config;
+    let (id, bound) = (server.id, listener.address());
+    if limits.clients_max < server.clients_max {
+        server.clients_max = limits.clients_max;
+        tracing::info!(
+            node = id.0,
+            "the limit on open files allows {} client connections",
+            limits.clients_max
+        );
+    }
+    let parts = ServerParts {
+        id,
+        acceptor: Acceptor::new(id, listener, limits),
+        workers,
+        metrics_prefix: server.metrics_prefix.clone(),
+        cluster: common.settings.cluster.clone(),
+    };
+    let (engine, handle) = Engine::server(common.settings, server, storage, machine, entropy()?)?;
+    tracing::info!(node = id.0, "{id} listens at {bound}");
+    let network = Network::new(common.transport, handshake_timeout);
+    executor.spawn(Driver::new(engine, network, Some(parts)).run());
+    Ok(handle)
+}
+
+fn open_storage(config: &mut Config) -> Result<Storage> {
+    let fs = match config.fs.take() {
+        Some(fs) => fs,
+        None => Arc::new(OsFs::new(config.directory())?),
+    };
+    Ok(Storage::open(fs, config.store.as_deref(), config.storage)?)
+}
+
+/// Returns a handle for the cluster at these addresses, over TCP. One address that responds is
+/// enough.
+///
+/// This function does not wait for a connection. Calls through the handle connect, find the leader
+/// and retry by themselves.
+///
+/// # Errors
+/// Returns an error if there is no address, if an address is malformed, or if a thread cannot be
+/// started.
+pub fn connect<M: Replicated>(
+    addresses: impl IntoIterator<Item = impl Into<String>>,
+) -> Result<Handle<M>> {
+    connect_with(ClientConfig::new(addresses))
+}
+
+/// Returns a handle like [`connect`], with a cluster name, a transport or timeouts of your choice.
+///
+/// # Errors
+/// Returns an error if the configuration is invalid, or if a thread cannot be started.
+pub fn connect_with<M: Replicated>(config: ClientConfig) -> Result<Handle<M>> {
+    config.check()?;
+    let executor = Executor::new(config.executor)?;
+    let (engine, handle) = Engine::client(config.settings, entropy()?);
+    // A client accepts no connections, so it needs no handshake timeout.
+    executor.spawn(Driver::new(engine, Network::new(config.transport, Duration::ZERO), None).run());
+    Ok(handle)
+}
+
+fn entropy() -> Result<Entropy> {
+    let mut seed = [0; 32];
+    let filled = getrandom::fill(&mut seed).map_err(|error| io::Error::other(error.to_string()));
+    filled.map_err(|error| Error::io("get random bytes from the system", error))?;
+    let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    Ok(Entropy { seed, unix_ms: since_1970.as_millis() as u64 })
+}

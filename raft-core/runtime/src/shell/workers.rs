@@ -1,0 +1,80 @@
+//! One thread for each queue of blocking work.
+
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::mpsc,
+    task::{Context, Poll},
+    thread,
+};
+
+use tokio::sync::mpsc::{Receiver, Sender, channel};
+
+use crate::{
+    Error, Result,
+    engine::{Completion, Queue, Work},
+};
+
+/// The stack size of threads that may encode or decode a state of 4,096 nested levels, which needs
+/// several kilobytes per level in an unoptimised build. Only the used part takes memory.
+pub(super) const STACK_BYTES: usize = 64 << 20;
+/// The completions that may wait for the engine. A worker with one more waits too.
+const COMPLETIONS_MAX: usize = 1_024;
+
+/// The threads of a server. They end when this value is dropped.
+pub(super) struct Workers {
+    // The engine bounds the work that is in flight, and with it these queues.
+    log: mpsc::Sender<Work>,
+    files: mpsc::Sender<Work>,
+    machine: mpsc::Sender<Work>,
+    completions: Receiver<thread::Result<Completion>>,
+}
+
+impl Workers {
+    /// Starts all threads now, so that a running server never depends on a new thread.
+    pub(super) fn start() -> Result<Self> {
+        let (sender, completions) = channel(COMPLETIONS_MAX);
+        Ok(Self {
+            log: spawn("raft-log", 2 << 20, sender.clone())?,
+            files: spawn("raft-files", STACK_BYTES, sender.clone())?,
+            machine: spawn("raft-machine", STACK_BYTES, sender)?,
+            completions,
+        })
+    }
+
+    pub(super) fn run(&self, work: Work) {
+        let queue = match work.queue() {
+            Queue::Log => &self.log,
+            Queue::Files => &self.files,
+            Queue::Machine(_) => &self.machine,
+        };
+        // The threads outlive their queues, so this cannot fail.
+        let _ = queue.send(work);
+    }
+
+    /// Returns the result of finished work, which is an error if the work has panicked.
+    pub(super) fn next(&mut self, context: &mut Context<'_>) -> Option<thread::Result<Completion>> {
+        match self.completions.poll_recv(context) {
+            Poll::Ready(result) => result,
+            Poll::Pending => None,
+        }
+    }
+}
+
+fn spawn(
+    name: &str,
+    stack_bytes: usize,
+    completions: Sender<thread::Result<Completion>>,
+) -> Result<mpsc::Sender<Work>> {
+    let (sender, queue) = mpsc::channel::<Work>();
+    let run = move || {
+        for work in queue {
+            let result = catch_unwind(AssertUnwindSafe(|| work.run()));
+            if completions.blocking_send(result).is_err() {
+                return;
+            }
+        }
+    };
+    let spawned = thread::Builder::new().name(name.into()).stack_size(stack_bytes).spawn(run);
+    spawned.map_err(|error| Error::io(format!("start the thread {name}"), error))?;
+    Ok(sender)
+}

@@ -1,0 +1,55 @@
+//! Tests of the configuration, the transports and the I/O shell, with real threads and sockets.
+
+#![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "real servers need time")]
+
+mod config;
+#[cfg(unix)]
+mod processes;
+mod servers;
+#[cfg(feature = "tls")]
+mod tls;
+
+use raft_runtime::{Applying, Config, Machine};
+use serde::{Deserialize, Serialize};
+
+/// The state machine of `examples/queue.rs`.
+#[derive(Default, Serialize, Deserialize)]
+struct Queue(std::collections::VecDeque<String>);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Command {
+    Enqueue(String),
+    Dequeue,
+}
+
+impl Machine for Queue {
+    type Command = Command;
+    type Reply = Option<String>;
+    type Query = ();
+    type Answer = usize;
+
+    fn apply(&mut self, _: &Applying, command: Command) -> Option<String> {
+        let Command::Enqueue(item) = command else { return self.0.pop_front() };
+        self.0.push_back(item);
+        None
+    }
+
+    fn query(&self, (): ()) -> usize {
+        self.0.len()
+    }
+}
+
+fn enqueue(item: &str) -> Command {
+    Command::Enqueue(item.into())
+}
+
+/// A cluster of one, in memory and at a free port.
+fn single() -> Config {
+    Config::new().in_memory().listen("127.0.0.1:0")
+}
+
+/// Returns the error message with which a server fails to start.
+#[track_caller]
+fn start_error(config: Config) -> String {
+    raft_runtime::start(config, Queue::default()).expect_err("the server has started").to_string()
+}

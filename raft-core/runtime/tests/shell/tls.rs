@@ -1,0 +1,131 @@
+//! Identity files, and servers that use them.
+
+use std::{fs, io::Read, net::TcpStream, path::Path, time::Duration};
+
+use raft_core::NodeId;
+use raft_runtime::{
+    ClientConfig, Config, Handle, Identity, connect_with, start,
+    transport::{InProcess, Tls, Transport, create_certificates},
+};
+use tempfile::TempDir;
+use tokio::io::AsyncReadExt;
+
+use crate::{Queue, enqueue, single, start_error};
+
+const YEAR: Duration = Duration::from_secs(365 * 86_400);
+
+fn certificates() -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    assert_eq!(create_certificates(&directory, [1, 2], YEAR).unwrap().len(), 4);
+    directory
+}
+
+fn tls(directory: &TempDir, name: &str) -> Tls {
+    Tls::from_file(directory.path().join(name)).unwrap()
+}
+
+fn sections<const N: usize>(path: &Path) -> [String; N] {
+    let text = fs::read_to_string(path).unwrap();
+    let sections = text.split("-----BEGIN").skip(1).map(|rest| format!("-----BEGIN{rest}"));
+    sections.collect::<Vec<_>>().try_into().unwrap()
+}
+
+#[test]
+fn an_identity_is_read_in_any_layout() {
+    let [own, authority, key] = sections(&certificates().path().join("n2.pem"));
+    for pem in [
+        format!("{authority}{own}{key}"),
+        format!("{key}{authority}{own}{own}"),
+        format!("\u{feff}{own}\u{feff}{authority}\u{feff}{key}"),
+        format!("{own}{authority}{key}").replace('\n', "\r\n"),
+        format!("subject=n2\n{}{}{}", own.trim(), key.trim(), authority.trim()),
+        format!("{own}{authority}{key}").replace('\n', " \n  "),
+    ] {
+        assert_eq!(Tls::from_pem(&pem).unwrap().identity(), Identity::Node(NodeId(2)));
+    }
+}
+
+#[test]
+fn an_incomplete_identity_is_explained() {
+    let [own, authority, key] = sections(&certificates().path().join("n1.pem"));
+    let [_, other_authority, other_key] = sections(&certificates().path().join("n1.pem"));
+    for (pem, expected) in [
+        (format!("{own}{authority}"), "no unencrypted private key"),
+        (format!("{own}{key}"), "no certificate of an authority"),
+        (format!("{own}{authority}{other_key}"), "none of its certificates belongs"),
+        (format!("{own}{other_authority}{key}"), "invalid peer certificate"),
+    ] {
+        let message = Tls::from_pem(pem).unwrap_err().to_string();
+        assert!(message.contains(expected), "{message}");
+    }
+    assert!(Tls::from_file("missing.pem").unwrap_err().to_string().contains("missing.pem"));
+}
+
+#[test]
+fn more_identities_need_the_same_authority() {
+    let directory = certificates();
+    let path = directory.path().join("authority.pem");
+    let [certificate, key] = sections(&path);
+    fs::remove_file(&path).unwrap();
+    let error = create_certificates(&directory, [3], YEAR).unwrap_err();
+    assert!(error.to_string().contains("put that file back"), "{error}");
+
+    fs::write(&path, format!("{key}{certificate}")).unwrap();
+    let created = create_certificates(&directory, [1, 3], YEAR).unwrap();
+    assert_eq!(created, [directory.path().join("n3.pem")]);
+    assert_eq!(sections::<3>(&created[0])[1], certificate);
+}
+
+#[test]
+fn a_server_needs_its_own_certificate() {
+    let directory = certificates();
+    for name in ["n2.pem", "client.pem"] {
+        let message = start_error(single().transport(tls(&directory, name)));
+        assert!(message.contains("not that of n1"), "{message}");
+    }
+}
+
+#[test]
+fn only_clients_of_the_same_authority_are_served() {
+    let (ours, theirs) = (certificates(), certificates());
+    let server = start(single().transport(tls(&ours, "n1.pem")), Queue::default()).unwrap();
+    let client = |directory| -> Handle<Queue> {
+        let config = ClientConfig::new(server.address()).transport(tls(directory, "client.pem"));
+        connect_with(config).unwrap()
+    };
+    client(&ours).write(enqueue(&"x".repeat(300_000))).wait().unwrap();
+    let error = client(&theirs).connected().wait().unwrap_err();
+    assert!(error.to_string().contains("same authority"), "{error}");
+    let plain: Handle<Queue> = raft_runtime::connect(server.address()).unwrap();
+    assert!(plain.connected().wait().is_err());
+    assert_eq!(server.read(()).wait().unwrap(), 1);
+}
+
+#[test]
+fn a_handshake_that_stalls_is_closed() {
+    let config = single().transport(tls(&certificates(), "n1.pem"));
+    let config = config.handshake_timeout(Duration::from_millis(20));
+    let server = start(config, Queue::default()).unwrap();
+    let mut silent = TcpStream::connect(server.address().unwrap()).unwrap();
+    silent.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    assert_eq!(silent.read(&mut [0]).unwrap(), 0);
+}
+
+#[test]
+fn stalled_handshakes_make_room_at_the_limit() {
+    let directory = certificates();
+    let (network, hour) = (InProcess::new(), Duration::from_secs(3_600));
+    let config = Config::new().in_memory().listener(network.listen("127.0.0.1:1").unwrap());
+    let config = config.transport(tls(&directory, "n1.pem")).handshake_timeout(hour);
+    let _server = start(config.clients_max(1), Queue::default()).unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let connect_and_wait = async {
+        let mut silent = Vec::new();
+        // A server accepts at most 1,024 connections beyond its clients.
+        for _ in 0..1_030 {
+            silent.push(network.connect("127.0.0.1:1", None).await.unwrap());
+        }
+        tokio::time::timeout(Duration::from_secs(60), silent[0].stream.read(&mut [0])).await
+    };
+    assert_eq!(runtime.block_on(connect_and_wait).unwrap().unwrap(), 0);
+}

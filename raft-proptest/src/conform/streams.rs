@@ -1,0 +1,355 @@
+//! Tests a [`Transport`] of `raft-runtime`, which provides byte streams between processes.
+//!
+//! The kit opens connections between two nodes and a client, sends bytes in both directions, closes
+//! connections, abandons attempts and restarts listeners.
+
+use std::{future::poll_fn, io::IoSlice, time::Duration};
+
+use proptest::prelude::*;
+use raft_core::NodeId;
+use raft_runtime::transport::{Connection, Identity, Listener, Stream, Transport};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    task::JoinSet,
+    time::sleep,
+};
+
+use super::{Checked, Kit, Promise, Verdict, Violation, once, require_ok};
+
+/// The transports of two nodes and one client that can reach each other.
+pub struct Endpoints {
+    /// The client, node 1 and node 2.
+    transports: [Box<dyn Transport>; 3],
+    addresses: [String; 2],
+    timeout: Duration,
+}
+
+impl Endpoints {
+    /// Takes the transports of nodes 1 and 2, each with the address to listen at, and the transport
+    /// of a client. An address may have port 0.
+    pub fn new<T: Transport>(nodes: [(T, &str); 2], client: T) -> Self {
+        let [(first, first_address), (second, second_address)] = nodes;
+        Self {
+            transports: [Box::new(client), Box::new(first), Box::new(second)],
+            addresses: [first_address.into(), second_address.into()],
+            timeout: Duration::from_secs(10),
+        }
+    }
+
+    /// Sets the time after which a step counts as stalled. The default is 10 seconds.
+    #[must_use]
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+}
+
+/// One step of a test. Any sequence of steps is valid.
+///
+/// A process is 0 for the client, or the id of a node. `end` selects one end of one of the open
+/// connections; without an open connection, the step first connects the client to node 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Step {
+    /// `Connect(process, node)` opens a connection and checks the identities of both ends.
+    Connect(u8, u8),
+    /// `Misdial(process, node)` connects to the address of `node`, but expects the other node.
+    Misdial(u8, u8),
+    /// `Abandon(process, node)` starts to connect and drops the attempt.
+    Abandon(u8, u8),
+    /// `Send(end, bytes)` sends that many bytes with vectored writes, and checks that they arrive.
+    Send(u8, u32),
+    /// `Exchange(end, bytes)` sends that many bytes in both directions at the same time.
+    Exchange(u8, u32),
+    /// `Close(end, bytes)` sends that many bytes without a flush, and shuts the stream down.
+    Close(u8, u32),
+    /// `Drop(end)` drops the stream, as a crash does.
+    Drop(u8),
+    /// `Relisten(node)` drops the listener of `node` and listens at the same address again.
+    Relisten(u8),
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let ends = || (0..=2_u8, 1..=2_u8);
+    let bytes = || (any::<u8>(), prop_oneof![9 => 1..2_000_u32, 1 => 1..600_000_u32]);
+    prop_oneof![
+        3 => ends().prop_map(|(from, to)| Step::Connect(from, to)),
+        1 => ends().prop_map(|(from, to)| Step::Misdial(from, to)),
+        1 => ends().prop_map(|(from, to)| Step::Abandon(from, to)),
+        4 => bytes().prop_map(|(end, bytes)| Step::Send(end, bytes)),
+        2 => bytes().prop_map(|(end, bytes)| Step::Exchange(end, bytes)),
+        1 => bytes().prop_map(|(end, bytes)| Step::Close(end, bytes)),
+        1 => any::<u8>().prop_map(Step::Drop),
+        1 => (1..=2_u8).prop_map(Step::Relisten),
+    ]
+}
+
+impl Kit {
+    /// Tests a transport of `raft-runtime`. `open` must create fresh endpoints for each test case.
+    /// It is called inside a tokio runtime that the kit creates, so call this method from a
+    /// synchronous test.
+    ///
+    /// # Errors
+    /// Returns [`Broken`](super::Broken) if the transport violates a guarantee.
+    pub fn streams(self, open: impl Fn() -> Endpoints) -> Verdict {
+        self.search("streams", (step(), 12), &|steps| run(&open, steps))
+    }
+}
+
+/// Runs exactly `steps` against a transport, for example to reproduce a failure that
+/// [`Kit::streams`] reported.
+///
+/// # Errors
+/// Returns [`Broken`](super::Broken) if the transport violates a guarantee.
+pub fn play(open: impl Fn() -> Endpoints, steps: &[Step]) -> Verdict {
+    once("streams", steps, &|steps| run(&open, steps))
+}
+
+fn run(open: &dyn Fn() -> Endpoints, steps: &[Step]) -> Checked {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    check("starting a tokio runtime", runtime)?.block_on(async {
+        let endpoints = open();
+        let listen = |index: usize| {
+            let listener = endpoints.transports[index + 1].listen(&endpoints.addresses[index]);
+            check("Transport::listen", listener).map(Some)
+        };
+        let listeners = [listen(0)?, listen(1)?];
+        let mut test = Test { endpoints, listeners, connections: Vec::new(), serial: 0 };
+        for step in steps {
+            test.step(*step).await?;
+        }
+        Ok(())
+    })
+}
+
+fn check<T>(what: &str, result: std::io::Result<T>) -> Checked<T> {
+    require_ok(what, result.map_err(Into::into))
+}
+
+/// Fails with `promise` unless `future` completes in time. The time passes in slices, so that a
+/// pause of the whole process does not use it up.
+async fn within<T>(
+    timeout: Duration,
+    (promise, what): (Promise, &str),
+    future: impl Future<Output = Checked<T>>,
+) -> Checked<T> {
+    let expiry = async {
+        for _ in 0..20 {
+            sleep(timeout / 20).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        result = future => result,
+        () = expiry => Err(Violation::new(promise, format!("{what} within {timeout:?}"))),
+    }
+}
+
+struct Test {
+    endpoints: Endpoints,
+    listeners: [Option<Box<dyn Listener>>; 2],
+    connections: Vec<[Box<dyn Stream>; 2]>,
+    /// Makes the bytes of each step different.
+    serial: u32,
+}
+
+impl Test {
+    async fn step(&mut self, step: Step) -> Checked {
+        let timeout = self.endpoints.timeout;
+        let stalled = (Promise::OrderedStream, "the bytes did not all arrive");
+        let unnoticed = (Promise::EndIsReported, "the other end did not see the connection end");
+        match step {
+            Step::Connect(from, to) => self.connect(from, to, false).await,
+            Step::Misdial(from, to) => self.connect(from, to, true).await,
+            Step::Abandon(from, to) => {
+                let (node, address) = self.target(to);
+                let transport = &self.endpoints.transports[usize::from(from % 3)];
+                tokio::select! {
+                    biased;
+                    _ = transport.connect(&address, Some(NodeId(node as u64))) => {}
+                    () = tokio::task::yield_now() => {}
+                }
+                Ok(())
+            }
+            Step::Send(end, length) => {
+                let ([mut near, mut far], bytes) = (self.take(end).await?, self.bytes(length));
+                let transfer =
+                    async { tokio::try_join!(send(&mut near, &bytes), receive(&mut far, &bytes)) };
+                within(timeout, stalled, transfer).await?;
+                self.connections.push([near, far]);
+                Ok(())
+            }
+            Step::Exchange(end, length) => {
+                let [mut near, mut far] = self.take(end).await?;
+                let (there, back) = (self.bytes(length), self.bytes(length));
+                let transfer = async {
+                    tokio::try_join!(
+                        exchange(&mut near, &there, &back),
+                        exchange(&mut far, &back, &there)
+                    )
+                };
+                within(timeout, stalled, transfer).await?;
+                self.connections.push([near, far]);
+                Ok(())
+            }
+            Step::Close(end, length) => {
+                let ([mut near, mut far], bytes) = (self.take(end).await?, self.bytes(length));
+                let close = async {
+                    check("a write", near.write_all(&bytes).await)?;
+                    check("a shutdown", near.shutdown().await)
+                };
+                let transfer = async { tokio::try_join!(close, receive(&mut far, &bytes)) };
+                within(timeout, stalled, transfer).await?;
+                within(timeout, unnoticed, expect_end(&mut far)).await
+            }
+            Step::Drop(end) => {
+                let [near, mut far] = self.take(end).await?;
+                drop(near);
+                within(timeout, unnoticed, expect_end(&mut far)).await
+            }
+            Step::Relisten(node) => {
+                let (node, address) = self.target(node);
+                self.listeners[node - 1] = None;
+                let listener = self.endpoints.transports[node].listen(&address);
+                let what = "Transport::listen at the address of a dropped listener";
+                self.listeners[node - 1] = Some(check(what, listener)?);
+                self.connect(0, node as u8, false).await
+            }
+        }
+    }
+
+    /// Returns node 1 or 2, and its address.
+    fn target(&self, node: u8) -> (usize, String) {
+        let node = 2 - usize::from(node % 2);
+        (node, self.listeners[node - 1].as_ref().map(|it| it.address()).unwrap_or_default())
+    }
+
+    fn bytes(&mut self, length: u32) -> Vec<u8> {
+        self.serial += 1;
+        let byte = |at: u32| ((at ^ self.serial << 20).wrapping_mul(0x9e37_79b1) >> 24) as u8;
+        (0..length).map(byte).collect()
+    }
+
+    /// Removes a connection from the list, and returns it with the selected end first.
+    async fn take(&mut self, end: u8) -> Checked<[Box<dyn Stream>; 2]> {
+        if self.connections.is_empty() {
+            self.connect(0, 1, false).await?;
+        }
+        let mut ends = self.connections.remove(usize::from(end / 2) % self.connections.len());
+        ends.rotate_left(usize::from(end % 2));
+        Ok(ends)
+    }
+
+    async fn connect(&mut self, from: u8, to: u8, is_misdial: bool) -> Checked {
+        let (from, (to, address), token) = (usize::from(from % 3), self.target(to), self.bytes(8));
+        let Endpoints { transports, timeout, .. } = &self.endpoints;
+        let Some(listener) = &mut self.listeners[to - 1] else { return Ok(()) };
+        let expected = NodeId(if is_misdial { 3 - to } else { to } as u64);
+        // A client usually does not know which node it is calling.
+        let expected = Some(expected).filter(|_| is_misdial || from > 0);
+        let dial = async {
+            match transports[from].connect(&address, expected).await {
+                // A transport may reject the wrong node itself, or leave that to the runtime.
+                Err(_) if is_misdial => Err(None),
+                Err(error) => check("Transport::connect", Err(error)).map_err(Some),
+                Ok(mut connection) => {
+                    send(&mut connection.stream, &token).await?;
+                    Ok(connection)
+                }
+            }
+        };
+        let accept = async { Ok(accept(&mut **listener, &*transports[to], &token).await?) };
+        let both = async {
+            tokio::try_join!(dial, accept).map(Some).or_else(|it| it.map_or(Ok(None), Err))
+        };
+        let stalled =
+            (Promise::OrderedStream, "the first bytes of a new connection did not arrive");
+        let Some((dialed, accepted)) = within(*timeout, stalled, both).await? else {
+            return Ok(());
+        };
+        for (seen, process) in [(dialed.identity, to), (accepted.identity, from)] {
+            let proven = match (transports[process].identity(), process) {
+                (Identity::Unverified, _) => Identity::Unverified,
+                (_, 0) => Identity::Client,
+                (_, node) => Identity::Node(NodeId(node as u64)),
+            };
+            let own = transports[process].identity();
+            if seen != proven || own != proven {
+                let name = ["the client", "node 1", "node 2"][process];
+                let seen = format!(
+                    "the identity of {name} must be {proven:?}, but its transport states {own:?} \
+                     and the other end sees {seen:?}"
+                );
+                return Err(Violation::new(Promise::ProvenIdentity, seen));
+            }
+        }
+        self.connections.push([dialed.stream, accepted.stream]);
+        Ok(())
+    }
+}
+
+/// Accepts connections until one starts with `token`. The others are from abandoned attempts.
+async fn accept(
+    listener: &mut dyn Listener,
+    transport: &dyn Transport,
+    token: &[u8],
+) -> Checked<Connection> {
+    let mut handshakes = JoinSet::new();
+    loop {
+        tokio::select! {
+            accepted = poll_fn(|context| listener.poll_accept(context)) => {
+                // The runtime also retries after a failed accept.
+                let Ok((connection, _)) = accepted else {
+                    sleep(Duration::from_millis(1)).await;
+                    continue;
+                };
+                let (handshake, token) = (transport.handshake(connection), token.to_vec());
+                handshakes.spawn(async move {
+                    let mut connection = handshake.await.ok()?;
+                    receive(&mut connection.stream, &token).await.ok().map(|()| connection)
+                });
+            }
+            Some(result) = handshakes.join_next() => {
+                if let Some(connection) = require_ok("a handshake", result.map_err(Into::into))? {
+                    return Ok(connection);
+                }
+            }
+        }
+    }
+}
+
+async fn send(stream: &mut (impl AsyncWriteExt + Unpin), mut bytes: &[u8]) -> Checked {
+    while !bytes.is_empty() {
+        let slices: Vec<_> = bytes.chunks(bytes.len() / 3 + 1).map(IoSlice::new).collect();
+        let written = check("a write", stream.write_vectored(&slices).await)?;
+        if !(1..=bytes.len()).contains(&written) {
+            let seen = format!("a write of {} bytes reported {written} bytes", bytes.len());
+            return Err(Violation::new(Promise::OrderedStream, seen));
+        }
+        bytes = &bytes[written..];
+    }
+    check("a flush", stream.flush().await)
+}
+
+async fn receive(stream: &mut (impl AsyncReadExt + Unpin), expected: &[u8]) -> Checked {
+    let (mut bytes, length) = (vec![0; expected.len()], expected.len());
+    let seen = match stream.read_exact(&mut bytes).await {
+        Err(error) => format!("the connection ended before {length} bytes had arrived: {error}"),
+        Ok(_) => match bytes.iter().zip(expected).position(|(got, sent)| got != sent) {
+            Some(at) => format!("of {length} bytes, the byte at offset {at} is not the one sent"),
+            None => return Ok(()),
+        },
+    };
+    Err(Violation::new(Promise::OrderedStream, seen))
+}
+
+async fn exchange(stream: &mut Box<dyn Stream>, outgoing: &[u8], incoming: &[u8]) -> Checked {
+    let (mut reader, mut writer) = tokio::io::split(stream);
+    tokio::try_join!(send(&mut writer, outgoing), receive(&mut reader, incoming)).map(drop)
+}
+
+async fn expect_end(stream: &mut Box<dyn Stream>) -> Checked {
+    match stream.read(&mut [0]).await {
+        Ok(0) | Err(_) => Ok(()),
+        Ok(_) => Err(Violation::new(Promise::OrderedStream, "a byte arrived that was never sent")),
+    }
+}
