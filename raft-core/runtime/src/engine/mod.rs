@@ -94,11 +94,12 @@ impl Engine {
             + 'static,
     {
         let (id, loopback) = (server.id, Loopback::<M>::default());
+        let own = Some((id, server.advertise.clone()));
         let mut random = ChaCha8Rng::from_seed(entropy.seed);
         let machine = (machine, Arc::clone(&loopback));
         let host =
             Host::start((&settings, server), storage, machine, (&mut random, entropy.unix_ms))?;
-        let (mut engine, handle, port) = Self::new(&settings, Some(id), loopback, random);
+        let (mut engine, handle, port) = Self::new(&settings, own, loopback, random);
         engine.join = host.is_joining().then(|| Join::new(port, id, host.incarnation()));
         engine.host = Some(host);
         Ok((engine, handle))
@@ -114,7 +115,7 @@ impl Engine {
 
     fn new<M: Replicated>(
         settings: &Settings,
-        node: Option<NodeId>,
+        server: Option<(NodeId, String)>,
         loopback: Loopback<M>,
         random: ChaCha8Rng,
     ) -> (Self, Handle<M>, Port) {
@@ -123,6 +124,7 @@ impl Engine {
         let calls = Arc::new(Mailbox::new(Arc::clone(&doorbell)));
         let port = Port::owning(Arc::clone(&requests), stopped);
         let own_port = port.detached();
+        let node = server.as_ref().map(|(id, _)| *id);
         let engine = Self {
             network: Network::new(settings),
             host: None,
@@ -137,7 +139,7 @@ impl Engine {
             has_emitted_stop: false,
             end: Ending(end, Error::Halted("its thread or task was ended from outside".into())),
         };
-        (engine, Handle::new(calls, port, node), own_port)
+        (engine, Handle::new(calls, port, server), own_port)
     }
 
     /// Returns the server's Raft node, or `None` for a client.

@@ -61,6 +61,7 @@ struct Inner<M: Machine> {
     port: Port,
     /// The id of the server in this process, if there is one.
     node: Option<NodeId>,
+    address: Option<String>,
 }
 
 /// A connection to the cluster that replicates the state machine `M`, from inside one of its
@@ -74,8 +75,13 @@ struct Inner<M: Machine> {
 pub struct Handle<M: Machine>(Arc<Inner<M>>);
 
 impl<M: Replicated> Handle<M> {
-    pub(crate) fn new(mailbox: Arc<Mailbox<Request<M>>>, port: Port, node: Option<NodeId>) -> Self {
-        Self(Arc::new(Inner { mailbox, port, node }))
+    pub(crate) fn new(
+        mailbox: Arc<Mailbox<Request<M>>>,
+        port: Port,
+        server: Option<(NodeId, String)>,
+    ) -> Self {
+        let (node, address) = server.unzip();
+        Self(Arc::new(Inner { mailbox, port, node, address }))
     }
 
     /// Applies `command` exactly once, and returns its reply.
@@ -121,6 +127,13 @@ impl<M: Replicated> Handle<M> {
     #[must_use]
     pub fn node(&self) -> Option<NodeId> {
         self.0.node
+    }
+
+    /// Returns the address that the server in this process advertises, with the real port if it was
+    /// configured with port 0. Returns `None` for a handle from `connect`.
+    #[must_use]
+    pub fn address(&self) -> Option<&str> {
+        self.0.address.as_deref()
     }
 
     /// Waits until a server has been reached. Unlike other calls, this one fails as soon as each

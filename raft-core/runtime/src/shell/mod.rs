@@ -31,7 +31,7 @@ use self::{
     executor::Executor,
     limits::{Limits, raise_descriptor_limit},
     network::Network,
-    workers::Workers,
+    workers::{Workers, with_large_stack},
 };
 use crate::{
     ClientConfig, Config, Error, Handle, Replicated, Result,
@@ -103,7 +103,9 @@ where
         metrics_prefix: server.metrics_prefix.clone(),
         cluster: common.settings.cluster.clone(),
     };
-    let (engine, handle) = Engine::server(common.settings, server, storage, machine, entropy()?)?;
+    let create = || Engine::server(common.settings, server, storage, machine, entropy()?);
+    // This decodes the newest snapshot, for which the caller's stack may be too small.
+    let (engine, handle) = with_large_stack(create)??;
     tracing::info!(node = id.0, "{id} listens at {bound}");
     let network = Network::new(common.transport, handshake_timeout);
     executor.spawn(Driver::new(engine, network, Some(parts)).run());

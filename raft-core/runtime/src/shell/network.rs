@@ -105,7 +105,10 @@ impl Network {
             self.entries.remove(&connection)
         {
             let why = "its handshake has stalled, and too many connections are open";
-            report(Event::NotAccepted { from, error: io::Error::new(io::ErrorKind::TimedOut, why) });
+            report(Event::NotAccepted {
+                from,
+                error: io::Error::new(io::ErrorKind::TimedOut, why),
+            });
         }
         true
     }

@@ -1,7 +1,7 @@
 //! One thread for each queue of blocking work.
 
 use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     sync::mpsc,
     task::{Context, Poll},
     thread,
@@ -58,6 +58,16 @@ impl Workers {
             Poll::Pending => None,
         }
     }
+}
+
+/// Calls `function` on a thread with a stack of [`STACK_BYTES`], and waits for its result.
+pub(super) fn with_large_stack<T: Send>(function: impl FnOnce() -> T + Send) -> Result<T> {
+    thread::scope(|scope| {
+        let builder = thread::Builder::new().name("raft-start".into()).stack_size(STACK_BYTES);
+        let spawned = builder.spawn_scoped(scope, function);
+        let thread = spawned.map_err(|error| Error::io("start the thread raft-start", error))?;
+        Ok(thread.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    })
 }
 
 fn spawn(

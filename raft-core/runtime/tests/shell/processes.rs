@@ -213,7 +213,7 @@ fn silent_connections_leave_room_for_files_and_other_connections() {
     let silent: Vec<_> = (0..140).map(|_| TcpStream::connect(&address).unwrap()).collect();
     expect_greeting(&greet(&address));
     // A backup needs a new file for its snapshot.
-    client.admin().backup(std::io::sink()).wait().unwrap();
+    client.admin().backup_to(std::io::sink()).wait().unwrap();
     assert!(silent.iter().any(is_open), "the new connection had to wait for all silent ones");
     assert!(!server.output().contains("os error"), "the server ran out of descriptors");
     server.stop(Signal::TERM);

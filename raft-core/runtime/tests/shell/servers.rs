@@ -169,7 +169,7 @@ fn a_deeply_nested_state_fits_on_the_stacks() {
         let server = start(config(), Nested::default()).unwrap();
         server.write(4_000).wait().unwrap();
         // A backup takes a snapshot, which the restart then loads.
-        server.admin().backup(io::sink()).wait().unwrap();
+        server.admin().backup_to(io::sink()).wait().unwrap();
         server.shutdown().wait().unwrap();
         let server = start(config(), Nested::default()).unwrap();
         assert_eq!(server.read(()).wait().unwrap(), 4_000);
