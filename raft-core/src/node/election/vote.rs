@@ -2,7 +2,7 @@
 //!
 //! A node votes at most once per term and persists the vote before sending it. Any two majorities
 //! overlap, so at most one candidate wins a term. Responding to a pre-vote changes no term, vote or
-//! timer.
+//! timer, except that a leader without a quorum steps down if the request proves it deposed.
 
 use crate::{
     error::Rejected,
@@ -166,6 +166,12 @@ impl Node {
 
     /// Handles a pre-vote request, whatever the sender's term.
     pub(crate) fn on_pre_vote(&mut self, from: NodeId, ask: PreVote) {
+        if self.role() == Role::Leader && ask.last.term > self.hard.term && !self.leader_alive(from)
+        {
+            // The sender has an entry of a later leader. Without check-quorum, this node might never
+            // learn that otherwise, because the sender may be missing from its configuration.
+            self.become_follower(self.hard.term, None);
+        }
         let alive = self.leader_alive(from);
         let term_open = ask.campaign_term > self.hard.term
             || ask.campaign_term == self.hard.term
