@@ -32,6 +32,10 @@ const NODES: usize = 3;
 /// The number of distinct keys that are written.
 const KEYS: usize = 10_000;
 
+/// Runs a piece of work, and returns its CPU time in nanoseconds.
+type Timer = fn(&mut dyn FnMut()) -> u64;
+const TIMED: Timer = |work| clock::nanos(work);
+
 /// Runs all benchmarks of the state machine layer.
 pub(crate) fn all(rounds: usize) -> Vec<Cost> {
     let per_entry = |nanos: u64| nanos * 1_000 / ENTRIES as u64;
@@ -55,12 +59,13 @@ pub(crate) fn all(rounds: usize) -> Vec<Cost> {
     };
     let goal = Some(median(&bytes) + median(&alone));
     let replica = cost("the same through `Replica`", goal, rounds, || {
-        per_entry(Group::elected().measure(Write::Run))
+        per_entry(Group::elected().measure(TIMED, Write::Run))
     });
-    let sessions = cost("the same in a session", None, rounds, || per_entry(in_session()));
+    let goal = Some(2 * median(&replica));
+    let sessions = cost("the same in a session", goal, rounds, || per_entry(in_session(TIMED)));
     let clients = [PER_ROUND, 4_096].map(|callers| {
         let name = format!("the same from {callers} callers through `SessionClient` and `Desk`");
-        cost(&name, None, rounds, || per_entry(Group::elected().measure_clients(callers)))
+        cost(&name, None, rounds, || per_entry(Group::elected().measure_clients(TIMED, callers)))
     });
     let remembered = cost("remembering its reply in plain maps", None, rounds, || {
         per_entry(clock::nanos(|| remember(ENTRIES as u64)))
@@ -91,21 +96,26 @@ pub(crate) fn all(rounds: usize) -> Vec<Cost> {
 
 /// Performs the writes of one benchmark and nothing else, for a profiler.
 pub(crate) fn once(which: &str) -> Result<(), String> {
-    let nanos = match (which, which.parse()) {
-        ("plain", _) => Group::elected().measure(Write::Run),
-        ("session", _) => in_session(),
-        (_, Ok(callers @ 1..)) => Group::elected().measure_clients(callers),
+    // Reading the clock crashes under valgrind, which does not map the vDSO.
+    let untimed: Timer = |work| {
+        work();
+        0
+    };
+    match (which, which.parse()) {
+        ("plain", _) => Group::elected().measure(untimed, Write::Run),
+        ("session", _) => in_session(untimed),
+        (_, Ok(callers @ 1..)) => Group::elected().measure_clients(untimed, callers),
         _ => return Err(format!("expected plain, session or a number of callers, not {which}")),
     };
-    println!("{} ns per write", nanos / ENTRIES as u64);
+    println!("{ENTRIES} writes");
     Ok(())
 }
 
-fn in_session() -> u64 {
+fn in_session(time: Timer) -> u64 {
     let mut group = Group::elected();
     let session = group.open();
     let mut serial = 0;
-    group.measure(|command| {
+    group.measure(time, |command| {
         serial += 1;
         // Acknowledge the replies of all earlier rounds.
         let acknowledged = (serial - 1) / PER_ROUND as u64 * PER_ROUND as u64;
@@ -219,12 +229,12 @@ impl Group {
 
     /// Commits and applies all commands, each wrapped by `write`. Returns the CPU time in
     /// nanoseconds.
-    fn measure(mut self, mut write: impl FnMut(u128) -> Write<u128>) -> u64 {
+    fn measure(mut self, time: Timer, mut write: impl FnMut(u128) -> Write<u128>) -> u64 {
         let payloads = payloads(ENTRIES, BYTES);
         let expected = Machine::expected(&payloads);
         let commands = commands(&payloads);
-        let nanos = clock::nanos(|| {
-            let mut commands = commands.into_iter();
+        let mut commands = commands.into_iter();
+        let nanos = time(&mut || {
             while commands.len() > 0 {
                 for command in commands.by_ref().take(PER_ROUND) {
                     let write = write(command);
@@ -242,7 +252,7 @@ impl Group {
 
     /// Commits and applies commands from concurrent `callers`, which share one session for every
     /// [`PER_ROUND`] of them. Returns the CPU time in nanoseconds.
-    fn measure_clients(mut self, callers: usize) -> u64 {
+    fn measure_clients(mut self, time: Timer, callers: usize) -> u64 {
         const SECOND: u64 = 1_000_000_000;
         self.desk = Some(Desk::new(&ours::options(ours::LOG_BOUND)));
         let client = |nonce| {
@@ -252,7 +262,7 @@ impl Group {
         let mut clients: Vec<_> = (0..callers.div_ceil(PER_ROUND) as u128).map(client).collect();
         let mut commands = 0..ENTRIES as u128;
         let mut done = 0;
-        clock::nanos(|| {
+        time(&mut || {
             for (caller, command) in (0..callers).zip(&mut commands) {
                 clients[caller / PER_ROUND].write((), command, Some(self.now.plus(SECOND)));
             }

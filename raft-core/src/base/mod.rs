@@ -9,4 +9,5 @@ pub(crate) mod identity;
 pub(crate) mod lazy;
 pub(crate) mod rng;
 pub(crate) mod small_queue;
+pub(crate) mod sorted_queue;
 pub(crate) mod text;

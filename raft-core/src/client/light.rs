@@ -5,17 +5,18 @@
 //! certain that no earlier attempt had an effect. Once that is no longer certain, the caller is
 //! told that the outcome is unknown.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    vec::Vec,
-};
+use alloc::{collections::VecDeque, vec::Vec};
 use core::fmt;
 
 use super::{
     answer::{Answer, Never, Request},
     peers::{Peers, Target, Trouble},
 };
-use crate::{Instant, NodeId, Term, base::rng::mix, rsm::Machine};
+use crate::{
+    Instant, NodeId, Term,
+    base::{rng::mix, sorted_queue::SortedQueue},
+    rsm::Machine,
+};
 
 /// The maximum number of pending requests of one client.
 pub(super) const CALLS_MAX: usize = 1_024;
@@ -25,6 +26,7 @@ const TIMEOUT_FACTOR_MAX: u64 = 8;
 const OVERDUE_MAX: usize = 8;
 
 type RequestOf<M> = Request<<M as Machine>::Command, <M as Machine>::Query>;
+type Timers = SortedQueue<(Instant, CallId), ()>;
 type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
 
 /// The identifier of a request, unique within one client.
@@ -162,8 +164,9 @@ struct Call<M: Machine> {
     not_before: Instant,
     /// Whether an earlier attempt may have taken effect.
     repeated: bool,
-    /// The time under which the call is listed in [`LightSession::timers`].
-    timer: Instant,
+    /// The time under which the call is listed in [`LightSession::timers`], or `None` while it is
+    /// listed in [`LightSession::fresh`].
+    timer: Option<Instant>,
 }
 
 impl<M: Machine> Call<M> {
@@ -171,6 +174,15 @@ impl<M: Machine> Call<M> {
     fn due(&self) -> Instant {
         let next = self.sent.map_or(self.not_before, |(_, until)| until);
         self.deadline.map_or(next, |deadline| deadline.min(next))
+    }
+
+    #[inline]
+    fn reschedule(&mut self, id: CallId, timers: &mut Timers) {
+        let due = self.due();
+        if let Some(at) = self.timer.replace(due) {
+            timers.remove(&(at, id));
+        }
+        timers.insert((due, id), ());
     }
 
     fn is_latest(&self, tag: Tag) -> bool {
@@ -203,9 +215,11 @@ pub struct LightSession<M: Machine> {
     answer_ns: u64,
     /// The delay before retrying a request that a server was too busy for, in nanoseconds.
     backoff_ns: u64,
-    calls: BTreeMap<CallId, Call<M>>,
-    /// Every call, ordered by [`Call::due`].
-    timers: BTreeSet<(Instant, CallId)>,
+    calls: SortedQueue<CallId, Call<M>>,
+    /// The calls that were started since the last poll, which are due immediately.
+    fresh: SortedQueue<CallId, ()>,
+    /// All other calls, ordered by [`Call::due`].
+    timers: Timers,
     next: u64,
     /// Whether call ids start at a value that is derived from a nonce.
     has_nonce: bool,
@@ -234,8 +248,9 @@ where
             peers,
             answer_ns,
             backoff_ns: answer_ns / 16,
-            calls: BTreeMap::new(),
-            timers: BTreeSet::new(),
+            calls: SortedQueue::new(),
+            fresh: SortedQueue::new(),
+            timers: SortedQueue::new(),
             next: 0,
             has_nonce: false,
             latency_ns: 0,
@@ -327,9 +342,9 @@ where
             overdue: Vec::new(),
             not_before: Instant::default(),
             repeated: false,
-            timer: Instant::default(),
+            timer: None,
         };
-        self.timers.insert((call.timer, id));
+        self.fresh.insert(id, ());
         self.calls.insert(id, call);
         id
     }
@@ -459,7 +474,8 @@ where
     /// `None` if no request is pending.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
-        self.timers.first().map(|(at, _)| *at)
+        let fresh = self.fresh.first_key().map(|_| Instant::default());
+        fresh.or(self.timers.first_key().map(|(at, _)| at))
     }
 
     /// Whether a request may have reached a server, or has ended.
@@ -518,15 +534,16 @@ where
     /// Updates the call's timer. Call this after every change to a field that [`Call::due`] reads.
     fn reschedule(&mut self, id: CallId) {
         if let Some(call) = self.calls.get_mut(&id) {
-            self.timers.remove(&(call.timer, id));
-            call.timer = call.due();
-            self.timers.insert((call.timer, id));
+            call.reschedule(id, &mut self.timers);
         }
     }
 
     fn remove(&mut self, id: CallId) -> Option<Call<M>> {
         let call = self.calls.remove(&id)?;
-        self.timers.remove(&(call.timer, id));
+        match call.timer {
+            Some(at) => self.timers.remove(&(at, id)),
+            None => self.fresh.remove(&id),
+        };
         Some(call)
     }
 
@@ -543,11 +560,12 @@ where
     /// Makes the idempotent requests in flight eligible for one immediate resend, because a leader
     /// of a newer term is now known.
     fn resend_to_new_leader(&mut self) {
-        for call in self.calls.values_mut().filter(|call| call.repeat == Repeat::Safe) {
-            call.repeated |= call.sent.take().is_some();
-            call.timer = call.due();
+        for (id, call) in self.calls.iter_mut().filter(|(_, call)| call.repeat == Repeat::Safe) {
+            if call.sent.take().is_some() {
+                call.repeated = true;
+                call.reschedule(id, &mut self.timers);
+            }
         }
-        self.timers = self.calls.iter().map(|(id, call)| (call.timer, *id)).collect();
     }
 
     fn end(&mut self, id: CallId, result: Result<AnswerOf<M>, Failure>) {
@@ -559,22 +577,26 @@ where
 
     /// Times out overdue requests and attempts, and sends the requests that are ready.
     fn advance(&mut self, now: Instant) {
-        let due = self.timers.iter().take_while(|(at, _)| *at <= now);
-        let mut due: Vec<CallId> = due.map(|(_, id)| *id).collect();
-        due.sort_unstable(); // oldest request first
-        for id in due {
-            self.handle_timeouts(now, id);
+        if self.timers.first_key().is_some_and(|(at, _)| at <= now) {
+            let due = self.timers.iter().take_while(|((at, _), ())| *at <= now);
+            let mut due: Vec<CallId> = due.map(|((_, id), ())| *id).collect();
+            due.sort_unstable(); // oldest request first
+            for id in due {
+                self.handle_timeout(now, id);
+                self.send(now, id);
+            }
+        }
+        while let Some(id) = self.fresh.first_key() {
+            self.fresh.remove(&id);
             self.send(now, id);
-            self.reschedule(id);
         }
     }
 
-    fn handle_timeouts(&mut self, now: Instant, id: CallId) {
+    /// Gives up on the attempt in flight if it is overdue and the call has time for another.
+    fn handle_timeout(&mut self, now: Instant, id: CallId) {
         let Some(call) = self.calls.get_mut(&id) else { return };
-        if call.deadline.is_some_and(|at| at <= now) {
-            let unknown = call.may_take_effect();
-            self.end(id, Err(if unknown { Failure::Unknown } else { Failure::TimedOut }));
-        } else if let Some((to, until)) = call.sent
+        if call.deadline.is_none_or(|at| at > now)
+            && let Some((to, until)) = call.sent
             && until <= now
         {
             // The server may only be slow, and its response is still welcome.
@@ -595,10 +617,15 @@ where
         }
     }
 
+    /// Ends a call whose deadline has passed, or sends it if it is ready and updates its timer.
     fn send(&mut self, now: Instant, id: CallId) {
         let Some(call) = self.calls.get_mut(&id) else { return };
+        if call.deadline.is_some_and(|at| at <= now) {
+            let unknown = call.may_take_effect();
+            return self.end(id, Err(if unknown { Failure::Unknown } else { Failure::TimedOut }));
+        }
         if call.sent.is_some() || call.not_before > now {
-            return;
+            return call.reschedule(id, &mut self.timers);
         }
         match self.peers.target(now) {
             Target::Use(to) => {
@@ -628,9 +655,10 @@ where
             Target::AllFailed => {
                 let failure = Failure::AllFailed(self.peers.troubles(now));
                 let unknown = call.may_take_effect();
-                self.end(id, Err(if unknown { Failure::Unknown } else { failure }));
+                return self.end(id, Err(if unknown { Failure::Unknown } else { failure }));
             }
         }
+        call.reschedule(id, &mut self.timers);
     }
 }
 

@@ -10,11 +10,7 @@
 //! that never runs fast. The client measures it from when it sent that request, which is earlier,
 //! so the session expires at the client before it expires in the cluster.
 
-use alloc::{
-    boxed::Box,
-    collections::{BTreeMap, VecDeque},
-    vec::Vec,
-};
+use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 
 use super::{
     answer::{Answer, Request},
@@ -26,6 +22,7 @@ use super::{
 };
 use crate::{
     ConfigChange, Instant, NodeId, ReadRequest,
+    base::sorted_queue::SortedQueue,
     rsm::{Ended, Fired, Machine, Refusal, Response, SessionId, WatchId, Write, numbering_base},
 };
 
@@ -83,7 +80,7 @@ pub struct SessionClient<M: Machine, K> {
     light: LightSession<M>,
     state: State,
     ttl_ns: u64,
-    purposes: BTreeMap<CallId, Purpose<K>>,
+    purposes: SortedQueue<CallId, Purpose<K>>,
     /// The pending keep-alive or close request. There is at most one, so that they do not pile up
     /// during an outage.
     lifecycle_call: Option<CallId>,
@@ -145,7 +142,7 @@ where
             light: LightSession::new(peers, answer_ns).with_nonce(nonce),
             state: State::Idle(nonce, open_ns),
             ttl_ns,
-            purposes: BTreeMap::new(),
+            purposes: SortedQueue::new(),
             lifecycle_call: None,
             is_checking: false,
             was_disconnected: false,
@@ -341,7 +338,7 @@ where
         for number in self.watches.of(caller) {
             self.cancel_watch(number);
         }
-        let reads = self.purposes.values_mut().filter_map(|purpose| match purpose {
+        let reads = self.purposes.iter_mut().filter_map(|(_, purpose)| match purpose {
             Purpose::Read(caller) | Purpose::Watch(_, caller) => Some(caller),
             _ => None,
         });
@@ -362,7 +359,8 @@ where
         let write = matches!(answer, Answer::Written(_));
         self.light.answer(now, tag, answer);
         // Only the leader answers writes, so watches registered on any other node are lost.
-        if let Some(leader) = self.light.answered_by().filter(|_| write) {
+        if let Some(leader) = self.light.answered_by().filter(|_| write && !self.watches.is_empty())
+        {
             self.leader_changed(|at| at != leader);
         }
         // Finish the request now, while the answering server is known. If the request was a watch,
@@ -408,7 +406,11 @@ where
             match self.light.poll(now) {
                 None => break,
                 Some(Action::Send { to, tag, request }) => {
-                    self.actions.push_back(SessionAction::Send { to, tag, request });
+                    let send = SessionAction::Send { to, tag, request };
+                    if self.actions.is_empty() {
+                        return Some(send);
+                    }
+                    self.actions.push_back(send);
                 }
                 Some(Action::Done { call, result, .. }) => self.finish(call, result),
             }
@@ -558,12 +560,9 @@ where
                 self.drop_write(serial, call);
             }
         }
-        for queued_watch in core::mem::take(&mut self.queued_watches) {
-            if queued_watch.deadline <= now {
-                self.complete(queued_watch.caller, Err(Failure::TimedOut));
-            } else {
-                self.queued_watches.push(queued_watch);
-            }
+        while let Some(at) = self.queued_watches.iter().position(|it| it.deadline <= now) {
+            let caller = self.queued_watches.remove(at).caller;
+            self.complete(caller, Err(Failure::TimedOut));
         }
     }
 

@@ -2,14 +2,16 @@
 //! *serial*), and those that wait for a reply.
 
 use alloc::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeSet, VecDeque},
     vec::Vec,
 };
 
 use super::light::CallId;
-use crate::Instant;
+use crate::{Instant, base::sorted_queue::SortedQueue};
 
 struct PendingWrite<C, K> {
+    /// Counts the writes in the order of their submission.
+    position: u64,
     /// `None` once the caller has timed out or was forgotten.
     caller: Option<K>,
     deadline: Option<Instant>,
@@ -32,29 +34,19 @@ pub(super) struct AbandonedWrite<K> {
     pub(super) was_held: bool,
 }
 
-/// Identifies a pending write. Writes that have a sequence number in the session sort before those
-/// still queued, because they are older.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Key {
-    Serial(u64),
-    /// The position in the queue of writes that have no sequence number yet.
-    Queued(u64),
-}
-
 /// The pending writes of a session. `C` is the command, and `K` identifies a caller.
 pub(super) struct Writes<C, K> {
-    writes: BTreeMap<Key, PendingWrite<C, K>>,
-    /// The deadlines of the callers that still wait.
-    deadlines: BTreeSet<(Instant, Key)>,
-    queued: usize,
+    /// The writes that have no serial yet, by position.
+    queued: SortedQueue<u64, PendingWrite<C, K>>,
+    /// One slot for each assigned serial above `acknowledged`. A slot is empty if its reply has
+    /// arrived out of order.
+    numbered: VecDeque<Option<PendingWrite<C, K>>>,
+    /// The deadlines of the callers that still wait, each with the position of its write.
+    deadlines: SortedQueue<(Instant, u64), ()>,
     last_position: u64,
     window: u64,
-    /// The highest sequence number assigned to a write of this session so far.
-    serial: u64,
-    /// The highest serial number up to which all replies have arrived. The next field holds the
-    /// higher serial numbers whose replies arrived out of order.
+    /// The highest serial number up to which all replies have arrived.
     acknowledged: u64,
-    known: BTreeSet<u64>,
     /// The sequence numbers of commands that are held back because the group has lowered its limit
     /// on a session's unacknowledged writes.
     held: BTreeSet<u64>,
@@ -64,21 +56,19 @@ impl<C, K> Writes<C, K> {
     /// Creates an empty set whose writes are numbered from `base + 1`.
     pub(super) const fn new(base: u64) -> Self {
         Self {
-            writes: BTreeMap::new(),
-            deadlines: BTreeSet::new(),
-            queued: 0,
+            queued: SortedQueue::new(),
+            numbered: VecDeque::new(),
+            deadlines: SortedQueue::new(),
             last_position: 0,
             window: 0,
-            serial: base,
             acknowledged: base,
-            known: BTreeSet::new(),
             held: BTreeSet::new(),
         }
     }
 
     /// Returns the number of queued writes, which have no sequence number yet.
     pub(super) const fn queued(&self) -> usize {
-        self.queued
+        self.queued.len()
     }
 
     pub(super) const fn acknowledged(&self) -> u64 {
@@ -91,51 +81,49 @@ impl<C, K> Writes<C, K> {
 
     /// The earliest deadline of a caller.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.deadlines.first().map(|(at, _)| *at)
+        self.deadlines.first_key().map(|(at, _)| at)
     }
 
     pub(super) fn push(&mut self, caller: K, command: C, deadline: Option<Instant>) {
         self.last_position = self.last_position.saturating_add(1);
-        let (caller, command) = (Some(caller), Some(command));
-        let write = PendingWrite { caller, deadline, command, call: None, was_held: false };
-        self.insert(Key::Queued(self.last_position), write);
+        let (position, caller, command) = (self.last_position, Some(caller), Some(command));
+        let write =
+            PendingWrite { position, caller, deadline, command, call: None, was_held: false };
+        self.queued.insert(position, write);
+        if let Some(at) = deadline {
+            self.deadlines.insert((at, position), ());
+        }
     }
 
     /// Takes the next command to send and its sequence number, if the session's limit on
     /// unacknowledged writes allows one.
+    #[inline]
     pub(super) fn next_command(&mut self) -> Option<(u64, C)> {
-        let highest = self.acknowledged.saturating_add(self.window);
-        if self.held.is_empty() && self.serial < highest {
-            let (key, _) = self.writes.range(Key::Queued(0)..).next()?;
-            let write = self.remove(*key)?;
-            self.serial = self.serial.saturating_add(1);
-            self.insert(Key::Serial(self.serial), write);
-            return self.take_command(self.serial);
+        if self.held.is_empty() && !self.is_window_full() {
+            let mut write = self.queued.remove(&self.queued.first_key()?)?;
+            let (serial, command) = (self.serial_of(self.numbered.len()), write.command.take()?);
+            self.numbered.push_back(Some(write));
+            return Some((serial, command));
         }
+        let highest = self.acknowledged.saturating_add(self.window);
         let serial = *self.held.first().filter(|serial| **serial <= highest)?;
         self.held.remove(&serial);
-        self.take_command(serial)
+        Some((serial, self.slot(serial)?.as_mut()?.command.take()?))
     }
 
     /// The serial and call of a write that keeps queued writes out of the window, although its
     /// caller no longer waits and later writes have been answered.
     pub(super) fn blocker(&self) -> Option<(u64, CallId)> {
-        let is_full = self.serial >= self.acknowledged.saturating_add(self.window);
-        if !is_full || self.queued == 0 || self.known.is_empty() {
+        if self.queued() == 0 || !self.is_window_full() {
             return None;
         }
-        let serial = self.acknowledged.saturating_add(1);
-        let write = self.writes.get(&Key::Serial(serial)).filter(|it| it.caller.is_none())?;
-        Some((serial, write.call?))
-    }
-
-    fn take_command(&mut self, serial: u64) -> Option<(u64, C)> {
-        Some((serial, self.writes.get_mut(&Key::Serial(serial))?.command.take()?))
+        let call = self.numbered.front()?.as_ref().filter(|it| it.caller.is_none())?.call?;
+        self.numbered.iter().any(Option::is_none).then(|| (self.serial_of(0), call))
     }
 
     /// Records that the command with sequence number `serial` was sent in the request `call`.
     pub(super) fn sent(&mut self, serial: u64, call: CallId) {
-        if let Some(write) = self.writes.get_mut(&Key::Serial(serial)) {
+        if let Some(Some(write)) = self.slot(serial) {
             write.call = Some(call);
         }
     }
@@ -143,7 +131,7 @@ impl<C, K> Writes<C, K> {
     /// Keeps a command that a server rejected, to resend it once its sequence number is within the
     /// session's limit on unacknowledged writes.
     pub(super) fn hold(&mut self, serial: u64, command: C) {
-        if let Some(write) = self.writes.get_mut(&Key::Serial(serial)) {
+        if let Some(Some(write)) = self.slot(serial) {
             (write.command, write.call, write.was_held) = (Some(command), None, true);
             self.held.insert(serial);
         }
@@ -152,9 +140,12 @@ impl<C, K> Writes<C, K> {
     /// Removes a write whose outcome is final, and advances the acknowledged sequence number if
     /// possible. Returns the write's caller, if it is still waiting.
     pub(super) fn complete(&mut self, serial: u64) -> Option<K> {
-        let write = self.remove(Key::Serial(serial))?;
-        self.known.insert(serial);
-        while self.known.remove(&self.acknowledged.saturating_add(1)) {
+        let write = self.slot(serial)?.take()?;
+        if let Some(at) = write.deadline {
+            self.deadlines.remove(&(at, write.position));
+        }
+        while let Some(None) = self.numbered.front() {
+            self.numbered.pop_front();
             self.acknowledged = self.acknowledged.saturating_add(1);
         }
         write.caller
@@ -162,16 +153,16 @@ impl<C, K> Writes<C, K> {
 
     /// Takes the next caller whose deadline has passed. Its write stays pending if it already has a
     /// sequence number.
+    #[inline]
     pub(super) fn pop_expired(&mut self, now: Instant) -> Option<AbandonedWrite<K>> {
-        let (_, key) = *self.deadlines.first().filter(|(at, _)| *at <= now)?;
-        self.abandon(key)
+        let (_, position) = self.deadlines.first_key().filter(|(at, _)| *at <= now)?;
+        self.abandon(position)
     }
 
     /// Removes all writes, and returns those whose callers still wait.
     pub(super) fn abandon_all(&mut self) -> Vec<AbandonedWrite<K>> {
-        let keys: Vec<Key> = self.writes.keys().copied().collect();
-        let abandoned = keys.into_iter().filter_map(|key| self.abandon(key)).collect();
-        self.writes.clear();
+        let abandoned = self.abandon_where(|_| true);
+        self.numbered.clear();
         self.held.clear();
         abandoned
     }
@@ -182,36 +173,43 @@ impl<C, K> Writes<C, K> {
     where
         K: PartialEq,
     {
-        let own = self.writes.iter().filter(|(_, write)| write.caller.as_ref() == Some(caller));
-        let keys: Vec<Key> = own.map(|(key, _)| *key).collect();
-        keys.into_iter().for_each(|key| _ = self.abandon(key));
+        self.abandon_where(|other| other == caller);
     }
 
-    fn abandon(&mut self, key: Key) -> Option<AbandonedWrite<K>> {
-        let mut write = self.remove(key)?;
-        let (caller, call, was_held) = (write.caller.take(), write.call, write.was_held);
-        let serial = match key {
-            Key::Serial(serial) => {
-                self.insert(key, PendingWrite { deadline: None, ..write });
-                Some(serial)
-            }
-            Key::Queued(_) => None,
+    fn abandon_where(&mut self, is_chosen: impl Fn(&K) -> bool) -> Vec<AbandonedWrite<K>> {
+        let all = self.numbered.iter().flatten().chain(self.queued.iter().map(|(_, write)| write));
+        let chosen = all.filter(|write| write.caller.as_ref().is_some_and(&is_chosen));
+        let positions: Vec<u64> = chosen.map(|write| write.position).collect();
+        positions.into_iter().filter_map(|position| self.abandon(position)).collect()
+    }
+
+    #[cold]
+    fn abandon(&mut self, position: u64) -> Option<AbandonedWrite<K>> {
+        let mut queued = self.queued.remove(&position);
+        let (serial, write) = if let Some(write) = &mut queued {
+            (None, write)
+        } else {
+            let is_it = |write: &PendingWrite<C, K>| write.position == position;
+            let at = self.numbered.iter().position(|slot| slot.as_ref().is_some_and(is_it))?;
+            (Some(self.serial_of(at)), self.numbered.get_mut(at)?.as_mut()?)
         };
-        Some(AbandonedWrite { caller: caller?, serial, call, was_held })
-    }
-
-    fn insert(&mut self, key: Key, write: PendingWrite<C, K>) {
-        self.queued = self.queued.saturating_add(matches!(key, Key::Queued(_)).into());
-        self.deadlines.extend(write.deadline.map(|at| (at, key)));
-        self.writes.insert(key, write);
-    }
-
-    fn remove(&mut self, key: Key) -> Option<PendingWrite<C, K>> {
-        let write = self.writes.remove(&key)?;
-        self.queued = self.queued.saturating_sub(matches!(key, Key::Queued(_)).into());
-        if let Some(at) = write.deadline {
-            self.deadlines.remove(&(at, key));
+        if let Some(at) = write.deadline.take() {
+            self.deadlines.remove(&(at, position));
         }
-        Some(write)
+        let (call, was_held) = (write.call, write.was_held);
+        Some(AbandonedWrite { caller: write.caller.take()?, serial, call, was_held })
+    }
+
+    fn is_window_full(&self) -> bool {
+        self.numbered.len() as u64 >= self.window
+    }
+
+    const fn serial_of(&self, slot: usize) -> u64 {
+        self.acknowledged.saturating_add(slot as u64).saturating_add(1)
+    }
+
+    fn slot(&mut self, serial: u64) -> Option<&mut Option<PendingWrite<C, K>>> {
+        let at = serial.checked_sub(self.serial_of(0))?;
+        self.numbered.get_mut(usize::try_from(at).ok()?)
     }
 }

@@ -8,6 +8,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 use core::fmt;
 
 use crate::{
+    base::sorted_queue::SortedQueue,
     error::{OperationFailure, ReadFailure},
     log::EntryRef,
     options::Options,
@@ -193,8 +194,53 @@ impl<C> core::error::Error for TurnedAway<C> {}
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Callers<C> {
-    waiting: BTreeMap<AnyTicket, C>,
+    waiting: Waiting<C>,
     max: usize,
+}
+
+/// A map from tickets to callers. Proposals are kept apart, because they end in order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Waiting<C> {
+    proposals: SortedQueue<Ticket, C>,
+    others: BTreeMap<AnyTicket, C>,
+}
+
+impl<C> Waiting<C> {
+    const fn new() -> Self {
+        Self { proposals: SortedQueue::new(), others: BTreeMap::new() }
+    }
+
+    fn len(&self) -> usize {
+        self.proposals.len().saturating_add(self.others.len())
+    }
+
+    #[inline]
+    fn insert(&mut self, ticket: AnyTicket, caller: C) {
+        match ticket {
+            AnyTicket::Proposal(ticket) => self.proposals.insert(ticket, caller),
+            _ => _ = self.others.insert(ticket, caller),
+        }
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<C: serde::Serialize> serde::Serialize for Waiting<C> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut all: BTreeMap<_, _> = self.others.iter().map(|(key, it)| (*key, it)).collect();
+        all.extend(self.proposals.iter().map(|(ticket, caller)| ((*ticket).into(), caller)));
+        all.serialize(serializer)
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<'de, C: serde::Deserialize<'de>> serde::Deserialize<'de> for Waiting<C> {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut waiting = Self::new();
+        for (ticket, caller) in BTreeMap::deserialize(deserializer)? {
+            waiting.insert(ticket, caller);
+        }
+        Ok(waiting)
+    }
 }
 
 impl<C> Callers<C> {
@@ -212,7 +258,7 @@ impl<C> Callers<C> {
             u64::from(u8::MAX),
         ];
         let max = limits.into_iter().fold(0, u64::saturating_add);
-        Self { waiting: BTreeMap::new(), max: usize::try_from(max).unwrap_or(usize::MAX) }
+        Self { waiting: Waiting::new(), max: usize::try_from(max).unwrap_or(usize::MAX) }
     }
 
     /// Returns the number of waiting callers.
@@ -224,7 +270,7 @@ impl<C> Callers<C> {
     /// Returns whether no caller is waiting.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+        self.len() == 0
     }
 
     /// Registers `caller` as waiting for the request with `ticket`. Call this before polling the
@@ -235,7 +281,10 @@ impl<C> Callers<C> {
     /// full.
     pub fn wait(&mut self, ticket: impl Into<AnyTicket>, caller: C) -> Result<(), TurnedAway<C>> {
         let ticket = ticket.into();
-        let taken = self.waiting.contains_key(&ticket);
+        let taken = match ticket {
+            AnyTicket::Proposal(ticket) => self.waiting.proposals.get(&ticket).is_some(),
+            _ => self.waiting.others.contains_key(&ticket),
+        };
         if taken || self.waiting.len() >= self.max {
             return Err(TurnedAway { caller, ticket, taken });
         }
@@ -246,7 +295,10 @@ impl<C> Callers<C> {
     /// Removes and returns the caller that is waiting for the result of the request identified by
     /// `ticket`, if any.
     pub fn take(&mut self, ticket: impl Into<AnyTicket>) -> Option<C> {
-        self.waiting.remove(&ticket.into())
+        match ticket.into() {
+            AnyTicket::Proposal(ticket) => self.waiting.proposals.remove(&ticket),
+            ticket => self.waiting.others.remove(&ticket),
+        }
     }
 
     /// Removes and returns the callers whose requests `output` ends, each with its result.
@@ -292,7 +344,13 @@ impl<C> Callers<C> {
     /// Removes and returns all waiting callers with [`End::Gone`]. Use this when dropping a node
     /// that has not halted, for example after a driver error.
     pub fn end_all(&mut self) -> Vec<(C, End)> {
-        core::mem::take(&mut self.waiting).into_values().map(|caller| (caller, End::Gone)).collect()
+        let others = core::mem::take(&mut self.waiting.others).into_values();
+        self.waiting
+            .proposals
+            .take_values()
+            .chain(others)
+            .map(|caller| (caller, End::Gone))
+            .collect()
     }
 
     fn end_one(&mut self, ticket: impl Into<AnyTicket>, end: End) -> Vec<(C, End)> {
@@ -303,8 +361,8 @@ impl<C> Callers<C> {
         let mut out = Vec::new();
         let Some(more) = count.checked_sub(1) else { return out };
         let last = Ticket(first.0.saturating_add(more));
-        let range = AnyTicket::Proposal(first)..=AnyTicket::Proposal(last);
-        while let Some(ticket) = self.waiting.range(range.clone()).next().map(|(ticket, _)| *ticket)
+        while let Some(ticket) = self.waiting.proposals.first_from(&first)
+            && ticket <= last
         {
             out.extend(self.end_one(ticket, end));
         }

@@ -143,6 +143,11 @@ impl<'a> Reader<'a> {
         self.cursor.rest()
     }
 
+    /// Takes the next `len` bytes, which share the buffer.
+    pub(super) fn take(&mut self, len: usize) -> Result<Bytes, CursorError> {
+        self.cursor.take(len)
+    }
+
     /// Takes all remaining bytes. They share the buffer unless the reader is [`Reader::copying`].
     pub fn rest(&mut self) -> Bytes {
         let rest = self.cursor.take(self.cursor.left()).unwrap_or_default();

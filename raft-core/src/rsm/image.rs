@@ -107,7 +107,9 @@ impl<M: Format> Image<M> {
     /// # Errors
     /// Returns a [`FormatError`] if the state cannot be serialized.
     pub fn founding(machine: M, machine_id: u64, index: LogIndex) -> Result<Self, FormatError> {
-        Self::of(&State { index, ..State::new(machine) }, machine_id)
+        let mut state = State::new(machine);
+        state.index = index;
+        Self::of(&state, machine_id)
     }
 
     /// Returns the report to pass to the node once all pieces are durable, or `None` if the

@@ -367,8 +367,7 @@ impl<M: Format> MachineHalf<M> {
         if self.lead != Some(term) {
             return Err(NotArmed::NotLeading);
         }
-        let sessions = &self.state.sessions;
-        if !sessions.is_live(watch.session) || sessions.is_foreign(watch.session, watch.number) {
+        if self.state.sessions.get(watch.session).is_none_or(|it| it.is_foreign(watch.number)) {
             return Err(NotArmed::NeedsSession);
         }
         if let WatchRequest::Again(watch) = arming {

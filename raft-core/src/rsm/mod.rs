@@ -105,6 +105,7 @@ mod ran;
 mod ranges;
 mod recorded_node;
 mod replica;
+mod replies;
 mod response;
 #[cfg(feature = "postcard")]
 mod serde;

@@ -10,8 +10,6 @@ use alloc::{
     vec::Vec,
 };
 
-use bytes::Bytes;
-
 use super::{
     codec::{Codec, codec},
     format::FormatError,
@@ -19,9 +17,10 @@ use super::{
     machine::SessionId,
     pages::Pages,
     pieces::Pieces,
+    replies::Replies,
     response::Refusal,
 };
-use crate::{snapshot::chunk::SnapshotDigest, types::LogIndex, wire::CursorError};
+use crate::{types::LogIndex, wire::CursorError};
 
 /// The number of low bits that form the counter in a session's write and watch numbers. The higher
 /// bits come from [`numbering_base`].
@@ -41,79 +40,45 @@ pub(crate) const fn numbering_base(nonce: u128) -> u64 {
     DERIVED << 62 | hash << COUNTER_BITS
 }
 
-/// The cached result of a session's write.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum CachedReply {
-    Reply(Bytes),
-    /// The reply was too large to cache. Contains its digest, or 0 if it could not be encoded.
-    Lost(u64),
-    /// The group skipped the write.
-    Skipped,
-    /// The command could not be decoded.
-    Malformed,
-    /// The command needed a higher application version than the group's.
-    NeedsVersion {
-        needs: u32,
-        version: u32,
-    },
-}
-
-codec!(enum CachedReply {
-    0 Reply(bytes),
-    1 Lost(digest),
-    2 Skipped {},
-    3 Malformed {},
-    4 NeedsVersion { needs, version },
-});
-
-impl CachedReply {
-    /// Returns the cached result for a command that was rejected before it reached the state
-    /// machine.
-    pub(super) const fn refused(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::NeedsVersion { needs, version } => Self::NeedsVersion { needs, version },
-            _ => Self::Malformed,
-        }
-    }
-
-    const fn len(&self) -> u64 {
-        match self {
-            Self::Reply(bytes) => bytes.len() as u64,
-            _ => 0,
-        }
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Session {
+#[derive(Clone, Debug)]
+pub(super) struct Session {
     nonce: u128,
     ttl_ns: u64,
     deadline: u64,
-    acknowledged: u64,
-    /// The cached results of the session's writes, in ascending order of sequence number, all above
-    /// `acknowledged`.
-    replies: Vec<(u64, CachedReply)>,
+    pub(super) replies: Replies,
 }
 
-codec!(struct Session { nonce, ttl_ns, deadline, acknowledged, replies });
+codec!(struct Session { nonce, ttl_ns, deadline, replies });
 
 impl Session {
-    fn acknowledge(&mut self, upto: u64) {
-        self.acknowledged = self.acknowledged.max(upto);
-        let gone = self.replies.partition_point(|(serial, _)| *serial <= self.acknowledged);
-        self.replies.drain(..gone);
+    /// Whether `number`, a serial or watch number, was derived from another nonce than this
+    /// session's. Clients that count from 1 cannot be checked.
+    #[inline]
+    pub(super) const fn is_foreign(&self, number: u64) -> bool {
+        number >> 62 == DERIVED && (number ^ numbering_base(self.nonce)) >> COUNTER_BITS != 0
     }
 
-    fn bytes(&self) -> u64 {
-        self.replies.iter().map(|(_, cached)| cached.len()).fold(0, u64::saturating_add)
+    /// Checks the numbers of a write, which may be new or a retry, without changing any state.
+    #[inline]
+    pub(super) fn admit(
+        &self,
+        serial: u64,
+        acknowledged: u64,
+        limits: &Limits,
+    ) -> Result<(), Refusal> {
+        if acknowledged >= serial {
+            return Err(Refusal::InvalidSerial);
+        }
+        if serial <= self.replies.acknowledged() {
+            return Err(Refusal::AlreadyAcknowledged);
+        }
+        let highest = self.replies.acknowledged().max(acknowledged).saturating_add(limits.window);
+        // A write that ran before the window was lowered is still answered.
+        if serial > highest && !self.replies.contains(serial) {
+            return Err(Refusal::WindowExceeded { highest });
+        }
+        Ok(())
     }
-}
-
-/// Whether a session's write must be executed or is a retry with a cached result.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Admission {
-    Run,
-    Replay(CachedReply),
 }
 
 /// The table of open sessions.
@@ -134,18 +99,12 @@ impl Sessions {
         self.table.len()
     }
 
-    pub(super) fn is_live(&self, id: SessionId) -> bool {
-        self.table.get(&id).is_some()
-    }
-
-    /// Whether `number`, a serial or watch number, was derived from another nonce than that of the
-    /// live session `id`. Clients that count from 1 cannot be checked.
-    pub(super) fn is_foreign(&self, id: SessionId, number: u64) -> bool {
-        let differs = |it: &Session| (number ^ numbering_base(it.nonce)) >> COUNTER_BITS != 0;
-        number >> 62 == DERIVED && self.table.get(&id).is_some_and(differs)
+    pub(super) fn get(&self, id: SessionId) -> Option<&Session> {
+        self.table.get(&id)
     }
 
     /// Returns the replicated time at which the next session expires unless it is renewed.
+    #[inline]
     pub(super) fn next_deadline(&self) -> Option<u64> {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
@@ -170,7 +129,7 @@ impl Sessions {
         limits: &Limits,
     ) -> Result<(SessionId, u64), Refusal> {
         if let Some(id) = self.nonces.get(&nonce).copied() {
-            let ttl_ns = self.renew(id, clock).ok_or(Refusal::SessionEnded)?;
+            let ttl_ns = self.renew(id, 0, (index, clock))?.ttl_ns;
             return Ok((id, ttl_ns));
         }
         if self.len() >= limits.sessions_max {
@@ -179,74 +138,35 @@ impl Sessions {
         let id = SessionId(index.0);
         let ttl_ns = ttl_ns.clamp(limits.ttl_min_ns, limits.ttl_max_ns.max(limits.ttl_min_ns));
         let deadline = clock.saturating_add(ttl_ns);
-        self.table
-            .insert(id, Session { nonce, ttl_ns, deadline, acknowledged: 0, replies: Vec::new() });
+        self.table.insert(id, Session { nonce, ttl_ns, deadline, replies: Replies::default() });
         self.deadlines.insert((deadline, id));
         self.nonces.insert(nonce, id);
         Ok((id, ttl_ns))
     }
 
-    /// Restarts a session's time to live and returns it, or returns `None` if the session is not
-    /// open.
-    pub(super) fn renew(&mut self, id: SessionId, clock: u64) -> Option<u64> {
-        let session = self.table.get_mut(&id)?;
+    /// Restarts the time to live of a session, because its entry at `index` is being applied. Fails
+    /// if the session is not open, or if the serial `acknowledged` belongs to another client.
+    #[inline(always)]
+    pub(super) fn renew(
+        &mut self,
+        id: SessionId,
+        acknowledged: u64,
+        (index, clock): (LogIndex, u64),
+    ) -> Result<&mut Session, Refusal> {
+        let Some(session) = self.table.get_mut(&id) else {
+            let has_existed = (1..index.0).contains(&id.0);
+            return Err(if has_existed { Refusal::SessionEnded } else { Refusal::NoSuchSession });
+        };
+        if session.is_foreign(acknowledged) {
+            return Err(Refusal::NoSuchSession);
+        }
         let deadline = clock.saturating_add(session.ttl_ns);
         if deadline != session.deadline {
             self.deadlines.remove(&(session.deadline, id));
             self.deadlines.insert((deadline, id));
             session.deadline = deadline;
         }
-        Some(session.ttl_ns)
-    }
-
-    pub(super) fn acknowledge(&mut self, id: SessionId, upto: u64) {
-        if let Some(session) = self.table.get_mut(&id) {
-            session.acknowledge(upto);
-        }
-    }
-
-    /// Decides whether to execute, replay or reject a session's write, without changing any state.
-    pub(super) fn admit(
-        &self,
-        id: SessionId,
-        serial: u64,
-        acknowledged: u64,
-        limits: &Limits,
-    ) -> Result<Admission, Refusal> {
-        let session = self.table.get(&id).ok_or(Refusal::SessionEnded)?;
-        if acknowledged >= serial {
-            return Err(Refusal::InvalidSerial);
-        }
-        if serial <= session.acknowledged {
-            return Err(Refusal::AlreadyAcknowledged);
-        }
-        if let Ok(at) = session.replies.binary_search_by_key(&serial, |(serial, _)| *serial)
-            && let Some((_, cached)) = session.replies.get(at)
-        {
-            return Ok(Admission::Replay(cached.clone()));
-        }
-        let highest = session.acknowledged.max(acknowledged).saturating_add(limits.window);
-        if serial > highest { Err(Refusal::WindowExceeded { highest }) } else { Ok(Admission::Run) }
-    }
-
-    /// Caches the result of a newly executed write, and drops the replies that the write
-    /// acknowledges.
-    pub(super) fn cache_reply(
-        &mut self,
-        id: SessionId,
-        (serial, acknowledged): (u64, u64),
-        cached: CachedReply,
-        limits: &Limits,
-    ) {
-        let Some(session) = self.table.get_mut(&id) else { return };
-        session.acknowledge(acknowledged);
-        let fits = session.bytes().saturating_add(cached.len()) <= limits.replies_bytes_max;
-        let cached = match cached {
-            CachedReply::Reply(bytes) if !fits => CachedReply::Lost(SnapshotDigest::of(&bytes)),
-            cached => cached,
-        };
-        let at = session.replies.partition_point(|(other, _)| *other < serial);
-        session.replies.insert(at, (serial, cached));
+        Ok(session)
     }
 
     /// Closes a session, and returns whether it was open.
@@ -278,10 +198,8 @@ impl Sessions {
         let mut last = None;
         for _ in 0..from.read::<u64>()? {
             let (id, session): (SessionId, Session) = (from.read()?, from.read()?);
-            let sorted = session.replies.is_sorted_by(|(a, _), (b, _)| a < b);
-            let above = session.replies.first().is_none_or(|(s, _)| *s > session.acknowledged);
             let fresh = sessions.nonces.insert(session.nonce, id).is_none();
-            if last >= Some(id) || !(sorted && above && fresh) {
+            if last >= Some(id) || !fresh {
                 return Err(CursorError::Value.into());
             }
             last = Some(id);

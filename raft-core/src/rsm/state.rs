@@ -10,16 +10,18 @@ use alloc::{collections::BTreeMap, string::String, sync::Arc, vec::Vec};
 use bytes::Bytes;
 
 use super::{
-    codec::Reader,
     error::Stop,
     format::Format,
     limits::Limits,
     machine::{Applying, ChangedKeys, SessionId},
+    replies::CachedReply,
     response::{Refusal, Response},
-    sessions::{Admission, CachedReply, Sessions},
+    sessions::Sessions,
     timer::{Suspension, Timer},
     watch::{Cause, Effects, Ended},
-    write::{EncodedCommand, Record, RecordError, Write, calls_machine, plain_command},
+    write::{
+        EncodedCommand, Record, RecordError, Write, calls_machine, plain_command, session_command,
+    },
 };
 use crate::{
     log::{Entry, EntryKind, EntryRef},
@@ -50,6 +52,8 @@ pub(super) struct State<M> {
     pub(super) restored_at: LogIndex,
     /// Whether a load has failed after it began to replace `machine`.
     pub(super) is_torn: bool,
+    /// A reusable buffer for encoding replies.
+    scratch: Vec<u8>,
 }
 
 impl<M: Format> State<M> {
@@ -67,6 +71,7 @@ impl<M: Format> State<M> {
             effects: Effects::default(),
             restored_at: LogIndex::ZERO,
             is_torn: false,
+            scratch: Vec::new(),
         }
     }
 
@@ -120,10 +125,12 @@ impl<M: Format> State<M> {
         Ok(response)
     }
 
-    /// Applies the next entry on a fast path that covers the common case: the entry is a command
-    /// outside any session, no session or timer is due, and no watch is registered. Otherwise
-    /// returns `None` without changing anything, and the caller must use [`apply`](Self::apply),
-    /// which is equivalent but slower. The caller reuses `at` across calls.
+    /// Applies the next entry on a fast path that covers the common case: the entry is a valid new
+    /// command, no session or timer is due, and no watch is registered. The caller reuses `at`
+    /// across calls.
+    ///
+    /// Otherwise returns `None`, and the caller must use [`apply`](Self::apply), which is equivalent
+    /// but slower. At most the entry's session has been renewed then, which `apply` would also do.
     #[inline]
     pub(super) fn apply_fast(
         &mut self,
@@ -135,15 +142,28 @@ impl<M: Format> State<M> {
         if !next || self.effects.watched || self.is_due(clock) || self.due_tick(clock).is_some() {
             return None;
         }
-        let mut command = plain_command(&entry.entry.payload)?;
-        if command.needs > self.version {
-            return None;
-        }
-        let command = M::read_command(&mut command.from).ok()?;
-        self.clock = clock;
         (at.index, at.term, at.now_ns) = (index, entry.position.term, clock);
         at.version = self.version;
-        let reply = self.machine.try_apply(at, command);
+        let reply = if let Some(command) = plain_command(&entry.entry.payload) {
+            at.session = None;
+            self.machine.try_apply(at, command.decode::<M>(at.version).ok()?)
+        } else {
+            let (id, (serial, acknowledged), command) = session_command(&entry.entry.payload)?;
+            let session = self.sessions.renew(id, acknowledged, (index, clock)).ok()?;
+            session.admit(serial, acknowledged, &self.limits).ok()?;
+            if session.replies.contains(serial) {
+                return None;
+            }
+            at.session = Some(id);
+            let reply = self.machine.try_apply(at, command.decode::<M>(at.version).ok()?);
+            if let Ok(reply) = &reply {
+                let bytes_max = self.limits.replies_bytes_max;
+                session.replies.acknowledge(acknowledged);
+                session.replies.insert_reply::<M>(serial, reply, bytes_max, &mut self.scratch);
+            }
+            reply
+        };
+        self.clock = clock;
         if reply.is_ok() {
             self.timer.deadline = self.machine.replicated_deadline_ns();
             self.index = index;
@@ -239,7 +259,9 @@ impl<M: Format> State<M> {
                 return Ok(Response::Skipped);
             }
             _ if skipped => return Ok(Response::Skipped),
-            Write::Run(command) => self.run(at, command)?.map(Response::Reply),
+            Write::Run(command) => {
+                run(&mut self.machine, &mut self.effects, at, command)?.map(Response::Reply)
+            }
             Write::Open { nonce, ttl_ns } => self
                 .sessions
                 .open((at.index, self.clock), (nonce, ttl_ns), &self.limits)
@@ -248,8 +270,8 @@ impl<M: Format> State<M> {
                     Response::Opened { session, ttl_ns, window }
                 }),
             Write::KeepAlive { session, acknowledged } => {
-                self.renew_session(session, acknowledged).map(|()| {
-                    self.sessions.acknowledge(session, acknowledged);
+                self.sessions.renew(session, acknowledged, (at.index, self.clock)).map(|session| {
+                    session.replies.acknowledge(acknowledged);
                     Response::KeptAlive
                 })
             }
@@ -292,81 +314,61 @@ impl<M: Format> State<M> {
         self.effects.ended.push((session, why));
     }
 
-    /// Renews a session because one of its entries is being applied. Fails if the session has ended
-    /// or never existed.
-    fn renew_session(&mut self, session: SessionId, acknowledged: u64) -> Result<(), Refusal> {
-        if self.sessions.is_foreign(session, acknowledged) {
-            return Err(Refusal::NoSuchSession);
-        }
-        let never = session.0 > self.index.0 || session.0 == 0;
-        let ended = if never { Refusal::NoSuchSession } else { Refusal::SessionEnded };
-        self.sessions.renew(session, self.clock).map(drop).ok_or(ended)
-    }
-
     fn write_in_session(
         &mut self,
         at: &mut Applying,
-        session: SessionId,
+        id: SessionId,
         (serial, acknowledged): (u64, u64),
         command: EncodedCommand<'_>,
         skipped: bool,
     ) -> Result<Response<M::Reply>, Stop> {
-        let admission = self
-            .renew_session(session, acknowledged)
-            .and_then(|()| self.sessions.admit(session, serial, acknowledged, &self.limits));
-        let (response, cached) = match admission {
+        let session = self.sessions.renew(id, acknowledged, (at.index, self.clock));
+        let admitted = session.and_then(|session| {
+            session.admit(serial, acknowledged, &self.limits).map(|()| &mut session.replies)
+        });
+        let replies = match admitted {
+            Ok(replies) => replies,
             Err(refusal) => return Ok(Response::Refused(refusal)),
-            Ok(Admission::Replay(cached)) => return Ok(replay::<M>(cached)),
-            Ok(Admission::Run) if skipped => (Response::Skipped, CachedReply::Skipped),
-            Ok(Admission::Run) => {
-                at.session = Some(session);
-                match self.run(at, command)? {
-                    // Cache the rejection, so that a duplicate of this write later in the log is
-                    // not executed either.
-                    Err(refusal) => (Response::Refused(refusal), CachedReply::refused(refusal)),
-                    Ok(reply) => {
-                        let mut bytes = Vec::new();
-                        let written = M::write_reply(&reply, &mut bytes);
-                        let cached = CachedReply::Reply(bytes.into());
-                        (Response::Reply(reply), written.map_or(CachedReply::Lost(0), |()| cached))
-                    }
-                }
+        };
+        if let Some(response) = replies.replay::<M>(serial) {
+            return Ok(response);
+        }
+        replies.acknowledge(acknowledged);
+        if skipped {
+            replies.insert(serial, CachedReply::Skipped, &[]);
+            return Ok(Response::Skipped);
+        }
+        at.session = Some(id);
+        Ok(match run(&mut self.machine, &mut self.effects, at, command)? {
+            Ok(reply) => {
+                let bytes_max = self.limits.replies_bytes_max;
+                replies.insert_reply::<M>(serial, &reply, bytes_max, &mut self.scratch);
+                Response::Reply(reply)
             }
-        };
-        self.sessions.cache_reply(session, (serial, acknowledged), cached, &self.limits);
-        Ok(response)
-    }
-
-    fn run(
-        &mut self,
-        at: &Applying,
-        mut command: EncodedCommand<'_>,
-    ) -> Result<Result<M::Reply, Refusal>, Stop> {
-        let (needs, version) = (command.needs, self.version);
-        if needs > version {
-            return Ok(Err(Refusal::NeedsVersion { needs, version }));
-        }
-        let Ok(command) = M::read_command(&mut command.from) else {
-            return Ok(Err(Refusal::Malformed));
-        };
-        self.effects.begin(at);
-        let reply = self.machine.try_apply(at, command);
-        if self.effects.watched {
-            self.effects.add(at.touched.take());
-        }
-        reply.map(Ok).map_err(|failure| Stop::Host { index: at.index, failure })
+            // Cache the rejection, so that a duplicate of this write later in the log is not
+            // executed either.
+            Err(refusal) => {
+                replies.insert(serial, CachedReply::refused(refusal), &[]);
+                Response::Refused(refusal)
+            }
+        })
     }
 }
 
-fn replay<M: Format>(cached: CachedReply) -> Response<M::Reply> {
-    match cached {
-        CachedReply::Reply(bytes) => M::read_reply(&mut Reader::new(&bytes))
-            .map_or(Response::ReplyLost { digest: 0 }, Response::Replayed),
-        CachedReply::Lost(digest) => Response::ReplyLost { digest },
-        CachedReply::Skipped => Response::Skipped,
-        CachedReply::Malformed => Response::Refused(Refusal::Malformed),
-        CachedReply::NeedsVersion { needs, version } => {
-            Response::Refused(Refusal::NeedsVersion { needs, version })
-        }
+fn run<M: Format>(
+    machine: &mut M,
+    effects: &mut Effects,
+    at: &Applying,
+    command: EncodedCommand<'_>,
+) -> Result<Result<M::Reply, Refusal>, Stop> {
+    let command = match command.decode::<M>(at.version) {
+        Ok(command) => command,
+        Err(refusal) => return Ok(Err(refusal)),
+    };
+    effects.begin(at);
+    let reply = machine.try_apply(at, command);
+    if effects.watched {
+        effects.add(at.touched.take());
     }
+    reply.map(Ok).map_err(|failure| Stop::Host { index: at.index, failure })
 }

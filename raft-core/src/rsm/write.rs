@@ -13,6 +13,7 @@ use super::{
     format::{Format, FormatError},
     limits::Limits,
     machine::SessionId,
+    response::Refusal,
 };
 use crate::{Entry, EntryKind, NodeId, base::cursor::put_u64, wire::CursorError};
 
@@ -175,6 +176,17 @@ pub(super) struct EncodedCommand<'a> {
     pub(super) from: Reader<'a>,
 }
 
+impl EncodedCommand<'_> {
+    /// Decodes the command, if the group's application `version` allows it.
+    #[inline(always)]
+    pub(super) fn decode<M: Format>(mut self, version: u32) -> Result<M::Command, Refusal> {
+        if self.needs > version {
+            return Err(Refusal::NeedsVersion { needs: self.needs, version });
+        }
+        M::read_command(&mut self.from).map_err(|_| Refusal::Malformed)
+    }
+}
+
 /// The parsed payload of a command entry.
 pub(super) enum Record<'a> {
     Write(Write<EncodedCommand<'a>>),
@@ -245,6 +257,72 @@ pub(super) fn plain_command(payload: &Bytes) -> Option<EncodedCommand<'_>> {
     }
 }
 
+/// Returns the session, the serial and acknowledged serial, and the command of a write in a session.
+/// Returns `None` if the payload needs the general parser.
+#[inline(always)]
+pub(super) fn session_command(
+    payload: &Bytes,
+) -> Option<(SessionId, (u64, u64), EncodedCommand<'_>)> {
+    let (&IN_SESSION, rest) = payload.split_first()? else { return None };
+    let (session, rest) = split_number(rest)?;
+    let (serial, rest) = split_number(rest)?;
+    let (acknowledged, rest) = split_number(rest)?;
+    let [needs @ ..0x80, command @ ..] = rest else { return None };
+    let from = Reader::copying_from(payload, payload.len().saturating_sub(command.len()));
+    Some((
+        SessionId(session),
+        (serial, acknowledged),
+        EncodedCommand { needs: (*needs).into(), from },
+    ))
+}
+
+/// Decodes a varint eight bytes at a time, because a client's serials take ten bytes each. Returns
+/// `None` if it is invalid or has nine bytes, which leaves it to the general parser.
+#[inline(always)]
+fn split_number(bytes: &[u8]) -> Option<(u64, &[u8])> {
+    const MORE: u64 = 0x8080_8080_8080_8080;
+    let word = match bytes {
+        [byte @ ..0x80, rest @ ..] => return Some(((*byte).into(), rest)),
+        _ if bytes.len() < 8 => bytes.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)),
+        _ => u64::from_le_bytes(*bytes.first_chunk()?),
+    };
+    // Keep the bytes up to the first one without a continuation bit, and pack their 7-bit groups.
+    let ends = !word & MORE;
+    let low = word & !MORE & (ends ^ ends.wrapping_sub(1));
+    let low = low & 0x007f_007f_007f_007f | (low & 0x7f00_7f00_7f00_7f00) >> 1;
+    let low = low & 0x0000_3fff_0000_3fff | (low & 0x3fff_0000_3fff_0000) >> 2;
+    let low = low & 0x0fff_ffff | low >> 32 << 28;
+    match (ends, bytes.get(ends.trailing_zeros() as usize / 8..)?) {
+        (0, [ninth @ 0x80..=0xff, 1, rest @ ..]) => Some((low | u64::from(*ninth) << 56, rest)),
+        (1.., [1..=0x7f, rest @ ..]) => Some((low, rest)),
+        _ => None,
+    }
+}
+
 fn command(mut from: Reader<'_>) -> Result<EncodedCommand<'_>, CursorError> {
     Ok(EncodedCommand { needs: from.read()?, from })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::{cursor::Cursor, rng::mix};
+
+    #[test]
+    fn the_fast_decoder_agrees_with_the_general_one() {
+        let mut lengths = [0; 11];
+        for seed in 0..50_000 {
+            let byte = |at| match mix(seed, at).to_le_bytes() {
+                [0..8, pick, ..] => pick % 3,
+                [8..40, any, ..] => any,
+                [_, any, ..] => any | 0x80,
+            };
+            let bytes: Bytes = (0..seed % 13).map(byte).collect();
+            let mut cursor = Cursor::new(&bytes);
+            let expected = cursor.u64().ok().filter(|_| cursor.at() != 9);
+            assert_eq!(split_number(&bytes), expected.map(|it| (it, cursor.rest())), "{bytes:x}");
+            lengths[cursor.at()] += 1;
+        }
+        assert!(lengths.iter().all(|count| *count > 0), "{lengths:?}");
+    }
 }

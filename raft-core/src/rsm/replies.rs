@@ -1,0 +1,262 @@
+//! The cached replies of one session.
+
+use alloc::{collections::VecDeque, vec::Vec};
+
+use bytes::Bytes;
+
+use super::{
+    codec::{Codec, Reader, codec},
+    format::Format,
+    response::{Refusal, Response},
+};
+use crate::{snapshot::chunk::SnapshotDigest, wire::CursorError};
+
+/// The capacity that a buffer for replies may keep after a large reply has left it.
+const IDLE_BYTES_MAX: usize = 4 << 10;
+
+/// The cached result of a session's write.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum CachedReply {
+    /// The command was executed. Contains the length of its encoded reply.
+    Reply(u64),
+    /// The reply was too large to cache. Contains its digest, or 0 if it could not be encoded.
+    Lost(u64),
+    /// The group skipped the write.
+    Skipped,
+    /// The command could not be decoded.
+    Malformed,
+    /// The command needed a higher application version than the group's.
+    NeedsVersion { needs: u32, version: u32 },
+}
+
+codec!(enum CachedReply {
+    0 Reply(len),
+    1 Lost(digest),
+    2 Skipped {},
+    3 Malformed {},
+    4 NeedsVersion { needs, version },
+});
+
+impl CachedReply {
+    /// Returns the cached result for a command that was rejected before it reached the state
+    /// machine.
+    pub(super) const fn refused(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::NeedsVersion { needs, version } => Self::NeedsVersion { needs, version },
+            _ => Self::Malformed,
+        }
+    }
+
+    #[inline]
+    fn len(self) -> usize {
+        let Self::Reply(len) = self else { return 0 };
+        usize::try_from(len).unwrap_or(usize::MAX)
+    }
+}
+
+/// The results of a session's writes that its client has not acknowledged. The replies share one
+/// buffer, so that caching one does not allocate.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Replies {
+    /// The serial up to which the client has acknowledged the replies.
+    acknowledged: u64,
+    /// The results in ascending order of serial, all above `acknowledged`.
+    cached: VecDeque<(u64, CachedReply)>,
+    /// From offset `start` on, the encoded replies in the order of `cached`.
+    bytes: Vec<u8>,
+    start: usize,
+}
+
+impl Replies {
+    pub(super) const fn acknowledged(&self) -> u64 {
+        self.acknowledged
+    }
+
+    /// Drops the replies up to serial `upto`.
+    #[inline]
+    pub(super) fn acknowledge(&mut self, upto: u64) {
+        if upto > self.acknowledged {
+            self.acknowledged = upto;
+            self.drop_acknowledged();
+        }
+    }
+
+    fn drop_acknowledged(&mut self) {
+        while let Some(&(serial, cached)) = self.cached.front()
+            && serial <= self.acknowledged
+        {
+            self.start = self.start.saturating_add(cached.len());
+            self.cached.pop_front();
+        }
+        if self.start > self.bytes.len() / 2 {
+            self.bytes.drain(..core::mem::take(&mut self.start));
+            self.bytes.shrink_to(self.bytes.len().saturating_mul(4).max(IDLE_BYTES_MAX));
+        }
+    }
+
+    /// Whether `serial` is above that of every cached result, as it is unless writes are retried or
+    /// reordered.
+    #[inline]
+    fn is_newest(&self, serial: u64) -> bool {
+        self.cached.back().is_none_or(|(last, _)| *last < serial)
+    }
+
+    #[inline]
+    pub(super) fn contains(&self, serial: u64) -> bool {
+        !self.is_newest(serial) && self.get(serial).is_some()
+    }
+
+    /// Iterates over the serials, each with its result and its encoded reply, if any.
+    fn iter(&self) -> impl Iterator<Item = (u64, CachedReply, &[u8])> {
+        let mut rest = self.bytes.get(self.start..).unwrap_or_default();
+        self.cached.iter().map(move |&(serial, cached)| {
+            (serial, cached, rest.split_off(..cached.len()).unwrap_or_default())
+        })
+    }
+
+    #[cold]
+    fn get(&self, serial: u64) -> Option<(CachedReply, &[u8])> {
+        self.iter().find(|(other, ..)| *other == serial).map(|(_, cached, bytes)| (cached, bytes))
+    }
+
+    /// Returns the response to a retry of the write `serial`, or `None` if the write is new.
+    pub(super) fn replay<M: Format>(&self, serial: u64) -> Option<Response<M::Reply>> {
+        if self.is_newest(serial) {
+            return None;
+        }
+        let (cached, bytes) = self.get(serial)?;
+        Some(match cached {
+            CachedReply::Reply(_) => {
+                M::read_reply(&mut Reader::new(&Bytes::copy_from_slice(bytes)))
+                    .map_or(Response::ReplyLost { digest: 0 }, Response::Replayed)
+            }
+            CachedReply::Lost(digest) => Response::ReplyLost { digest },
+            CachedReply::Skipped => Response::Skipped,
+            CachedReply::Malformed => Response::Refused(Refusal::Malformed),
+            CachedReply::NeedsVersion { needs, version } => {
+                Response::Refused(Refusal::NeedsVersion { needs, version })
+            }
+        })
+    }
+
+    /// Caches the reply to a new write, or only its digest if the session's replies would exceed
+    /// `bytes_max`. `scratch` is a reusable buffer.
+    #[inline(always)]
+    pub(super) fn insert_reply<M: Format>(
+        &mut self,
+        serial: u64,
+        reply: &M::Reply,
+        bytes_max: u64,
+        scratch: &mut Vec<u8>,
+    ) {
+        let used = self.bytes.len().saturating_sub(self.start);
+        if M::write_reply(reply, scratch).is_err() {
+            self.insert(serial, CachedReply::Lost(0), &[]);
+        } else if used.saturating_add(scratch.len()) as u64 > bytes_max {
+            self.insert(serial, CachedReply::Lost(SnapshotDigest::of(scratch)), &[]);
+        } else if self.is_newest(serial) {
+            self.bytes.extend_from_slice(scratch);
+            self.cached.push_back((serial, CachedReply::Reply(scratch.len() as u64)));
+        } else {
+            self.insert(serial, CachedReply::Reply(scratch.len() as u64), scratch);
+        }
+        scratch.clear();
+        scratch.shrink_to(IDLE_BYTES_MAX);
+    }
+
+    /// Caches the result of a new write. `bytes` is the encoded reply, if the result has one.
+    #[cold]
+    pub(super) fn insert(&mut self, serial: u64, cached: CachedReply, bytes: &[u8]) {
+        let at = self.cached.partition_point(|(other, _)| *other < serial);
+        let later = self.cached.range(at..).map(|(_, cached)| cached.len());
+        let offset = later.fold(self.bytes.len(), usize::saturating_sub);
+        self.bytes.splice(offset..offset, bytes.iter().copied());
+        self.cached.insert(at, (serial, cached));
+    }
+}
+
+impl Codec for Replies {
+    fn write(&self, out: &mut Vec<u8>) {
+        (self.acknowledged, self.cached.len() as u64).write(out);
+        for (serial, cached, bytes) in self.iter() {
+            (serial, cached).write(out);
+            out.extend_from_slice(bytes);
+        }
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, CursorError> {
+        let mut replies = Self { acknowledged: from.read()?, ..Self::default() };
+        for _ in 0..from.read::<u64>()? {
+            let (serial, cached): (u64, CachedReply) = from.read()?;
+            if serial <= replies.acknowledged || !replies.is_newest(serial) {
+                return Err(CursorError::Value);
+            }
+            replies.bytes.extend_from_slice(&from.take(cached.len())?);
+            replies.cached.push_back((serial, cached));
+        }
+        Ok(replies)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::{collections::BTreeMap, vec};
+
+    use super::*;
+    use crate::{
+        base::rng::mix,
+        rsm::{Applying, Machine, Plain},
+    };
+
+    struct Echo;
+
+    impl Machine for Echo {
+        type Command = Bytes;
+        type Reply = Bytes;
+        type Query = ();
+        type Answer = ();
+        fn apply(&mut self, _: &Applying, command: Bytes) -> Bytes {
+            command
+        }
+        fn query(&self, (): ()) {}
+    }
+
+    impl Codec for Echo {
+        fn write(&self, out: &mut Vec<u8>) {
+            ().write(out);
+        }
+        fn read(from: &mut Reader<'_>) -> Result<Self, CursorError> {
+            from.read().map(|()| Self)
+        }
+    }
+
+    #[test]
+    fn each_retry_gets_its_own_reply_in_any_order_and_after_a_snapshot() {
+        const BYTES_MAX: usize = 300;
+        let (mut sut, mut model) = (Replies::default(), BTreeMap::new());
+        let (mut scratch, mut lost) = (Vec::new(), 0);
+        for step in 0..5_000_u64 {
+            let serial = sut.acknowledged() + 1 + mix(1, step) % 16;
+            assert_eq!(sut.replay::<Plain<Echo>>(serial).as_ref(), model.get(&serial));
+            if !sut.contains(serial) {
+                let reply = Bytes::from(vec![step as u8; mix(2, step) as usize % 90]);
+                sut.insert_reply::<Plain<Echo>>(serial, &reply, BYTES_MAX as u64, &mut scratch);
+                let kept = model.values().cloned().filter_map(Response::reply);
+                let used: usize = kept.chain([reply.clone()]).map(|it| it.to_bytes().len()).sum();
+                let digest = SnapshotDigest::of(&reply.to_bytes());
+                let fits = used <= BYTES_MAX;
+                lost += u32::from(!fits);
+                let retry =
+                    if fits { Response::Replayed(reply) } else { Response::ReplyLost { digest } };
+                model.insert(serial, retry);
+            }
+            sut.acknowledge(sut.acknowledged() + mix(3, step) % 2);
+            model.retain(|serial, _| *serial > sut.acknowledged());
+            assert!(sut.bytes.len() <= 3 * BYTES_MAX);
+            if step % 100 == 0 {
+                sut = Replies::from_bytes(&sut.to_bytes().into()).unwrap();
+            }
+        }
+        assert!(lost > 100, "{lost}");
+    }
+}
