@@ -1,0 +1,107 @@
+//! Administration through a handle.
+
+use raft_runtime::{Config, Error, Health, NodeId, Role, store};
+
+use crate::cluster::{Cluster, Command, Ledger, MOMENT, Query};
+
+#[test]
+fn a_client_follows_a_cluster_whose_members_are_all_replaced() {
+    let mut cluster = Cluster::ledger(1);
+    let client = cluster.client(1);
+    client.write(Command::Add(1)).wait().unwrap();
+    let peers = [(1, cluster.address(1))];
+    cluster.run_with(2, |config| config.peers(peers).wait_until_added());
+    client.admin().add(2).wait().unwrap();
+    client.admin().remove(1).wait().unwrap();
+    cluster.stop(1).unwrap();
+
+    assert_eq!(client.write(Command::Add(1)).wait().unwrap(), 2);
+    assert_eq!(cluster.members(), [NodeId(2)]);
+    let known = || cluster.client(2).admin().status().wait().unwrap();
+    cluster.until(|| known().iter().map(|server| server.id).eq([NodeId(2)]));
+}
+
+#[test]
+fn a_member_is_found_after_it_has_moved_and_the_others_have_restarted() {
+    let mut cluster = Cluster::ledger(3);
+    let old: Vec<_> = (1..=3).map(|id| (id, cluster.address(id))).collect();
+    cluster.server(1).write(Command::Add(1)).wait().unwrap();
+    cluster.await_health(3, Health::Ready);
+    cluster.stop(3).unwrap();
+    cluster.rebind(3);
+    cluster.run(3);
+    cluster.await_health(3, Health::Ready);
+    let address_of_3 = |cluster: &Cluster<Ledger>| {
+        let servers = cluster.server(1).admin().status().timeout(MOMENT).wait().unwrap();
+        servers.into_iter().find(|server| server.id == NodeId(3)).map(|server| server.address)
+    };
+    cluster.until(|| address_of_3(&cluster) == Some(cluster.address(3)));
+
+    (1..=3).rev().for_each(|id| cluster.stop(id).unwrap());
+    cluster.run_with(1, |config| config.peers(old));
+    cluster.until(|| address_of_3(&cluster) == Some(cluster.address(3)));
+    cluster.run(3);
+    assert_eq!(cluster.client(1).write(Command::Add(1)).wait().unwrap(), 2);
+}
+
+#[test]
+fn the_status_shows_every_server_and_an_upgrade_needs_them_all() {
+    let mut cluster = Cluster::ledger(3);
+    let admin = cluster.client(1).admin();
+    admin.raise_version().wait().unwrap();
+    cluster.stop(3).unwrap();
+    let error = admin.raise_version().wait().unwrap_err();
+    assert!(matches!(&error, Error::Declined(why) if why.contains("n3")), "{error}");
+    cluster.until(|| {
+        let servers = admin.status().wait().unwrap();
+        let roles: Vec<_> = servers.iter().map(|it| it.status.as_ref().ok().map(|it| it.role)).collect();
+        roles.len() == 3 && roles.contains(&Some(Role::Leader)) && roles[2].is_none()
+    });
+}
+
+#[test]
+fn a_backup_has_all_completed_writes() {
+    let cluster = Cluster::ledger(3);
+    let client = cluster.client(1);
+    for total in 1..=2 {
+        client.write(Command::Add(1)).wait().unwrap();
+        let (bytes, _) = client.admin().backup_to(Vec::new()).wait().unwrap();
+        let mut restored = Cluster::<Ledger>::stopped(1, raft_runtime::start);
+        let file = restored.data(0);
+        std::fs::write(&file, bytes).unwrap();
+        store::restore(&file, &restored.data(1)).unwrap();
+        restored.run(1);
+        assert_eq!(restored.server(1).read(Query::Total).wait().unwrap(), total);
+    }
+}
+
+#[test]
+fn members_that_disagree_on_their_settings_do_not_bootstrap() {
+    let mut cluster = Cluster::<Ledger>::stopped(2, raft_runtime::start);
+    let peers = [1, 2].map(|id| (id, cluster.address(id)));
+    cluster.run(1);
+    cluster.run_with(2, |config: Config| config.peers(peers).election_timeout(MOMENT));
+    assert!(cluster.server(1).write(Command::Add(1)).timeout(3 * MOMENT).wait().is_err());
+    assert_eq!(cluster.server(1).health().wait().unwrap(), Health::NotMember);
+    cluster.stop(2).unwrap();
+    cluster.run(2);
+    assert_eq!(cluster.server(1).write(Command::Add(1)).wait().unwrap(), 1);
+}
+
+#[test]
+fn a_command_that_panics_is_skipped() {
+    let mut cluster = Cluster::ledger(1);
+    let client = cluster.client(1);
+    client.write(Command::Add(1)).wait().unwrap();
+    assert!(client.write(Command::Panic).timeout(MOMENT).wait().unwrap_err().is_unknown());
+    let failed_entry = || client.admin().status().wait().unwrap().remove(0).status.unwrap().failed_entry;
+    cluster.until(|| failed_entry().is_some());
+    cluster.await_health(1, Health::Failed);
+
+    let entry = failed_entry().unwrap();
+    let skipped = client.admin().skip(entry.index, entry.digest).wait();
+    assert!(skipped.as_ref().err().is_none_or(Error::is_unknown), "{skipped:?}");
+    assert!(matches!(cluster.server(1).stopped().wait(), Err(Error::Halted(_))));
+    cluster.run(1);
+    assert_eq!(client.write(Command::Add(1)).wait().unwrap(), 2);
+}

@@ -1,0 +1,7 @@
+//! Tests of the handles, against servers on loopback sockets and real files.
+
+mod admin;
+mod calls;
+mod cluster;
+mod sessions;
+mod walkthroughs;
