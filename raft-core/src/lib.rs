@@ -85,7 +85,7 @@
 //! - `docs/GUIDE.md` is a tutorial on writing a driver.
 //! - `docs/PROTOCOL.md` specifies the node's guarantees and each extension of Raft.
 //! - `docs/OPERATIONS.md` covers membership changes, backups and disaster recovery.
-//! - `docs/APPLICATIONS.md` explains how to write state machines and clients.
+//! - `docs/APPLICATIONS.md` explains how to run a state machine on `raft-runtime`.
 #![doc = ""]
 #![doc = include_str!("contract.md")]
 #![no_std]
@@ -107,11 +107,6 @@
 
 extern crate alloc;
 
-/// Runs the examples in the README as doctests.
-#[cfg(doctest)]
-#[doc = include_str!("../../README.md")]
-struct Readme;
-
 /// Runs the examples in the driver guide as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/GUIDE.md")]
@@ -121,11 +116,6 @@ struct DriverGuide;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/OPERATIONS.md")]
 struct Operations;
-
-/// Runs the examples in the application guide as doctests.
-#[cfg(doctest)]
-#[doc = include_str!("../../docs/APPLICATIONS.md")]
-struct Applications;
 
 mod base;
 #[cfg(feature = "rsm")]

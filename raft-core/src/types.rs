@@ -26,6 +26,13 @@ id! {
     /// of the cluster.
     NodeId, "n"
 }
+
+impl From<u64> for NodeId {
+    fn from(id: u64) -> Self {
+        Self(id)
+    }
+}
+
 id! {
     /// An election term (thesis §3.3). Term 0 precedes the first election.
     Term, ""

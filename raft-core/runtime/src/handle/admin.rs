@@ -64,7 +64,8 @@ impl Admin {
     /// Adds the running server `node` as a learner, and makes it a voter once it has caught up.
     ///
     /// A server that was started with an address to join does this by itself.
-    pub fn add(&self, node: NodeId) -> Call<()> {
+    pub fn add(&self, node: impl Into<NodeId>) -> Call<()> {
+        let node = node.into();
         self.call(move |admin, deadline| async move {
             let incarnation = admin.incarnation_of(node, deadline).await?;
             let action = ConfigAction::AddVoter { node, incarnation, witness: false };
@@ -73,7 +74,8 @@ impl Admin {
     }
 
     /// Adds the running server `node` as a learner, which receives all data but does not vote.
-    pub fn add_learner(&self, node: NodeId) -> Call<()> {
+    pub fn add_learner(&self, node: impl Into<NodeId>) -> Call<()> {
+        let node = node.into();
         self.call(move |admin, deadline| async move {
             let incarnation = admin.incarnation_of(node, deadline).await?;
             let action = ConfigAction::AddLearner { node, incarnation, witness: false };
@@ -82,13 +84,15 @@ impl Admin {
     }
 
     /// Makes the learner `node` a voter, once it has caught up.
-    pub fn promote(&self, node: NodeId) -> Call<()> {
+    pub fn promote(&self, node: impl Into<NodeId>) -> Call<()> {
+        let node = node.into();
         let action = ConfigAction::Promote { node, if_ready: true };
         self.change(ConfigChange { expect: None, action, force: false })
     }
 
     /// Removes `node` from the cluster. If it is the leader, it transfers leadership first.
-    pub fn remove(&self, node: NodeId) -> Call<()> {
+    pub fn remove(&self, node: impl Into<NodeId>) -> Call<()> {
+        let node = node.into();
         self.call(move |admin, deadline| async move {
             loop {
                 match admin.apply(ConfigAction::Remove { node }, Timeout::At(deadline)).await {
@@ -112,17 +116,23 @@ impl Admin {
         })
     }
 
-    /// Transfers leadership to `to`, or to any suitable voter, and returns the new leader.
-    pub fn transfer(&self, to: Option<NodeId>) -> Call<NodeId> {
+    /// Transfers leadership to any suitable voter, and returns the new leader.
+    pub fn transfer(&self) -> Call<NodeId> {
+        self.call(|admin, deadline| async move {
+            let leader = admin.leader(Timeout::At(deadline)).await?;
+            admin.transfer_from(leader, None, deadline).await
+        })
+    }
+
+    /// Makes the voter `node` the leader.
+    pub fn transfer_to(&self, node: impl Into<NodeId>) -> Call<()> {
+        let node = node.into();
         self.call(move |admin, deadline| async move {
             let mut leader = admin.leader(Timeout::At(deadline)).await?;
-            while Some(leader) != to {
-                leader = admin.transfer_from(leader, to, deadline).await?;
-                if to.is_none() {
-                    break;
-                }
+            while leader != node {
+                leader = admin.transfer_from(leader, Some(node), deadline).await?;
             }
-            Ok(leader)
+            Ok(())
         })
     }
 

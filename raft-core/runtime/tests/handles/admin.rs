@@ -54,7 +54,8 @@ fn the_status_shows_every_server_and_an_upgrade_needs_them_all() {
     assert!(matches!(&error, Error::Declined(why) if why.contains("n3")), "{error}");
     cluster.until(|| {
         let servers = admin.status().wait().unwrap();
-        let roles: Vec<_> = servers.iter().map(|it| it.status.as_ref().ok().map(|it| it.role)).collect();
+        let roles: Vec<_> =
+            servers.iter().map(|it| it.status.as_ref().ok().map(|it| it.role)).collect();
         roles.len() == 3 && roles.contains(&Some(Role::Leader)) && roles[2].is_none()
     });
 }
@@ -94,7 +95,8 @@ fn a_command_that_panics_is_skipped() {
     let client = cluster.client(1);
     client.write(Command::Add(1)).wait().unwrap();
     assert!(client.write(Command::Panic).timeout(MOMENT).wait().unwrap_err().is_unknown());
-    let failed_entry = || client.admin().status().wait().unwrap().remove(0).status.unwrap().failed_entry;
+    let failed_entry =
+        || client.admin().status().wait().unwrap().remove(0).status.unwrap().failed_entry;
     cluster.until(|| failed_entry().is_some());
     cluster.await_health(1, Health::Failed);
 

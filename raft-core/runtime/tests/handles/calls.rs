@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use raft_runtime::{ClientConfig, Error, Health, NodeId, ReadLevel, raft_core::client::Never};
+use raft_runtime::{ClientConfig, Error, Health, ReadLevel, raft_core::client::Never};
 
 use crate::cluster::{Cluster, Command, Ledger, MOMENT, Query};
 
@@ -13,11 +13,13 @@ fn each_write_is_applied_once_while_leaders_change_and_restart() {
     let writers = [cluster.server(1), cluster.client(2), cluster.client(3)];
     let mut totals: Vec<u64> = thread::scope(|scope| {
         let writers = writers.iter().map(|writer| {
-            scope.spawn(|| Vec::from_iter((0..WRITES).map(|_| writer.write(Command::Add(1)).wait().unwrap())))
+            scope.spawn(|| {
+                Vec::from_iter((0..WRITES).map(|_| writer.write(Command::Add(1)).wait().unwrap()))
+            })
         });
         let writers: Vec<_> = writers.collect();
         for id in [2, 3, 2] {
-            let _may_lag = cluster.server(1).admin().transfer(Some(NodeId(id))).timeout(MOMENT).wait();
+            let _may_lag = cluster.server(1).admin().transfer_to(id).timeout(MOMENT).wait();
             cluster.stop(id).unwrap();
             cluster.run(id);
         }
@@ -32,8 +34,10 @@ fn one_handle_carries_thousands_of_concurrent_writes() {
     let cluster = Cluster::ledger(3);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     for (round, handle) in (0..).zip([cluster.server(1), cluster.client(1)]) {
-        let writes: Vec<_> = (0..3_000).map(|_| runtime.spawn(handle.write(Command::Add(1)))).collect();
-        let mut totals: Vec<u64> = writes.into_iter().map(|it| runtime.block_on(it).unwrap().unwrap()).collect();
+        let writes: Vec<_> =
+            (0..3_000).map(|_| runtime.spawn(handle.write(Command::Add(1)))).collect();
+        let mut totals: Vec<u64> =
+            writes.into_iter().map(|it| runtime.block_on(it).unwrap().unwrap()).collect();
         totals.sort_unstable();
         assert_eq!(totals, Vec::from_iter(round * 3_000 + 1..=(round + 1) * 3_000));
     }
@@ -91,7 +95,10 @@ fn a_client_of_another_cluster_fails_without_waiting_for_its_timeout() {
     let config = ClientConfig::new([cluster.address(1)]).cluster("other");
     let client = raft_runtime::connect_with::<Ledger>(config).unwrap();
     let error = client.write(Command::Add(1)).wait().unwrap_err();
-    assert!(matches!(&error, Error::Unreachable(why) if why.contains("another cluster")), "{error}");
+    assert!(
+        matches!(&error, Error::Unreachable(why) if why.contains("another cluster")),
+        "{error}"
+    );
     assert!(matches!(client.leadership().wait(), Err(Error::NotAServer)));
 }
 
@@ -126,7 +133,7 @@ fn calls_fail_without_effect_after_a_shutdown() {
 fn the_leader_is_told_of_its_term_and_of_applied_commands() {
     let cluster = Cluster::ledger(2);
     let (first, second) = (cluster.server(1), cluster.server(2));
-    first.admin().transfer(Some(NodeId(1))).wait().unwrap();
+    first.admin().transfer_to(1).wait().unwrap();
     let (mut at_first, mut at_second) = (first.applied(), second.applied());
     let leadership = first.leadership().wait().unwrap();
     assert!(matches!(second.leadership().timeout(MOMENT).wait(), Err(Error::TimedOut(_))));
@@ -135,7 +142,7 @@ fn the_leader_is_told_of_its_term_and_of_applied_commands() {
     let applied = at_first.next().wait().unwrap();
     assert_eq!((applied.command, applied.reply), (Command::Add(3), 3));
 
-    first.admin().transfer(Some(NodeId(2))).wait().unwrap();
+    first.admin().transfer_to(2).wait().unwrap();
     leadership.lost().wait().unwrap();
     assert!(second.leadership().wait().unwrap().term() > leadership.term());
     assert_eq!(at_second.next().wait().unwrap().index, applied.index, "the new leader repeats it");

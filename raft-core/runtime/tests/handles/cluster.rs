@@ -121,7 +121,10 @@ impl<M: Replicated + Default> Cluster<M> {
     pub(crate) fn run(&mut self, id: u64) {
         let peers: Vec<_> = (1..=self.initial).map(|id| (id, self.address(id))).collect();
         let (is_initial, seed) = (id <= self.initial, self.address(1));
-        self.run_with(id, |config| if is_initial { config.peers(peers) } else { config.join([seed]) });
+        self.run_with(
+            id,
+            |config| if is_initial { config.peers(peers) } else { config.join([seed]) },
+        );
     }
 
     pub(crate) fn run_with(&mut self, id: u64, configure: impl FnOnce(Config) -> Config) {

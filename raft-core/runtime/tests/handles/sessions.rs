@@ -11,7 +11,8 @@ fn a_session_and_a_watch_survive_the_loss_of_the_leader() {
     let mut cluster = Cluster::ledger(3);
     let leader = cluster.leader();
     let client = cluster.client(leader);
-    let (session, mut present) = (client.session(PATIENCE).wait().unwrap(), client.watch(Query::Present));
+    let (session, mut present) =
+        (client.session(PATIENCE).wait().unwrap(), client.watch(Query::Present));
     assert_eq!(present.next().wait().unwrap(), 0);
     session.write(Command::Enter).wait().unwrap();
     assert_eq!(present.next().wait().unwrap(), 1);

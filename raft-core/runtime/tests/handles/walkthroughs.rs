@@ -16,7 +16,9 @@ fn one_node_is_bootstrapped_and_stores_a_key() {
     let cluster = Cluster::<Kv>::start(1, start_with_format);
     let kv = cluster.server(1);
     let written = kv.write(KvCommand::put("key", "1000")).wait().unwrap();
-    let KvReply::Done(Changed::Put { version: 1, modified, .. }) = written else { panic!("{written:?}") };
+    let KvReply::Done(Changed::Put { version: 1, modified, .. }) = written else {
+        panic!("{written:?}")
+    };
     let answer = kv.read(KvQuery::get("key")).wait().unwrap();
     let KvAnswer::Item(Some(item)) = answer else { panic!("{answer:?}") };
     assert_eq!((&item.value[..], item.modified), (&b"1000"[..], modified));
@@ -40,7 +42,8 @@ fn a_queue_is_shared_by_two_nodes_that_join_and_outlives_one() {
     for id in [2, 3] {
         cluster.await_health(id, Health::Ready);
     }
-    let write = |cluster: &Cluster<Queue>, id, command| cluster.server(id).write(command).wait().unwrap();
+    let write =
+        |cluster: &Cluster<Queue>, id, command| cluster.server(id).write(command).wait().unwrap();
     let popped = |item: &'static str| QueueReply::Popped(Some(item.into()));
     for (len, item) in (1..).zip(["a", "b", "c", "d", "e"]) {
         assert_eq!(write(&cluster, 1, QueueCommand::Push(item.into())), QueueReply::Pushed { len });
@@ -60,7 +63,9 @@ fn a_watch_sees_an_ephemeral_key_appear_and_end_with_its_session() {
     assert_eq!(watch.next().wait().unwrap(), KvAnswer::Item(None));
     let session = cluster.client(2).session(PATIENCE).wait().unwrap();
     session.write(KvCommand::Set(Change::put_ephemeral("1", "2"))).wait().unwrap();
-    assert!(matches!(watch.next().wait().unwrap(), KvAnswer::Item(Some(item)) if item.value == "2"));
+    assert!(
+        matches!(watch.next().wait().unwrap(), KvAnswer::Item(Some(item)) if item.value == "2")
+    );
     session.close().wait().unwrap();
     assert_eq!(watch.next().wait().unwrap(), KvAnswer::Item(None));
 }
