@@ -1,4 +1,33 @@
-//! Runs your state machine on a Raft cluster.
+//! Runs your state machine on a Raft cluster, with durable storage, networking and exactly-once
+//! writes.
+//!
+//! 1. Implement [`Machine`] for your state.
+//! 2. Call [`start`] with a [`Config`] on each server, and [`connect`] in other processes.
+//! 3. Write and read through the [`Handle`] that both return.
+//!
+//! `docs/APPLICATIONS.md` is a tutorial that starts from this program:
+//!
+//! ```no_run
+#![doc = include_str!("../examples/queue.rs")]
+//! ```
+//!
+//! # Features
+//!
+//! | feature | provides |
+//! |---|---|
+//! | `io` (default) | [`start`], [`connect`], TCP and the real file system. Without it, only the simulator can run a server. |
+//! | `tls` | Mutual TLS, and the creation of certificates. |
+//! | `redb` | A log store in the embedded database redb. |
+
+/// Runs the examples in the README as doctests.
+#[cfg(doctest)]
+#[doc = include_str!("../../../README.md")]
+struct Readme;
+
+/// Runs the examples in the tutorial as doctests.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/APPLICATIONS.md")]
+struct Tutorial;
 
 #[cfg(feature = "io")]
 mod config;
@@ -22,9 +51,9 @@ pub use handle::{
     Message, NodeStatus, Read, Replicated, ServerStatus, Session, Watch,
 };
 pub use raft_core::{
-    self, LogIndex, NodeId, ReadLevel, Role, Term,
-    client::SessionEnd,
-    rsm::{Applying, Format, Limits, Machine, Scope, SessionId},
+    self, ConfigAction, ConfigChange, LogIndex, NodeId, ReadLevel, Role, Term,
+    client::{Never, SessionEnd},
+    rsm::{Applying, Format, Limits, Machine, Plain, Scope, SessionId, machines},
 };
 #[cfg(feature = "io")]
 pub use shell::{UntilSignal, connect, connect_with, log_to_stderr, start, start_with_format};

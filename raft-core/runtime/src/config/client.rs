@@ -54,7 +54,7 @@ impl ClientConfig {
     }
 
     /// Sets the time to live of the sessions that the handle opens for its writes. The default is
-    /// 10 s.
+    /// 30 s.
     pub const fn session_ttl(mut self, ttl: Duration) -> Self {
         self.settings.session_ttl = ttl;
         self

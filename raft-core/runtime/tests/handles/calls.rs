@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use raft_runtime::{ClientConfig, Error, Health, ReadLevel, raft_core::client::Never};
+use raft_runtime::{ClientConfig, Error, Health, Never, ReadLevel};
 
 use crate::cluster::{Cluster, Command, Ledger, MOMENT, Query};
 
@@ -82,10 +82,10 @@ fn an_oversized_command_is_rejected_and_later_writes_succeed() {
     let cluster = Cluster::ledger(1);
     for handle in [cluster.server(1), cluster.client(1)] {
         for bytes in [600 << 10, 2 << 20] {
-            let error = handle.write(Command::Ignore(vec![0; bytes])).wait().unwrap_err();
+            let error = handle.write(Command::Ignore("x".repeat(bytes))).wait().unwrap_err();
             assert!(matches!(error, Error::Rejected(Never::TooLarge { .. })), "{error}");
         }
-        handle.write(Command::Ignore(vec![0; 400 << 10])).wait().unwrap();
+        handle.write(Command::Ignore("x".repeat(400 << 10))).wait().unwrap();
     }
 }
 

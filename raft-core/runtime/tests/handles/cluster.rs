@@ -33,7 +33,7 @@ pub(crate) enum Command {
     Enter,
     /// Resets the total after this many milliseconds.
     ResetIn(u64),
-    Ignore(Vec<u8>),
+    Ignore(String),
     Panic,
 }
 

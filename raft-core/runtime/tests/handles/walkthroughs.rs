@@ -2,7 +2,7 @@
 
 use raft_runtime::{
     Health,
-    raft_core::rsm::machines::{
+    machines::{
         Change, Changed, Kv, KvAnswer, KvCommand, KvQuery, KvReply, Queue, QueueAnswer,
         QueueCommand, QueueQuery, QueueReply,
     },
@@ -68,4 +68,12 @@ fn a_watch_sees_an_ephemeral_key_appear_and_end_with_its_session() {
     );
     session.close().wait().unwrap();
     assert_eq!(watch.next().wait().unwrap(), KvAnswer::Item(None));
+}
+
+#[test]
+fn the_manual_shows_the_example_that_is_tested() {
+    let (_, program) =
+        include_str!("../../examples/queue.rs").split_once("use raft_runtime").unwrap();
+    assert!(include_str!("../../../../README.md").contains(program));
+    assert!(include_str!("../../../../docs/APPLICATIONS.md").contains(program));
 }
