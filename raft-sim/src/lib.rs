@@ -109,6 +109,8 @@ pub mod random;
 pub mod recording;
 pub mod replay;
 pub mod report;
+#[cfg(feature = "runtime")]
+mod runtime;
 pub mod schedule;
 mod shipped;
 #[doc(hidden)]

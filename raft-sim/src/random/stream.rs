@@ -94,6 +94,10 @@ impl Purpose {
     pub const EPISODES: Self = Self(34);
     /// Failures of snapshot installation.
     pub const INSTALLS: Self = Self(35);
+    /// The choices of a simulated file system. The seed is a word of the run.
+    pub const FILES: Self = Self(100);
+    /// The choices of a simulated network of byte streams. The seed is a word of the run.
+    pub const STREAMS: Self = Self(101);
 }
 
 /// A deterministic random generator for one seed and one [`Purpose`].

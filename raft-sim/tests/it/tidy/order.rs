@@ -16,7 +16,7 @@ const ORDER: &[&[&str]] = &[
     &["outcome"],
     &["world"],
     &["system"],
-    &["naive"],
+    &["naive", "runtime"],
     &["pipe", "trace"],
     &["shipped"],
     &["replay", "story"],

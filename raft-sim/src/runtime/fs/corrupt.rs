@@ -1,0 +1,137 @@
+//! Corruption of data that was synced.
+
+use std::collections::BTreeMap;
+
+use super::{
+    Disk, Inode, State, choices,
+    file::{SECTOR, padded},
+};
+use crate::random::stream::Stream;
+
+/// A way in which a disk or an operator destroys durable data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Corruption {
+    FlipBit,
+    ZeroSector,
+    /// An earlier write is undone. Needs [`Disk::keep_history`].
+    LostWrite,
+    /// A sector is overwritten with another sector of any file.
+    MisdirectedWrite,
+    Truncate,
+    Missing,
+    /// A file is replaced with an earlier version of itself. Needs [`Disk::keep_history`].
+    Older,
+}
+
+impl Corruption {
+    pub(crate) const ALL: [Self; 7] = [
+        Self::FlipBit,
+        Self::ZeroSector,
+        Self::LostWrite,
+        Self::MisdirectedWrite,
+        Self::Truncate,
+        Self::Missing,
+        Self::Older,
+    ];
+}
+
+impl Disk {
+    /// Starts to keep a sample of the data that is overwritten.
+    pub(crate) fn keep_history(&self) {
+        self.state().history.get_or_insert_with(BTreeMap::new);
+    }
+
+    /// Corrupts a random file. Returns a description, or `None` if nothing has changed.
+    pub(crate) fn corrupt(&self, kind: Corruption, word: u64) -> Option<String> {
+        self.state().corrupt(kind, &mut choices(word))
+    }
+}
+
+fn overwrite(data: &mut [u8], offset: usize, bytes: &[u8]) {
+    data.iter_mut().skip(offset).zip(bytes).for_each(|(old, new)| *old = *new);
+}
+
+impl State {
+    fn corrupt(&mut self, kind: Corruption, random: &mut Stream) -> Option<String> {
+        let (name, inode, at) = self.choose_place(random)?;
+        let (source, source_inode, from) = self.choose_place(random)?;
+        let (sector, from) = (at - at % SECTOR, from - from % SECTOR);
+        let stray = padded(&self.files.get(&source_inode)?.cache, from..from + SECTOR);
+        let file = self.files.get_mut(&inode)?;
+        let before = (file.cache.clone(), file.durable.clone());
+        let description = match kind {
+            Corruption::FlipBit => {
+                let bit = 1 << random.below(8);
+                file.alter(|data| data.get_mut(at).into_iter().for_each(|byte| *byte ^= bit));
+                format!("a bit of byte {at} of {name} is flipped")
+            }
+            Corruption::ZeroSector => {
+                file.alter(|data| overwrite(data, sector, &[0; SECTOR]));
+                format!("the sector at byte {sector} of {name} is zeroed")
+            }
+            Corruption::LostWrite => {
+                let (offset, old) = file.overwritten.take()?;
+                file.alter(|data| overwrite(data, offset, &old));
+                format!("a write of {} bytes at byte {offset} of {name} is lost", old.len())
+            }
+            Corruption::MisdirectedWrite => {
+                file.alter(|data| overwrite(data, sector, &stray));
+                format!("the sector at byte {from} of {source} lands at byte {sector} of {name}")
+            }
+            Corruption::Truncate => {
+                let len = [0, sector, at, at][random.below(4) as usize];
+                file.alter(|data| data.truncate(len));
+                format!("{name} is truncated to {len} bytes")
+            }
+            Corruption::Missing => {
+                self.names.remove(&name);
+                self.durable_names.retain(|_, named| *named != inode);
+                self.unsynced_names.retain(|(changed, _)| *changed != inode);
+                return Some(format!("{name} disappears"));
+            }
+            Corruption::Older => {
+                let older = self.history.as_ref()?.get(&name)?;
+                file.alter(|data| data.clone_from(older));
+                format!("{name} is replaced with an older version")
+            }
+        };
+        (before.0 != file.cache || before.1 != file.durable).then_some(description)
+    }
+
+    /// Chooses a file and an offset, mostly before the zeros with which a file may be preallocated.
+    fn choose_place(&self, random: &mut Stream) -> Option<(String, Inode, usize)> {
+        let (name, inode) = self.names.iter().nth(random.below(self.names.len() as u64) as usize)?;
+        let data = &self.files.get(inode)?.cache;
+        let last = data.iter().rposition(|byte| *byte != 0).filter(|_| random.one_in(7, 8));
+        let len = last.map_or(data.len(), |last| last + 1);
+        Some((name.clone(), *inode, random.below(len as u64) as usize))
+    }
+
+    pub(super) fn remember_write(&mut self, inode: Inode, offset: usize, len: usize) {
+        if self.history.is_some()
+            && len > 0
+            && let Some(file) = self.files.get_mut(&inode)
+            && (file.overwritten.is_none() || self.random.one_in(1, 4))
+        {
+            file.overwritten = Some((offset, padded(&file.cache, offset..offset + len)));
+        }
+    }
+
+    pub(super) fn remember_before_sync(&mut self, inode: Inode) {
+        if self.history.is_some()
+            && let Some((name, _)) = self.names.iter().find(|(_, named)| **named == inode)
+        {
+            self.remember_contents(&name.clone());
+        }
+    }
+
+    pub(super) fn remember_contents(&mut self, name: &str) {
+        if let Some(history) = &mut self.history
+            && let Some(file) = self.names.get(name).and_then(|inode| self.files.get(inode))
+            && !file.durable.is_empty()
+            && (!history.contains_key(name) || self.random.one_in(1, 4))
+        {
+            history.insert(name.into(), file.durable.clone());
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! A simulated file system with files of bytes, on which the runtime's stores run unchanged.
+//!
+//! It keeps exactly the guarantees that [`Fs`] documents. Reads see the page cache, which survives
+//! a process crash. A power loss keeps an arbitrary part of the changes that were not synced.
+
+mod corrupt;
+mod file;
+mod mount;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::BTreeMap,
+    mem,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use raft_runtime::store::Fs;
+
+pub(crate) use self::corrupt::Corruption;
+use self::{
+    file::{File, Survival},
+    mount::Mount,
+};
+use crate::random::stream::{Purpose, Stream};
+
+/// The kind of operation that fails with an I/O error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Failure {
+    /// A sync of a file or of the directory. A file's dirty pages are then marked as clean.
+    Sync,
+    /// A write, of which only a prefix is carried out.
+    Write,
+    Read,
+}
+
+/// Counts of the operations on a disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Usage {
+    pub(crate) reads: u64,
+    pub(crate) writes: u64,
+    pub(crate) syncs: u64,
+    /// The bytes that were read or written.
+    pub(crate) bytes: u64,
+    pub(crate) creations: u64,
+    pub(crate) renames: u64,
+    pub(crate) removals: u64,
+    /// The operations that failed because of a [`Failure`] or a full disk.
+    pub(crate) errors: u64,
+}
+
+/// One data directory. Clones share it.
+#[derive(Clone, Debug)]
+pub(crate) struct Disk(Arc<Mutex<State>>);
+
+type Inode = u64;
+type Names = BTreeMap<String, Inode>;
+
+/// A change to the directory: the file gets this name instead of its previous one, or is removed.
+type NameChange = (Inode, Option<String>);
+
+#[derive(Clone, Debug)]
+struct State {
+    path: String,
+    random: Stream,
+    files: BTreeMap<Inode, File>,
+    last_inode: Inode,
+    names: Names,
+    durable_names: Names,
+    unsynced_names: Vec<NameChange>,
+    /// The number of crashes so far. A mount works only until the next one.
+    crashes: u64,
+    is_locked: bool,
+    changes_until_crash: Option<u32>,
+    /// The value that `changes_until_crash` gets when the next file is created.
+    changes_after_creation: Option<u32>,
+    has_crashed: bool,
+    failure: Option<Failure>,
+    capacity: Option<u64>,
+    usage: Usage,
+    /// Earlier contents of each name, if they are kept.
+    history: Option<BTreeMap<String, Vec<u8>>>,
+}
+
+fn choices(word: u64) -> Stream {
+    Stream::new(word, Purpose::FILES)
+}
+
+impl Disk {
+    /// Creates an empty directory, whose random choices derive from `word`.
+    pub(crate) fn new(path: String, word: u64) -> Self {
+        Self(Arc::new(Mutex::new(State {
+            path,
+            random: choices(word),
+            files: BTreeMap::new(),
+            last_inode: 0,
+            names: Names::new(),
+            durable_names: Names::new(),
+            unsynced_names: Vec::new(),
+            crashes: 0,
+            is_locked: false,
+            changes_until_crash: None,
+            changes_after_creation: None,
+            has_crashed: false,
+            failure: None,
+            capacity: None,
+            usage: Usage::default(),
+            history: None,
+        })))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns a process's view of the directory. After a crash, all its operations fail.
+    pub(crate) fn mount(&self) -> Arc<dyn Fs> {
+        Arc::new(Mount::new(self.clone()))
+    }
+
+    /// Returns an independent copy that no process has mounted.
+    pub(crate) fn fork(&self) -> Self {
+        let mut state = self.state().clone();
+        state.failure = None;
+        state.end_process();
+        Self(Arc::new(Mutex::new(state)))
+    }
+
+    /// Ends the process. The page cache stays, except that it may evict the pages of a failed sync.
+    pub(crate) fn crash(&self) {
+        let state = &mut *self.state();
+        state.end_process();
+        for file in state.files.values_mut().filter(|file| file.has_dropped_pages) {
+            if state.random.one_in(1, 2) {
+                file.evict_clean_pages();
+            }
+        }
+    }
+
+    /// Ends the process and loses a random part of what was not synced. Returns whether that
+    /// changed any name or contents.
+    pub(crate) fn power_loss(&self, word: u64) -> bool {
+        let (state, random) = (&mut *self.state(), &mut choices(word));
+        state.end_process();
+        let changes = mem::take(&mut state.unsynced_names);
+        let mut survival = Survival::choose(random, changes.len());
+        for (inode, name) in changes.into_iter().filter(|_| survival.keeps_next(random)) {
+            state.durable_names.retain(|_, named| *named != inode);
+            state.durable_names.extend(name.map(|name| (name, inode)));
+        }
+        let mut has_lost = state.names != state.durable_names;
+        state.names = state.durable_names.clone();
+        state.free_unreachable_files();
+        for file in state.files.values_mut() {
+            has_lost |= file.lose_power(random);
+        }
+        has_lost
+    }
+
+    /// Lets `changes` more operations change the disk, and ends the process during the next one.
+    pub(crate) fn crash_after(&self, changes: u32) {
+        self.state().changes_until_crash = Some(changes);
+    }
+
+    /// Like [`Disk::crash_after`], but starts to count when the next file has been created.
+    pub(crate) fn crash_after_creation(&self, changes: u32) {
+        self.state().changes_after_creation = Some(changes);
+    }
+
+    /// Returns whether the crash of [`Disk::crash_after`] has struck. The caller must then discard
+    /// the process, and call [`Disk::crash`] or [`Disk::power_loss`].
+    pub(crate) fn has_crashed(&self) -> bool {
+        self.state().has_crashed
+    }
+
+    /// Makes the next operation of this kind fail, or cancels such a failure.
+    pub(crate) fn fail(&self, failure: Option<Failure>) {
+        self.state().failure = failure;
+    }
+
+    /// Sets the capacity to the used bytes plus `free`. `None` removes the limit.
+    pub(crate) fn set_free_bytes(&self, free: Option<u64>) {
+        let mut state = self.state();
+        state.capacity = free.map(|free| free.saturating_add(state.used_bytes()));
+    }
+
+    /// Returns the operations since the previous call.
+    pub(crate) fn take_usage(&self) -> Usage {
+        mem::take(&mut self.state().usage)
+    }
+}
+
+impl State {
+    fn end_process(&mut self) {
+        self.crashes += 1;
+        (self.is_locked, self.has_crashed) = (false, false);
+        (self.changes_until_crash, self.changes_after_creation) = (None, None);
+        self.files.values_mut().for_each(|file| file.handles = 0);
+    }
+
+    fn used_bytes(&self) -> u64 {
+        let named = self.names.values().filter_map(|inode| self.files.get(inode));
+        named.map(|file| file.cache.len() as u64).sum()
+    }
+
+    fn free_bytes(&self) -> u64 {
+        self.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(self.used_bytes()))
+    }
+
+    /// Frees the files that are neither named nor open. All names must be durable.
+    fn free_unreachable_files(&mut self) {
+        let names = &self.names;
+        self.files.retain(|inode, file| file.handles > 0 || names.values().any(|it| it == inode));
+        if let Some(history) = &mut self.history {
+            history.retain(|name, _| names.contains_key(name));
+        }
+    }
+}

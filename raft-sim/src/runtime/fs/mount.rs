@@ -1,0 +1,246 @@
+//! One process's view of a disk.
+
+use std::{
+    io::{self, ErrorKind},
+    sync::MutexGuard,
+};
+
+use raft_runtime::store::{Fs, FsFile, FsLock};
+
+use super::{
+    Disk, Failure, Inode, State,
+    file::{File, SECTOR},
+};
+
+/// The maximum size of a file, so that a wild offset is an error instead of a huge allocation.
+const FILE_BYTES_MAX: u64 = 1 << 30;
+
+#[derive(Clone, Debug)]
+pub(super) struct Mount {
+    disk: Disk,
+    /// The disk's number of crashes when it was mounted.
+    crashes: u64,
+}
+
+#[derive(Debug)]
+struct OpenFile(Mount, Inode);
+
+struct Lock(Mount);
+
+fn crashed() -> io::Error {
+    io::Error::other("the process has crashed")
+}
+
+impl Mount {
+    pub(super) fn new(disk: Disk) -> Self {
+        let crashes = disk.state().crashes;
+        Self { disk, crashes }
+    }
+
+    /// Starts an operation, unless the process has crashed.
+    fn enter(&self) -> io::Result<MutexGuard<'_, State>> {
+        let state = self.disk.state();
+        if state.crashes != self.crashes || state.has_crashed {
+            return Err(crashed());
+        }
+        Ok(state)
+    }
+
+    /// Starts an operation that changes the disk atomically.
+    fn enter_change(&self) -> io::Result<MutexGuard<'_, State>> {
+        let mut state = self.enter()?;
+        state.count_change()?;
+        Ok(state)
+    }
+
+    fn open_inode(&self, state: &mut State, inode: Inode) -> Box<dyn FsFile> {
+        state.file(inode).handles += 1;
+        Box::new(OpenFile(self.clone(), inode))
+    }
+}
+
+impl State {
+    fn file(&mut self, inode: Inode) -> &mut File {
+        self.files.entry(inode).or_default()
+    }
+
+    fn count_change(&mut self) -> io::Result<()> {
+        self.has_crashed = self.changes_until_crash == Some(0);
+        self.changes_until_crash = self.changes_until_crash.and_then(|left| left.checked_sub(1));
+        if self.has_crashed { Err(crashed()) } else { Ok(()) }
+    }
+
+    fn inject(&mut self, kind: Failure) -> io::Result<()> {
+        if self.failure.take_if(|failure| *failure == kind).is_none() {
+            return Ok(());
+        }
+        self.usage.errors += 1;
+        Err(io::Error::other("input/output error"))
+    }
+
+    fn full(&mut self) -> io::Error {
+        self.usage.errors += 1;
+        ErrorKind::StorageFull.into()
+    }
+
+    /// Returns the size to which a file can grow.
+    fn size_max(&mut self, inode: Inode) -> u64 {
+        (self.file(inode).cache.len() as u64).saturating_add(self.free_bytes()).min(FILE_BYTES_MAX)
+    }
+}
+
+impl Fs for Mount {
+    fn path(&self) -> String {
+        self.disk.state().path.clone()
+    }
+
+    fn open(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
+        let mut state = self.enter()?;
+        let inode = *state.names.get(name).ok_or(ErrorKind::NotFound)?;
+        Ok(self.open_inode(&mut state, inode))
+    }
+
+    fn create(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
+        let mut state = self.enter()?;
+        if let Some(&inode) = state.names.get(name) {
+            return Ok(self.open_inode(&mut state, inode));
+        }
+        state.count_change()?;
+        state.changes_until_crash =
+            state.changes_after_creation.take().or(state.changes_until_crash);
+        state.usage.creations += 1;
+        state.last_inode += 1;
+        let inode = state.last_inode;
+        state.names.insert(name.into(), inode);
+        state.unsynced_names.push((inode, Some(name.into())));
+        Ok(self.open_inode(&mut state, inode))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        let mut state = self.enter_change()?;
+        let inode = state.names.remove(from).ok_or(ErrorKind::NotFound)?;
+        state.usage.renames += 1;
+        state.remember_contents(to);
+        state.names.insert(to.into(), inode);
+        state.unsynced_names.push((inode, Some(to.into())));
+        Ok(())
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        let mut state = self.enter_change()?;
+        let inode = state.names.remove(name).ok_or(ErrorKind::NotFound)?;
+        state.usage.removals += 1;
+        state.unsynced_names.push((inode, None));
+        Ok(())
+    }
+
+    fn list(&self) -> io::Result<Vec<String>> {
+        // A real directory is not sorted either.
+        Ok(self.enter()?.names.keys().rev().cloned().collect())
+    }
+
+    fn sync_dir(&self) -> io::Result<()> {
+        let mut state = self.enter_change()?;
+        state.usage.syncs += 1;
+        state.inject(Failure::Sync)?;
+        state.unsynced_names.clear();
+        state.durable_names = state.names.clone();
+        state.free_unreachable_files();
+        Ok(())
+    }
+
+    fn free_bytes(&self) -> io::Result<u64> {
+        Ok(self.enter()?.free_bytes())
+    }
+
+    fn lock(&self) -> io::Result<FsLock> {
+        if std::mem::replace(&mut self.enter()?.is_locked, true) {
+            return Err(ErrorKind::WouldBlock.into());
+        }
+        Ok(Box::new(Lock(self.clone())))
+    }
+
+    fn exists(&self) -> io::Result<bool> {
+        self.enter().map(|_| true)
+    }
+
+    fn random(&self) -> u64 {
+        self.disk.state().random.word()
+    }
+}
+
+impl FsFile for OpenFile {
+    fn size(&self) -> io::Result<u64> {
+        Ok(self.0.enter()?.file(self.1).cache.len() as u64)
+    }
+
+    fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        let mut state = self.0.enter()?;
+        state.usage.reads += 1;
+        state.usage.bytes += out.len() as u64;
+        state.inject(Failure::Read)?;
+        let rest = state.file(self.1).cache.get(usize::try_from(offset).unwrap_or(usize::MAX)..);
+        let bytes = rest.and_then(|rest| rest.get(..out.len()));
+        out.copy_from_slice(bytes.ok_or(ErrorKind::UnexpectedEof)?);
+        Ok(())
+    }
+
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let state = &mut *self.0.enter()?;
+        let wanted = offset.saturating_add(bytes.len() as u64);
+        let mut result = state.count_change().and_then(|()| state.inject(Failure::Write));
+        let mut end = wanted.min(state.size_max(self.1));
+        if result.is_err() {
+            end = end.min(state.random.between(offset, wanted));
+        } else if end < wanted {
+            result = Err(state.full());
+        }
+        if result.is_err() {
+            end -= end % SECTOR as u64;
+        }
+        let bytes = &bytes[..end.saturating_sub(offset) as usize];
+        state.usage.writes += 1;
+        state.usage.bytes += bytes.len() as u64;
+        state.remember_write(self.1, offset as usize, bytes.len());
+        state.file(self.1).write(offset as usize, bytes);
+        result
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        let mut state = self.0.enter_change()?;
+        state.usage.writes += 1;
+        if len > state.size_max(self.1) {
+            return Err(state.full());
+        }
+        state.file(self.1).set_len(len as usize);
+        Ok(())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        let state = &mut *self.0.enter_change()?;
+        state.usage.syncs += 1;
+        if let Err(error) = state.inject(Failure::Sync) {
+            state.files.entry(self.1).or_default().fail_sync(&mut state.random);
+            return Err(error);
+        }
+        state.remember_before_sync(self.1);
+        state.file(self.1).sync();
+        Ok(())
+    }
+}
+
+impl Drop for OpenFile {
+    fn drop(&mut self) {
+        if let Ok(mut state) = self.0.enter() {
+            state.file(self.1).handles -= 1;
+        }
+    }
+}
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        if let Ok(mut state) = self.0.enter() {
+            state.is_locked = false;
+        }
+    }
+}

@@ -1,0 +1,326 @@
+//! A simulated network of ordered byte streams, which behaves like TCP.
+//!
+//! [`Net::act`] takes the actions of an engine, and [`Net::poll`] returns the events that they
+//! cause later. Times are nanoseconds of simulated time.
+
+mod faults;
+mod pipe;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque},
+    io::ErrorKind,
+};
+
+use raft_runtime::engine::{Action, ConnectionId, Event, Identity};
+
+use self::pipe::{Packet, Pipe};
+use crate::random::stream::{Purpose, Stream};
+
+/// Identifies a server or a client.
+pub(crate) type HostId = u64;
+
+/// The quality of the path from one host to another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Link {
+    /// The minimum and the maximum delay in one direction.
+    pub(crate) latency_ns: (u64, u64),
+    /// The bandwidth of each connection, if it is limited.
+    pub(crate) bytes_per_second: Option<u64>,
+    /// The bytes that a connection takes from the sender before the receiver has read them.
+    pub(crate) buffer_bytes: usize,
+    /// One in this many writes is split at a random byte. Zero disables splitting.
+    pub(crate) split_one_in: u64,
+}
+
+impl Default for Link {
+    fn default() -> Self {
+        Self {
+            latency_ns: (100_000, 500_000),
+            bytes_per_second: None,
+            buffer_bytes: 256 << 10,
+            split_one_in: 0,
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Host {
+    address: Option<String>,
+    identity: Option<Identity>,
+    is_listening: bool,
+    is_unplugged: bool,
+    is_paused: bool,
+}
+
+/// The number of a connection, and one of its sides: [`DIALER`] or [`ACCEPTOR`].
+type Side = (u64, usize);
+const DIALER: usize = 0;
+const ACCEPTOR: usize = 1;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Opening,
+    Open,
+    Closed,
+}
+
+#[derive(Debug)]
+struct End {
+    host: HostId,
+    id: ConnectionId,
+    phase: Phase,
+    /// The data that this end has sent.
+    pipe: Pipe,
+}
+
+#[derive(Debug)]
+struct Connection {
+    ends: [End; 2],
+    /// Whether all packets are lost from now on.
+    is_silent: bool,
+}
+
+/// The hosts and their connections.
+pub(crate) struct Net {
+    random: Stream,
+    link: Link,
+    links: BTreeMap<(HostId, HostId), Link>,
+    blocked: BTreeSet<(HostId, HostId)>,
+    hosts: BTreeMap<HostId, Host>,
+    connections: BTreeMap<u64, Connection>,
+    last_connection: u64,
+    /// The ends that are not closed, by the ids that their engines use.
+    sides: BTreeMap<(HostId, ConnectionId), Side>,
+    /// When the first packet of a side's pipe arrives.
+    arrivals: BinaryHeap<Reverse<(u64, Side)>>,
+    events: VecDeque<(HostId, Event)>,
+    /// The latest time that a caller has passed.
+    now: u64,
+    bytes_sent: u64,
+}
+
+impl Net {
+    /// Creates a network without hosts, whose random choices derive from `word`.
+    pub(crate) fn new(word: u64, link: Link) -> Self {
+        Self {
+            random: Stream::new(word, Purpose::STREAMS),
+            link,
+            links: BTreeMap::new(),
+            blocked: BTreeSet::new(),
+            hosts: BTreeMap::new(),
+            connections: BTreeMap::new(),
+            last_connection: 0,
+            sides: BTreeMap::new(),
+            arrivals: BinaryHeap::new(),
+            events: VecDeque::new(),
+            now: 0,
+            bytes_sent: 0,
+        }
+    }
+
+    fn host(&mut self, host: HostId) -> &mut Host {
+        self.hosts.entry(host).or_default()
+    }
+
+    /// Lets `host` accept connections at `address`, which it takes from any other host. Dials to
+    /// its previous address get no reply.
+    pub(crate) fn listen(&mut self, host: HostId, address: &str) {
+        for other in self.hosts.values_mut() {
+            other.address.take_if(|taken| taken == address);
+        }
+        let state = self.host(host);
+        (state.address, state.is_listening) = (Some(address.into()), true);
+        self.plug_in(host);
+    }
+
+    /// Sets the identity that the transport proves to the peers of `host`.
+    pub(crate) fn authenticate(&mut self, host: HostId, identity: Identity) {
+        self.host(host).identity = Some(identity);
+    }
+
+    /// Returns the number of bytes that all hosts have sent.
+    pub(crate) const fn bytes_sent(&self) -> u64 {
+        self.bytes_sent
+    }
+
+    /// Carries out a dial, a send or a close, and returns any other action.
+    pub(crate) fn act(&mut self, now: u64, host: HostId, action: Action) -> Option<Action> {
+        self.now = now;
+        match action {
+            Action::Dial { connection, address, .. } => self.dial(host, connection, address),
+            Action::Send { connection, bytes } => {
+                let side = *self.sides.get(&(host, connection))?;
+                self.bytes_sent += bytes.len() as u64;
+                self.end(side)?.pipe.unsent.push_back(bytes);
+                self.transmit(side, false);
+            }
+            Action::Close { connection, flush } => {
+                let side = *self.sides.get(&(host, connection))?;
+                if flush {
+                    self.transmit(side, true);
+                }
+                self.close(side, Some(Packet::End));
+            }
+            other => return Some(other),
+        }
+        None
+    }
+
+    /// Returns when to poll again. The time may have passed already.
+    pub(crate) fn deadline(&self) -> Option<u64> {
+        if !self.events.is_empty() {
+            return Some(self.now);
+        }
+        self.arrivals.peek().map(|Reverse((at, _))| self.now.max(*at))
+    }
+
+    /// Returns the next event that is due, and the host whose engine must receive it.
+    pub(crate) fn poll(&mut self, now: u64) -> Option<(HostId, Event)> {
+        self.now = now;
+        while self.events.is_empty() {
+            let Reverse((_, side)) = *self.arrivals.peek().filter(|next| next.0.0 <= now)?;
+            self.arrivals.pop();
+            self.arrive(side);
+        }
+        self.events.pop_front()
+    }
+
+    fn end(&mut self, (number, side): Side) -> Option<&mut End> {
+        Some(&mut self.connections.get_mut(&number)?.ends[side])
+    }
+
+    /// Returns the host of `side` and the host at the other end.
+    fn route(&self, (number, side): Side) -> Option<(HostId, HostId)> {
+        self.connections.get(&number).map(|it| (it.ends[side].host, it.ends[1 - side].host))
+    }
+
+    fn link_of(&self, side: Side) -> Link {
+        *self.route(side).and_then(|route| self.links.get(&route)).unwrap_or(&self.link)
+    }
+
+    fn dial(&mut self, from: HostId, id: ConnectionId, address: String) {
+        self.plug_in(from);
+        let owner = self.hosts.iter().find(|(_, host)| host.address.as_ref() == Some(&address));
+        let Some((&to, _)) = owner else { return };
+        self.last_connection += 1;
+        let number = self.last_connection;
+        let end = |host, id| End { host, id, phase: Phase::Opening, pipe: Pipe::default() };
+        let ends = [end(from, id), end(to, ConnectionId::Accepted(number))];
+        self.connections.insert(number, Connection { ends, is_silent: false });
+        self.sides.insert((from, id), (number, DIALER));
+        self.send((number, DIALER), Packet::Open(address));
+    }
+
+    fn send(&mut self, side: Side, packet: Packet) {
+        let link = self.link_of(side);
+        if let Some(connection) = self.connections.get_mut(&side.0) {
+            connection.ends[side.1].pipe.push(self.now, packet, &link, &mut self.random);
+            self.schedule(side, self.now);
+        }
+    }
+
+    /// Moves unsent bytes into the buffer, and reports them. A flush ignores the buffer's size.
+    fn transmit(&mut self, side: Side, is_flush: bool) {
+        let mut link = self.link_of(side);
+        if is_flush {
+            link.buffer_bytes = usize::MAX;
+        }
+        let Some(connection) = self.connections.get_mut(&side.0) else { return };
+        let end = &mut connection.ends[side.1];
+        if end.pipe.unsent.is_empty() || self.hosts.get(&end.host).is_some_and(|it| it.is_paused) {
+            return;
+        }
+        let bytes = end.pipe.fill(self.now, &link, &mut self.random);
+        if bytes > 0 && !is_flush {
+            self.events.push_back((end.host, Event::Sent { connection: end.id, bytes }));
+        }
+        self.schedule(side, self.now);
+    }
+
+    fn schedule(&mut self, side: Side, earliest: u64) {
+        if let Some(at) = self.end(side).and_then(|end| end.pipe.schedule()) {
+            self.arrivals.push(Reverse((at.max(earliest), side)));
+        }
+    }
+
+    /// Closes one end, which sends `last` after the data that is in flight.
+    fn close(&mut self, side: Side, last: Option<Packet>) {
+        let Some(connection) = self.connections.get_mut(&side.0) else { return };
+        let end = &mut connection.ends[side.1];
+        if std::mem::replace(&mut end.phase, Phase::Closed) != Phase::Closed {
+            self.sides.remove(&(end.host, end.id));
+        }
+        end.pipe.unsent.clear();
+        let other = connection.ends[1 - side.1].phase;
+        if other == Phase::Closed || (side.1 == DIALER && other == Phase::Opening) {
+            self.connections.remove(&side.0);
+        } else if let Some(packet) = last {
+            self.send(side, packet);
+        }
+    }
+
+    /// Delivers the first packet that `side` has sent, unless a fault holds it back.
+    fn arrive(&mut self, side: Side) -> Option<()> {
+        let (from, to) = self.route(side)?;
+        let is_held = self.blocked.contains(&(from, to))
+            || self.hosts.get(&to).is_some_and(|host| host.is_paused || host.is_unplugged);
+        let connection = self.connections.get_mut(&side.0)?;
+        let pipe = &mut connection.ends[side.1].pipe;
+        pipe.is_scheduled = false;
+        if is_held || connection.is_silent {
+            return None;
+        }
+        if let Some(packet) = pipe.pop(self.now) {
+            self.receive((side.0, 1 - side.1), from, packet);
+        }
+        self.transmit(side, false);
+        self.schedule(side, self.now);
+        Some(())
+    }
+
+    fn receive(&mut self, side: Side, from: HostId, packet: Packet) -> Option<()> {
+        let identity = self.host(from).identity.unwrap_or(Identity::Unverified);
+        let &mut End { host, id: connection, phase, .. } = self.end(side)?;
+        let event = match packet {
+            Packet::Open(address) => {
+                let listener = self.host(host);
+                if listener.address != Some(address) {
+                    return None;
+                }
+                if !listener.is_listening || phase == Phase::Closed {
+                    self.close(side, Some(Packet::Reset));
+                    return None;
+                }
+                self.end(side)?.phase = Phase::Open;
+                self.sides.insert((host, connection), side);
+                self.send(side, Packet::Accept);
+                let from = self.host(from).address.clone().unwrap_or(format!("host-{from}"));
+                Event::Accepted { connection, identity, from }
+            }
+            _ if phase == Phase::Closed => {
+                self.send(side, Packet::Reset);
+                return None;
+            }
+            _ if phase == Phase::Opening && side.1 == ACCEPTOR => return None,
+            Packet::Accept => {
+                self.end(side)?.phase = Phase::Open;
+                Event::Connected { connection, identity }
+            }
+            Packet::Data(bytes) => Event::Received { connection, bytes },
+            Packet::End | Packet::Reset => {
+                self.close(side, None);
+                let error = match (packet, phase) {
+                    (_, Phase::Opening) => Some(ErrorKind::ConnectionRefused.into()),
+                    (Packet::Reset, _) => Some(ErrorKind::ConnectionReset.into()),
+                    _ => None,
+                };
+                Event::Closed { connection, error }
+            }
+        };
+        self.events.push_back((host, event));
+        Some(())
+    }
+}

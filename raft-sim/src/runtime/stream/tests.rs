@@ -1,0 +1,107 @@
+use bytes::Bytes;
+
+use super::*;
+
+const OUT: ConnectionId = ConnectionId::Dialed(1);
+
+/// Runs the network until it is idle. Returns the bytes received, and the other events except `Sent`.
+fn drain(net: &mut Net) -> (Vec<u8>, Vec<String>) {
+    let (mut received, mut events) = (Vec::new(), Vec::new());
+    while let Some(now) = net.deadline() {
+        while let Some((host, event)) = net.poll(now) {
+            match event {
+                Event::Received { bytes, .. } => received.extend(bytes),
+                Event::Accepted { .. } => events.push(format!("{host} accepted")),
+                Event::Connected { .. } => events.push(format!("{host} connected")),
+                Event::Closed { error, .. } => {
+                    events.push(format!("{host} closed {:?}", error.map(|error| error.kind())));
+                }
+                _ => {}
+            }
+        }
+    }
+    (received, events)
+}
+
+fn dial(net: &mut Net, address: &str) -> Vec<String> {
+    net.act(net.now, 1, Action::Dial { connection: OUT, address: address.into(), node: None });
+    drain(net).1
+}
+
+fn connected(link: Link) -> Net {
+    let mut net = Net::new(1, link);
+    net.listen(2, "b");
+    assert_eq!(dial(&mut net, "b"), ["2 accepted", "1 connected"]);
+    net
+}
+
+fn send(net: &mut Net, bytes: &[u8]) {
+    net.act(net.now, 1, Action::Send { connection: OUT, bytes: Bytes::copy_from_slice(bytes) });
+}
+
+#[test]
+fn bytes_arrive_in_order_at_the_rate_of_the_link() {
+    let (bytes_per_second, buffer_bytes) = (Some(1_000), 100);
+    let mut net =
+        connected(Link { bytes_per_second, buffer_bytes, split_one_in: 2, ..Link::default() });
+    let bytes: Vec<u8> = (0..=255).cycle().take(2_000).collect();
+    bytes.chunks(300).for_each(|chunk| send(&mut net, chunk));
+    net.act(net.now, 1, Action::Close { connection: OUT, flush: true });
+    assert_eq!(drain(&mut net), (bytes, vec!["2 closed None".into()]));
+    assert_eq!((net.now / 100_000_000, net.bytes_sent()), (20, 2_000));
+    assert!(net.connections.is_empty() && net.sides.is_empty());
+}
+
+#[test]
+fn a_partition_or_a_pause_fills_the_buffer_and_loses_nothing() {
+    let mut net = connected(Link { buffer_bytes: 3, ..Link::default() });
+    net.block(1, 2);
+    send(&mut net, b"hello");
+    assert!(matches!(net.poll(net.now), Some((1, Event::Sent { bytes: 3, .. }))));
+    assert_eq!(drain(&mut net).0, b"");
+    net.pause(2);
+    net.heal(net.now);
+    assert_eq!(drain(&mut net).0, b"");
+    net.resume(net.now, 2);
+    assert_eq!(drain(&mut net).0, b"hello");
+}
+
+#[test]
+fn a_dead_process_refuses_and_a_former_address_is_silent() {
+    let mut net = connected(Link::default());
+    net.kill(net.now, 2);
+    assert!(drain(&mut net).1[0].starts_with("1 closed"));
+    assert_eq!(dial(&mut net, "b"), ["1 closed Some(ConnectionRefused)"]);
+    net.listen(2, "c");
+    assert!(dial(&mut net, "b").is_empty());
+    assert_eq!(dial(&mut net, "c").len(), 2);
+}
+
+#[test]
+fn a_half_open_connection_is_noticed_only_by_sending() {
+    let reset = |host| format!("{host} closed Some(ConnectionReset)");
+    let mut net = connected(Link::default());
+    net.unplug(net.now, 2);
+    send(&mut net, b"a");
+    assert_eq!(drain(&mut net), (vec![], vec![]));
+    net.listen(2, "b");
+    assert_eq!(drain(&mut net), (vec![], vec![reset(1)]));
+
+    let mut net = connected(Link::default());
+    net.half_open(net.now, 2, 1);
+    assert_eq!(drain(&mut net).1, [reset(2)]);
+    send(&mut net, b"a");
+    assert_eq!(drain(&mut net), (vec![], vec![reset(1)]));
+}
+
+#[test]
+fn a_reset_reaches_both_ends_and_silence_reaches_neither() {
+    let mut net = connected(Link::default());
+    net.reset(net.now, 1, 2);
+    assert_eq!(drain(&mut net).1.len(), 2);
+    assert_eq!(dial(&mut net, "b").len(), 2);
+    net.silence(1, 2);
+    send(&mut net, b"a");
+    net.heal(net.now);
+    assert_eq!(drain(&mut net), (vec![], vec![]));
+}
