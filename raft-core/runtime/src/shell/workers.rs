@@ -14,9 +14,9 @@ use crate::{
     engine::{Completion, Queue, Work},
 };
 
-/// The stack size of threads that may encode or decode a state of 4,096 nested levels, which needs
-/// several kilobytes per level in an unoptimised build. Only the used part takes memory.
-pub(super) const STACK_BYTES: usize = 64 << 20;
+/// The stack size of threads that may encode or decode a state of 4,096 nested levels. It allows
+/// 4 KiB per level, and 16 KiB in an unoptimised build. Only the used part takes memory.
+pub(super) const STACK_BYTES: usize = if cfg!(debug_assertions) { 64 << 20 } else { 16 << 20 };
 /// The completions that may wait for the engine. A worker with one more waits too.
 const COMPLETIONS_MAX: usize = 1_024;
 

@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "real servers need time")]
 
 mod config;
+mod metrics;
 #[cfg(unix)]
 mod processes;
 mod servers;

@@ -129,3 +129,19 @@ fn stalled_handshakes_make_room_at_the_limit() {
     };
     assert_eq!(runtime.block_on(connect_and_wait).unwrap().unwrap(), 0);
 }
+
+/// The files in `testdata/certificates` are from `kv certs` of commit 98c95a2, and protect nothing.
+#[test]
+fn an_earlier_authority_and_its_identities_keep_working() {
+    let earlier = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/certificates");
+    let directory = tempfile::tempdir().unwrap();
+    for name in ["authority.pem", "n1.pem"] {
+        fs::copy(earlier.join(name), directory.path().join(name)).unwrap();
+    }
+    assert_eq!(create_certificates(&directory, [1], YEAR).unwrap().len(), 1);
+    let server = start(single().transport(tls(&directory, "n1.pem")), Queue::default()).unwrap();
+    for name in ["client.pem", "n1.pem"] {
+        let config = ClientConfig::new(server.address()).transport(tls(&directory, name));
+        connect_with::<Queue>(config).unwrap().write(enqueue("a")).wait().unwrap();
+    }
+}
