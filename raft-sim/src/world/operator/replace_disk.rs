@@ -130,7 +130,12 @@ impl World<'_> {
         let named = [&view.voters, &view.outgoing, &view.members];
         // A non-voting witness appears in none of these lists.
         let standing = host.process.as_ref().and_then(|it| it.standing());
-        let witness = standing.is_some_and(|it| it.membership == Membership::Witness);
+        let witness = match standing.map(|it| it.membership) {
+            Some(Membership::Witness) => true,
+            Some(Membership::Removed) => false,
+            // The node is down or may lag, so only the leader knows whether it still replicates to it.
+            _ => view.peers.iter().any(|peer| peer.peer == host.id),
+        };
         let gone = !witness && !named.iter().any(|list| list.contains(&host.id));
         let decided = view.configuration <= view.commit && !view.voters.is_empty();
         let free = !self.replacing.is_open() && !self.recovering.has_begun();
