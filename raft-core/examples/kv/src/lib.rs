@@ -2,15 +2,10 @@
 
 pub mod backup;
 pub mod children;
-pub mod client;
 pub mod commands;
-pub mod connection;
-pub mod driver;
-pub mod metrics;
-pub mod network;
+pub mod legacy;
 pub mod recorder;
 pub mod server;
-pub mod store;
-pub mod tls;
 pub mod torture;
-pub mod workers;
+
+pub use legacy::{client, connection, driver, metrics, network, store, tls, workers};

@@ -14,6 +14,7 @@
 mod disk;
 mod file;
 mod redb;
+#[path = "../../store/shared.rs"]
 mod shared;
 
 use std::{error::Error, fmt, fs::File, io, path::Path};
