@@ -29,17 +29,57 @@ impl Admin {
     pub fn backup_to<W: Write + Send + 'static>(&self, mut out: W) -> Call<(W, Backup)> {
         let admin = self.clone();
         Call::steps(|timeout| async move {
-            let backup = admin.download(&mut out, timeout).await.map_err(|error| match error {
-                // A backup changes nothing, so its outcome is never in doubt.
-                Error::Unknown(why) => Error::TimedOut(why),
-                error => error,
-            })?;
+            let backup = admin.download(&mut out, "the backup", timeout).await?;
             Ok((out, backup))
         })
     }
 
-    async fn download(&self, out: &mut impl Write, timeout: Timeout) -> Result<Backup> {
-        let cannot_write = |error| Error::io("write the backup", error);
+    /// Writes a backup like [`Admin::backup_to`], to a file that only its owner can read.
+    ///
+    /// The data goes to a temporary file in the same directory. That file replaces `path` only after
+    /// it has been verified and synced, so a failed call keeps an earlier backup. The call blocks on
+    /// the disk while it is polled, so give it a thread of its own in a latency-sensitive program.
+    #[cfg(feature = "io")]
+    pub fn backup(&self, path: impl Into<std::path::PathBuf>) -> Call<Backup> {
+        use crate::store::{Fs, OsFs};
+
+        let (admin, path) = (self.clone(), path.into());
+        Call::steps(|timeout| async move {
+            let name = path.display().to_string();
+            let cannot_write = |error| Error::io(format!("write {name}"), error);
+            // A rename would replace a device or a pipe instead of writing to it.
+            if path.metadata().is_ok_and(|found| !found.is_file()) {
+                let why = "it exists and is not a regular file; name another path";
+                return Err(cannot_write(std::io::Error::other(why)));
+            }
+            let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+            let dir = dir.unwrap_or(".".as_ref());
+            let temporary = tempfile::Builder::new().prefix(".backup-").tempfile_in(dir);
+            let mut temporary = temporary.map_err(cannot_write)?;
+            let backup = admin.download(&mut temporary, &name, timeout).await?;
+            temporary.as_file().sync_all().map_err(cannot_write)?;
+            temporary.persist(&path).map_err(|failed| cannot_write(failed.error))?;
+            OsFs::new(dir)?.sync_dir().map_err(cannot_write)?;
+            Ok(backup)
+        })
+    }
+
+    /// Writes a backup to `out`, which errors call `name`.
+    async fn download(&self, out: &mut impl Write, name: &str, timeout: Timeout) -> Result<Backup> {
+        self.copy_snapshot(out, name, timeout).await.map_err(|error| match error {
+            // A backup changes nothing, so its outcome is never in doubt.
+            Error::Unknown(why) => Error::TimedOut(why),
+            error => error,
+        })
+    }
+
+    async fn copy_snapshot(
+        &self,
+        out: &mut impl Write,
+        name: &str,
+        timeout: Timeout,
+    ) -> Result<Backup> {
+        let cannot_write = |error| Error::io(format!("write {name}"), error);
         let (server, stage, meta) = self.current_snapshot(timeout).await?;
         out.write_all(&meta.backup_head(BACKUP_MAGIC)).map_err(cannot_write)?;
         let mut digest = SnapshotDigest::new();
