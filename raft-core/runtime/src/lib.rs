@@ -36,6 +36,8 @@ pub mod engine;
 mod error;
 mod handle;
 #[cfg(feature = "io")]
+mod recorder;
+#[cfg(feature = "io")]
 mod shell;
 pub mod store;
 #[cfg(feature = "io")]
@@ -55,5 +57,7 @@ pub use raft_core::{
     client::{Never, SessionEnd},
     rsm::{Applying, Format, Limits, Machine, Plain, Scope, SessionId, machines},
 };
+#[cfg(feature = "io")]
+pub use recorder::Recorder;
 #[cfg(feature = "io")]
 pub use shell::{UntilSignal, connect, connect_with, log_to_stderr, start, start_with_format};

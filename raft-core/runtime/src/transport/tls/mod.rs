@@ -68,6 +68,14 @@ impl Tls {
         Self::parse(pem.as_ref()).map_err(|why| unusable("the identity", &why))
     }
 
+    /// Returns the configurations of `rustls`, for the blocking sockets of `raft-kv`. This method is
+    /// not part of the stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rustls_configs(&self) -> (Arc<ClientConfig>, Arc<ServerConfig>) {
+        (Arc::clone(self.connector.config()), Arc::clone(self.acceptor.config()))
+    }
+
     fn parse(pem: &[u8]) -> Result<Self, Problem> {
         let pem::Contents { key, own, others } = pem::parse(pem)?;
         if others.is_empty() {
