@@ -1,4 +1,4 @@
-//! Servers as children: for the torture, for tests, and for the demo, which is here too.
+//! Servers as child processes, for the demo, the torture and tests.
 
 use std::{
     fs::File,
@@ -11,40 +11,50 @@ use std::{
 
 use raft_core::{
     NodeId,
-    rsm::machines::{Item, KvAnswer, KvCommand, KvQuery},
+    client::protocol::Book,
+    rsm::machines::{Item, Kv, KvAnswer, KvCommand, KvQuery},
 };
-use rustix::process::{Pid, Signal, getppid, kill_process, set_parent_process_death_signal};
+use raft_runtime::Handle;
+use rustix::process::{Pid, Signal, getppid, kill_process};
 
 use crate::{
-    client::{Client, connect, retry},
-    commands::Trouble,
-    connection::Book,
+    client::{self, retry},
+    commands::{Trouble, print},
     tls::Identity,
 };
 
-/// The process ends as soon as its parent does, however that ends.
+/// Makes this process exit when its parent, whose id is `parent`, exits for any reason.
 pub fn die_with(parent: u32) -> io::Result<()> {
-    set_parent_process_death_signal(Some(Signal::KILL))?;
-    let alive = getppid().is_some_and(|pid| pid.as_raw_nonzero().get().cast_unsigned() == parent);
-    if alive { Ok(()) } else { Err(io::Error::other("the parent is gone already")) }
+    let is_alive =
+        move || getppid().is_some_and(|pid| pid.as_raw_nonzero().get().cast_unsigned() == parent);
+    #[cfg(target_os = "linux")]
+    rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    #[cfg(not(target_os = "linux"))]
+    std::thread::Builder::new().spawn(move || {
+        while is_alive() {
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        std::process::exit(2)
+    })?;
+    if is_alive() { Ok(()) } else { Err(io::Error::other("the parent process has already exited")) }
 }
 
-/// A group of servers in one folder, which end with this value.
+/// The servers of one cluster, which are killed when this value is dropped.
 pub struct Children {
     program: PathBuf,
     dir: PathBuf,
-    /// Where each listens, or seems to.
+    /// The address at which each server listens.
     pub book: Book,
-    /// What they are shown when they are asked who leads.
+    /// The identity with which [`Children::connect`] connects.
     pub identity: Option<Identity>,
-    /// Those that run.
+    /// The running servers.
     pub running: Vec<(NodeId, Child)>,
 }
 
 impl Children {
-    /// So many, on ports that are free now. None is started yet. `program` is `kv`.
+    /// Chooses free ports for `count` servers, and starts none. `program` is the path of `kv`.
     pub fn new(program: PathBuf, dir: &Path, count: u64) -> io::Result<Self> {
-        // All are held until each has one.
+        // All ports stay bound until the last is chosen, so that they differ.
         let listeners: Vec<_> =
             (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<io::Result<_>>()?;
         let address = |(id, at): (_, &TcpListener)| Ok((id, at.local_addr()?.to_string()));
@@ -52,17 +62,17 @@ impl Children {
         Ok(Self { program, dir: dir.into(), book, identity: None, running: Vec::new() })
     }
 
-    /// The folder of a server.
+    /// Returns the data directory of a server.
     pub fn data(&self, id: NodeId) -> PathBuf {
         self.dir.join(format!("n{}", id.0))
     }
 
-    /// Where its messages to the operator go.
+    /// Returns the log file of a server.
     pub fn log(&self, id: NodeId) -> PathBuf {
         self.dir.join(format!("n{}.log", id.0))
     }
 
-    /// Starts a server, with its own view of who is where.
+    /// Starts a server with `book` as its `--peers`, and with the arguments `more`.
     pub fn start(&mut self, id: NodeId, book: &Book, more: &[&str]) -> io::Result<()> {
         let peers: Vec<String> = book.iter().map(|(id, at)| format!("{}={at}", id.0)).collect();
         let log = File::options().append(true).create(true).open(self.log(id))?;
@@ -79,10 +89,10 @@ impl Children {
         Ok(())
     }
 
-    /// Ends a server at once, as a loss of power would.
+    /// Kills a server with SIGKILL.
     pub fn kill(&mut self, id: NodeId) -> io::Result<()> {
         for (_, mut child) in self.running.extract_if(.., |(running, _)| *running == id) {
-            let _ended_already = child.kill();
+            let _may_have_exited = child.kill();
             child.wait()?;
         }
         Ok(())
@@ -96,13 +106,17 @@ impl Children {
         Ok(())
     }
 
-    /// Waits until somebody leads. Returns who, and a client with as much patience.
-    pub fn leader(&self, patience: Duration) -> Result<(NodeId, Client), Trouble> {
-        let running = self.running.iter().filter_map(|(id, _)| self.book.get(id).cloned());
-        let servers: Vec<String> = running.collect();
-        retry(patience, || {
-            let mut client = connect("kv", &servers, self.identity.clone(), patience)?;
-            Ok((client.leader().ok_or("nobody leads")?, client))
+    /// Returns the addresses of the running servers.
+    pub fn addresses(&self) -> Vec<String> {
+        self.running.iter().filter_map(|(id, _)| self.book.get(id).cloned()).collect()
+    }
+
+    /// Waits for a leader, and returns its id and a handle whose calls have the same timeout.
+    pub fn connect(&self, timeout: Duration) -> Result<(NodeId, Handle<Kv>), Trouble> {
+        retry(timeout, || {
+            let kv = client::open("kv", &self.addresses(), self.identity.clone(), timeout)?;
+            let members = kv.admin().members().wait()?;
+            Ok((*members.first().ok_or("the cluster has no members")?, kv))
         })
     }
 }
@@ -114,48 +128,50 @@ impl Drop for Children {
 }
 
 const WRITES: u32 = 1_000;
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Shows it, in a folder that is gone afterwards.
+/// Starts three servers in a temporary directory, and kills the leader while a client writes.
 pub fn demo() -> Result<ExitCode, Trouble> {
     let began = Instant::now();
     let dir = tempfile::Builder::new().prefix("kv-demo-").tempdir()?;
     let mut servers = Children::new(std::env::current_exe()?, dir.path(), 3)?;
     let book = servers.book.clone();
-    println!("three servers, each with a folder in {}:", dir.path().display());
+    print(format!("three servers, each with a directory in {}:", dir.path().display()))?;
     for (id, address) in &book {
         servers.start(*id, &book, &["--new"])?;
-        println!("  kv serve --id {id} at {address}", id = id.0);
+        print(format!("  kv serve --id {id} at {address}", id = id.0))?;
     }
-    let (first, mut client) = servers.leader(PATIENCE)?;
-    println!("{first} leads; a client writes {WRITES} keys, one after the other");
+    let (first, kv) = servers.connect(TIMEOUT)?;
+    print(format!("{first} leads; a client writes {WRITES} keys, one after the other"))?;
 
     for number in 0..WRITES {
         if number == WRITES / 2 {
             servers.kill(first)?;
-            println!("after {number} of them {first} is killed (SIGKILL)");
+            print(format!("after {number} of them {first} is killed (SIGKILL)"))?;
         }
         let asked = Instant::now();
-        client.write(KvCommand::put(format!("key {number}"), format!("value {number}")))?;
+        kv.write(KvCommand::put(format!("key {number}"), format!("value {number}"))).wait()?;
         if number == WRITES / 2 {
-            println!("the next write is acknowledged {} ms later", asked.elapsed().as_millis());
+            print(format!(
+                "the next write is acknowledged {} ms later",
+                asked.elapsed().as_millis()
+            ))?;
         }
     }
-    let (second, _) = servers.leader(PATIENCE)?;
-    println!("{second} leads; all {WRITES} writes are acknowledged");
+    let (second, _) = servers.connect(TIMEOUT)?;
+    print(format!("{second} leads; all {WRITES} writes are acknowledged"))?;
 
     servers.start(first, &book, &[])?;
-    println!("{first} is started again; everything is read back");
+    print(format!("{first} is started again; everything is read back"))?;
     for number in 0..WRITES {
-        let found = client.read(KvQuery::get(format!("key {number}")))?;
+        let found = kv.read(KvQuery::get(format!("key {number}"))).wait()?;
         let is_right = |item: &Item| item.value == format!("value {number}") && item.version == 1;
         if !matches!(&found, KvAnswer::Item(Some(item)) if is_right(item)) {
             return Err(format!("key {number} was lost, or not written once: {found:?}").into());
         }
     }
-    client.close();
-    println!("nothing is lost, and nothing was written twice");
+    print("nothing is lost, and nothing was written twice")?;
     let (count, seconds) = (servers.running.len(), began.elapsed().as_secs_f64());
-    println!("{count} servers end after {seconds:.1} s");
+    print(format!("{count} servers end after {seconds:.1} s"))?;
     Ok(ExitCode::SUCCESS)
 }

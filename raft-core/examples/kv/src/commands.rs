@@ -1,4 +1,4 @@
-//! What the command line asks a running group for. Each function prints the answer.
+//! The client commands. Each function prints its result and returns the exit code.
 
 mod lock;
 
@@ -11,211 +11,224 @@ use std::{
 };
 
 use raft_core::{
-    ConfigAction, ConfigChange, Incarnation, NodeId, Role,
-    client::{Failure, NoAnswer, Wires},
-    rsm::machines::{Changed, Item, KvAnswer, KvCommand, KvQuery, KvReply},
+    NodeId, Role,
+    rsm::machines::{Changed, Item, Kv, KvAnswer, KvCommand, KvQuery, KvReply},
 };
+use raft_runtime::{Error, Handle, ServerStatus};
 
 pub use self::lock::lock;
-use crate::{
-    client::{Client, connect, retry},
-    connection::{Operate, Operated},
-    tls::Identity,
-};
+use crate::{client, tls::Identity};
 
-/// Longest wait for what one server knows.
-const LOOK_NS: u64 = 2_000_000_000;
+/// How long `kv status` waits for a server.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Why a command failed.
+/// The reason why a command has failed.
 pub type Trouble = Box<dyn std::error::Error>;
 
-/// The exit code of an answer that is yes or no.
+/// Returns the exit code for a result that is yes or no.
 fn exit(yes: bool) -> ExitCode {
     ExitCode::from(u8::from(!yes))
 }
 
-/// Somebody's bytes as text that no terminal takes for commands.
+/// Converts `bytes` to text in which control characters are escaped, so that it is safe to print.
 #[must_use]
 pub fn text(bytes: &[u8]) -> String {
     let escaped = String::from_utf8_lossy(bytes).escape_debug().to_string();
-    escaped.replace("\\'", "'").replace("\\\"", "\"") // quotes do no harm
+    escaped.replace("\\'", "'").replace("\\\"", "\"") // Quotes are harmless.
 }
 
-const CLIENTS: &str = "Options of commands that ask servers";
+fn output(bytes: &[u8]) -> Result<(), Error> {
+    let mut stdout = io::stdout().lock();
+    let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
+    written.map_err(|error| Error::io("write to standard output", error))
+}
 
-/// Whom to ask, and for how long.
+/// Prints a line. Unlike `println!`, returns an error if standard output is closed or full.
+pub(crate) fn print(line: impl Into<String>) -> Result<(), Error> {
+    output((line.into() + "\n").as_bytes())
+}
+
+/// Prints the result of a change. If that fails, the caller does not learn the outcome, so the exit
+/// code must not claim that the command had no effect.
+fn print_change(line: String) -> Result<(), Error> {
+    print(line).map_err(|error| Error::Unknown(error.to_string()))
+}
+
+const CLIENTS: &str = "Options of client commands";
+
+/// The flags that select a cluster.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Group {
-    /// Addresses of servers; one that answers is enough.
+    /// Addresses of servers; one that responds is enough
     #[arg(long, global = true, env = "KV_SERVERS", help_heading = CLIENTS)]
     #[arg(value_delimiter = ',', default_value = "127.0.0.1:7001")]
     pub servers: Vec<String>,
-    /// The cluster's name.
+    /// The name of the cluster
     #[arg(long, global = true, env = "KV_CLUSTER", default_value = "kv")]
     pub cluster: String,
-    /// Who this is, for servers that ask: a file that `kv certs` made.
+    /// Use mutual TLS with this identity file from `kv certs`
     #[arg(long, global = true, env = "KV_CERTS")]
     pub certs: Option<PathBuf>,
-    /// Seconds that a request may take.
+    /// The timeout of a request, in seconds
     #[arg(long, global = true, default_value_t = 10, help_heading = CLIENTS)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub timeout: u64,
 }
 
 impl Group {
-    /// What this process shows to others.
+    /// Reads the identity file, if one is set.
     pub fn identity(&self) -> Result<Option<Identity>, Trouble> {
         self.certs.as_deref().map(Identity::read).transpose()
     }
 
-    /// How long a request may take.
+    /// Returns the timeout of a request.
     #[must_use]
     pub const fn patience(&self) -> Duration {
         Duration::from_secs(self.timeout)
     }
 
-    /// A client of the group.
-    pub fn client(&self) -> Result<Client, Trouble> {
-        connect(&self.cluster, &self.servers, self.identity()?, self.patience())
+    /// Connects to the cluster.
+    pub fn connect(&self) -> Result<Handle<Kv>, Trouble> {
+        client::open(&self.cluster, &self.servers, self.identity()?, self.patience())
+    }
+
+    /// Runs `command` with a handle, and closes the handle's sessions before the process can exit.
+    fn with_sessions<T>(
+        &self,
+        command: impl FnOnce(&Handle<Kv>) -> Result<T, Trouble>,
+    ) -> Result<T, Trouble> {
+        let kv = self.connect()?;
+        let result = command(&kv);
+        let _sessions_expire_otherwise = kv.shutdown().wait();
+        result
     }
 }
 
-/// Changes a key. "No" if it was not as expected.
+/// Changes a key. The exit code is 1 if the key was not as expected.
 pub fn write(group: &Group, command: KvCommand) -> Result<ExitCode, Trouble> {
-    let mut client = group.client()?;
-    let reply = client.write(command)?;
-    client.close();
+    let reply = group.with_sessions(|kv| Ok(kv.write(command).wait()?))?;
     let done = match &reply {
         KvReply::Refused(_) => return Err(reply.to_string().into()),
         KvReply::Done(changed) => !matches!(changed, Changed::Deleted { previous: None }),
         _ => false,
     };
-    println!("{reply}");
+    print_change(reply.to_string())?;
     Ok(exit(done))
 }
 
-/// Shows a key; `raw` shows control characters as they are.
+/// Prints the value of a key. With `raw`, control characters are not escaped.
 pub fn get(group: &Group, key: String, raw: bool) -> Result<ExitCode, Trouble> {
-    let KvAnswer::Item(Some(item)) = group.client()?.read(KvQuery::get(key))? else {
-        eprintln!("kv: there is no such key");
+    let KvAnswer::Item(Some(item)) = group.connect()?.read(KvQuery::get(key)).wait()? else {
+        let _exit_code_suffices = writeln!(io::stderr(), "kv: there is no such key");
         return Ok(exit(false));
     };
-    if raw {
-        io::stdout().write_all(&item.value)?;
-    } else {
-        println!("{}", text(&item.value));
-    }
+    if raw { output(&item.value) } else { print(text(&item.value)) }?;
     Ok(exit(true))
 }
 
-/// Shows a key whenever it changes, so many times or for ever.
+/// Prints the value of a key, and then its latest value after each change, `count` times in all.
 pub fn watch(group: &Group, key: &str, count: Option<u64>) -> Result<ExitCode, Trouble> {
-    let mut client = group.client()?;
-    let (mut shown, mut last, count) = (0, None, count.unwrap_or(u64::MAX));
-    while shown < count {
-        let KvAnswer::Item(item) = client.watch(KvQuery::get(key.to_owned()))? else { break };
-        let now = item.as_ref().map(|item| item.modified);
-        // A change of leader asks again too, and may have changed nothing.
-        if last != Some(now) {
-            match item {
-                Some(Item { value, version, .. }) => println!("{version}: {}", text(&value)),
-                None => println!("it is not there"),
+    group.with_sessions(|kv| {
+        let mut watch = kv.watch(KvQuery::get(key.to_owned()));
+        for printed in 0..count.unwrap_or(u64::MAX) {
+            let next = watch.next();
+            let next = if printed == 0 { next.timeout(group.patience()) } else { next };
+            match next.wait()? {
+                KvAnswer::Item(Some(Item { value, version, .. })) => {
+                    print(format!("{version}: {}", text(&value)))?;
+                }
+                _ => print("it is not there")?,
             }
-            (last, shown) = (Some(now), shown + 1);
         }
-        while shown < count && !client.changed(u64::MAX)? {}
-    }
-    client.close();
-    Ok(exit(true))
-}
-
-/// Shows the members, and apart from them the servers that are none. "No" if nobody leads.
-pub fn status(group: &Group) -> Result<ExitCode, Trouble> {
-    let mut client = group.client()?;
-    let (mut lines, mut leads) = (BTreeMap::new(), false);
-    for (node, address) in client.wires.book().clone() {
-        let said = match client.operate(node, Operate::Status, LOOK_NS) {
-            Ok(Operated::Status(role, _, line)) => {
-                leads |= role == Role::Leader;
-                line
-            }
-            other => format!("{node} does not say how it is: {other:?}"),
-        };
-        lines.insert(node, text(format!("{address}  {said}").as_bytes()));
-    }
-    // Only a leader can say who belongs to the group.
-    let members = if leads { client.members()? } else { lines.keys().copied().collect() };
-    for node in &members {
-        let unheard = || format!("{node} is a member that nobody has heard yet");
-        println!("{}", lines.remove(node).unwrap_or_else(unheard));
-    }
-    if !lines.is_empty() {
-        println!("no members:");
-        lines.values().for_each(|line| println!("{line}"));
-    }
-    Ok(exit(leads))
-}
-
-/// What is done with a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Change {
-    /// Let a node listen that was started with --join
-    Add,
-    /// Let a node vote that has listened and caught up
-    Promote,
-    /// Take a node out
-    Remove,
-}
-
-/// Changes the members.
-pub fn member(group: &Group, what: Change, node: NodeId) -> Result<ExitCode, Trouble> {
-    let (action, then) = match what {
-        Change::Add => {
-            let incarnation = disk_of(group, node)?;
-            let action = ConfigAction::AddLearner { node, incarnation, witness: false };
-            (action, "listens and gets the data; kv member promote lets it vote after that")
-        }
-        Change::Promote => (ConfigAction::Promote { node, if_ready: true }, "votes"),
-        Change::Remove if !group.client()?.members()?.contains(&node) => {
-            println!("{node} is no member");
-            return Ok(exit(false));
-        }
-        Change::Remove => (ConfigAction::Remove { node }, "is out: end it, and delete its folder"),
-    };
-    let changed = group.client()?.change(ConfigChange { expect: None, action, force: false });
-    changed.map_err(|error| match error {
-        NoAnswer::Failed(Failure::TimedOut) if what == Change::Promote => {
-            format!("{node} has not caught up: kv status shows how far it is").into()
-        }
-        NoAnswer::Failed(Failure::Never(why)) => format!("{node}: {why}").into(),
-        error => Trouble::from(error),
-    })?;
-    println!("{node} {then}");
-    Ok(exit(true))
-}
-
-/// The number of a server's disk: the group is told which one is meant. It may have begun to run just
-/// now, so that others do not know yet where it is.
-fn disk_of(group: &Group, node: NodeId) -> Result<Incarnation, Trouble> {
-    retry(group.patience(), || match group.client()?.operate(node, Operate::Disk(node), LOOK_NS) {
-        Ok(Operated::Disk(disk, _)) => Ok(disk),
-        other => Err(format!("{node} does not run: start it with --join ({other:?})").into()),
+        Ok(exit(true))
     })
 }
 
-/// Hands the lead over, to this node or to whoever is ready.
+/// Prints a line for each member, and then for each other server. The exit code is 1 if there is no
+/// leader.
+pub fn status(group: &Group) -> Result<ExitCode, Trouble> {
+    let admin = group.connect()?.admin();
+    let (mut lines, mut has_leader) = (BTreeMap::new(), false);
+    for ServerStatus { id, address, status, .. } in admin.status().timeout(STATUS_TIMEOUT).wait()? {
+        has_leader |= status.as_ref().is_ok_and(|status| status.role == Role::Leader);
+        let summary = status
+            .map_or_else(|error| format!("{id} does not say how it is: {error}"), |it| it.summary);
+        lines.insert(id, text(format!("{address}  {summary}").as_bytes()));
+    }
+    // Only a leader can list the members.
+    let members =
+        if has_leader { admin.members().wait()? } else { lines.keys().copied().collect() };
+    for node in &members {
+        let unknown = || format!("{node} is a member whose address is unknown");
+        print(lines.remove(node).unwrap_or_else(unknown))?;
+    }
+    if !lines.is_empty() {
+        print("no members:")?;
+        lines.into_values().try_for_each(print)?;
+    }
+    Ok(exit(has_leader))
+}
+
+/// A change of membership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Change {
+    /// Add a server that was started with --join as a learner
+    Add,
+    /// Make a learner a voter, once it has caught up
+    Promote,
+    /// Remove a member
+    Remove,
+}
+
+/// Changes the membership. The exit code is 1 if the node to remove is not a member.
+pub fn member(group: &Group, what: Change, node: NodeId) -> Result<ExitCode, Trouble> {
+    let admin = group.connect()?.admin();
+    let (call, result) = match what {
+        Change::Add => (
+            admin.add_learner(node),
+            "listens and gets the data; kv member promote lets it vote after that",
+        ),
+        Change::Promote => (admin.promote(node), "votes"),
+        Change::Remove if !admin.members().wait()?.contains(&node) => {
+            print(format!("{node} is no member"))?;
+            return Ok(exit(false));
+        }
+        Change::Remove => (admin.remove(node), "is out: stop it, and delete its directory"),
+    };
+    call.wait().map_err(|error| match (what, error) {
+        (Change::Add, Error::Unreachable(why)) => {
+            format!("{node} does not run: start it with --join ({why})").into()
+        }
+        (Change::Promote, Error::TimedOut(_)) => {
+            format!("{node} has not caught up: kv status shows its progress").into()
+        }
+        (_, Error::Rejected(why)) => format!("{node}: {why}").into(),
+        (_, error) => Trouble::from(error),
+    })?;
+    print_change(format!("{node} {result}"))?;
+    Ok(exit(true))
+}
+
+/// Transfers leadership to `to`, or to any voter that has caught up.
 pub fn transfer(group: &Group, to: Option<NodeId>) -> Result<ExitCode, Trouble> {
-    let mut client = group.client()?;
-    let old = client.leader().ok_or("nobody leads now; try again")?;
-    if to == Some(old) {
-        println!("{old} leads already");
+    let admin = group.connect()?.admin();
+    let leader = admin.members().wait()?.first().copied();
+    if let Some(leader) = leader.filter(|_| leader == to) {
+        print(format!("{leader} leads already"))?;
         return Ok(exit(true));
     }
-    client.operate(old, Operate::Transfer(to), LOOK_NS)?;
-    let new = retry(group.patience(), || {
-        let new = client.leader().filter(|new| *new != old);
-        Ok(new.ok_or("it was to hand the lead over, and nobody took it: see kv status")?)
+    let leader = admin.transfer(to).wait().map_err(|error| match error {
+        // A transfer changes no data, so its failure has the ordinary exit code.
+        Error::Unknown(why) => format!("{why}: see kv status").into(),
+        error => Trouble::from(error),
     })?;
-    println!("{new} leads");
-    Ok(exit(to.is_none_or(|to| to == new)))
+    print_change(format!("{leader} leads"))?;
+    Ok(exit(true))
+}
+
+/// Completes a rolling upgrade. Fails unless every member is running and has been upgraded.
+pub fn raise_version(group: &Group) -> Result<ExitCode, Trouble> {
+    group.connect()?.admin().raise_version().wait()?;
+    print_change("the version is raised; servers of older releases can no longer follow".into())?;
+    Ok(exit(true))
 }

@@ -1,11 +1,16 @@
-//! A replicated key-value server on `raft-core`, to run, to copy and to break: `docs/SERVER.md`.
+//! A replicated key-value server, built on `raft-runtime`. `docs/SERVER.md` is its manual.
 
 pub mod backup;
 pub mod children;
+pub mod client;
 pub mod commands;
+#[deprecated(note = "use raft-runtime, which provides the server, the stores and the client")]
 pub mod legacy;
 pub mod recorder;
 pub mod server;
+pub mod store;
+pub mod tls;
 pub mod torture;
 
-pub use legacy::{client, connection, driver, metrics, network, store, tls, workers};
+#[expect(deprecated, reason = "keeps the old paths")]
+pub use legacy::{connection, driver, metrics, network, workers};

@@ -1,11 +1,14 @@
 //! The command line of the server and its clients.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    io::{self, Write},
+    path::PathBuf,
+    process::ExitCode,
+};
 
 use clap::{ArgGroup, Parser};
 use raft_core::{
     NodeId,
-    client::{Failure, NoAnswer},
     rsm::machines::{Change, Expect, KvCommand},
 };
 use raft_kv::{
@@ -14,6 +17,7 @@ use raft_kv::{
     server::{Serve, serve},
     tls, torture,
 };
+use raft_runtime::Error;
 
 /// A replicated key-value store.
 #[derive(Parser)]
@@ -34,81 +38,87 @@ enum Command {
     /// Read a key
     Get {
         key: String,
-        /// Write the value as it is, without a newline: control characters too
+        /// Print the value unchanged, without escapes or a newline
         #[arg(long)]
         raw: bool,
     },
-    /// Remove a key
+    /// Delete a key
     Delete { key: String },
     /// Write a key if it is as expected; exit code 1 if it is not
     #[command(group = ArgGroup::new("expect").required(true))]
     Cas {
         key: String,
         value: String,
-        /// It has this value
+        /// Expect this value
         #[arg(long, group = "expect")]
         value_is: Option<String>,
-        /// It was written so often since it was created
+        /// Expect this version, which counts the writes since the key was created
         #[arg(long, group = "expect")]
         version_is: Option<u64>,
-        /// It is not there
+        /// Expect that the key does not exist
         #[arg(long, group = "expect")]
         absent: bool,
     },
-    /// Show a key whenever it changes
+    /// Print the value of a key, and its latest value after each change
     Watch {
         key: String,
-        /// End after so many changes
+        /// Exit after this number of lines
         #[arg(long)]
         count: Option<u64>,
     },
     /// Run a command while holding a lock
     ///
-    /// The command finds the lock's token in KV_LOCK_TOKEN. It is higher with each grant: whatever the
-    /// lock protects should refuse lower ones than it has seen.
+    /// The command receives a fencing token in KV_LOCK_TOKEN. The token increases with each grant, so
+    /// the protected resource should reject a token that is lower than one it has seen.
     Lock {
         name: String,
         #[arg(last = true, required = true)]
         command: Vec<String>,
     },
-    /// Show all servers
+    /// Print the status of all servers
     Status,
-    /// Change the members
+    /// Change the membership
     Member { what: commands::Change, id: u64 },
-    /// Hand the lead over, to a node or to whoever is ready
+    /// Transfer leadership to a node, or to any voter that has caught up
     Transfer { to: Option<u64> },
-    /// Write everything to a file, as of one moment
+    /// Complete a rolling upgrade, after all servers have been upgraded
+    RaiseVersion,
+    /// Write a consistent backup to a file
     Backup { file: PathBuf },
-    /// Prepare an empty folder, so that its server founds a group with what a backup holds
+    /// Prepare an empty directory, so that its server bootstraps a cluster from a backup
     Restore {
         /// The backup
         file: PathBuf,
-        /// The folder
+        /// The data directory
         #[arg(long)]
         data: PathBuf,
     },
-    /// Make certificates, so that servers can listen to other hosts
+    /// Create certificates, which servers need to accept connections from other hosts
     Certs {
-        /// The folder for them; one that is there already can get more
+        /// The directory for the files; existing files are kept
         dir: PathBuf,
-        /// Ids of nodes
+        /// The ids of the nodes
         nodes: Vec<u64>,
     },
     /// Start three servers, write, kill the leader, read everything back
     Demo,
-    /// Try to break a group, and record what its clients see
+    /// Inject faults into a cluster, and record the history of its clients
     Torture(torture::Plan),
 }
 
 fn main() -> ExitCode {
     let Arguments { command, group } = Arguments::parse();
     run(command, &group).unwrap_or_else(|trouble| {
-        eprintln!("kv: {trouble}");
-        let answer = trouble.downcast_ref();
-        if answer == Some(&NoAnswer::Failed(Failure::TimedOut)) {
-            eprintln!("kv: most servers are down (see kv status), or their disks are nearly full");
-        }
-        ExitCode::from(if answer.is_some_and(NoAnswer::is_unknown) { 3 } else { 2 })
+        let error = trouble.downcast_ref::<Error>();
+        let hint = match error {
+            Some(Error::TimedOut(_) | Error::SessionEnded(_)) => {
+                "kv: probably most servers are down (see kv status), or their disks are nearly full\n"
+            }
+            _ => "",
+        };
+        let _exit_code_suffices = write!(io::stderr(), "kv: {trouble}\n{hint}");
+        let may_have_effect = matches!(error, Some(Error::Unknown(_) | Error::ReplyLost));
+        ExitCode::from(if may_have_effect { 3 } else { 2 })
     })
 }
 
@@ -128,6 +138,7 @@ fn run(command: Command, group: &Group) -> Result<ExitCode, Trouble> {
         Command::Status => commands::status(group),
         Command::Member { what, id } => commands::member(group, what, NodeId(id)),
         Command::Transfer { to } => commands::transfer(group, to.map(NodeId)),
+        Command::RaiseVersion => commands::raise_version(group),
         Command::Backup { file } => backup::take(group, &file),
         Command::Restore { file, data } => backup::restore(&file, &data),
         Command::Certs { dir, nodes } => tls::make(&dir, &nodes),

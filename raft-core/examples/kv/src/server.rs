@@ -1,188 +1,175 @@
-//! Starting a server: its folder, its node, its threads.
+//! The command `kv serve`, which turns its flags into a configuration of the runtime.
 
 use std::{
-    hash::{BuildHasher, RandomState},
-    net::TcpListener,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     path::PathBuf,
-    sync::mpsc,
     thread,
-    time::{Duration, Instant as WallClock, SystemTime},
 };
 
-use raft_core::{
-    Bootstrap, ClusterId, Configuration, GroupId, HardState, Incarnation, NodeId, Options,
-    SnapshotMeta,
-    chunk::SnapshotDigest,
-    driver::{Journal, JournalError, Server},
-    rsm::machines::Kv,
+use raft_core::{NodeId, Options, client::protocol::Book, rsm::machines::Kv};
+use raft_runtime::{
+    Config,
+    store::{Files, Redb},
+    transport::{Tcp, Transport},
 };
 use signal_hook::{consts::TERM_SIGNALS, iterator::Signals};
 
 use crate::{
-    backup, children,
+    children,
     commands::{Group, Trouble},
-    connection::{Book, FRAME_BYTES_MAX, Hello},
-    driver::{Driver, Fact},
-    network::Network,
-    recorder::{Record, Recorder},
-    store::{self, FOUNDING, Faults, Kind, Opened, StoreError},
-    workers,
+    recorder::Record,
+    store::{self, Faults, Kind},
 };
 
-/// Facts that wait for the driving thread. Whoever has more to tell waits too.
-const INBOX: usize = 256;
-
-/// What a server is started with.
+/// The flags of a server.
 #[derive(clap::Args)]
 pub struct Serve {
-    /// The node's id, which no other node ever had
+    /// The id of this node, which no other node has ever had
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     id: u64,
-    /// Where each node listens, itself among them: 1=127.0.0.1:7001,2=127.0.0.1:7002
-    #[arg(long, value_parser = book)]
-    peers: Book,
-    /// The folder with the node's data
+    /// The address of each node, including this one: 1=127.0.0.1:7001,2=127.0.0.1:7002
+    #[arg(long, value_parser = parse_peers, required_unless_present_any = ["listen", "advertise"])]
+    peers: Option<Book>,
+    /// The data directory
     #[arg(long)]
     data: PathBuf,
-    /// In an empty folder, found a group of all peers
+    /// The address to listen at [default: the advertised address]
+    #[arg(long, value_name = "ADDRESS")]
+    listen: Option<String>,
+    /// The address at which other processes reach this node [default: from --peers or --listen]
+    #[arg(long, value_name = "ADDRESS")]
+    advertise: Option<String>,
+    /// If the directory is empty, bootstrap a cluster of all peers
     #[arg(long, conflicts_with = "join")]
     new: bool,
-    /// In an empty folder, wait until a group takes the node in
-    #[arg(long)]
-    join: bool,
-    /// What to keep the log in, if the folder is empty
+    /// If the directory is empty, join the cluster at ADDRESS, or else wait for `kv member add`
+    #[arg(long, value_name = "ADDRESS", num_args = 0..=1, value_delimiter = ',')]
+    join: Option<Vec<String>>,
+    /// The log store of a new directory [default: file]
     #[arg(long)]
     store: Option<Kind>,
-    /// Speak no newer protocol level, for older releases in the group. The data on disk is this release's
+    /// The highest protocol level to use, for older releases in the cluster
     #[arg(long, default_value_t = Options::LEVEL_MAX,
           value_parser = clap::value_parser!(u8).range(..=i64::from(Options::LEVEL_MAX)))]
     level: u8,
     #[command(flatten)]
     record: Record,
-    /// For tests: what the disk does wrong
+    /// For tests: inject disk faults
     #[arg(long, hide = true)]
     faults: Option<Faults>,
-    /// For tests: end with this process
+    /// For tests: exit when this process does
     #[arg(long, hide = true)]
     parent: Option<u32>,
 }
 
-fn book(text: &str) -> Result<Book, String> {
-    let mut book = Book::new();
+fn parse_peers(text: &str) -> Result<Book, String> {
+    let mut peers = Book::new();
     for peer in text.split(',') {
         let (id, address) =
             peer.split_once('=').ok_or("write ID=ADDRESS, as in 1=127.0.0.1:7001")?;
         let number = id.parse().ok().filter(|id| *id > 0);
-        let node = NodeId(number.ok_or(format!("{id} is no id: take a number above 0"))?);
-        if book.contains_key(&node) || book.values().any(|other| other == address) {
+        let node = NodeId(number.ok_or(format!("{id} is not an id: use a number above 0"))?);
+        if peers.contains_key(&node) || peers.values().any(|other| other == address) {
             return Err(format!("{peer} has the id or the address of another node"));
         }
-        book.insert(node, address.to_owned());
+        peers.insert(node, address.to_owned());
     }
-    Ok(book)
+    Ok(peers)
 }
 
-/// Runs a server until a signal ends it.
+/// Runs a server until it receives SIGTERM, SIGINT or SIGQUIT, or fails.
 pub fn serve(serve: Serve, group: &Group) -> Result<(), Trouble> {
-    let Serve { peers: book, data, .. } = serve;
-    let (id, identity) = (NodeId(serve.id), group.identity()?);
     serve.parent.map(children::die_with).transpose()?;
-    if identity.as_ref().is_some_and(|identity| !identity.is_of(id)) {
-        return Err(format!(
-            "the certificate is not that of {id}, and nobody would hear it: name the file that `kv \
-             certs` made for {id} with --certs"
-        )
-        .into());
-    }
-    let address = book.get(&id);
-    let address = address.ok_or_else(|| format!("--peers must also say where {id} listens"))?;
-    let cannot = |error| format!("cannot listen at {address}: {error}");
-    let listener = TcpListener::bind(address).map_err(cannot)?;
-    let at = listener.local_addr()?;
-    if identity.is_none() && !at.ip().is_loopback() {
-        return Err(format!(
-            "{at} can be reached from other hosts, and nobody there is asked who he is: listen at \
-             127.0.0.1, or make certificates with `kv certs` and name them with --certs"
-        )
-        .into());
-    }
-
-    let opened = store::open(&data, serve.store, serve.new || serve.join, serve.faults);
-    let mut opened = opened.map_err(|error| match error {
-        StoreError::Journal(JournalError::Empty | JournalError::Damaged { .. }) => format!(
-            "the journal is damaged: put back what the disk held. If that is lost, start with --join \
-             in an empty folder, and take the node in anew: kv member remove {0}, kv member add {0}, kv \
-             member promote {0}",
-            id.0
-        ),
-        error => error.to_string(),
-    })?;
-    // Clusters of different names do not hear each other.
-    let of = GroupId(SnapshotDigest::of(group.cluster.as_bytes()) >> 2);
-    let journal = opened.journal.take().unwrap_or_else(|| {
-        // The number of a new disk is higher than that of any before it.
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let disk = Incarnation(now.as_millis().max(1) as u64);
-        let me = HardState::new(ClusterId(0), of, id, disk);
-        Journal::new(me, Configuration::default(), RandomState::new().hash_one(id))
-    });
-    let owner = journal.log().hard_state();
-    if (owner.node, owner.group) != (id, of) {
-        return Err(format!(
-            "the folder belongs to {}, or to a cluster of another name: check --id, --cluster and \
-             --data",
-            owner.node
-        )
-        .into());
-    }
-    let journal = journal.in_segments(opened.store.segment_bytes());
-    let hello = Hello { cluster: group.cluster.clone(), book, ..Hello::default() };
-    let (options, frame) = (options(serve.level), FRAME_BYTES_MAX as u32);
-    let started = Server::start(options, frame, hello, journal, Kv::default(), &mut opened);
-    let (mut server, machine) = started.map_err(|why| format!("the node does not start: {why}"))?;
-    let began = WallClock::now();
-    let recorder = Recorder::start(&serve.record, &mut server)?;
-    let Opened { disk, store, lock, .. } = opened;
-    if serve.new && server.node().configuration_in_force_ref().is_blank() {
-        let mut begin = Bootstrap::new(Configuration::default());
-        if let Some(backup) = disk.read(FOUNDING)? {
-            let (meta, data) = SnapshotMeta::read_backup(backup::MAGIC, backup.into())?;
-            let file = server.new_file()?;
-            disk.replace(&file.to_string(), [&data])?;
-            begin = begin.with_data(file.0, &meta);
-        }
-        server.found(begin);
-    }
-
-    let (inbox, facts) = mpsc::sync_channel(INBOX);
-    workers::room(disk.clone(), inbox.clone());
-    let driver = Driver {
-        network: Network::start(server.hello().clone(), identity, listener, inbox.clone()),
-        server,
-        journal: workers::start(&inbox, workers::journal(store)),
-        machine: workers::start(&inbox, workers::machine(machine, disk.clone())),
-        files: workers::start(&inbox, workers::files(disk)),
-        inbox: facts,
-        recorder,
-        began,
-    };
-    let mut signals = Signals::new(TERM_SIGNALS)?;
-    thread::spawn(move || signals.forever().all(|_| inbox.send(Fact::Stop).is_ok()));
-    eprintln!("{id} listens at {at}");
-    let ended = driver.run();
-    thread::sleep(Duration::from_millis(100)); // until the last answers have left
-    drop(lock);
-    let halted = |why| format!("the node has halted: {why}. Put that right and start it again");
-    Ok(ended.map_err(halted)?)
+    raft_runtime::log_to_stderr()?;
+    let kv = raft_runtime::start_with_format(serve.config(group)?, Kv::default())?;
+    let (mut signals, server) = (Signals::new(TERM_SIGNALS)?, kv.clone());
+    thread::Builder::new()
+        .spawn(move || signals.forever().for_each(|_| _ = server.shutdown().wait()))?;
+    Ok(kv.stopped().wait()?)
 }
 
-/// What differs from the core's defaults, and why.
-fn options(level: u8) -> Options {
-    const MILLISECOND: u64 = 1_000_000;
-    let mut options = Options::default();
-    options.level = level;
-    // Disks and processors of small machines pause for longer than those of the thesis.
-    (options.election_min_ns, options.election_max_ns) = (500 * MILLISECOND, 1_000 * MILLISECOND);
-    (options.heartbeat_ns, options.check_quorum_ns) = (100 * MILLISECOND, 1_000 * MILLISECOND);
-    options
+impl Serve {
+    fn config(&self, group: &Group) -> Result<Config, Trouble> {
+        let mut config = Config::new()
+            .id(self.id)
+            .cluster(&group.cluster)
+            .metrics_prefix("kv")
+            .options(|options| options.level = self.level);
+        let identity = group.identity()?;
+        config = self.with_addresses(config, identity.is_some())?;
+        if let Some(identity) = identity {
+            config = config.transport(identity.transport);
+        }
+        config = match self.join.as_deref() {
+            None if self.new => config,
+            None => config.no_bootstrap(),
+            Some([]) if self.peers.is_none() => {
+                return Err("--join needs the address of a member, or --peers".into());
+            }
+            Some([]) => config.wait_until_added(),
+            Some(addresses) => config.join(addresses),
+        };
+        config = match self.store {
+            None => config,
+            Some(Kind::File) => config.store(Files),
+            Some(Kind::Redb) => config.store(Redb),
+        };
+        config = match self.faults {
+            None => config.data(&self.data),
+            Some(faults) => config.fs(store::directory(&self.data, Some(faults))?),
+        };
+        Ok(match self.record.recorder()? {
+            None => config,
+            Some(recorder) => config.observer(recorder),
+        })
+    }
+
+    /// Starts to listen, and sets the peers and the advertised address.
+    fn with_addresses(&self, mut config: Config, has_tls: bool) -> Result<Config, Trouble> {
+        let (id, mut peers) = (NodeId(self.id), self.peers.clone().unwrap_or_default());
+        let address = self.listen.as_ref().or(peers.get(&id)).or(self.advertise.as_ref());
+        let address = address.ok_or_else(|| {
+            format!("{id} has no address to listen at: add it to --peers, or set --listen")
+        })?;
+        let listener =
+            Tcp.listen(address).map_err(|error| format!("cannot listen at {address}: {error}"))?;
+        let bound = listener.address();
+        if listener.is_exposed() && !has_tls {
+            return Err(format!(
+                "{bound} can be reached from other hosts, and nothing authenticates them: listen \
+                 at 127.0.0.1, or create certificates with `kv certs` and pass them with --certs"
+            )
+            .into());
+        }
+        let named = Some(address.clone()).filter(|address| !address.ends_with(":0"));
+        let own = match peers.remove(&id) {
+            // The node's own entry may be only a place to listen at, such as 0.0.0.0:7001.
+            Some(listed) if self.listen.is_none() && Tcp.check_address(&listed).is_err() => {
+                let derived = reachable_address(bound.parse()?, &peers).to_string();
+                Some(self.advertise.clone().unwrap_or(derived))
+            }
+            listed => listed,
+        };
+        config =
+            config.advertise(self.advertise.clone().or(own.clone()).or(named).unwrap_or(bound));
+        peers.extend(own.map(|own| (id, own)));
+        Ok(config.listener(listener).peers(peers.into_iter().map(|(id, address)| (id.0, address))))
+    }
+}
+
+/// Replaces a wildcard in `bound` with the address from which this host reaches one of `peers`, or
+/// with loopback if it reaches none.
+fn reachable_address(bound: SocketAddr, peers: &Book) -> SocketAddr {
+    let route_to = |peer: &String| {
+        // Connecting a UDP socket selects a route and sends nothing.
+        let socket = UdpSocket::bind((bound.ip(), 0)).ok()?;
+        socket.connect(peer).and_then(|()| socket.local_addr()).ok()
+    };
+    let loopback: IpAddr =
+        if bound.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
+    if !bound.ip().is_unspecified() {
+        return bound;
+    }
+    let ip = peers.values().find_map(route_to).map_or(loopback, |local| local.ip().to_canonical());
+    SocketAddr::new(ip, bound.port())
 }

@@ -1,39 +1,25 @@
-//! Writes, reads and failovers of this server and of etcd: same machine, same run, three processes each,
-//! every write synced. Prints the tables of `docs/BENCHMARKS.md`: what each did, and what it took.
+//! Compares this server with etcd, and prints the tables of `docs/BENCHMARKS.md`. Both run as three
+//! processes on this host and sync every write.
 //!
-//! One client program asks both. Sixteen callers share a connection to the leader, each with one request
-//! at a time: a put of 256 bytes, or a linearizable read.
+//! Sixteen callers share a connection to the leader. Each has one request in flight: a put of 256
+//! bytes, or a linearizable read. The puts to this server are exactly-once writes in a session.
 
 use std::{
-    cell::{Cell, RefCell},
-    collections::HashMap,
     net::TcpListener,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    rc::Rc,
     time::{Duration, Instant},
 };
 
 use bytes::{BufMut, Bytes, BytesMut};
 use clap::Parser;
 use h2::client::SendRequest;
-use raft_core::{
-    ReadRequest,
-    client::{Answer, CallId, Request, Tag},
-    rsm::{
-        Write,
-        machines::{KvCommand, KvQuery},
-    },
-};
-use raft_kv::{
-    children::Children,
-    commands::Trouble,
-    connection::{FRAME_BYTES_MAX, Frame, Hello, PREFACE},
-};
+use raft_core::rsm::machines::{Kv, KvCommand, KvQuery, KvReply};
+use raft_kv::{children::Children, commands::Trouble};
+use raft_runtime::{ClientConfig, Handle};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    sync::{mpsc, oneshot},
     task::{LocalSet, spawn_local},
 };
 
@@ -41,23 +27,23 @@ const CALLERS: [usize; 3] = [1, 16, 256];
 const CALLERS_OF_CONNECTION: usize = 16;
 const VALUE_BYTES: usize = 256;
 const KEYS: u64 = 10_000;
-/// Each of a new group: timeouts are drawn by chance.
+/// The number of failovers, each in a new cluster. Many are needed because timeouts are random.
 const FAILOVERS: usize = 15;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Measures this server beside etcd.
+/// Compares this server with etcd.
 #[derive(Parser)]
 struct Arguments {
     /// The program `kv`, built with the same settings as this one
     #[arg(long)]
     kv: Option<PathBuf>,
-    /// The program `etcd`, as Debian's package etcd-server has it
+    /// The program `etcd`, for example from Debian's package etcd-server
     #[arg(long, default_value = "etcd")]
     etcd: PathBuf,
     /// Seconds of each measurement
     #[arg(long, default_value_t = 5)]
     seconds: u64,
-    /// Leave out how long nobody leads after a kill
+    /// Skip the measurement of failovers
     #[arg(long)]
     no_failovers: bool,
 }
@@ -65,55 +51,17 @@ struct Arguments {
 /// A connection that several callers share.
 #[derive(Clone)]
 enum Connection {
-    Kv(Rc<Kv>),
+    Kv(Handle<Kv>),
     Etcd(SendRequest<Bytes>),
-}
-
-struct Kv {
-    out: mpsc::UnboundedSender<Vec<u8>>,
-    waiting: RefCell<HashMap<u64, oneshot::Sender<bool>>>,
-    calls: Cell<u64>,
 }
 
 impl Connection {
     async fn to_kv(address: &str) -> Result<Self, Trouble> {
-        let socket = TcpStream::connect(address).await?;
-        socket.set_nodelay(true)?;
-        let (mut read, mut write) = socket.into_split();
-        let (out, mut frames) = mpsc::unbounded_channel::<Vec<u8>>();
-        let kv = Rc::new(Kv { out, waiting: RefCell::default(), calls: Cell::new(0) });
-        let hello = Frame::Hello(Hello { cluster: "kv".into(), ..Hello::default() });
-        write.write_all(&[&PREFACE[..], &hello.encode(FRAME_BYTES_MAX)?].concat()).await?;
-        spawn_local(async move {
-            while let Some(mut bytes) = frames.recv().await {
-                while let Ok(more) = frames.try_recv() {
-                    bytes.extend(more);
-                }
-                if write.write_all(&bytes).await.is_err() {
-                    return;
-                }
-            }
-        });
-        let calls = Rc::clone(&kv);
-        let mut stream = BytesMut::new();
-        while stream.len() < PREFACE.len() {
-            read.read_buf(&mut stream).await?;
-        }
-        let _preface = stream.split_to(PREFACE.len());
-        spawn_local(async move {
-            loop {
-                while let Ok(Some(frame)) = Frame::cut(&mut stream, FRAME_BYTES_MAX) {
-                    let Frame::Answer(tag, answer) = frame else { continue };
-                    let done = matches!(*answer, Answer::Written(_) | Answer::Read { .. });
-                    let caller = calls.waiting.borrow_mut().remove(&tag.call.0);
-                    caller.map(|caller| caller.send(done));
-                }
-                if !matches!(read.read_buf(&mut stream).await, Ok(1..)) {
-                    // Everybody hears that no answer will come.
-                    return calls.waiting.borrow_mut().clear();
-                }
-            }
-        });
+        // The client shares this program's thread, as the client of etcd does.
+        let executor = tokio::runtime::Handle::current();
+        let config = ClientConfig::new([address]).cluster("kv").executor(executor);
+        let kv = raft_runtime::connect_with(config)?;
+        kv.connected().await?;
         Ok(Self::Kv(kv))
     }
 
@@ -125,24 +73,14 @@ impl Connection {
         Ok(Self::Etcd(requests))
     }
 
-    /// Writes a key or reads it. Whether that was done.
+    /// Writes or reads a key, and returns whether that succeeded.
     async fn ask(&self, writes: bool, key: u64) -> bool {
         let (key, value) = (format!("{key:08}"), Bytes::from_static(&[b'x'; VALUE_BYTES]));
         match self {
-            Self::Kv(kv) => {
-                let request = if writes {
-                    Request::Write(Write::Run(KvCommand::put(key, value)))
-                } else {
-                    Request::Read(ReadRequest::default(), KvQuery::get(key))
-                };
-                kv.calls.set(kv.calls.get() + 1);
-                let (caller, answer) = oneshot::channel();
-                kv.waiting.borrow_mut().insert(kv.calls.get(), caller);
-                let tag = Tag { call: CallId(kv.calls.get()), attempt: 1 };
-                let frame = Frame::Ask(tag, Box::new(request)).encode(FRAME_BYTES_MAX);
-                let _gone_is_seen = kv.out.send(frame.expect("it is no larger than a frame"));
-                answer.await.unwrap_or(false)
+            Self::Kv(kv) if writes => {
+                matches!(kv.write(KvCommand::put(key, value)).await, Ok(KvReply::Done(_)))
             }
+            Self::Kv(kv) => kv.read(KvQuery::get(key)).await.is_ok(),
             Self::Etcd(requests) => {
                 let mut message = BytesMut::new();
                 field(&mut message, 1, key.as_bytes());
@@ -156,7 +94,7 @@ impl Connection {
     }
 }
 
-/// A field of bytes, in protobuf; all of ours are shorter than 16 KiB.
+/// Appends a protobuf field of bytes, which must be shorter than 16 KiB.
 fn field(out: &mut BytesMut, number: u8, bytes: &[u8]) {
     out.put_u8(number << 3 | 2);
     out.put_u8(bytes.len() as u8 | 0x80);
@@ -194,19 +132,19 @@ async fn grpc(
     }
 }
 
-/// A group that is measured.
+/// A cluster under test.
 trait Group {
-    /// Where its leader listens.
+    /// Returns the address of the leader.
     async fn leader(&self) -> Result<String, Trouble>;
     async fn connect(&self, address: &str) -> Result<Connection, Trouble>;
     fn kill_leader(&mut self, address: &str) -> Result<(), Trouble>;
-    /// Its processes, and where each tells its figures.
+    /// Returns the id and the metrics address of each process.
     fn processes(&self) -> Vec<(u32, String)>;
-    /// What it calls the count of its syncs.
+    /// The name of the metric that counts syncs.
     const SYNCS: &str;
 }
 
-/// What a group and this program have used so far.
+/// The resources that a cluster and this program have used so far.
 struct Used {
     servers: Duration,
     client: Duration,
@@ -225,7 +163,7 @@ impl Used {
         Ok(Self { servers, client, syncs, packets: packets()? })
     }
 
-    /// What was used since, for each second and for each request.
+    /// Returns the use until `end`, per second or per request.
     fn until(&self, end: &Self, time: Duration, requests: f64) -> [String; 4] {
         let seconds = time.as_secs_f64();
         let cores = |from: Duration, to: Duration| (to - from).as_secs_f64() / seconds;
@@ -238,7 +176,7 @@ impl Used {
     }
 }
 
-/// The names of what [`Used::until`] says.
+/// The names of the values that [`Used::until`] returns.
 const USED: [&str; 4] = [
     "syncs a second, all three",
     "processors used by all three",
@@ -249,31 +187,31 @@ const USED: [&str; 4] = [
 /// Processor time of a process, its threads included.
 fn processor_time(process: u32) -> Result<Duration, Trouble> {
     let text = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
-    // The name may hold anything; behind it come the state and numbers, in hundredths of a second.
+    // The name may contain anything. The times after it are in hundredths of a second.
     let numbers = text.rsplit_once(')').ok_or("no process")?.1;
     let ticks = numbers.split_whitespace().skip(11).take(2).flat_map(str::parse::<u64>);
     Ok(Duration::from_millis(10 * ticks.sum::<u64>()))
 }
 
-/// Packets that went over the loopback interface, everybody's.
+/// Returns the number of packets on the loopback interface, from all processes.
 fn packets() -> Result<f64, Trouble> {
     let text = std::fs::read_to_string("/proc/net/dev")?;
     let loopback = text.lines().find_map(|line| line.trim().strip_prefix("lo:"));
     Ok(loopback.and_then(|line| line.split_whitespace().nth(1)).ok_or("no loopback")?.parse()?)
 }
 
-/// A figure that a server tells at `/metrics`.
+/// Reads a metric from a server's `/metrics` page.
 async fn figure(address: &str, name: &str) -> Result<f64, Trouble> {
     let mut socket = TcpStream::connect(address).await?;
     socket.write_all(b"GET /metrics HTTP/1.1\r\nHost: here\r\nConnection: close\r\n\r\n").await?;
     let (mut text, end) = (Vec::new(), format!("\n{name} "));
     loop {
-        let read = tokio::time::timeout(PATIENCE, socket.read_buf(&mut text)).await??;
+        let read = tokio::time::timeout(TIMEOUT, socket.read_buf(&mut text)).await??;
         let so_far = String::from_utf8_lossy(&text);
         let value = so_far.split_once(&end).and_then(|(_, rest)| rest.split_once('\n'));
         match value {
             Some((value, _)) => return Ok(value.trim().parse()?),
-            None if read == 0 => return Err(format!("{address} does not tell {name}").into()),
+            None if read == 0 => return Err(format!("{address} has no metric {name}").into()),
             None => {}
         }
     }
@@ -283,7 +221,7 @@ struct Ours(Children);
 
 impl Group for Ours {
     async fn leader(&self) -> Result<String, Trouble> {
-        let (leader, _) = self.0.leader(PATIENCE)?;
+        let (leader, _) = self.0.connect(TIMEOUT)?;
         Ok(self.0.book[&leader].clone())
     }
     async fn connect(&self, address: &str) -> Result<Connection, Trouble> {
@@ -315,7 +253,7 @@ impl Etcd {
         for (at, port) in ports.iter().take(3).enumerate() {
             let (client, peer) = (url(at), url(at + 3));
             let log = std::fs::File::create(dir.join(format!("e{at}.log")))?;
-            // It ends with this process, however that ends.
+            // The child exits with this process, whatever ends it.
             let child = Command::new("setpriv")
                 .args(["--pdeathsig", "KILL"])
                 .arg(program)
@@ -345,14 +283,14 @@ impl Drop for Etcd {
 
 impl Group for Etcd {
     async fn leader(&self) -> Result<String, Trouble> {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while Instant::now() < until {
             for (address, _) in &self.0 {
                 let Ok(Connection::Etcd(requests)) = Connection::to_etcd(address).await else {
                     continue;
                 };
                 let Ok(status) = grpc(requests, "Maintenance/Status", &[]).await else { continue };
-                // The node's own id stands in the header, the leader's behind it.
+                // The response has the node's own id in its header, and the leader's id after that.
                 let (own, leader) = ids(status.get(5..).unwrap_or_default());
                 if own.is_some() && own == leader {
                     return Ok(address.clone());
@@ -378,7 +316,7 @@ impl Group for Etcd {
     const SYNCS: &str = "etcd_disk_wal_fsync_duration_seconds_count";
 }
 
-/// Of a `StatusResponse`: `header.member_id` and `leader`.
+/// Returns `header.member_id` and `leader` of a `StatusResponse`.
 fn ids(mut message: &[u8]) -> (Option<u64>, Option<u64>) {
     let (mut own, mut leader) = (None, None);
     while let Some(tag) = varint(&mut message) {
@@ -413,7 +351,7 @@ fn varint(from: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// Requests a second, how long half of them and all but a hundredth took, and what they cost.
+/// Returns the requests per second with their p50 and p99 latency, and the resources used.
 async fn measure(
     group: &impl Group,
     callers: usize,
@@ -458,7 +396,7 @@ async fn measure(
     Ok((format!("{rate:.0} ({:.1} / {:.1})", at(50), at(99)), used))
 }
 
-/// How long nobody takes writes after the leader was killed.
+/// Returns the time from killing the leader until the next successful write.
 async fn fail_over(group: &mut impl Group) -> Result<Duration, Trouble> {
     let old = group.leader().await?;
     group.kill_leader(&old)?;
@@ -492,7 +430,7 @@ async fn compare(arguments: &Arguments) -> Result<(), Trouble> {
         std::fs::create_dir_all(&second)?;
         let (kv, etcd) = (ours(&first)?, Etcd::start(&arguments.etcd, &second, &[])?);
         for callers in CALLERS {
-            // One after the other: the idle one costs next to nothing.
+            // The clusters are measured in turn. The idle one uses almost no resources.
             let (kv, ours) = measure(&kv, callers, writes, time).await?;
             let (etcd, theirs) = measure(&etcd, callers, writes, time).await?;
             println!("| {what}, callers: {callers} | {kv} | {etcd} |");

@@ -1,110 +1,98 @@
 //! Runs a command while holding a lock.
 //!
-//! The lock is a key that goes with the client's session. Nobody else may get it while the command still
-//! runs, so the command ends before the session can. It outlives this process only if that is killed
-//! outright (SIGKILL): then what the lock protects knows the old holder by its token.
+//! The lock is an ephemeral key, which the cluster deletes when its session ends. The runtime
+//! reports the end of a session before the cluster can expire it, and the command is killed then.
+//! If this process is itself killed or stopped, the command outlives the lock, and only the fencing
+//! token protects the resource.
 
 use std::{
     io::{self, IsTerminal},
     os::unix::process::{CommandExt, ExitStatusExt},
     process::{Command, ExitCode, ExitStatus},
-    sync::mpsc::{self, Receiver, RecvTimeoutError},
-    thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use raft_core::{
     LogIndex,
-    client::Wires as _,
-    rsm::machines::{Change, Changed, Expect, KvAnswer, KvCommand, KvQuery, KvReply},
+    rsm::machines::{Change, Changed, Expect, Kv, KvAnswer, KvCommand, KvQuery, KvReply},
 };
+use raft_runtime::{Error, Handle, Session};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use signal_hook::{consts, iterator::Signals};
 
 use super::{Group, Trouble};
-use crate::client::Client;
 
-/// How often somebody looks whether the command has ended.
-const LOOK_AFTER_NS: u64 = 50_000_000;
+/// The time after which the cluster releases the lock of a holder that has disappeared.
+const SESSION_TTL: Duration = Duration::from_secs(10);
+/// The interval between checks for signals and for the end of the command.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Takes the lock, runs the command, and gives the lock back. The exit code is the command's.
+/// Acquires the lock, runs the command and releases the lock. Returns the command's exit code.
 pub fn lock(group: &Group, name: &str, command: &[String]) -> Result<ExitCode, Trouble> {
-    let mut client = group.client()?;
-    let token = take(&mut client, name)?;
-    let (tell, kept) = mpsc::channel();
-    // On a thread of its own, since it may have to wait for a server that is gone.
-    let keeper = thread::spawn(move || {
-        let until = |client: &Client| {
-            let left = client.certain_until()?.since(client.wires.now());
-            Some(Instant::now() + Duration::from_nanos(left))
-        };
-        while tell.send(until(&client)).is_ok() && client.changed(LOOK_AFTER_NS).is_ok() {}
-        drop(tell);
-        client.close(); // and the lock with it
-    });
-    let ended = run(command, token, kept);
-    let _closed = keeper.join();
-    let status = ended?;
+    let status = group.with_sessions(|kv| {
+        let (session, token) = acquire(kv, name)?;
+        let status = run(command, token, &session);
+        let _expires_otherwise = session.close().timeout(group.patience()).wait();
+        status
+    })?;
     let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
     Ok(ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)))
 }
 
-/// Waits until the lock is free, and takes it. Returns its token.
-fn take(client: &mut Client, name: &str) -> Result<LogIndex, Trouble> {
+/// Waits until the lock is free and acquires it. Returns the owning session and the fencing token.
+fn acquire(kv: &Handle<Kv>, name: &str) -> Result<(Session<Kv>, LogIndex), Trouble> {
     let key = format!("lock/{name}");
     let holder = format!("process {}", std::process::id());
-    let take = KvCommand::cas(Expect::Absent, Change::put_ephemeral(key.clone(), holder));
+    let acquire = KvCommand::cas(Expect::Absent, Change::put_ephemeral(key.clone(), holder));
+    let mut session = kv.session(SESSION_TTL).wait()?;
     loop {
-        match client.write(take.clone())? {
-            KvReply::Done(Changed::Put { modified, .. }) => return Ok(modified),
-            KvReply::Mismatch { .. } => {}
-            other => return Err(format!("refused: {other:?}").into()),
+        match session.write(acquire.clone()).wait() {
+            Ok(KvReply::Done(Changed::Put { modified, .. })) => return Ok((session, modified)),
+            Ok(KvReply::Mismatch { .. }) => {
+                // An earlier watch would not report a free lock if that was also its last answer.
+                let mut watch = kv.watch(KvQuery::get(key.clone()));
+                while !matches!(watch.next().wait()?, KvAnswer::Item(None)) {}
+            }
+            Ok(reply) => return Err(format!("cannot acquire the lock: {reply}").into()),
+            // A waiter owns nothing, so it can continue in a new session after an outage.
+            Err(Error::SessionEnded(_)) => session = kv.session(SESSION_TTL).wait()?,
+            Err(error) => return Err(error.into()),
         }
-        let held = client.watch(KvQuery::get(key.clone()))?;
-        while !matches!(held, KvAnswer::Item(None)) && !client.changed(u64::MAX)? {}
     }
 }
 
-/// Runs the command to its end, or ends it when the lock may be lost: `kept` says until when it is not.
-fn run(
-    command: &[String],
-    token: LogIndex,
-    kept: Receiver<Option<Instant>>,
-) -> Result<ExitStatus, Trouble> {
-    // A terminal tells all processes of a group when to end. Where there is none, the command gets a group
-    // of its own, so that whatever it has started ends with it.
-    let apart = !io::stdin().is_terminal();
+/// Runs the command until it exits, or kills it when `session` ends.
+fn run(command: &[String], token: LogIndex, session: &Session<Kv>) -> Result<ExitStatus, Trouble> {
+    // Without a terminal, the command gets its own process group, so that its descendants receive
+    // the signals too. In a terminal it must stay in the foreground group.
+    let has_own_group = !io::stdin().is_terminal();
     let mut signals = Signals::new([consts::SIGTERM, consts::SIGHUP, consts::SIGINT])?;
     let (program, arguments) = command.split_first().ok_or("name a command to run")?;
     let mut command = Command::new(program);
     command.args(arguments).env("KV_LOCK_TOKEN", token.0.to_string());
-    if apart {
+    if has_own_group {
         command.process_group(0);
     }
     let mut child = command.spawn().map_err(|error| format!("{program}: {error}"))?;
     let process = Pid::from_child(&child);
-    let send = if apart { kill_process_group } else { kill_process };
-    let mut until = kept.recv().unwrap_or_default();
+    let send = if has_own_group { kill_process_group } else { kill_process };
     loop {
-        until = match kept.recv_timeout(Duration::from_nanos(LOOK_AFTER_NS)) {
-            Ok(certain) => certain,
-            Err(RecvTimeoutError::Timeout) => until,
-            Err(RecvTimeoutError::Disconnected) => None,
-        };
+        let is_held =
+            matches!(session.ended().timeout(POLL_INTERVAL).wait(), Err(Error::TimedOut(_)));
         if let Some(status) = child.try_wait()? {
             return Ok(status);
         }
         for signal in signals.pending().filter_map(Signal::from_named_raw) {
-            // It heard the terminal's itself.
-            if apart || signal != Signal::INT {
-                let _not_ours_to_end = send(process, signal);
+            // A terminal sends SIGINT to the command itself.
+            if has_own_group || signal != Signal::INT {
+                let _may_have_exited = send(process, signal);
             }
         }
-        if until.is_none_or(|until| until <= Instant::now()) {
+        if !is_held {
             send(process, Signal::KILL)?;
             child.wait()?;
-            return Err("no server has answered for so long that somebody else may get the lock: \
-                        the command was ended"
+            return Err("the command was ended, because the session could not be renewed and \
+                        somebody else may get the lock"
                 .into());
         }
     }

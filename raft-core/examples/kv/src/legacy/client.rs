@@ -1,4 +1,4 @@
-//! A client: the core's, with a clock and sockets.
+//! The core's blocking client, with a clock and sockets.
 
 use std::{
     collections::HashMap,
@@ -16,7 +16,9 @@ use raft_core::{
 };
 
 use crate::{
-    commands::Trouble,
+    children::Children,
+    client::retry,
+    commands::{Group, Trouble},
     connection::{self, Book, FRAME_BYTES_MAX, Frame, Hello, IDLE_TIME, Outgoing},
     tls::Identity,
 };
@@ -24,24 +26,11 @@ use crate::{
 /// The minimum interval between two requests for a server's address book.
 const REFRESH_TIME: Duration = Duration::from_millis(500);
 
-/// A client. What it writes happens once, however often it is sent.
+/// A client whose writes are applied exactly once.
 pub type Client = BlockingClient<Kv, Wires>;
 
-/// Tries until it works, or gives the last failure back when the time is over.
-pub fn retry<T>(
-    patience: Duration,
-    mut what: impl FnMut() -> Result<T, Trouble>,
-) -> Result<T, Trouble> {
-    let began = WallClock::now();
-    loop {
-        match what() {
-            Err(_) if began.elapsed() < patience => thread::sleep(Duration::from_millis(20)),
-            result => return result,
-        }
-    }
-}
-
-/// Asks the first server that answers who the others are. Each request is given so much time.
+/// Connects to the first of `servers` that responds, and learns the other addresses from it.
+/// `patience` is the timeout of each request.
 pub fn connect(
     cluster: &str,
     servers: &[String],
@@ -51,7 +40,7 @@ pub fn connect(
     let hello = Hello { cluster: cluster.to_owned(), ..Hello::default() };
     let ((tell, news), open, began) = (mpsc::channel(), HashMap::new(), WallClock::now());
     let mut wires = Wires { hello, identity, open, news, tell, began, refreshed: None };
-    let mut why = "none is named".to_owned();
+    let mut why = "no address was given".to_owned();
     for address in servers {
         match wires.call(address, None) {
             Ok(()) => {
@@ -62,19 +51,20 @@ pub fn connect(
             Err(error) => why = format!("{address}: {error}"),
         }
     }
-    let how = "name some with --servers, and yours with --certs if they have certificates";
+    let how =
+        "pass addresses with --servers and, if the servers use certificates, yours with --certs";
     Err(format!("no server answers ({why}): {how}").into())
 }
 
-/// Connections to servers, made when they are needed.
+/// The connections to the servers, which are opened on demand.
 pub struct Wires {
-    /// The cluster's name, and who can be reached where.
+    /// The name of the cluster, and the known addresses.
     hello: Hello,
     identity: Option<Identity>,
     open: HashMap<NodeId, Outgoing>,
-    /// What a server said, or that it is gone.
+    /// The frames from the servers. `None` means that a connection has ended.
     news: Receiver<(NodeId, Option<Frame>)>,
-    /// For the threads that read.
+    /// The sender that the reading threads use.
     tell: Sender<(NodeId, Option<Frame>)>,
     began: WallClock,
     /// When a server was last asked for its address book.
@@ -82,12 +72,12 @@ pub struct Wires {
 }
 
 impl Wires {
-    /// Connects with an address, and learns who is there.
+    /// Connects to `address`, and learns which node is there.
     fn call(&mut self, address: &str, node: Option<NodeId>) -> io::Result<()> {
         let (mut incoming, outgoing, node, theirs) =
             connection::connect(address, self.identity.as_ref(), node, &self.hello)?;
         let known = std::mem::take(&mut self.hello.book);
-        self.hello.book = theirs.book.into_iter().chain(known).collect(); // what was known counts
+        self.hello.book = theirs.book.into_iter().chain(known).collect(); // Known addresses win.
         self.open.insert(node, outgoing);
         let tell = self.tell.clone();
         thread::spawn(move || {
@@ -149,8 +139,27 @@ impl client::Wires<Kv> for Wires {
         let wait = Duration::from_nanos(until.since(self.now()));
         let (from, frame) = self.news.recv_timeout(wait).ok()?;
         if frame.is_none() {
-            self.open.remove(&from); // the next frame makes another connection
+            self.open.remove(&from); // The next frame opens a new connection.
         }
         Some((from, frame))
+    }
+}
+
+impl Group {
+    /// Returns a blocking client of the cluster.
+    #[deprecated(note = "use `Group::connect`")]
+    pub fn client(&self) -> Result<Client, Trouble> {
+        connect(&self.cluster, &self.servers, self.identity()?, self.patience())
+    }
+}
+
+impl Children {
+    /// Waits for a leader, and returns its id and a blocking client with the same timeout.
+    #[deprecated(note = "use `Children::connect`")]
+    pub fn leader(&self, timeout: Duration) -> Result<(NodeId, Client), Trouble> {
+        retry(timeout, || {
+            let mut client = connect("kv", &self.addresses(), self.identity.clone(), timeout)?;
+            Ok((client.leader().ok_or("there is no leader")?, client))
+        })
     }
 }

@@ -1,7 +1,7 @@
-//! One connection: frames out of a bounded queue, frames in within a bounded time.
+//! One connection, with a bounded output queue and timeouts for its input.
 //!
-//! The kind of the error that ends it says why: `TimedOut` is too slow, `InvalidData` is garbage,
-//! `PermissionDenied` has no right certificate, `InvalidInput` is somebody else than was called.
+//! The kind of an error gives the cause: `TimedOut` for a slow peer, `InvalidData` for garbage,
+//! `PermissionDenied` for an invalid certificate, and `InvalidInput` for another node or cluster.
 
 use std::{
     error::Error,
@@ -22,57 +22,58 @@ use raft_core::{NodeId, client::protocol::FrameOf, rsm::machines::Kv};
 
 use crate::tls::{Channel, Identity};
 
-/// How every connection begins. The core's frames follow.
+/// The first bytes of every connection. The core's frames follow.
 pub const PREFACE: [u8; 8] = *b"raft-kv1";
-/// Most bytes of a frame.
+/// The maximum size of a frame.
 pub const FRAME_BYTES_MAX: usize = 1 << 20;
-/// Bytes that wait to be sent on one connection.
+/// The maximum number of queued bytes on one connection.
 const QUEUE_BYTES_MAX: usize = 16 << 20;
-/// Bytes that wait on all of them. Beyond it only small answers are given.
+/// The number of queued bytes on all connections beyond which only small responses are sent.
 const ALL_BYTES_MAX: usize = 64 << 20;
 const SMALL_BYTES: usize = 64 << 10;
-/// A frame that has begun must have come in this time, and one that is sent must be taken.
+/// The time in which a frame must be completely received or sent.
 pub const FRAME_TIME: Duration = Duration::from_secs(10);
-/// A connection on which nothing comes for so long is closed; whoever needs it makes another one.
+/// The time after which a connection without input is closed.
 pub const IDLE_TIME: Duration = Duration::from_secs(600);
-/// Whoever is called must greet in this time, or somebody else is called.
+/// The timeout for connecting to a server, and for its greeting.
 pub const GREETING_TIME: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 64 << 10;
 
 static ALL_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-/// What is said.
+/// A frame of the key-value server.
 pub type Frame = FrameOf<Kv>;
 
-/// What both directions share.
+/// The state that both directions of a connection share.
 struct Line {
     channel: Channel,
-    /// Bytes that wait to be sent.
+    /// The number of queued bytes.
     queued: AtomicUsize,
-    /// It was closed because the other side takes nothing.
+    /// Whether the connection was closed because the other side stopped reading.
     is_slow: AtomicBool,
 }
 
-/// A frame that waits, and counts until it is sent.
+/// A queued frame, whose bytes count against the limits until it is dropped.
 struct Waiting {
     frame: Vec<u8>,
     line: Arc<Line>,
 }
 
-/// Reads frames.
+/// The receiving half of a connection.
 pub struct Incoming {
     line: Arc<Line>,
     buffer: BytesMut,
 }
 
-/// Takes frames for a connection and never waits: a thread of its own writes them.
+/// The sending half of a connection. It never blocks, because a separate thread writes the frames.
 #[derive(Clone)]
 pub struct Outgoing {
     queue: Sender<Waiting>,
     line: Arc<Line>,
 }
 
-/// Calls an address, where this node should be, or any server. Returns who is there, and what he says.
+/// Connects to `address`, and expects `node` there, or any server if `node` is `None`. Returns both
+/// halves of the connection, the server's id and its greeting.
 pub fn connect(
     address: &str,
     identity: Option<&Identity>,
@@ -88,25 +89,25 @@ pub fn connect(
     outgoing.write(PREFACE.to_vec());
     outgoing.send(&Frame::Hello(hello.clone()));
     if incoming.preface(GREETING_TIME)? != PREFACE {
-        return Err(garbage("no server of kv"));
+        return Err(garbage("the other side is not a kv server"));
     }
     let Frame::Hello(theirs) = incoming.receive(GREETING_TIME)? else {
-        return Err(garbage("it does not say who it is"));
+        return Err(garbage("the other side sent no greeting"));
     };
     let there = hello.meets(&theirs, node);
     let there = there.map_err(|stranger| io::Error::new(ErrorKind::InvalidInput, stranger))?;
     Ok((incoming, outgoing, there, theirs))
 }
 
-/// Makes a connection of a socket. `secure` says who is at its other end.
+/// Creates a connection from `socket`. `secure` performs the TLS handshake, if there is one.
 pub fn open(
     socket: Arc<TcpStream>,
     secure: impl FnOnce(Arc<TcpStream>) -> io::Result<Channel>,
 ) -> io::Result<(Incoming, Outgoing)> {
-    // Nobody is waited for without end.
+    // Every read and write has a timeout.
     socket.set_nodelay(true)?;
     socket.set_read_timeout(Some(FRAME_TIME))?;
-    socket.set_write_timeout(Some(FRAME_TIME / 2))?; // and as long again for what is left
+    socket.set_write_timeout(Some(FRAME_TIME / 2))?; // A partial write may double this.
     let (channel, queued) = (secure(socket)?, AtomicUsize::new(0));
     let line = Arc::new(Line { channel, queued, is_slow: AtomicBool::new(false) });
     let (writing, (queue, frames)) = (Arc::clone(&line), mpsc::channel());
@@ -117,7 +118,7 @@ pub fn open(
     Ok((Incoming { line: Arc::clone(&line), buffer: BytesMut::new() }, Outgoing { queue, line }))
 }
 
-/// Why a connection ends on which something came that makes no sense.
+/// Returns the error for input that does not follow the protocol.
 pub fn garbage(why: impl Into<Box<dyn Error + Send + Sync>>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, why)
 }
@@ -127,7 +128,7 @@ fn is_late(error: &io::Error) -> bool {
 }
 
 impl Line {
-    /// Writes what is there as one: frames that gather while the socket is busy cost one call.
+    /// Writes the queued frames, in as few system calls as possible.
     fn write_all_of(&self, queue: &Receiver<Waiting>) -> io::Result<()> {
         while let Ok(first) = queue.recv() {
             let (mut bytes, mut until_written) = (Vec::new(), Vec::new());
@@ -143,7 +144,7 @@ impl Line {
         Ok(())
     }
 
-    /// Ends the connection, for both sides.
+    /// Closes the connection in both directions.
     fn close(&self, is_slow: bool) {
         self.is_slow.fetch_or(is_slow, Relaxed);
         let _closed_already = self.channel.socket.shutdown(Shutdown::Both);
@@ -158,12 +159,12 @@ impl Drop for Waiting {
 }
 
 impl Outgoing {
-    /// Takes a frame to be sent. `false` if too much waits already: it is dropped.
+    /// Queues a frame. Returns `false` and drops the frame if the queue is full.
     pub fn send(&self, frame: &Frame) -> bool {
         frame.encode(FRAME_BYTES_MAX).is_ok_and(|bytes| self.write(bytes))
     }
 
-    /// The same with any bytes.
+    /// Queues raw bytes like [`Outgoing::send`].
     pub fn write(&self, frame: Vec<u8>) -> bool {
         let (line, len) = (Arc::clone(&self.line), frame.len());
         ALL_BYTES.fetch_add(len, Relaxed);
@@ -172,7 +173,7 @@ impl Outgoing {
         queued <= QUEUE_BYTES_MAX && self.queue.send(waiting).is_ok()
     }
 
-    /// Sends an answer. Whoever does not take his answers is cut off; his client asks again.
+    /// Queues a response, or closes the connection if the client does not read its responses.
     pub fn answer(&self, frame: &Frame) {
         let is_small = |len| self.line.queued.load(Relaxed) + len <= SMALL_BYTES;
         let has_room = |len| ALL_BYTES.load(Relaxed) <= ALL_BYTES_MAX || is_small(len);
@@ -184,12 +185,12 @@ impl Outgoing {
 }
 
 impl Incoming {
-    /// Whether the other side is this node.
+    /// Returns whether the other side is `node`.
     pub fn is_from(&self, node: NodeId) -> bool {
         self.line.channel.is(node)
     }
 
-    /// Reads the first bytes of the other side, which must come in this time.
+    /// Reads the preface, which must arrive within `wait`.
     pub fn preface(&mut self, wait: Duration) -> io::Result<[u8; 8]> {
         let until = Instant::now() + wait;
         while self.buffer.len() < PREFACE.len() {
@@ -198,7 +199,7 @@ impl Incoming {
         Ok(self.buffer.split_to(PREFACE.len()).as_ref().try_into().unwrap_or_default())
     }
 
-    /// The next frame, if it begins to come in this time.
+    /// Returns the next frame, which must start to arrive within `idle`.
     pub fn receive(&mut self, idle: Duration) -> io::Result<Frame> {
         let mut until = Instant::now() + if self.buffer.is_empty() { idle } else { FRAME_TIME };
         loop {
@@ -213,16 +214,16 @@ impl Incoming {
         }
     }
 
-    /// Waits until the other side has read what it was told and hangs up.
+    /// Discards input until the other side closes the connection.
     pub fn drain(&mut self) {
         while self.read(Instant::now() + FRAME_TIME).is_ok() {
             self.buffer.clear();
         }
     }
 
-    /// Takes what is there. Memory grows with what has come, never with what was announced.
+    /// Reads more bytes. The buffer grows with the bytes that arrive, not with an announced length.
     fn read(&mut self, until: Instant) -> io::Result<()> {
-        // No time at all would mean for ever.
+        // A socket rejects a timeout of zero.
         let wait = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
         self.line.channel.socket.set_read_timeout(Some(wait))?;
         let old = self.buffer.len();
@@ -232,13 +233,13 @@ impl Incoming {
         let late = until <= Instant::now() || read.as_ref().is_err_and(is_late);
         match read {
             _ if self.line.is_slow.load(Relaxed) || late && old > 0 => {
-                let why = "it sends too slowly, or does not take what it is sent";
+                let why = "the other side sends too slowly, or has stopped reading";
                 Err(io::Error::new(ErrorKind::TimedOut, why))
             }
             Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
-            // Nobody's fault: it had nothing to say.
+            // The connection was merely idle.
             Err(_) if late => Err(ErrorKind::ConnectionAborted.into()),
-            // As after a process was stopped and goes on.
+            // This happens when a stopped process continues.
             Err(error) if error.kind() == ErrorKind::Interrupted => Ok(()),
             read => read.map(drop),
         }

@@ -1,4 +1,4 @@
-//! What is counted beside the core's figures, and all of it as text for Prometheus.
+//! Process-wide metrics, and their page in the text format of Prometheus.
 
 use std::{
     fmt::Write,
@@ -10,10 +10,11 @@ use std::{
 
 use raft_core::driver::Figure;
 
-/// A number that any thread may change: its name, what it is, whether it only grows.
+/// A metric that any thread may change: its name, its help text, whether it is a counter, and its
+/// value.
 pub struct Count(&'static str, &'static str, bool, AtomicU64);
 
-/// Defines numbers, and the list of all.
+/// Defines the metrics and the list `ALL`.
 macro_rules! counts {
     ($($count:ident $name:literal $grows:literal $help:literal)*) => {
         $(#[doc = $help] pub static $count: Count = Count($name, $help, $grows, AtomicU64::new(0));)*
@@ -23,25 +24,25 @@ macro_rules! counts {
 
 counts! {
     BATCHES "batches" true "Writes to the disk, each with one sync."
-    DISK_TIME "disk_microseconds" true "Time that these took."
+    DISK_TIME "disk_microseconds" true "Time spent on writes to the disk."
     CONNECTIONS "connections" false "Connections open to this node."
-    DROPPED "dropped_frames" true "Messages to other nodes that were dropped because nothing took them."
-    GARBAGE "garbage_connections" true "Connections closed because what came was garbage."
-    SLOW "slow_connections" true "Connections closed because a frame took too long, or too little was taken."
-    STRANGERS "stranger_connections" true "Connections turned away because of their certificates."
-    FOREIGN "foreign_connections" true "Connections closed because they were meant for another cluster or node."
-    EXCESS "excess_connections" true "Connections turned away because too many were open."
+    DROPPED "dropped_frames" true "Messages to other nodes that no connection could take."
+    GARBAGE "garbage_connections" true "Connections that did not follow the protocol."
+    SLOW "slow_connections" true "Connections that stopped sending or reading."
+    STRANGERS "stranger_connections" true "Connections without a valid certificate."
+    FOREIGN "foreign_connections" true "Connections with another cluster or node."
+    EXCESS "excess_connections" true "Connections that were closed at the limit."
 }
 
-/// The core's figures, as they stood last.
+/// The latest figures of the core's `Server`.
 static SERVER: Mutex<Vec<Figure>> = Mutex::new(Vec::new());
 
-/// Shows these figures of the core from now on.
+/// Replaces the core's figures on the page.
 pub fn show(figures: &[Figure]) {
     SERVER.lock().unwrap_or_else(PoisonError::into_inner).splice(.., figures.iter().copied());
 }
 
-/// All figures in the text format of Prometheus, as an answer to a browser.
+/// Returns an HTTP response with all metrics.
 #[must_use]
 pub fn page() -> String {
     let (mut text, server) = (String::new(), SERVER.lock().unwrap_or_else(PoisonError::into_inner));
@@ -62,13 +63,14 @@ pub fn page() -> String {
 }
 
 impl Count {
-    /// So many more. Whether that is worth a line: the first ones are, and ever fewer after that.
+    /// Adds `more`. Returns whether the event deserves a log line: the first few do, and ever fewer
+    /// after that.
     pub fn add(&self, more: u64) -> bool {
         let before = self.3.fetch_add(more, Relaxed);
         before < 4 || before.is_power_of_two()
     }
 
-    /// It is now this.
+    /// Sets the value.
     pub fn set(&self, value: u64) {
         self.3.store(value, Relaxed);
     }

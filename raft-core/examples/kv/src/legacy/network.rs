@@ -1,8 +1,8 @@
-//! Who is connected: a link to each other node, and whoever calls.
+//! The connections of a server: a link to each other node, and all incoming connections.
 //!
-//! A link carries messages one way, from here to there; answers come back on the other node's link. It
-//! is made anew when it breaks, and what cannot be sent meanwhile is dropped: the core sends it again.
-//! Addresses spread by themselves, since each link begins with all that its side knows.
+//! A link carries messages in one direction, and is dialed again when it breaks. Messages are
+//! dropped meanwhile, because the core retransmits them. Each link starts with the sender's address
+//! book.
 
 use std::{
     collections::HashMap,
@@ -26,25 +26,25 @@ use crate::{
     tls::{Channel, Identity},
 };
 
-/// How long a link waits before it calls again.
+/// The pause before a link is dialed again.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Connections that others may have open here.
+/// The maximum number of incoming connections.
 const GUESTS_MAX: usize = 512;
 
 /// All connections of a server.
 pub struct Network {
-    /// What this node says of itself and of others.
+    /// This node's greeting.
     hello: Mutex<Hello>,
-    /// Each node that is called, and the way to it while there is one.
+    /// The link to each known node, while it is connected.
     links: Mutex<HashMap<NodeId, Option<Outgoing>>>,
-    /// Who calls from where, and when he last said something.
+    /// The incoming connections, each with the time of its latest frame.
     guests: Mutex<HashMap<SocketAddr, (Instant, Arc<TcpStream>)>>,
     identity: Option<Identity>,
     inbox: SyncSender<Fact>,
 }
 
 impl Network {
-    /// Begins to listen.
+    /// Starts to accept connections from `listener`.
     pub fn start(
         hello: Hello,
         identity: Option<Identity>,
@@ -63,7 +63,7 @@ impl Network {
         network
     }
 
-    /// Says this from now on, and calls each node that it names.
+    /// Replaces this node's greeting, and dials each node in its address book.
     pub fn greet(self: &Arc<Self>, hello: Hello) {
         let mut own = lock(&self.hello);
         *own = hello;
@@ -99,7 +99,7 @@ impl Network {
         }
     }
 
-    /// Calls a node, and stays until the connection breaks.
+    /// Dials `node`, and returns when the connection breaks.
     fn link(&self, node: NodeId) -> io::Result<()> {
         let hello = lock(&self.hello).clone();
         let address = hello.book.get(&node).ok_or(ErrorKind::NotFound)?;
@@ -107,15 +107,15 @@ impl Network {
             connection::connect(address, self.identity.as_ref(), Some(node), &hello)?;
         lock(&self.links).insert(node, Some(outgoing));
         self.pass(Who::Node(node), Frame::Hello(theirs));
-        incoming.receive(IDLE_TIME).map(drop) // nothing more is said here
+        incoming.receive(IDLE_TIME).map(drop) // The other node sends nothing here.
     }
 
-    /// Waits if there is too much to do: then the sender's socket fills up, and he waits too.
+    /// Passes a frame to the inbox. A full inbox blocks this thread, which slows down the sender.
     fn pass(&self, from: Who<Outgoing>, frame: Frame) {
         let _at_its_end = self.inbox.send(Fact::Core(driver::Fact::Said(from, frame)));
     }
 
-    /// Serves whoever calls.
+    /// Serves an incoming connection.
     fn welcome(&self, socket: Arc<TcpStream>) {
         let Ok(at) = socket.peer_addr() else { return };
         self.enter(at, Arc::clone(&socket));
@@ -125,8 +125,8 @@ impl Network {
         metrics::CONNECTIONS.set(guests.len() as u64);
     }
 
-    /// When too many are connected, the one that was silent for longest goes. So nobody who only holds
-    /// connections keeps others out, and a node that is cut off calls again.
+    /// Registers an incoming connection. At the limit, closes the one that has been silent for
+    /// longest.
     fn enter(&self, at: SocketAddr, socket: Arc<TcpStream>) {
         let mut guests = lock(&self.guests);
         guests.insert(at, (Instant::now(), socket));
@@ -151,16 +151,16 @@ impl Network {
                 incoming.drain();
                 return Ok(());
             }
-            _ => return Err(garbage("it does not speak as servers and clients of kv do")),
+            _ => return Err(garbage("the other side uses another protocol")),
         };
         let Frame::Hello(hello) = incoming.receive(FRAME_TIME)? else {
-            return Err(garbage("it does not say who it is"));
+            return Err(garbage("the other side sent no greeting"));
         };
         let own = lock(&self.hello).clone();
         outgoing.send(&Frame::Hello(own.clone()));
         if own.cluster != hello.cluster {
-            incoming.drain(); // the hello says why
-            return Err(io::Error::new(ErrorKind::InvalidInput, "it calls another cluster"));
+            incoming.drain(); // The greeting shows the other side why.
+            return Err(io::Error::new(ErrorKind::InvalidInput, "it expects another cluster"));
         }
         let node = hello.node;
         let from = node.map_or_else(|| Who::Client(outgoing.clone()), Who::Node);
@@ -175,14 +175,14 @@ impl Network {
             let frame = incoming.receive(IDLE_TIME)?;
             lock(&self.guests).entry(at).and_modify(|(heard, _)| *heard = Instant::now());
             if !frame.is_said_by(node) {
-                return Err(garbage("a frame that is not for servers"));
+                return Err(garbage("the other side sent a frame that its role may not send"));
             }
             self.pass(from.clone(), frame);
         }
     }
 }
 
-/// Counts a connection that is cut off. The operator reads of the first ones.
+/// Counts a failed connection, and logs the first failures of each kind.
 fn note_end(who: impl fmt::Display, why: &io::Error) {
     let count = match why.kind() {
         ErrorKind::InvalidData => &metrics::GARBAGE,
@@ -193,11 +193,11 @@ fn note_end(who: impl fmt::Display, why: &io::Error) {
         _ => return,
     };
     if count.add(1) {
-        eprintln!("{who} is cut off: {why}");
+        eprintln!("closed the connection with {who}: {why}");
     }
 }
 
-/// What another thread left half done here is still a map.
+/// Ignores poisoning, because a map stays valid after another thread's panic.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

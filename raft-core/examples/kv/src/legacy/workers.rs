@@ -1,7 +1,7 @@
-//! The threads beside the driving one: for the journal, for the machine, for the snapshots' files.
+//! Worker threads for the journal, the state machine and the snapshot files.
 //!
-//! Each does one thing after the other and reports it as a [`Fact`]. So a sync, a long command or a
-//! large snapshot holds up no heartbeat.
+//! Each runs its tasks in order and reports their results as [`Fact`]s, so slow work delays no
+//! heartbeat.
 
 use std::{
     io,
@@ -23,7 +23,7 @@ use crate::{
     store::{Disk, Store},
 };
 
-/// Starts a thread that does what comes over the channel.
+/// Starts a thread that runs `work` on each task from the returned channel.
 pub fn start<T: Send + 'static>(
     inbox: &SyncSender<Fact>,
     work: impl FnMut(T) -> Option<Fact> + Send + 'static,
@@ -33,7 +33,7 @@ pub fn start<T: Send + 'static>(
     sender
 }
 
-/// Makes batches durable.
+/// Returns the work that makes batches durable.
 pub fn journal(mut store: Box<dyn Store>) -> impl FnMut(Box<Batch>) -> Option<Fact> {
     move |batch| {
         let begun = Instant::now();
@@ -47,19 +47,19 @@ pub fn journal(mut store: Box<dyn Store>) -> impl FnMut(Box<Batch>) -> Option<Fa
     }
 }
 
-/// Runs the machine.
+/// Returns the work that runs the state machine.
 pub fn machine(
     mut machine: MachineHalf<Kv>,
     disk: Disk,
 ) -> impl FnMut(MachineTask<Kv>) -> Option<Fact> {
     move |task| {
         match task {
-            // After a panic the machine is not touched again, and says so itself.
+            // `MachineHalf` records a panic and reports it.
             MachineTask::Run(job) => _ = catch_unwind(AssertUnwindSafe(|| machine.run(job))),
             MachineTask::Install(meta, file) => {
                 let image = file.and_then(|file| disk.read(&file.to_string()).ok().flatten());
                 if let Err(error) = machine.install(&meta, image.unwrap_or_default().into()) {
-                    // The next start begins with this snapshot, or gets another one.
+                    // The next start loads this snapshot again, or fetches another.
                     return Some(Fact::Lost(format!("the snapshot is lost: {error}")));
                 }
             }
@@ -69,7 +69,7 @@ pub fn machine(
     }
 }
 
-/// Reads and writes the files of snapshots.
+/// Returns the work that reads and writes snapshot files.
 pub fn files(disk: Disk) -> impl FnMut(FileTask<Kv, Outgoing>) -> Option<Fact> {
     let mut incoming = None;
     move |task| {
@@ -78,14 +78,14 @@ pub fn files(disk: Disk) -> impl FnMut(FileTask<Kv, Outgoing>) -> Option<Fact> {
                 match disk.replace(&file.to_string(), save.image.by_ref()) {
                     Ok(()) => driver::Fact::Saved(file, save),
                     Err(error) => {
-                        eprintln!("no snapshot can be written: {error}");
+                        eprintln!("cannot write a snapshot: {error}");
                         driver::Fact::NotSaved(save.id)
                     }
                 }
             }
             FileTask::Transfer(work) => {
                 let done = disk.transfer(&mut incoming, &work);
-                let told = |error: &io::Error| eprintln!("a snapshot is not passed on: {error}");
+                let told = |error: &io::Error| eprintln!("a snapshot transfer failed: {error}");
                 driver::Fact::File(work.report(done.inspect_err(told).ok())?)
             }
             FileTask::Piece { to: (operator, number), file, offset, len } => {
@@ -104,7 +104,7 @@ pub fn files(disk: Disk) -> impl FnMut(FileTask<Kv, Outgoing>) -> Option<Fact> {
     }
 }
 
-/// Looks whether the disk gets full.
+/// Starts a thread that reports when the disk becomes nearly full or has room again.
 pub fn room(disk: Disk, inbox: SyncSender<Fact>) {
     thread::spawn(move || {
         let mut had_room = true;

@@ -1,4 +1,4 @@
-//! The journals of many groups in one database: whatever they have to write together costs one sync.
+//! The journals of many groups in one database, so that their writes share a sync.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -15,7 +15,7 @@ pub struct SharedStore {
 }
 
 impl SharedStore {
-    /// Opens the database, or makes an empty one. Returns the records of each group that has some.
+    /// Opens or creates the database. Also returns the records of each group.
     pub fn open(path: &Path) -> Result<(Self, BTreeMap<u64, Vec<u8>>), Error> {
         let database = Database::create(path)?;
         let (mut journals, mut next) = (BTreeMap::<u64, Vec<u8>>::new(), 0);

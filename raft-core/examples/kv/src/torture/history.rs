@@ -1,4 +1,4 @@
-//! Clients on shared keys, and what they saw, as `raft-sim check` reads it.
+//! Clients that use shared keys, and their history in the format of `raft-sim check`.
 
 use std::{
     fs::File,
@@ -8,41 +8,34 @@ use std::{
         Mutex, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
-    time::{Duration, Instant},
 };
 
-use raft_core::{
-    client::{Failure, NoAnswer},
-    rsm::machines::{Change, Expect, KvAnswer, KvCommand, KvQuery, KvReply},
-};
+use raft_core::rsm::machines::{Change, Expect, Kv, KvAnswer, KvCommand, KvQuery, KvReply};
+use raft_runtime::{Error, Handle};
 
 use super::Rng;
-use crate::{
-    client::{self, Client, retry},
-    connection::Book,
-};
 
-/// Keys in use at a time, and operations after which new ones take their places: a checker's work grows
-/// fast with the length of a key's history.
+/// The number of keys in use at a time.
 const KEYS: u64 = 5;
+/// The number of operations after which new keys are used, because the checker's work grows quickly
+/// with the length of a key's history.
 const OPERATIONS_OF_KEYS: u64 = 1_000;
-const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What all clients write to.
+/// The history that all clients append to.
 pub struct History {
     out: Mutex<BufWriter<File>>,
-    /// Names of clients: one whose request is unknown goes on under a new one.
+    /// The next process number. After an unknown outcome, a client continues under a new number.
     processes: AtomicU64,
-    /// Each write has a value of its own.
+    /// The next value to write, so that every write is unique.
     values: AtomicU64,
     begun: AtomicU64,
-    /// Operations that took effect, or were answered.
+    /// The number of successful operations.
     pub acknowledged: AtomicU64,
-    /// Operations without effect.
+    /// The number of operations that had no effect.
     pub refused: AtomicU64,
-    /// Operations of which nobody knows.
+    /// The number of operations with an unknown outcome.
     pub unknown: AtomicU64,
-    /// Set when the clients are to end.
+    /// Whether the clients should stop.
     pub over: AtomicBool,
 }
 
@@ -59,7 +52,7 @@ enum Outcome {
 }
 
 impl History {
-    /// Begins a file.
+    /// Creates the history file.
     pub fn create(path: &Path) -> io::Result<Self> {
         Ok(Self {
             out: Mutex::new(BufWriter::new(File::create(path)?)),
@@ -73,7 +66,14 @@ impl History {
         })
     }
 
-    fn note(&self, process: u64, kind: &str, key: u64, what: &Operation, answer: Option<u64>) {
+    fn note(
+        &self,
+        process: u64,
+        kind: &str,
+        key: u64,
+        what: &Operation,
+        answer: Option<u64>,
+    ) -> io::Result<()> {
         let number = |value: Option<u64>| value.map_or("null".into(), |value| value.to_string());
         let (f, value) = match what {
             Operation::Read => ("read", number(answer)),
@@ -84,15 +84,14 @@ impl History {
         let line = format!(
             r#"{{"process":{process},"type":"{kind}","f":"{f}","key":"k{key}","value":{value}}}"#
         );
-        writeln!(out, "{line}").expect("the history can be written");
+        writeln!(out, "{line}")
     }
 
-    /// Asks until it is over.
-    pub fn run(&self, book: &Book, mut rng: Rng) {
+    /// Runs one client until [`History::over`] is set.
+    pub fn run(&self, kv: &Handle<Kv>, mut rng: Rng) -> io::Result<()> {
         let mut process = self.processes.fetch_add(1, Ordering::Relaxed);
-        let (mut client, mut seen) = (None, [0; KEYS as usize]);
+        let mut seen = [0; KEYS as usize];
         while !self.over.load(Ordering::Relaxed) {
-            let Some(open) = client.take().or_else(|| connect(book)) else { continue };
             let slot = rng.below(KEYS);
             let key = self.begun.fetch_add(1, Ordering::Relaxed) / OPERATIONS_OF_KEYS * KEYS + slot;
             let value = self.values.fetch_add(1, Ordering::Relaxed);
@@ -102,87 +101,62 @@ impl History {
                 4..8 => Operation::Write(value),
                 _ => Operation::Cas(*last, value),
             };
-            let (unknown, used) = self.ask(process, open, key, &what, last);
-            client = used;
-            if unknown {
-                process = self.processes.fetch_add(1, Ordering::Relaxed);
-            }
-        }
-    }
-
-    /// One operation, with its two lines. Returns whether its outcome is unknown, and the client if it can
-    /// be used again.
-    fn ask(
-        &self,
-        process: u64,
-        mut client: Client,
-        key: u64,
-        what: &Operation,
-        last: &mut u64,
-    ) -> (bool, Option<Client>) {
-        self.note(process, "invoke", key, what, None);
-        let result = operate(&mut client, key, what);
-        let (outcome, usable) = match result {
-            Ok(outcome) => (outcome, true),
-            // A read has no effect, and an answer that says no is sure.
-            Err(error) if error.is_unknown() && !matches!(what, Operation::Read) => {
-                (Outcome::Info, true)
-            }
-            // The session is gone. What it had asked for may have happened, unless it says no.
-            Err(NoAnswer::Failed(Failure::SessionOver)) => (Outcome::Fail, false),
-            Err(NoAnswer::Ended(_)) => (Outcome::Info, false),
-            Err(_) => (Outcome::Fail, true),
-        };
-        let (count, kind, answer) = match outcome {
-            Outcome::Ok(answer) => (&self.acknowledged, "ok", answer),
-            Outcome::Fail => (&self.refused, "fail", None),
-            Outcome::Info => (&self.unknown, "info", None),
-        };
-        if let Outcome::Ok(Some(value)) = outcome {
-            *last = value;
-        }
-        count.fetch_add(1, Ordering::Relaxed);
-        self.note(process, kind, key, what, answer);
-        (kind == "info", usable.then_some(client))
-    }
-
-    /// Reads every key there ever was, so that nothing can be lost unseen.
-    pub fn finish(&self, book: &Book) -> io::Result<()> {
-        let process = self.processes.fetch_add(1, Ordering::Relaxed);
-        let keys = (self.begun.load(Ordering::Relaxed) / OPERATIONS_OF_KEYS + 1) * KEYS;
-        let (mut client, until) = (None, Instant::now() + 6 * PATIENCE);
-        for key in 0..keys {
-            while client.is_none() {
-                if Instant::now() > until {
-                    let read = format!("nobody answers: only {key} of {keys} keys were read again");
-                    return Err(io::Error::new(io::ErrorKind::TimedOut, read));
-                }
-                client = connect(book);
-            }
-            if let Some(open) = client.take() {
-                client = self.ask(process, open, key, &Operation::Read, &mut 0).1;
+            match self.record(process, kv, key, &what)? {
+                Outcome::Ok(Some(value)) => *last = value,
+                Outcome::Info => process = self.processes.fetch_add(1, Ordering::Relaxed),
+                _ => {}
             }
         }
         Ok(())
     }
 
-    /// Writes what is there.
+    /// Runs one operation, and records its invocation and its outcome.
+    fn record(
+        &self,
+        process: u64,
+        kv: &Handle<Kv>,
+        key: u64,
+        what: &Operation,
+    ) -> io::Result<Outcome> {
+        self.note(process, "invoke", key, what, None)?;
+        let outcome = operate(kv, key, what).unwrap_or_else(|error| match error {
+            Error::Unknown(_) | Error::ReplyLost => Outcome::Info,
+            _ => Outcome::Fail,
+        });
+        let (count, kind, answer) = match outcome {
+            Outcome::Ok(answer) => (&self.acknowledged, "ok", answer),
+            Outcome::Fail => (&self.refused, "fail", None),
+            Outcome::Info => (&self.unknown, "info", None),
+        };
+        count.fetch_add(1, Ordering::Relaxed);
+        self.note(process, kind, key, what, answer)?;
+        Ok(outcome)
+    }
+
+    /// Reads every key that was ever used, so that the history shows every lost write.
+    pub fn finish(&self, kv: &Handle<Kv>) -> io::Result<()> {
+        let process = self.processes.fetch_add(1, Ordering::Relaxed);
+        let keys = (self.begun.load(Ordering::Relaxed) / OPERATIONS_OF_KEYS + 1) * KEYS;
+        for key in 0..keys {
+            if !matches!(self.record(process, kv, key, &Operation::Read)?, Outcome::Ok(_)) {
+                let why = format!("the cluster does not respond: {key} of {keys} keys were read");
+                return Err(io::Error::new(io::ErrorKind::TimedOut, why));
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the buffered lines.
     pub fn flush(&self) -> io::Result<()> {
         self.out.lock().unwrap_or_else(PoisonError::into_inner).flush()
     }
 }
 
-/// Waits for a server that runs.
-fn connect(book: &Book) -> Option<Client> {
-    let servers: Vec<String> = book.values().cloned().collect();
-    retry(Duration::from_secs(1), || client::connect("kv", &servers, None, PATIENCE)).ok()
-}
-
-fn operate(client: &mut Client, key: u64, what: &Operation) -> Result<Outcome, NoAnswer> {
+fn operate(kv: &Handle<Kv>, key: u64, what: &Operation) -> Result<Outcome, Error> {
     let key = format!("k{key}");
     let command = match what {
         Operation::Read => {
-            let KvAnswer::Item(item) = client.read(KvQuery::get(key))? else {
+            let KvAnswer::Item(item) = kv.read(KvQuery::get(key)).wait()? else {
                 return Ok(Outcome::Info);
             };
             let number = |bytes: &[u8]| std::str::from_utf8(bytes).ok()?.parse().ok();
@@ -194,7 +168,7 @@ fn operate(client: &mut Client, key: u64, what: &Operation) -> Result<Outcome, N
             KvCommand::cas(from, Change::put(key, to.to_string()))
         }
     };
-    Ok(match client.write(command)? {
+    Ok(match kv.write(command).wait()? {
         KvReply::Done(_) => Outcome::Ok(match what {
             Operation::Write(value) | Operation::Cas(_, value) => Some(*value),
             Operation::Read => None,

@@ -1,5 +1,4 @@
-//! Tries to break a group: kills, stops and cuts off its servers, lets their disks lose what was not
-//! synced, fill up and fail, while clients record what they see.
+//! Kills, pauses and partitions real servers and breaks their disks, while clients record a history.
 
 mod history;
 mod proxy;
@@ -16,44 +15,51 @@ use std::{
 use raft_core::NodeId;
 use rustix::process::Signal;
 
-use crate::{children::Children, commands::Trouble, store::Kind};
+use crate::{
+    children::Children,
+    client,
+    commands::{Trouble, print},
+    store::Kind,
+};
 use history::History;
 use proxy::{Link, Proxy};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time before the first fault, in which the clients write something that could be lost.
 const QUIET: Duration = Duration::from_secs(2);
 
-/// How to torture.
+/// The flags of `kv torture`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Plan {
-    /// For how long
+    /// The duration of the run
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// How many clients, each asking one thing at a time
+    /// The number of clients, each with one request at a time
     #[arg(long, default_value_t = 8)]
     clients: u64,
-    /// How many servers
+    /// The number of servers
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(3..=9))]
     count: u64,
-    /// Which store they have
+    /// The log store
     #[arg(long, default_value = "file")]
     store: Kind,
-    /// Chooses the troubles
+    /// The seed that selects the faults
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Leave out the syncs: this must be caught
+    /// Make the disks ignore syncs, which the checker must detect
     #[arg(long)]
     no_fsync: bool,
-    /// Where to write what the clients saw
+    /// The file for the history
     #[arg(long, default_value = "history.jsonl")]
     history: PathBuf,
 }
 
-/// Numbers that depend on a seed alone.
+/// A seeded random number generator.
 pub struct Rng(u64);
 
 impl Rng {
-    /// A number below this.
+    /// Returns a number below `end`.
     pub fn below(&mut self, end: u64) -> u64 {
         // SplitMix64.
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -68,7 +74,7 @@ impl Rng {
     }
 }
 
-/// What was done.
+/// The number of faults of each kind.
 #[derive(Debug, Default)]
 struct Tally {
     kills: u64,
@@ -80,7 +86,7 @@ struct Tally {
     ends: u64,
 }
 
-struct Tormentor {
+struct Nemesis {
     servers: Children,
     proxy: Proxy,
     rng: Rng,
@@ -88,86 +94,88 @@ struct Tormentor {
     faults: &'static str,
 }
 
-/// Tortures, and says what the clients saw.
+/// Runs the torture, writes the history and prints a summary.
 pub fn torture(plan: &Plan) -> Result<ExitCode, Trouble> {
     let dir = tempfile::Builder::new().prefix("kv-torture-").tempdir()?;
     let servers = Children::new(std::env::current_exe()?, dir.path(), plan.count)?;
     let (book, proxy) = (servers.book.clone(), Proxy::start(&servers.book)?);
     let faults = if plan.no_fsync { "no-sync" } else { "lossy" };
     let (rng, tally) = (Rng(plan.seed), Tally::default());
-    let mut tormentor = Tormentor { servers, proxy, rng, tally, faults };
+    let mut nemesis = Nemesis { servers, proxy, rng, tally, faults };
     let store = format!("{:?}", plan.store).to_lowercase();
     for id in book.keys() {
-        tormentor.start(*id, &["--new", "--store", &store])?;
+        nemesis.start(*id, &["--new", "--store", &store])?;
     }
-    tormentor.servers.leader(PATIENCE)?;
+    nemesis.servers.connect(TIMEOUT)?;
 
     let history = Arc::new(History::create(&plan.history)?);
-    let clients: Vec<_> = (0..plan.clients)
-        .map(|client| {
-            let (history, book, seed) = (Arc::clone(&history), book.clone(), plan.seed);
-            thread::spawn(move || history.run(&book, Rng(seed << 32 | client)))
-        })
-        .collect();
+    let mut clients = Vec::new();
+    for number in 0..plan.clients {
+        let kv = client::open("kv", &nemesis.servers.addresses(), None, CALL_TIMEOUT)?;
+        let (history, rng) = (Arc::clone(&history), Rng(plan.seed << 32 | number));
+        clients.push(thread::Builder::new().spawn(move || history.run(&kv, rng))?);
+    }
     let began = Instant::now();
-    thread::sleep(QUIET); // until there is something to lose
+    thread::sleep(QUIET);
     let mut result = Ok(());
     while result.is_ok() && began.elapsed() < Duration::from_secs(plan.seconds) {
-        result = tormentor.strike();
+        result = nemesis.inject_fault();
     }
     history.over.store(true, Ordering::Relaxed);
     for client in clients {
-        client.join().map_err(|_| "a client has panicked")?;
+        client.join().map_err(|_| "a client has panicked")??;
     }
-    // Also after a trouble: whoever is left tells what was lost.
-    let read = tormentor.servers.leader(PATIENCE).and_then(|_| Ok(history.finish(&book)?));
+    // After a failure too, because the remaining servers show what was lost.
+    let read = nemesis.servers.connect(TIMEOUT).and_then(|(_, kv)| Ok(history.finish(&kv)?));
     history.flush()?;
     if let Err(trouble) = result.and(read) {
-        println!("what the clients saw is in {}", plan.history.display());
-        println!("the servers' folders and messages are in {}", dir.keep().display());
+        print(format!("the history is in {}", plan.history.display()))?;
+        print(format!("the servers' directories and logs are in {}", dir.keep().display()))?;
         return Err(trouble);
     }
 
     let Tally { kills, leaders_killed, majorities_killed, stops, cuts, disks, ends } =
-        tormentor.tally;
-    println!("{} s, seed {}, store {store}", began.elapsed().as_secs(), plan.seed);
-    println!(
+        nemesis.tally;
+    print(format!("{} s, seed {}, store {store}", began.elapsed().as_secs(), plan.seed))?;
+    print(format!(
         "{kills} kills: {leaders_killed} of the leader, {majorities_killed} of a majority at once"
-    );
-    println!(
-        "{stops} stops, {cuts} cuts of the network, {disks} disks full or broken, {ends} ends in peace"
-    );
+    ))?;
+    print(format!(
+        "{stops} stops, {cuts} cuts of the network, {disks} disks full or broken, {ends} graceful shutdowns"
+    ))?;
     let count = |it: &std::sync::atomic::AtomicU64| it.load(Ordering::Relaxed);
     let (sure, refused, unknown) =
         (count(&history.acknowledged), count(&history.refused), count(&history.unknown));
-    println!(
+    print(format!(
         "{} clients: {sure} operations acknowledged, {refused} refused, {unknown} unknown",
         plan.clients
-    );
-    println!("to judge them: raft-sim check {}", plan.history.display());
+    ))?;
+    print(format!("to check them: raft-sim check {}", plan.history.display()))?;
     Ok(ExitCode::SUCCESS)
 }
 
-impl Tormentor {
+impl Nemesis {
     fn start(&mut self, id: NodeId, more: &[&str]) -> Result<(), Trouble> {
-        let more: Vec<&str> = more.iter().copied().chain(["--faults", self.faults]).collect();
-        Ok(self.servers.start(id, self.proxy.book(id), &more)?)
+        // Each node advertises its proxy, because a node's own address would bypass the partitions.
+        let listen = self.servers.book[&id].clone();
+        let more = [more, &["--listen", &listen, "--faults", self.faults]].concat();
+        Ok(self.servers.start(id, self.proxy.book(), &more)?)
     }
 
     fn any(&mut self) -> NodeId {
         NodeId(1 + self.rng.below(self.servers.book.len() as u64))
     }
 
-    /// Does one bad thing, undoes it, and gives the group some time.
-    fn strike(&mut self) -> Result<(), Trouble> {
-        let (leader, _) = self.servers.leader(PATIENCE)?;
+    /// Injects one fault, heals it, and lets the cluster run for a moment.
+    fn inject_fault(&mut self) -> Result<(), Trouble> {
+        let (leader, _) = self.servers.connect(TIMEOUT)?;
         let other = self.any();
         let one = if self.rng.below(2) == 0 { leader } else { other };
         match self.rng.below(20) {
             0..8 => self.kill(&[leader], leader)?,
             8..10 => self.kill(&[other], leader)?,
             10..12 => {
-                // Of a majority, or of all.
+                // Kill a majority, or all servers.
                 let count = self.servers.book.len();
                 let more = self.rng.below(2) as usize * (count - 1) / 2;
                 let first = other.0 as usize;
@@ -188,26 +196,26 @@ impl Tormentor {
                 let fault = self.servers.data(one).join(name);
                 self.tally.disks += 1;
                 fs::write(&fault, "")?;
-                self.await_end(one, 2)?;
+                self.await_exit(one, 2)?;
                 fs::remove_file(fault)?;
                 self.start(one, &[])?;
             }
             _ => {
                 self.tally.ends += 1;
                 self.servers.signal(leader, Signal::TERM)?;
-                self.await_end(leader, 0)?;
+                self.await_exit(leader, 0)?;
                 self.start(leader, &[])?;
             }
         }
         thread::sleep(self.rng.time(100, 1_500));
-        self.look_for_the_dead()
+        self.check_running()
     }
 
-    /// Kills at once, and starts again one after the other.
+    /// Kills the servers simultaneously, and restarts them one after the other.
     fn kill(&mut self, ids: &[NodeId], leader: NodeId) -> Result<(), Trouble> {
         self.tally.kills += ids.len() as u64;
         self.tally.leaders_killed += u64::from(ids.contains(&leader));
-        // The last moment at which something could be written is the same for all.
+        // Pause them all first, so that none can write after another has died.
         ids.iter().try_for_each(|id| self.servers.signal(*id, Signal::STOP))?;
         ids.iter().try_for_each(|id| self.servers.kill(*id))?;
         for id in ids {
@@ -217,7 +225,7 @@ impl Tormentor {
         Ok(())
     }
 
-    /// Cuts a server off, in one direction or both, and heals the network.
+    /// Partitions a server from the others in one or both directions, and heals the network.
     fn cut(&mut self, id: NodeId) {
         self.tally.cuts += 1;
         let link = if self.rng.below(2) == 0 { Link::Silent } else { Link::Closed };
@@ -227,16 +235,16 @@ impl Tormentor {
         self.proxy.set(Link::Open, |_, _| true);
     }
 
-    /// A server is to end by itself, with this exit code.
-    fn await_end(&mut self, id: NodeId, code: i32) -> Result<(), Trouble> {
-        let until = Instant::now() + PATIENCE;
+    /// Waits until a server exits by itself with the exit code `code`.
+    fn await_exit(&mut self, id: NodeId, code: i32) -> Result<(), Trouble> {
+        let until = Instant::now() + TIMEOUT;
         let found = self.servers.running.iter().position(|(running, _)| *running == id);
-        let (_, child) = &mut self.servers.running[found.ok_or("it runs")?];
+        let (_, child) = &mut self.servers.running[found.ok_or("the server is not running")?];
         loop {
             match child.try_wait()? {
                 Some(status) if status.code() == Some(code) => break,
                 Some(status) => return Err(format!("{id} ended with {status}").into()),
-                None if Instant::now() > until => return Err(format!("{id} does not end").into()),
+                None if Instant::now() > until => return Err(format!("{id} does not exit").into()),
                 None => thread::sleep(Duration::from_millis(10)),
             }
         }
@@ -244,8 +252,8 @@ impl Tormentor {
         Ok(())
     }
 
-    /// Nobody may end who was not told to.
-    fn look_for_the_dead(&mut self) -> Result<(), Trouble> {
+    /// Fails if a server has exited unexpectedly.
+    fn check_running(&mut self) -> Result<(), Trouble> {
         let mut ends = self.servers.running.iter_mut().map(|(id, child)| (*id, child.try_wait()));
         let Some((id, Ok(Some(status)))) = ends.find(|(_, end)| matches!(end, Ok(Some(_)))) else {
             return Ok(());

@@ -1,8 +1,7 @@
-//! The journal as files that are appended to.
+//! The journal as append-only segment files.
 //!
-//! A file of 16 MiB is followed by one that goes on where it ends, and goes itself when a snapshot
-//! stands for all that is in it. So nothing is ever copied while the server runs. At each start the log
-//! is written anew, into a new row of files: what was read may never have been synced.
+//! A segment is deleted once a snapshot covers all its entries. Each start rewrites the log into a
+//! new generation of segments, because the data that it has read may never have been synced.
 
 use std::{collections::VecDeque, fmt, io};
 
@@ -11,10 +10,10 @@ use raft_core::{LogIndex, driver::Batch};
 use super::{Disk, DiskFile, Store};
 
 const SEGMENT_BYTES: u64 = 16 << 20;
-/// The single file of the first format.
+/// The only file of format 1.
 const FIRST: &str = "journal";
 
-/// A file's name: the number of its row, and its own in it.
+/// The name of a segment: its generation, and its number in that generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Name(u64, u64);
 
@@ -36,20 +35,20 @@ impl Name {
 pub struct FileStore {
     disk: Disk,
     newest: Name,
-    /// The newest, and how far it is written. None before the first batch.
+    /// The newest segment and its size, after the first batch.
     file: Option<(DiskFile, u64)>,
-    /// Those that are needed, oldest first, each with the index above which it goes on.
+    /// The live segments, oldest first, each with the index after which it starts.
     row: VecDeque<(Name, LogIndex)>,
 }
 
 impl FileStore {
-    /// Looks which files there are.
+    /// Finds the newest segment.
     pub fn open(disk: Disk) -> io::Result<Self> {
         let newest = names(&disk)?.pop().unwrap_or(Name(0, 0));
         Ok(Self { disk, newest, file: None, row: VecDeque::new() })
     }
 
-    /// Puts a new file behind the others, or in the place of all.
+    /// Starts the next segment, or a new generation that replaces all segments.
     fn begin(&mut self, batch: &Batch) -> io::Result<()> {
         let above = batch.goes_on_above();
         let Name(row, number) = self.newest;
@@ -71,7 +70,7 @@ impl FileStore {
     }
 }
 
-/// All files, ascending.
+/// Returns the names of all segments in ascending order.
 fn names(disk: &Disk) -> io::Result<Vec<Name>> {
     let mut names: Vec<Name> = disk.names()?.iter().filter_map(|name| Name::parse(name)).collect();
     names.sort_unstable();
@@ -81,17 +80,17 @@ fn names(disk: &Disk) -> io::Result<Vec<Name>> {
 impl Store for FileStore {
     fn load(&mut self) -> io::Result<Option<Vec<u8>>> {
         let mut names = names(&self.disk)?;
-        // A row counts from its first file on, which holds all that was there before.
+        // The first segment of a generation contains everything from earlier generations.
         names.retain(|name| name.0 == self.newest.0);
         if names.is_empty() {
-            // A journal appears under its name only when it is whole, so an empty one never began.
+            // A journal is renamed only when it is complete, so an empty file is no journal.
             return self.disk.read(FIRST).map(|file| file.filter(|file| !file.is_empty()));
         }
-        // A disk may have forgotten that a file was removed, and not that a later one was.
+        // A crash may have undone the removal of one segment but not that of a later one.
         let gap = names.windows(2).rposition(|pair| pair[0].1 + 1 != pair[1].1);
         let mut all = Vec::new();
         for name in &names[gap.map_or(0, |at| at + 1)..] {
-            all.resize(all.len().next_multiple_of(8), 0); // as records are aligned
+            all.resize(all.len().next_multiple_of(8), 0); // Records are aligned.
             all.extend(self.disk.read(&name.to_string())?.unwrap_or_default());
         }
         Ok(Some(all))
@@ -104,7 +103,7 @@ impl Store for FileStore {
                     file.write_at(*end, &piece)?;
                     *end += piece.len() as u64;
                 }
-                file.sync()?; // one for all writes that gathered while the last batch was under way
+                file.sync()?;
             }
             _ => self.begin(batch)?,
         }

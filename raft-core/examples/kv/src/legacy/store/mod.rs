@@ -1,59 +1,38 @@
-//! What a node keeps in its folder.
+//! A data directory of format 1 or 2. `docs/FORMATS.md` describes the files.
 //!
-//! | name | what |
-//! |---|---|
-//! | `FORMAT` | which store this is, and which release of its format; locked while a server runs |
-//! | `journal-N-M`, or `journal.redb` | the log and the hard state, as the records of a [`Journal`] |
-//! | `snapshot-N` | the data of a snapshot; the journal says which of them count |
-//! | `incoming` | the description of a snapshot of which a beginning is here |
-//! | `founding` | what `kv restore` left for the first start |
-//!
-//! A [`Store`] only keeps bytes: which bytes make a write durable, and what a crash leaves of them, is
-//! the journal's business. So a store of your own is two functions.
+//! A [`Store`] only keeps bytes. The [`Journal`] decides what they mean after a crash.
 
 mod disk;
 mod file;
 mod redb;
-#[path = "../../store/shared.rs"]
-mod shared;
 
 use std::{error::Error, fmt, fs::File, io, path::Path};
 
 use raft_core::driver::{Batch, Folder, Journal, JournalError};
 
-pub use disk::{Disk, DiskFile, Faults};
-pub use shared::SharedStore;
+pub use self::disk::{Disk, DiskFile};
+use crate::store::{Faults, Kind};
 
 /// Keeps the records of a journal.
 pub trait Store: Send {
-    /// All records in their order; `None` if there never were any.
+    /// Returns all records in order, or `None` if there have never been any.
     fn load(&mut self) -> io::Result<Option<Vec<u8>>>;
 
-    /// Writes a batch as one. It is durable when this returns `Ok`.
+    /// Writes a batch, which is durable when the call returns `Ok`.
     fn save(&mut self, batch: &Batch) -> io::Result<()>;
 
-    /// For [`Journal::in_segments`]: how large a file gets before another one goes on.
+    /// Returns the segment size for [`Journal::in_segments`].
     fn segment_bytes(&self) -> u64 {
         0
     }
 }
 
-/// Which store a folder has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Kind {
-    /// Files that are appended to.
-    File,
-    /// An embedded database, `redb`.
-    Redb,
-}
-
-/// The newest format that this release reads.
+/// The newest format that this module reads.
 const FORMAT: u32 = 2;
 const FORMAT_FILE: &str = "FORMAT";
 
 impl Kind {
-    /// The format that this release writes. Data of an older one is read, and written anew with the
-    /// first batch of each start.
+    /// Returns the format that this module writes. The first batch of a start converts older data.
     const fn format(self) -> u32 {
         match self {
             Self::File => 2, // 1 had a single file `journal`
@@ -62,22 +41,22 @@ impl Kind {
     }
 }
 
-/// Why a folder cannot be used.
+/// The reason why a directory cannot be used.
 #[derive(Debug)]
 pub enum StoreError {
-    /// It holds no data, and nobody said that it should begin.
+    /// The directory holds no data, and creating a node was not allowed.
     NoData(String),
-    /// It holds files, and none of a server.
+    /// The directory contains other files.
     NotOurs(String),
-    /// A newer release wrote it.
+    /// The directory has this newer format.
     Newer(u32),
-    /// It has another store than the one asked for.
+    /// The directory uses this store, but another was requested.
     OtherStore(Kind),
-    /// Another process has it open.
+    /// Another process has locked the directory.
     InUse(String),
     /// The journal cannot be read.
     Journal(JournalError),
-    /// The operating system says no.
+    /// The operating system reported an error for this path.
     Io(String, io::Error),
 }
 
@@ -86,15 +65,18 @@ impl fmt::Display for StoreError {
         match self {
             Self::NoData(dir) => write!(
                 f,
-                "{dir} holds no data. To found a group say --new, to join one say --join. If this \
-                 node ever ran, its disk is lost: say --join, and take it out of the group and in again"
+                "{dir} holds no data. Use --new to bootstrap a cluster, or --join to join one. If \
+                 this node has run before, its disk is lost: use --join, remove it and add it again"
             ),
             Self::NotOurs(dir) => {
-                write!(f, "{dir} holds files of something else: name an empty folder with --data")
+                write!(
+                    f,
+                    "{dir} holds files of something else: name an empty directory with --data"
+                )
             }
             Self::Newer(found) => write!(
                 f,
-                "the data is of format {found}, and this release reads up to {FORMAT}: start a newer one"
+                "the data is of format {found}, and this store reads up to {FORMAT}: use raft-runtime"
             ),
             Self::OtherStore(kind) => {
                 write!(f, "the data is kept by the store {kind:?}: leave out --store")
@@ -108,19 +90,19 @@ impl fmt::Display for StoreError {
 
 impl Error for StoreError {}
 
-/// An open folder.
+/// An open data directory.
 pub struct Opened {
-    /// Its files.
+    /// The files of the directory.
     pub disk: Disk,
-    /// Its journal's bytes.
+    /// The store of the journal.
     pub store: Box<dyn Store>,
-    /// What the store held; `None` on a new disk.
+    /// The recovered journal, or `None` for a new directory.
     pub journal: Option<Journal>,
-    /// Holds the lock.
+    /// The locked file, which keeps other servers out.
     pub lock: File,
 }
 
-/// What the core reads at the start.
+/// The files that the core reads when it starts.
 impl Folder for Opened {
     type Error = Box<dyn Error>;
 
@@ -137,8 +119,8 @@ impl Folder for Opened {
     }
 }
 
-/// Opens the folder of a server. An empty one is only taken if `may_begin` says so: a disk that lost its
-/// data must not be taken for a new one, or it could vote twice.
+/// Opens a data directory. An empty one is accepted only with `may_begin`, because a node that has
+/// lost its data could otherwise vote twice.
 pub fn open(
     dir: &Path,
     kind: Option<Kind>,
@@ -159,7 +141,7 @@ pub fn open(
                 return Err(StoreError::OtherStore(found));
             }
             if format < found.format() {
-                // An older release must not take what comes now for an empty disk.
+                // Otherwise an older release would mistake the new files for an empty disk.
                 let _until_it_is_said = lock(dir)?;
                 mark(&disk, found).map_err(io)?;
             }
@@ -167,7 +149,7 @@ pub fn open(
         }
         None => {
             let names = disk.names().map_err(io)?;
-            // Of an interrupted first start there is the beginning of our own mark.
+            // An interrupted first start may have left an unfinished `FORMAT`.
             let ours = |name: &String| {
                 [FORMAT_FILE, FOUNDING].contains(&name.trim_end_matches(disk::UNFINISHED))
             };
@@ -197,12 +179,12 @@ pub fn open(
     Ok(Opened { disk, store, journal, lock })
 }
 
-/// Says what lies in the folder.
+/// Writes the file `FORMAT`.
 fn mark(disk: &Disk, kind: Kind) -> io::Result<()> {
     disk.replace(FORMAT_FILE, [format!("raft-kv {} {kind:?}\n", kind.format())])
 }
 
-/// Keeps other servers out of the folder.
+/// Locks the directory.
 fn lock(dir: &Path) -> Result<File, StoreError> {
     let name = dir.display().to_string();
     let lock =
@@ -211,7 +193,7 @@ fn lock(dir: &Path) -> Result<File, StoreError> {
     Ok(lock)
 }
 
-/// What `kv restore` leaves in an empty folder.
+/// The file that `kv restore` leaves in an empty directory.
 pub const FOUNDING: &str = "founding";
 
 fn parse(text: &[u8]) -> Option<(u32, Kind)> {
@@ -221,7 +203,7 @@ fn parse(text: &[u8]) -> Option<(u32, Kind)> {
     let kind = match words.next()? {
         "File" => Kind::File,
         "Redb" => Kind::Redb,
-        // Of a newer format: that is said first.
+        // The caller reports the newer format before it uses the store.
         _ if format > FORMAT => Kind::File,
         _ => return None,
     };

@@ -1,4 +1,4 @@
-//! The journal in an embedded database: a record for each piece, a transaction for each batch.
+//! The journal in `redb`, with one transaction per batch.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use super::{Disk, DiskFile, Store};
 
 const NAME: &str = "journal.redb";
 const RECORDS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("records");
-/// The records are read once, at the start; the journal has them in memory.
+/// A small cache suffices, because the records are read only at the start.
 const CACHE_BYTES: usize = 8 << 20;
 
 /// The database, and the number of the next record.
@@ -21,7 +21,7 @@ pub struct RedbStore {
 }
 
 impl RedbStore {
-    /// Opens the database, or makes an empty one.
+    /// Opens the database, and creates it if necessary.
     pub fn open(disk: &Disk) -> io::Result<Self> {
         let file = disk.file(NAME)?;
         let mut builder = Database::builder();
@@ -73,7 +73,7 @@ impl Store for RedbStore {
     }
 }
 
-/// Lets the database write through the same files as everything else, whose faults can be chosen.
+/// Makes the database use a [`DiskFile`], so that faults apply to it too.
 #[derive(Debug)]
 struct Backend(DiskFile);
 

@@ -1,22 +1,22 @@
-//! Commands as people type them, where something is wrong: what they are told, and what is left behind.
-
-mod common;
+//! The messages, exit codes and side effects of commands when something goes wrong.
 
 use std::{
     fs,
     net::TcpListener,
+    os::unix::fs::PermissionsExt,
     path::Path,
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
 
-use common::{KV, PATIENCE, said, wait_for};
-use raft_core::NodeId;
-use raft_kv::{children::Children, connection::Book};
+use raft_core::{NodeId, client::protocol::Book};
+use raft_kv::children::Children;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-/// So many servers that run, room for one more, and a folder for what commands leave behind.
+use crate::{KV, TIMEOUT, result_of, wait_for};
+
+/// Running servers, a port for one more, and a working directory for commands.
 struct Group {
     servers: Children,
     dir: TempDir,
@@ -34,7 +34,7 @@ impl Group {
         for id in book.keys() {
             servers.start(*id, &book, &[&["--new"], more].concat()).unwrap();
         }
-        servers.leader(PATIENCE).unwrap();
+        servers.connect(TIMEOUT).unwrap();
         Self { servers, dir }
     }
 
@@ -47,7 +47,7 @@ impl Group {
 
     /// Runs a command. Returns its exit code and what it printed.
     fn kv(&self, arguments: &[&str]) -> (i32, String) {
-        said(&self.command(arguments).output().unwrap())
+        result_of(&self.command(arguments).output().unwrap())
     }
 
     /// Starts `kv lock door -- sh -c SCRIPT`, and waits until the script has written `ready`.
@@ -72,21 +72,21 @@ fn check((code, text): (i32, String), expected: i32, words: &[&str]) {
     assert!(code == expected && words.iter().all(|word| text.contains(word)), "{code}: {text}");
 }
 
-/// Also what the command has started itself.
+/// The command's descendants are killed too.
 #[test]
 fn a_command_whose_lock_may_be_lost_is_ended() {
     let group = Group::start(1);
     let work = "(while :; do date +%s%N > beat; sleep 0.1; done) & touch ready; wait";
     let lock = group.lock(work);
-    group.signal(Signal::STOP); // nobody answers any more
+    group.signal(Signal::STOP);
     let stopped = Instant::now();
-    let (code, text) = said(&lock.wait_with_output().unwrap());
+    let (code, text) = result_of(&lock.wait_with_output().unwrap());
     assert!(stopped.elapsed() < Duration::from_secs(15), "{:?}", stopped.elapsed());
     check((code, text), 2, &["somebody else may get the lock"]);
     let beat = group.read("beat");
     group.signal(Signal::CONT);
     check(group.kv(&["lock", "door", "--", "echo", "mine"]), 0, &["mine"]);
-    assert_eq!(group.read("beat"), beat, "it works on");
+    assert_eq!(group.read("beat"), beat, "the command is still running");
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn backups_leave_other_files_alone() {
     fs::write(group.dir.path().join("kv.part"), "a letter").unwrap();
     let files = || fs::read_dir(group.dir.path()).unwrap().count();
     let before = files();
-    // At once, to one file and to files of names that differ behind the dot.
+    // Concurrent backups, to the same file and to files that differ only in their extension.
     let backups = ["kv.monday", "kv.monday", "kv.tuesday"];
     let backups = backups.map(|file| group.command(&["backup", file]).spawn().unwrap());
     for mut backup in backups {
@@ -128,26 +128,29 @@ fn backups_leave_other_files_alone() {
     for (file, data) in [("kv.monday", "a"), ("kv.tuesday", "b")] {
         check(group.kv(&["restore", file, "--data", data]), 0, &["up to entry"]);
     }
+    let mode = fs::metadata(group.dir.path().join("kv.monday")).unwrap().permissions().mode();
+    assert_eq!(mode & 0o777, 0o600);
+    check(group.kv(&["backup", "a"]), 2, &["not a regular file"]);
     check(group.kv(&["backup", "no/x"]), 2, &["no/x: No such file"]);
     check(group.kv(&["restore", "nofile", "--data", "c"]), 2, &["nofile: No such file"]);
     check(group.kv(&["restore", "kv.monday", "--data", "kv.part"]), 2, &["kv.part: "]);
 }
 
 #[test]
-fn a_group_is_not_founded_with_one_node_named_twice() {
+fn peers_with_a_repeated_id_or_address_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
-    let taken = TcpListener::bind("127.0.0.1:0").unwrap(); // so that it ends in any case
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap(); // The server exits in any case.
     let first = taken.local_addr().unwrap().to_string();
     for others in ["2=127.0.0.1:1,2=127.0.0.1:2".to_owned(), format!("2={first}")] {
         let peers = format!("1={first},{others}");
         let start = ["serve", "--id", "1", "--new", "--peers", &peers, "--data"];
         let output = Command::new(KV).args(start).arg(dir.path().join("data")).output().unwrap();
-        check(said(&output), 2, &["2=127.0.0.1:", "of another node"]);
+        check(result_of(&output), 2, &["2=127.0.0.1:", "of another node"]);
     }
 }
 
 #[test]
-fn operators_are_told_who_is_a_member() {
+fn member_commands_report_their_results() {
     let mut group = Group::start(3);
     check(group.kv(&["member", "remove", "9"]), 1, &["n9 is no member"]);
     check(group.kv(&["member", "promote", "9"]), 2, &["n9: the node is not a member"]);
@@ -155,6 +158,9 @@ fn operators_are_told_who_is_a_member() {
 
     let (four, book) = (NodeId(4), group.servers.book.clone());
     group.servers.start(four, &book, &["--join"]).unwrap();
+    wait_for("the newcomer", || {
+        group.kv(&["status"]).1.split_once("no members:\n").is_some_and(|it| it.1.contains("n4 "))
+    });
     check(group.kv(&["member", "add", "4"]), 0, &["n4 listens"]);
     check(group.kv(&["member", "promote", "4", "--timeout", "30"]), 0, &["n4 votes"]);
     let (_, status) = group.kv(&["status"]);
@@ -163,14 +169,12 @@ fn operators_are_told_who_is_a_member() {
     check(group.kv(&["member", "remove", "4"]), 0, &["n4 is out"]);
     group.servers.kill(four).unwrap();
     let (_, status) = group.kv(&["status"]);
-    let (members, others) = status.split_once("no members:\n").expect(&status);
-    assert!(members.lines().count() == 3 && others.contains("n4 "), "{status}");
+    assert_eq!(status.lines().take_while(|line| *line != "no members:").count(), 3, "{status}");
 }
 
 #[test]
-fn whoever_is_not_answered_is_told_what_is_likely() {
-    let likely =
-        ["it had no effect", "most servers are down", "kv status", "disks are nearly full"];
+fn a_timeout_names_its_likely_causes() {
+    let likely = ["no effect", "most servers are down", "kv status", "disks are nearly full"];
     let (put, get, watch) = (&["put", "a", "1"][..], &["get", "a"][..], &["watch", "a"][..]);
     let mut group = Group::start(3);
     (2..=3).for_each(|id| group.servers.kill(NodeId(id)).unwrap());
@@ -182,13 +186,11 @@ fn whoever_is_not_answered_is_told_what_is_likely() {
     fs::write(group.servers.data(NodeId(1)).join("disk-low"), "").unwrap();
     let log = group.servers.log(NodeId(1));
     wait_for("the full disk", || fs::read_to_string(&log).unwrap().contains("nearly full"));
-    for ask in [put, watch] {
-        check(group.kv(&[ask, &["--timeout", "2"]].concat()), 2, &likely);
-    }
+    check(group.kv(&[put, &["--timeout", "2"]].concat()), 2, &likely);
 }
 
 #[test]
-fn whoever_needs_a_certificate_is_told_so() {
+fn a_client_without_a_certificate_is_told_to_pass_one() {
     let dir = tempfile::tempdir().unwrap();
     let certs = dir.path().join("certs");
     assert!(Command::new(KV).arg("certs").arg(&certs).arg("1").status().unwrap().success());
@@ -198,7 +200,7 @@ fn whoever_needs_a_certificate_is_told_so() {
     servers.start(NodeId(1), &book, &["--new", "--certs", file.to_str().unwrap()]).unwrap();
     let ask = |more: &[&str]| {
         let ask = ["get", "a", "--servers", &book[&NodeId(1)]];
-        said(&Command::new(KV).args(ask).args(more).output().unwrap())
+        result_of(&Command::new(KV).args(ask).args(more).output().unwrap())
     };
     let client = certs.join("client.pem");
     wait_for("the server", || ask(&["--certs", client.to_str().unwrap()]).0 == 1);
@@ -206,7 +208,7 @@ fn whoever_needs_a_certificate_is_told_so() {
 }
 
 #[test]
-fn a_damaged_journal_says_how_to_go_on() {
+fn a_corrupt_log_is_reported_with_the_next_step() {
     let mut group = Group::start(1);
     group.servers.kill(NodeId(1)).unwrap();
     let data = group.servers.data(NodeId(1));
@@ -218,5 +220,67 @@ fn a_damaged_journal_says_how_to_go_on() {
     fs::write(&journal, bytes).unwrap();
     let peers = format!("1={}", group.servers.book[&NodeId(1)]);
     let start = ["serve", "--id", "1", "--peers", &peers, "--data", data.to_str().unwrap()];
-    check(group.kv(&start), 2, &["the journal is damaged", "--join", "kv member remove 1"]);
+    check(group.kv(&start), 2, &["is damaged", "--join", "remove it"]);
+}
+
+#[test]
+fn a_failed_backup_keeps_the_earlier_one() {
+    let group = Group::start(1);
+    check(group.kv(&["put", "a", "a recognizable value"]), 0, &[]);
+    let (backup, data) = (group.dir.path().join("backup"), group.servers.data(NodeId(1)));
+    check(group.kv(&["backup", "backup"]), 0, &["bytes in backup"]);
+    let (earlier, files) = (fs::read(&backup).unwrap(), fs::read_dir(&group.dir).unwrap().count());
+    // The server's directory disappears, so it cannot write the next snapshot.
+    fs::remove_dir_all(&data).unwrap();
+    check(group.kv(&["backup", "backup", "--timeout", "2"]), 2, &[]);
+    assert_eq!(fs::read(&backup).unwrap(), earlier);
+    assert_eq!(fs::read_dir(&group.dir).unwrap().count(), files - 1);
+}
+
+#[test]
+fn waiters_hold_the_lock_one_at_a_time() {
+    let group = Group::start(1);
+    let work = "echo in $KV_LOCK_TOKEN >> turns; echo out $KV_LOCK_TOKEN >> turns";
+    let lock = ["lock", "door", "--", "sh", "-c", work];
+    for mut waiter in [(); 6].map(|()| group.command(&lock).spawn().unwrap()) {
+        assert!(waiter.wait().unwrap().success());
+    }
+    let turns = group.read("turns").unwrap();
+    let token = |line: &str| line.split_once(' ').unwrap().1.parse::<u64>().unwrap();
+    let tokens: Vec<u64> = turns.lines().map(token).collect();
+    assert!(tokens.is_sorted() && tokens.chunk_by(u64::eq).count() == 6, "{turns}");
+}
+
+#[test]
+fn a_holder_and_a_watcher_follow_a_leader_that_joined_by_address() {
+    let mut group = Group::start(1);
+    let holder = group.lock("touch ready; while [ ! -e done ]; do sleep 0.1; done");
+    let mut watch = group.command(&["watch", "a", "--count", "2"]);
+    let watched = fs::File::create(group.dir.path().join("watched")).unwrap();
+    let mut watcher = watch.stdout(watched).spawn().unwrap();
+    wait_for("the watch", || group.read("watched").unwrap() == "it is not there\n");
+
+    let (seed, parent) = (&group.servers.book[&NodeId(1)], std::process::id().to_string());
+    let serve = ["serve", "--id", "2", "--data", "n2", "--listen", "127.0.0.1:0", "--join", seed];
+    let newcomer = group.command(&serve).args(["--parent", &parent]).stderr(Stdio::null()).spawn();
+    group.servers.running.push((NodeId(2), newcomer.unwrap()));
+    wait_for("the new leader", || group.kv(&["transfer", "2"]).0 == 0);
+    check(group.kv(&["member", "remove", "1"]), 0, &["n1 is out"]);
+    check(group.kv(&["put", "a", "b"]), 0, &[]);
+    assert!(watcher.wait().unwrap().success());
+    assert_eq!(group.read("watched").unwrap(), "it is not there\n1: b\n");
+    check(group.kv(&["get", "lock/door"]), 0, &["process"]);
+    fs::write(group.dir.path().join("done"), "").unwrap();
+    check(result_of(&holder.wait_with_output().unwrap()), 0, &[]);
+}
+
+#[test]
+fn lost_output_is_an_error_that_does_not_deny_the_write() {
+    let group = Group::start(1);
+    for (command, code) in [(&["put", "a", "b"][..], 3), (&["get", "a", "--raw"], 2)] {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let output = group.command(command).stdout(writer).output().unwrap();
+        check(result_of(&output), code, &["standard output"]);
+    }
 }

@@ -1,4 +1,4 @@
-//! What goes over a connection, byte by byte.
+//! The encoding of frames and of printed text.
 
 use bytes::BytesMut;
 use raft_core::{
@@ -31,7 +31,7 @@ fn a_stream_is_cut_into_frames_and_garbage_is_refused() {
     assert!(stream.is_empty());
     let (too_long, unknown, senseless) =
         (&[4, 255, 255, 255, 255][..], &[99, 0, 0, 0, 0], &[4, 2, 0, 0, 0, 255, 255]);
-    // As an older release greets.
+    // The greeting of an older release.
     let mut old = BytesMut::from(&[0, 4, 0, 0, 0, 2, b'k', b'v', 0][..]);
     assert!(Frame::cut(&mut old, 1 << 20).is_err(), "it ends too early");
     let mut old = BytesMut::from(&[0, 5, 0, 0, 0, 2, b'k', b'v', 0, 0][..]);

@@ -1,4 +1,4 @@
-//! The conformance kit on both stores, the transport and the machine of this server.
+//! The conformance kit on the deprecated stores, transport and workers, and on the state machine.
 
 use std::{
     fs,
@@ -36,9 +36,9 @@ use raft_proptest::conform::{
     transport::Transport,
 };
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A folder of the server, whose disk loses what was not synced.
+/// A data directory whose disk loses unsynced writes.
 struct Folder {
     dir: PathBuf,
     opened: Opened,
@@ -63,7 +63,7 @@ impl JournalFile for Folder {
     }
 
     fn crash(&mut self) {
-        // A database would write what it still has when it is dropped.
+        // A database would otherwise write its pending data when it is dropped.
         fs::write(self.dir.join("disk-broken"), "").expect("the folder is there");
     }
 }
@@ -81,7 +81,7 @@ fn without_syncs_both_stores_are_caught() {
     for kind in [Kind::File, Kind::Redb] {
         let kit = Kit::default().cases(60);
         let broken = kit.journal(|disk| Folder::open(&disk, kind, Faults::NoSync)).unwrap_err();
-        // A database may not even be one yet.
+        // The database may even have lost its header.
         let lost = matches!(broken.promise, Promise::SyncedIsKept | Promise::OpensAgain);
         assert!(lost, "{broken}");
     }
@@ -137,16 +137,16 @@ impl Connections {
             let network = Network::start(hello.clone(), None, listener, inbox);
             network.greet(hello);
             let mut peers = wire::Peers::new(wire::VERSION_MAX).with_limits(limits);
-            // They have talked before: to whom was never heard, some kinds of messages are not sent.
+            // Some messages are sent only to a peer whose wire version is known.
             (1..=3).for_each(|id| peers.learn(NodeId(id), wire::VERSION_MAX));
             (network, peers, facts)
         };
         let nodes: Vec<_> = listeners.into_iter().map(node).collect();
-        // Each hears what the two others know when they answer its call, and when they call.
+        // Each node receives two greetings from each peer, one on each connection.
         for (_, _, facts) in &nodes {
             let mut greetings = 0;
             while greetings < 4 {
-                let fact = facts.recv_timeout(PATIENCE).expect("all call each other");
+                let fact = facts.recv_timeout(TIMEOUT).expect("all call each other");
                 greetings += usize::from(matches!(fact, Fact::Core(driver::Fact::Said(..))));
             }
         }
@@ -186,7 +186,7 @@ fn the_transport_keeps_all_promises() {
     Kit::default().cases(10).transport(Connections::open, 512).unwrap();
 }
 
-/// The driving loop on this server's files, with one thread instead of many.
+/// An event loop that runs the workers on its own thread.
 struct Loop {
     server: Server<Kv, Outgoing>,
     machine: MachineHalf<Kv>,
@@ -251,7 +251,7 @@ impl Loop {
 
 impl Driver for Loop {
     fn step(&mut self, now: Instant, fact: Input) -> Result {
-        // What is refused changes nothing.
+        // A rejected input changes nothing.
         if let Input::Propose(command) = fact {
             let put = Write::Run(KvCommand::put(command, ""));
             let _refused = self.server.replica_mut().write(now, &put);
@@ -265,7 +265,7 @@ impl Driver for Loop {
         self.server.node()
     }
 
-    /// The keys in the order in which they were written, and as often.
+    /// Returns the keys in the order of their last write, each repeated once per write.
     fn machine(&self) -> String {
         let all = KvQuery::Range { from: "".into(), to: None, limit: u64::MAX };
         let KvAnswer::Items { mut items, .. } = self.machine.machine().query(all) else {

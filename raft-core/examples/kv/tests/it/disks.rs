@@ -1,15 +1,15 @@
-//! Disks that are lost, emptied, or were left in the middle of something.
-
-mod common;
+//! Disks that are lost, emptied or left behind by a crash.
 
 use std::{fs, path::Path, time::Duration};
 
-use common::{KV, PATIENCE, wait_for};
 use raft_core::{
     NodeId,
-    rsm::machines::{KvCommand, KvQuery},
+    rsm::machines::{Kv, KvCommand, KvQuery},
 };
-use raft_kv::{children::Children, client::Client};
+use raft_kv::children::Children;
+use raft_runtime::Handle;
+
+use crate::{KV, TIMEOUT, wait_for};
 
 const IDS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -24,31 +24,31 @@ fn start(servers: &mut Children, id: NodeId, more: &[&str]) {
     servers.start(id, &book, more).unwrap();
 }
 
-fn client(servers: &Children) -> Client {
-    servers.leader(PATIENCE).unwrap().1
+fn client(servers: &Children) -> Handle<Kv> {
+    servers.connect(TIMEOUT).unwrap().1
 }
 
 fn kv(servers: &Children, arguments: &[&str]) -> (i32, String) {
     let book: Vec<String> = servers.book.values().cloned().collect();
-    common::kv(&book.join(","), arguments)
+    crate::kv(&book.join(","), arguments)
 }
 
-/// Waits until the server has said this to its operator.
+/// Waits until the server's log contains `text`.
 fn await_line(servers: &Children, id: NodeId, text: &str) {
     let says = || fs::read_to_string(servers.log(id)).unwrap_or_default().contains(text);
     wait_for(text, says);
 }
 
-/// All with the line that founded the group: whoever lost its disk has no vote for a past without the
-/// write, and gets one when an operator says so.
+/// Every server restarts with `--new`. The one that has lost its disk must not vote until an operator
+/// adds it again, because it could elect a leader that lacks the write.
 #[test]
-fn a_founder_that_lost_its_disk_helps_nobody_to_forget_a_write() {
+fn a_member_that_lost_its_disk_does_not_vote_until_it_is_added_again() {
     let [one, two, three] = IDS;
     let dir = tempfile::tempdir().unwrap();
     let mut servers = group(dir.path());
-    client(&servers).write(KvCommand::put("a", "before")).unwrap();
+    client(&servers).write(KvCommand::put("a", "before")).wait().unwrap();
     servers.kill(three).unwrap();
-    client(&servers).write(KvCommand::put("a", "acknowledged")).unwrap();
+    client(&servers).write(KvCommand::put("a", "acknowledged")).wait().unwrap();
 
     servers.kill(two).unwrap();
     fs::remove_dir_all(servers.data(two)).unwrap();
@@ -56,14 +56,14 @@ fn a_founder_that_lost_its_disk_helps_nobody_to_forget_a_write() {
     await_line(&servers, two, "the cluster knows another disk of n2");
     servers.kill(one).unwrap();
     start(&mut servers, three, &["--new"]);
-    let alone = servers.leader(Duration::from_secs(5));
+    let alone = servers.connect(Duration::from_secs(5));
     assert!(
         alone.is_err(),
         "the two that are left have forgotten the write, and one of them leads"
     );
 
     start(&mut servers, one, &["--new"]);
-    let answer = format!("{:?}", client(&servers).read(KvQuery::get("a")).unwrap());
+    let answer = format!("{:?}", client(&servers).read(KvQuery::get("a")).wait().unwrap());
     assert!(answer.contains("acknowledged"), "{answer}");
     for arguments in [["member", "remove", "2"], ["member", "add", "2"], ["member", "promote", "2"]]
     {
@@ -71,13 +71,12 @@ fn a_founder_that_lost_its_disk_helps_nobody_to_forget_a_write() {
         assert_eq!(code, 0, "{arguments:?}: {text}");
     }
     servers.kill(one).unwrap();
-    let answer = format!("{:?}", client(&servers).read(KvQuery::get("a")).unwrap());
+    let answer = format!("{:?}", client(&servers).read(KvQuery::get("a")).wait().unwrap());
     assert!(answer.contains("acknowledged"), "its new disk counts: {answer}");
 }
 
-/// A group is founded by all its servers or not at all.
 #[test]
-fn founders_wait_for_each_other_and_say_for_whom() {
+fn a_bootstrap_waits_for_all_initial_members_and_names_the_missing_one() {
     let dir = tempfile::tempdir().unwrap();
     let mut servers = Children::new(KV.into(), dir.path(), 3).unwrap();
     let [one, two, three] = IDS;
@@ -87,22 +86,22 @@ fn founders_wait_for_each_other_and_say_for_whom() {
     servers.kill(three).unwrap();
     start(&mut servers, three, &["--new"]);
     start(&mut servers, two, &["--new"]);
-    client(&servers).write(KvCommand::put("a", "b")).unwrap();
+    client(&servers).write(KvCommand::put("a", "b")).wait().unwrap();
 }
 
 #[test]
-fn what_an_interrupted_first_start_left_is_no_obstacle() {
+fn files_of_an_interrupted_start_are_cleaned_up() {
     let dir = tempfile::tempdir().unwrap();
     let mut servers = Children::new(KV.into(), dir.path(), 1).unwrap();
     let data = servers.data(NodeId(1));
     fs::create_dir(&data).unwrap();
     fs::write(data.join("FORMAT.new"), "raft-").unwrap();
     start(&mut servers, NodeId(1), &["--new"]);
-    client(&servers).write(KvCommand::put("a", "b")).unwrap();
+    client(&servers).write(KvCommand::put("a", "b")).wait().unwrap();
     servers.kill(NodeId(1)).unwrap();
-    // Neither does half a snapshot stay for ever.
+    // An unfinished snapshot is deleted too.
     fs::write(data.join("snapshot-7.new"), "half").unwrap();
     start(&mut servers, NodeId(1), &[]);
-    client(&servers).write(KvCommand::put("a", "c")).unwrap();
+    client(&servers).write(KvCommand::put("a", "c")).wait().unwrap();
     assert!(!data.join("snapshot-7.new").exists());
 }

@@ -1,17 +1,18 @@
-//! Groups of real processes, used as people use them. Each test ends its servers, also when it fails.
-
-mod common;
+//! Clusters of real processes in ordinary use. Each test kills its servers, even if it fails.
 
 use std::{fs, net::TcpListener, path::Path, process::Command};
 
-use common::{KV, PATIENCE, said, wait_for};
 use raft_core::{
     NodeId,
-    rsm::machines::{Change, Expect, KvAnswer, KvCommand, KvQuery, KvReply},
+    client::protocol::Book,
+    rsm::machines::{Change, Expect, Kv, KvAnswer, KvCommand, KvQuery, KvReply},
 };
-use raft_kv::{children::Children, client::Client, connection::Book};
+use raft_kv::children::Children;
+use raft_runtime::Handle;
 use rustix::process::Signal;
 use tempfile::TempDir;
+
+use crate::{KV, TIMEOUT, result_of, wait_for};
 
 struct Group {
     servers: Children,
@@ -19,35 +20,35 @@ struct Group {
 }
 
 impl Group {
-    /// Three servers that run, and room for more.
+    /// Starts three servers, and reserves ports for two more.
     fn start(more: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let servers = Children::new(KV.into(), dir.path(), 5).unwrap();
         let mut group = Self { servers, dir };
         let new: Vec<&str> = more.iter().copied().chain(["--new"]).collect();
         for id in 1..=3 {
-            group.servers.start(NodeId(id), &group.founders(), &new).unwrap();
+            group.servers.start(NodeId(id), &group.initial_members(), &new).unwrap();
         }
         group
     }
 
-    fn founders(&self) -> Book {
+    fn initial_members(&self) -> Book {
         self.servers.book.clone().into_iter().take(3).collect()
     }
 
-    fn client(&self) -> Client {
-        self.servers.leader(PATIENCE).unwrap().1
+    fn client(&self) -> Handle<Kv> {
+        self.servers.connect(TIMEOUT).unwrap().1
     }
 
     fn leader(&self) -> NodeId {
-        self.servers.leader(PATIENCE).unwrap().0
+        self.servers.connect(TIMEOUT).unwrap().0
     }
 
     /// Runs a command. Returns its exit code and what it printed.
     fn kv(&self, arguments: &[&str]) -> (i32, String) {
         self.leader();
-        let servers: Vec<String> = self.founders().into_values().collect();
-        common::kv(&servers.join(","), arguments)
+        let servers: Vec<String> = self.initial_members().into_values().collect();
+        crate::kv(&servers.join(","), arguments)
     }
 }
 
@@ -57,7 +58,7 @@ fn value(answer: KvAnswer) -> Option<String> {
 }
 
 #[test]
-fn every_command_does_what_it_says() {
+fn every_command_works() {
     let group = Group::start(&[]);
     let kv = |arguments: &[&str]| group.kv(arguments);
     assert_eq!(kv(&["put", "a", "one\u{1b}[2J"]), (0, "written, version 1\n".into()));
@@ -74,6 +75,8 @@ fn every_command_does_what_it_says() {
     assert!(token.0 == 7 && token.1.trim().parse::<u64>().unwrap() > 1, "{token:?}");
     assert_eq!(kv(&["get", "lock/door"]).0, 1, "it is free again");
 
+    assert_eq!(kv(&["raise-version"]).0, 0);
+
     let old = group.leader();
     let (code, text) = kv(&["transfer"]);
     assert!(code == 0 && !text.contains(&format!("{old} leads\n")), "{text}");
@@ -84,16 +87,19 @@ fn every_command_does_what_it_says() {
 #[test]
 fn a_node_joins_by_a_snapshot_and_another_leaves() {
     let mut group = Group::start(&[]);
-    let mut client = group.client();
-    // More than a leader keeps below a snapshot for others.
+    let client = group.client();
+    // More entries than a leader keeps before a snapshot.
     for number in 0..1_500 {
-        client.write(KvCommand::put(format!("{}", number % 100), format!("{number}"))).unwrap();
+        client
+            .write(KvCommand::put(format!("{}", number % 100), format!("{number}")))
+            .wait()
+            .unwrap();
     }
     let backup = group.dir.path().join("backup");
     let (code, text) = group.kv(&["backup", backup.to_str().unwrap()]);
     assert_eq!(code, 0, "{text}");
 
-    // It knows the others, and they learn from it where it is.
+    // The others learn the newcomer's address when it connects.
     let four = NodeId(4);
     let book: Book = group.servers.book.clone().into_iter().take(4).collect();
     group.servers.start(four, &book, &["--join"]).unwrap();
@@ -111,23 +117,23 @@ fn a_node_joins_by_a_snapshot_and_another_leaves() {
     assert_eq!(code, 0, "{text}");
     group.servers.kill(NodeId(1)).unwrap();
     group.servers.kill(NodeId(2)).unwrap();
-    assert_eq!(value(client.read(KvQuery::get("99")).unwrap()).unwrap(), "1499");
+    assert_eq!(value(client.read(KvQuery::get("99")).wait().unwrap()).unwrap(), "1499");
 
-    // The backup founds another group, which begins with what it held.
+    // The backup bootstraps another cluster with the same data.
     let mut other = Children::new(KV.into(), &group.dir.path().join("other"), 3).unwrap();
     let book = other.book.clone();
     for id in book.keys() {
         let data = other.data(*id);
         let arguments = ["restore", backup.to_str().unwrap(), "--data", data.to_str().unwrap()];
-        assert_eq!(said(&Command::new(KV).args(arguments).output().unwrap()).0, 0);
+        assert_eq!(result_of(&Command::new(KV).args(arguments).output().unwrap()).0, 0);
         other.start(*id, &book, &["--new"]).unwrap();
     }
-    let mut client = other.leader(PATIENCE).unwrap().1;
-    assert_eq!(value(client.read(KvQuery::get("99")).unwrap()).unwrap(), "1499");
+    let client = other.connect(TIMEOUT).unwrap().1;
+    assert_eq!(value(client.read(KvQuery::get("99")).wait().unwrap()).unwrap(), "1499");
     let kept = |id| other.data(id).join("founding").exists();
     wait_for("removing the backup", || !book.keys().any(|id| kept(*id)));
 
-    // Who was removed may come back under its id, with an empty disk.
+    // A removed node may return under its id, with an empty disk.
     fs::remove_dir_all(group.servers.data(NodeId(1))).unwrap();
     let book = group.servers.book.clone().into_iter().take(4).collect();
     group.servers.start(NodeId(2), &book, &[]).unwrap();
@@ -138,66 +144,70 @@ fn a_node_joins_by_a_snapshot_and_another_leaves() {
     }
 }
 
-/// All servers lose power at once, whatever the system had not written yet; both stores.
+/// All servers lose their unsynced writes at the same time, with both stores.
 #[test]
-fn what_was_acknowledged_outlives_a_loss_of_power() {
+fn acknowledged_writes_survive_a_power_loss() {
     for store in ["file", "redb"] {
         let mut group = Group::start(&["--store", store, "--faults", "lossy"]);
         let mut written = 0;
         for _ in 0..3 {
-            let mut client = group.client();
+            let client = group.client();
             assert_eq!(
-                value(client.read(KvQuery::get("x")).unwrap()).unwrap_or("0".into()),
+                value(client.read(KvQuery::get("x")).wait().unwrap()).unwrap_or("0".into()),
                 format!("{written}")
             );
             for _ in 0..50 {
                 written += 1;
-                client.write(KvCommand::put("x", format!("{written}"))).unwrap();
+                client.write(KvCommand::put("x", format!("{written}"))).wait().unwrap();
             }
-            let book = group.founders();
+            let book = group.initial_members();
             book.keys().for_each(|id| group.servers.kill(*id).unwrap());
             for id in book.keys() {
                 group.servers.start(*id, &book, &["--faults", "lossy"]).unwrap();
             }
         }
-        let mut client = group.client();
-        assert_eq!(value(client.read(KvQuery::get("x")).unwrap()).unwrap(), format!("{written}"));
+        let client = group.client();
+        assert_eq!(
+            value(client.read(KvQuery::get("x")).wait().unwrap()).unwrap(),
+            format!("{written}")
+        );
     }
 }
 
 #[test]
-fn a_server_that_is_told_to_end_hands_over_first() {
+fn a_leader_transfers_leadership_before_it_shuts_down() {
     let mut group = Group::start(&[]);
-    let mut client = group.client();
+    let client = group.client();
     let first = group.leader();
     group.servers.signal(first, Signal::TERM).unwrap();
     let (_, child) = group.servers.running.iter_mut().find(|(id, _)| *id == first).unwrap();
     wait_for("its end", || child.try_wait().unwrap().is_some_and(|status| status.success()));
-    client.write(KvCommand::put("a", "b")).unwrap();
-    // Whoever was handed the lead did not ask first whether he might have it.
+    client.write(KvCommand::put("a", "b")).wait().unwrap();
+    // The target of a transfer skips the pre-vote.
     let second = group.leader();
     let log = fs::read_to_string(group.servers.log(second)).unwrap();
-    let last = log.lines().rev().take(3).collect::<Vec<_>>().join("\n");
+    let roles = log.lines().filter(|line| line.contains(&format!("{second} is ")));
+    let last = roles.rev().take(3).collect::<Vec<_>>().join("\n");
     assert!(last.contains("is Leader") && !last.contains("PreCandidate"), "{log}");
 }
 
 #[test]
-fn a_disk_that_gets_full_refuses_writes_and_one_that_fails_ends_its_server() {
+fn a_nearly_full_disk_rejects_writes_and_a_failed_disk_stops_its_server() {
     let mut group = Group::start(&["--faults", "lossy"]);
-    let folder = |id: &NodeId| group.servers.data(*id);
-    let folders: Vec<_> = group.founders().keys().map(folder).collect();
+    let directory = |id: &NodeId| group.servers.data(*id);
+    let directories: Vec<_> = group.initial_members().keys().map(directory).collect();
     assert_eq!(group.kv(&["put", "a", "1"]).0, 0);
-    folders.iter().for_each(|folder| fs::write(folder.join("disk-low"), "").unwrap());
+    directories.iter().for_each(|directory| fs::write(directory.join("disk-low"), "").unwrap());
     wait_for("a refusal", || {
         let (code, text) = group.kv(&["put", "a", "2", "--timeout", "1"]);
-        // A write that has its number in the session may still be taken later.
-        assert!(code == 0 || code == 3 || text.contains("it had no effect"), "{text}");
+        // A write that already has a serial number may still be applied later.
+        assert!(code == 0 || code == 3 || text.contains("no effect"), "{text}");
         code != 0
     });
     let (_, text) = group.kv(&["status"]);
     assert_eq!(text.matches("takes no writes: its disk is nearly full").count(), 3, "{text}");
     assert_eq!(group.kv(&["get", "a"]).0, 0);
-    folders.iter().for_each(|folder| fs::remove_file(folder.join("disk-low")).unwrap());
+    directories.iter().for_each(|directory| fs::remove_file(directory.join("disk-low")).unwrap());
     assert_eq!(group.kv(&["put", "a", "3"]).0, 0);
 
     let leader = group.leader();
@@ -206,22 +216,22 @@ fn a_disk_that_gets_full_refuses_writes_and_one_that_fails_ends_its_server() {
     let (_, child) = group.servers.running.iter_mut().find(|(id, _)| *id == leader).unwrap();
     wait_for("its end", || child.try_wait().unwrap().is_some_and(|it| it.code() == Some(2)));
     let log = fs::read_to_string(group.servers.log(leader)).unwrap();
-    assert!(log.contains("the journal cannot be written: disk-full"), "{log}");
+    assert!(log.contains("cannot write") && log.contains("disk-full"), "{log}");
 }
 
 #[test]
-fn wrong_starts_are_refused_with_a_reason() {
+fn invalid_starts_are_rejected_with_a_reason() {
     let dir = tempfile::tempdir().unwrap();
     let serve = |data: &Path, address: &str, more: &[&str]| {
         let peers = format!("1={address}");
         let start = ["serve", "--id", "1", "--peers", &peers, "--data", data.to_str().unwrap()];
-        said(&Command::new(KV).args(start).args(more).output().unwrap())
+        result_of(&Command::new(KV).args(start).args(more).output().unwrap())
     };
     let refused = |(code, text): (i32, String), why: &str| {
         assert!(code == 2 && text.contains(why), "{code}: {text}");
     };
     let (free, empty) = ("127.0.0.1:0", dir.path().join("empty"));
-    refused(serve(&empty, free, &[]), "holds no data. To found a group say --new");
+    refused(serve(&empty, free, &[]), "holds no data");
     refused(serve(&empty, "0.0.0.0:0", &["--new"]), "can be reached from other hosts");
     let taken = TcpListener::bind(free).unwrap();
     refused(serve(&empty, &taken.local_addr().unwrap().to_string(), &["--new"]), "cannot listen");
@@ -230,16 +240,16 @@ fn wrong_starts_are_refused_with_a_reason() {
     let theirs = dir.path().join("theirs");
     fs::create_dir(&theirs).unwrap();
     fs::write(theirs.join("letter.txt"), "Dear").unwrap();
-    refused(serve(&theirs, free, &["--new"]), "files of something else");
+    refused(serve(&theirs, free, &["--new"]), "is not empty");
     fs::write(theirs.join("FORMAT"), "raft-kv 99 Tape\n").unwrap();
     refused(serve(&theirs, free, &[]), "format 99");
     fs::write(theirs.join("FORMAT"), "raft-kv 1 File\n").unwrap();
     refused(serve(&theirs, free, &["--store", "redb"]), "leave out --store");
     fs::write(theirs.join("journal"), "Dear").unwrap();
-    refused(serve(&theirs, free, &[]), "the journal is damaged");
+    refused(serve(&theirs, free, &[]), "is damaged");
 }
 
-/// Folders that the first release wrote, with a snapshot and a log behind it.
+/// Directories of format 1, with a snapshot and later log entries.
 #[test]
 fn data_of_the_first_format_is_read() {
     for store in ["file", "redb"] {
@@ -254,8 +264,8 @@ fn data_of_the_first_format_is_read() {
             fs::copy(file.path(), servers.data(id).join(file.file_name())).unwrap();
         }
         servers.start(id, &book, &[]).unwrap();
-        let mut client = servers.leader(PATIENCE).unwrap().1;
-        let mut get = |key: &str| value(client.read(KvQuery::get(key.to_owned())).unwrap());
+        let client = servers.connect(TIMEOUT).unwrap().1;
+        let get = |key: &str| value(client.read(KvQuery::get(key.to_owned())).wait().unwrap());
         assert_eq!(get("old1").as_deref(), Some("value 1"));
         assert_eq!(get("old3"), None);
         assert_eq!(get("new").as_deref(), Some("behind the snapshot"));
@@ -263,29 +273,29 @@ fn data_of_the_first_format_is_read() {
 }
 
 #[test]
-fn servers_are_upgraded_one_by_one_while_clients_write() {
+fn servers_change_their_protocol_level_one_by_one_while_clients_write() {
     let mut group = Group::start(&["--level", "0"]);
-    let mut client = group.client();
+    let client = group.client();
     let mut written = 0;
-    let mut write = |client: &mut Client| {
+    let mut write = |client: &Handle<Kv>| {
         written += 1;
         let expect = if written == 1 { Expect::Absent } else { Expect::Version(written - 1) };
         let put = KvCommand::cas(expect, Change::put("x", format!("{written}")));
-        assert!(matches!(client.write(put).unwrap(), KvReply::Done(_)), "write {written}");
+        assert!(matches!(client.write(put).wait().unwrap(), KvReply::Done(_)), "write {written}");
     };
-    (0..20).for_each(|_| write(&mut client));
-    // Up, one of them down again, and up.
-    let book = group.founders();
+    (0..20).for_each(|_| write(&client));
+    // One server is downgraded in between.
+    let book = group.initial_members();
     for (id, level) in [(1, "1"), (2, "1"), (2, "0"), (3, "1"), (2, "1")] {
         let id = NodeId(id);
         group.servers.signal(id, Signal::TERM).unwrap();
         let (_, child) = group.servers.running.iter_mut().find(|(it, _)| *it == id).unwrap();
         wait_for("its end", || {
-            write(&mut client);
+            write(&client);
             child.try_wait().unwrap().is_some_and(|status| status.success())
         });
         group.servers.kill(id).unwrap();
         group.servers.start(id, &book, &["--level", level]).unwrap();
-        (0..20).for_each(|_| write(&mut client));
+        (0..20).for_each(|_| write(&client));
     }
 }

@@ -1,6 +1,6 @@
-//! Recordings of real servers, replayed by the simulator and judged by its oracles.
+//! Recordings of real servers, replayed by the simulator and checked by its oracles.
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 use raft_core::{NodeId, rsm::machines::KvCommand};
 use raft_kv::children::Children;
@@ -13,10 +13,9 @@ use raft_sim::{
 };
 use rustix::process::Signal;
 
-const KV: &str = env!("CARGO_BIN_EXE_kv");
-const PATIENCE: Duration = Duration::from_secs(30);
+use crate::{KV, TIMEOUT};
 
-/// Three servers that record and are killed, and what their recordings show.
+/// Runs three recording servers, kills them twice, and imports their recordings.
 fn recorded(faults: &[&str]) -> Imported {
     let dir = tempfile::tempdir().unwrap();
     let recordings: PathBuf = dir.path().join("recordings");
@@ -27,13 +26,13 @@ fn recorded(faults: &[&str]) -> Imported {
         servers.start(*id, &book, &[&more[..], &["--new"]].concat()).unwrap();
     }
     for round in 0..2 {
-        // Those whose disks lied may have lost too much to go on.
-        let leader = servers.leader(if faults.is_empty() { PATIENCE } else { PATIENCE / 6 });
-        let Ok((_, mut client)) = leader else { break };
+        // Servers whose disks ignore syncs may have lost too much to continue.
+        let leader = servers.connect(if faults.is_empty() { TIMEOUT } else { TIMEOUT / 6 });
+        let Ok((_, client)) = leader else { break };
         for number in 0..100 {
-            client.write(KvCommand::put("x", format!("{round} {number}"))).unwrap();
+            client.write(KvCommand::put("x", format!("{round} {number}"))).wait().unwrap();
         }
-        // At once, so that nobody can give anything back to another.
+        // Pause them all first, so that none can repair another.
         book.keys().for_each(|id| servers.signal(*id, Signal::STOP).unwrap());
         book.keys().for_each(|id| servers.kill(*id).unwrap());
         for id in book.keys() {
@@ -41,7 +40,7 @@ fn recorded(faults: &[&str]) -> Imported {
         }
     }
     if faults.is_empty() {
-        servers.leader(PATIENCE).unwrap();
+        servers.connect(TIMEOUT).unwrap();
     }
     drop(servers);
     import(&[recordings], &[], OracleLevel::Safety).unwrap()
@@ -72,7 +71,7 @@ fn a_store_that_lies_about_its_syncs_is_named() {
     assert!(told.contains("BROKEN"), "{told}");
 }
 
-/// A node alone is as it was, also from parts that begin in the middle of its life.
+/// Each file of a recording replays without the earlier ones.
 #[test]
 fn any_part_replays_alone() {
     let dir = tempfile::tempdir().unwrap();
@@ -81,15 +80,14 @@ fn any_part_replays_alone() {
     let (id, book) = (NodeId(1), servers.book.clone());
     let record = ["--record", recordings.to_str().unwrap(), "--record-limit", "8", "--new"];
     servers.start(id, &book, &record).unwrap();
-    let mut client = servers.leader(PATIENCE).unwrap().1;
+    let client = servers.connect(TIMEOUT).unwrap().1;
     let files = || std::fs::read_dir(&recordings).unwrap().count();
     for number in 0..2_000 {
-        client.write(KvCommand::put("x", vec![b'x'; 20_000 + number])).unwrap();
+        client.write(KvCommand::put("x", vec![b'x'; 20_000 + number])).wait().unwrap();
         if files() > 2 {
             break;
         }
     }
-    client.close();
     servers.signal(id, Signal::TERM).unwrap();
     servers.running[0].1.wait().unwrap();
     let parts: Vec<PathBuf> =

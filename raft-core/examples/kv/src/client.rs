@@ -1,0 +1,49 @@
+//! Connecting to a cluster.
+
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
+
+use raft_core::rsm::machines::Kv;
+use raft_runtime::{ClientConfig, Handle};
+
+#[expect(deprecated, reason = "keeps the old paths")]
+pub use crate::legacy::client::{Client, Wires, connect};
+use crate::{commands::Trouble, tls::Identity};
+
+/// Connects to the cluster named `cluster`, and fails as soon as each of `servers` has failed once.
+/// `timeout` is the default timeout of the handle's calls.
+pub fn open(
+    cluster: &str,
+    servers: &[String],
+    identity: Option<Identity>,
+    timeout: Duration,
+) -> Result<Handle<Kv>, Trouble> {
+    let mut config = ClientConfig::new(servers).cluster(cluster).call_timeout(timeout);
+    if let Some(identity) = identity {
+        config = config.transport(identity.transport);
+    }
+    let kv = raft_runtime::connect_with(config)?;
+    kv.connected().wait().map_err(|error| {
+        format!(
+            "{error}: pass addresses with --servers and, if the servers use certificates, yours \
+             with --certs"
+        )
+    })?;
+    Ok(kv)
+}
+
+/// Calls `attempt` until it succeeds. After `timeout`, returns its latest error.
+pub fn retry<T>(
+    timeout: Duration,
+    mut attempt: impl FnMut() -> Result<T, Trouble>,
+) -> Result<T, Trouble> {
+    let start = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if start.elapsed() < timeout => thread::sleep(Duration::from_millis(20)),
+            result => return result,
+        }
+    }
+}

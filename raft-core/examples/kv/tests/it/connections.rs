@@ -1,0 +1,146 @@
+//! Addresses, certificates, and the memory that connections can take from a server.
+
+use std::{
+    fs,
+    io::{Read, Write},
+    net::TcpStream,
+    path::Path,
+    process::Command,
+};
+
+use raft_core::{
+    NodeId, ReadRequest,
+    client::{
+        CallId, Request, Tag,
+        protocol::{Book, Frame, FrameOf, Hello},
+    },
+    rsm::machines::{Kv, KvCommand, KvQuery},
+};
+use raft_kv::{
+    children::Children,
+    tls::{self, Identity},
+};
+
+use crate::{KV, TIMEOUT, kv, result_of, wait_for};
+
+const NODE: NodeId = NodeId(1);
+
+/// Starts a cluster of one, and returns it with its address.
+pub fn single(dir: &Path, more: &[&str], identity: Option<Identity>) -> (Children, String) {
+    let mut servers = Children::new(KV.into(), dir, 1).unwrap();
+    servers.identity = identity;
+    let book = servers.book.clone();
+    servers.start(NODE, &book, &[more, &["--new"]].concat()).unwrap();
+    servers.connect(TIMEOUT).unwrap();
+    (servers, book[&NODE].clone())
+}
+
+fn metric(address: &str, name: &str) -> u64 {
+    let (mut socket, mut page) = (TcpStream::connect(address).unwrap(), String::new());
+    socket.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").unwrap();
+    socket.read_to_string(&mut page).unwrap();
+    let line = page.lines().find_map(|line| line.strip_prefix(&format!("kv_{name} ")));
+    line.unwrap_or_else(|| panic!("no {name} in {page}")).parse().unwrap()
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn clients_that_do_not_read_their_responses_take_bounded_memory() {
+    let dir = tempfile::tempdir().unwrap();
+    let (servers, address) = single(dir.path(), &[], None);
+    let (_, client) = servers.connect(TIMEOUT).unwrap();
+    client.write(KvCommand::put("large", "x".repeat(400_000))).wait().unwrap();
+
+    // Together, the clients request 800 MB.
+    let encode = |frame: FrameOf<Kv>| frame.encode(1 << 20).unwrap();
+    let hello = encode(Frame::Hello(Hello { cluster: "kv".into(), ..Hello::default() }));
+    let get = |number| {
+        let read = Request::Read(ReadRequest::default(), KvQuery::get("large"));
+        encode(Frame::Ask(Tag { call: CallId(number), attempt: 1 }, Box::new(read)))
+    };
+    let requests = [b"raft-kv1".to_vec(), hello, (0..100).flat_map(get).collect()].concat();
+    let _sockets = [(); 20].map(|()| {
+        let mut socket = TcpStream::connect(&address).unwrap();
+        socket.write_all(&requests).unwrap();
+        socket
+    });
+    wait_for("closing them", || metric(&address, "slow_connections") >= 10);
+    client.write(KvCommand::put("a", "b")).wait().unwrap();
+
+    let status = fs::read_to_string(format!("/proc/{}/status", servers.running[0].1.id())).unwrap();
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    let kilobytes: u64 = peak.trim().trim_end_matches(" kB").parse().unwrap();
+    assert!(kilobytes < 250 << 10, "{kilobytes} kB");
+}
+
+#[test]
+fn the_own_entry_in_peers_may_leave_the_port_open() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut servers = Children::new(KV.into(), dir.path(), 1).unwrap();
+    servers.start(NODE, &Book::from([(NODE, "127.0.0.1:0".into())]), &["--new"]).unwrap();
+    let address = || {
+        let log = fs::read_to_string(servers.log(NODE)).unwrap();
+        Some(log.split_once("listens at ")?.1.split_once([' ', '\n'])?.0.to_owned())
+    };
+    wait_for("the listener", || address().is_some());
+    let address = address().unwrap();
+    assert_eq!(kv(&address, &["put", "a", "b"]).0, 0);
+    assert!(kv(&address, &["status"]).1.starts_with(&address));
+}
+
+#[test]
+fn the_advertised_address_may_differ_from_the_one_to_listen_at() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut servers = Children::new(KV.into(), dir.path(), 1).unwrap();
+    let listen = servers.book[&NODE].clone();
+    let advertise = listen.replace("127.0.0.1", "localhost");
+    let peers = Book::from([(NODE, advertise.clone())]);
+    servers
+        .start(NODE, &peers, &["--new", "--listen", &listen, "--advertise", &advertise])
+        .unwrap();
+    servers.connect(TIMEOUT).unwrap();
+    assert!(kv(&listen, &["status"]).1.starts_with(&advertise));
+}
+
+#[test]
+fn only_certificates_of_the_cluster_are_accepted() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, theirs) = (dir.path().join("ours"), dir.path().join("theirs"));
+    tls::make(&ours, &[1]).unwrap();
+    tls::make(&ours, &[2]).unwrap();
+    tls::make(&theirs, &[1]).unwrap();
+    let path = |dir: &Path, name: &str| dir.join(name).to_str().unwrap().to_owned();
+    let client = Identity::read(&ours.join("client.pem")).unwrap();
+    let (_servers, address) =
+        single(dir.path(), &["--certs", &path(&ours, "n1.pem")], Some(client));
+    let put = |certs: &str| kv(&address, &["put", "a", "b", "--certs", certs]).0;
+    assert_eq!(put(&path(&ours, "client.pem")), 0);
+    assert_eq!(put(&path(&theirs, "client.pem")), 2);
+    assert_eq!(put(&path(&theirs, "n1.pem")), 2);
+
+    let serve = ["serve", "--id", "1", "--peers", "1=127.0.0.1:0", "--new", "--data"];
+    let more = [path(dir.path(), "wrong"), "--certs".into(), path(&ours, "n2.pem")];
+    let (code, text) = result_of(&Command::new(KV).args(serve).args(more).output().unwrap());
+    assert!(code == 2 && text.contains("certificate is not that of n1"), "{text}");
+}
+
+#[test]
+fn servers_with_certificates_replicate_and_survive_the_loss_of_the_leader() {
+    let dir = tempfile::tempdir().unwrap();
+    let certs = dir.path().join("certs");
+    tls::make(&certs, &[1, 2, 3]).unwrap();
+    let mut servers = Children::new(KV.into(), dir.path(), 3).unwrap();
+    servers.identity = Some(Identity::read(&certs.join("client.pem")).unwrap());
+    let book = servers.book.clone();
+    for id in book.keys() {
+        let own = certs.join(format!("n{}.pem", id.0));
+        servers.start(*id, &book, &["--new", "--certs", own.to_str().unwrap()]).unwrap();
+    }
+    let (leader, client) = servers.connect(TIMEOUT).unwrap();
+    for number in 0..100 {
+        client.write(KvCommand::put("a", format!("{number}"))).wait().unwrap();
+    }
+    servers.kill(leader).unwrap();
+    let answer = format!("{:?}", client.read(KvQuery::get("a")).wait().unwrap());
+    assert!(answer.contains("99") && answer.contains("version: 100"), "{answer}");
+}

@@ -1,0 +1,128 @@
+//! A rolling upgrade from the release before the runtime. `.ci/nightly/upgrade` runs this test.
+
+use std::{
+    env,
+    ffi::OsStr,
+    process::Command,
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
+    thread,
+};
+
+use raft_core::NodeId;
+use raft_kv::children::Children;
+use rustix::process::Signal;
+
+use crate::{KV, TIMEOUT, result_of, wait_for};
+
+/// The most writes of one client, so that the test ends even if it fails.
+const WRITES_MAX: u64 = 20_000;
+
+/// Runs the client `program` and returns its exit code and output.
+fn run(program: impl AsRef<OsStr>, servers: &str, arguments: &[&str]) -> (i32, String) {
+    let mut command = Command::new(program);
+    command.args(["--servers", servers, "--timeout", "30"]).args(arguments);
+    result_of(&command.output().unwrap())
+}
+
+/// A client that increments its own key. A lost or repeated write fails its next compare-and-set.
+struct Writer<'a> {
+    program: &'a OsStr,
+    key: &'a str,
+    written: AtomicU64,
+}
+
+impl Writer<'_> {
+    fn write_until(&self, servers: &str, is_over: &AtomicBool) {
+        for next in (1..=WRITES_MAX).take_while(|_| !is_over.load(SeqCst)) {
+            let (old, new) = ((next - 1).to_string(), next.to_string());
+            let expect: &[&str] = if next == 1 { &["--absent"] } else { &["--value-is", &old] };
+            let result = run(self.program, servers, &[&["cas", self.key, &new], expect].concat());
+            assert_eq!(result, (0, format!("written, version {next}\n")), "{}", self.key);
+            self.written.store(next, SeqCst);
+        }
+    }
+}
+
+/// Sets a flag when it is dropped, even by a panic.
+struct SetOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for SetOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, SeqCst);
+    }
+}
+
+fn stop(servers: &mut Children, id: NodeId) {
+    servers.signal(id, Signal::TERM).unwrap();
+    let (_, child) = servers.running.iter_mut().find(|(running, _)| *running == id).unwrap();
+    wait_for("the shutdown", || child.try_wait().unwrap().is_some_and(|status| status.success()));
+    servers.kill(id).unwrap();
+}
+
+#[test]
+#[ignore = "needs the path of the previous release's kv in KV_OLD"]
+fn a_running_cluster_is_upgraded_one_server_at_a_time() {
+    let old_kv = env::var_os("KV_OLD").expect("KV_OLD is the path of the previous release's kv");
+    for store in ["file", "redb"] {
+        upgrade(&old_kv, store);
+    }
+}
+
+fn upgrade(old_kv: &OsStr, store: &str) {
+    let dir = tempfile::tempdir().unwrap();
+    let mut old = Children::new(old_kv.into(), dir.path(), 3).unwrap();
+    let mut new = Children::new(KV.into(), dir.path(), 3).unwrap();
+    let book = old.book.clone();
+    new.book = book.clone();
+    book.keys().for_each(|id| old.start(*id, &book, &["--new", "--store", store]).unwrap());
+    old.connect(TIMEOUT).unwrap();
+    let servers = old.addresses().join(",");
+    let kv = |arguments: &[&str]| run(KV, &servers, arguments);
+    let backup = dir.path().join("backup");
+    let backup = ["backup", backup.to_str().unwrap()];
+
+    let writers = [(old_kv, "old client"), (KV.as_ref(), "new client")]
+        .map(|(program, key)| Writer { program, key, written: AtomicU64::new(0) });
+    let await_writes = || {
+        for writer in &writers {
+            let goal = writer.written.load(SeqCst) + 5;
+            wait_for(writer.key, || writer.written.load(SeqCst) >= goal);
+        }
+    };
+    let lead = |id: NodeId| {
+        wait_for("a transfer", || kv(&["transfer", &id.0.to_string()]).0 == 0);
+        await_writes();
+    };
+    let is_over = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let _end_writers = SetOnDrop(&is_over);
+        for writer in &writers {
+            scope.spawn(|| writer.write_until(&servers, &is_over));
+        }
+        for id in book.keys().copied() {
+            // The backup makes the old server write a snapshot, which its successor must read.
+            lead(id);
+            assert_eq!(kv(&backup).0, 0);
+            let (code, text) = kv(&["raise-version"]);
+            assert!(code == 2 && text.contains("older release"), "{code}: {text}");
+            stop(&mut old, id);
+            await_writes();
+            new.start(id, &book, &[]).unwrap();
+            lead(id);
+        }
+        let (code, text) = kv(&["raise-version"]);
+        assert_eq!(code, 0, "{text}");
+        await_writes();
+        assert_eq!(run(old_kv, &servers, &backup).0, 0);
+    });
+
+    book.keys().for_each(|id| new.kill(*id).unwrap());
+    book.keys().for_each(|id| new.start(*id, &book, &[]).unwrap());
+    for id in book.keys() {
+        wait_for("a transfer", || kv(&["transfer", &id.0.to_string()]).0 == 0);
+        for Writer { program, key, written } in &writers {
+            let expected = (0, format!("{}\n", written.load(SeqCst)));
+            assert_eq!(run(program, &servers, &["get", key]), expected, "{key} at {id}");
+        }
+    }
+}
