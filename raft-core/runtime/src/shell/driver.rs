@@ -17,7 +17,7 @@ use super::{acceptor::Acceptor, clock::Clock, log, network::Network, workers::Wo
 use crate::engine::{Action, Engine, Event, Level, Work};
 
 /// The interval at which metrics are published. It is also the longest sleep, because tokio's
-/// timers stand still while the host is suspended and the engine's clock does not.
+/// timers stop while the host is suspended and the engine's clock does not.
 const TICK_NS: u64 = 1_000_000_000;
 /// The most times that the engine is polled until it is idle, before the connections are read again.
 const ROUNDS_MAX: usize = 8;

@@ -16,7 +16,7 @@ const BACKLOG: usize = 1_024;
 /// HTTP upgrade on the application's own port. Pass the listener to `Config::listener`.
 ///
 /// `address` is the address at which other processes reach the application. The transport's
-/// handshake runs on every connection. With a transport that authenticates nobody, the application
+/// handshake runs on every connection. If the transport has no authentication, the application
 /// must pass only connections that it trusts.
 pub fn feed(address: impl Into<String>) -> (Feeder, Box<dyn Listener>) {
     let (sender, connections) = mpsc::channel(BACKLOG);
