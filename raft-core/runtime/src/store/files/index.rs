@@ -32,8 +32,8 @@ pub(super) struct Group {
     pub(super) state: Option<Place>,
     /// The spans by their last index.
     pub(super) spans: BTreeMap<LogIndex, Span>,
-    /// The last index of the newest record of entries, unless the log was truncated since. Only
-    /// that record's span may grow, so a span never contains two versions of one entry.
+    /// The last index of the newest record of entries. Only a span that still ends there may grow,
+    /// so a span never contains two versions of one entry.
     extendable: Option<LogIndex>,
 }
 
@@ -91,10 +91,7 @@ impl Index {
                 self.groups.remove(&id);
             }
             Change::State => group.set_state(Some(place), live),
-            Change::Truncate(from) => {
-                group.remove(from, LogIndex(u64::MAX), live);
-                group.extendable = None;
-            }
+            Change::Truncate(from) => group.remove(from, LogIndex(u64::MAX), live),
             Change::Compact(upto) => group.remove(LogIndex::ZERO, upto, live),
             Change::Entries(first, last) => {
                 group.remove(first, last, live);
