@@ -11,7 +11,7 @@ use crate::{
     types::{LogIndex, LogPosition},
 };
 
-/// What is needed of evicted entries to validate writes and to boot a node.
+/// The facts about evicted entries that are needed to validate writes and to boot a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Evicted {

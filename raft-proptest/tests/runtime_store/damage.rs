@@ -57,7 +57,8 @@ fn damaged(file: &[u8], stride: usize) -> Vec<(String, Option<Vec<u8>>)> {
         all.push((format!("{what} at {at}"), Some(copy)));
     };
     // Headers get every byte. Long runs of zeros in a database are free pages, and get fewer.
-    let is_used = |at: &usize| file[*at..].iter().take(64).any(|byte| *byte != 0) || at % 7 == 0;
+    let is_used =
+        |at: &usize| file[*at..].iter().take(64).any(|byte| *byte != 0) || at.is_multiple_of(7);
     for at in (0..file.len().min(72)).chain((72..file.len()).step_by(stride).filter(is_used)) {
         add("flipped", at, &|file| file[at] ^= 1 << (at % 8));
     }
@@ -88,7 +89,9 @@ fn sweep(kind: &dyn OpenStore, is_clean: bool, stride: usize) -> usize {
             for at in (0..older.len().min(file.len()) / SECTOR).map(|sector| sector * SECTOR) {
                 let mut copy = file.clone();
                 copy[at..at + SECTOR].copy_from_slice(&older[at..at + SECTOR]);
-                if copy != *file && (at + age * SECTOR) % stride.next_multiple_of(SECTOR) == 0 {
+                if copy != *file
+                    && (at + age * SECTOR).is_multiple_of(stride.next_multiple_of(SECTOR))
+                {
                     versions.push((format!("lost write {age} at {at}"), Some(copy)));
                 }
             }

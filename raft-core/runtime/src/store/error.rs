@@ -29,7 +29,7 @@ pub enum StoreError {
     Corrupt {
         /// The path of the file.
         file: String,
-        /// What is wrong with the file.
+        /// A description of the corruption.
         cause: String,
     },
     /// The directory holds no data, and creating a node there was not allowed.
@@ -58,7 +58,7 @@ pub enum StoreError {
     Newer {
         /// The path of the file.
         file: String,
-        /// What this release cannot read.
+        /// The format that this release cannot read.
         cause: String,
     },
     /// The directory was created with another kind of store.
@@ -106,7 +106,7 @@ pub enum StoreError {
     Backup {
         /// The path of the backup.
         file: String,
-        /// What is wrong with the backup, and the next step.
+        /// The problem with the backup, and the next step.
         cause: String,
     },
     /// Any other failure, such as an error of the database behind a custom store.

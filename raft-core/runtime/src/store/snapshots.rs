@@ -1,7 +1,7 @@
 //! The snapshot files of one group.
 //!
 //! A snapshot file counts only once the group's state record refers to it, so it is written under
-//! its final name. Whatever a crash leaves of other snapshot files is removed at the next start.
+//! its final name. Other snapshot files that a crash leaves are removed at the next start.
 
 use std::io::ErrorKind;
 

@@ -32,7 +32,7 @@ pub struct Changes {
     pub entries: Entries,
 }
 
-/// What a journal knows about its database, including the batch that is being written.
+/// The extent of a journal's database, including the batch that is being written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Database {

@@ -28,7 +28,7 @@ impl Log {
     }
 
     /// Deletes the oldest segments while they hold little that is needed, or while more than half
-    /// of the log is obsolete. What they still hold is first copied to the newest segment.
+    /// of the log is obsolete. Their live records are first copied to the newest segment.
     pub(super) fn remove_old_segments(&mut self) -> Result<(), StoreError> {
         let (mut removed, mut copied) = (Vec::new(), 0);
         while let Some((&oldest, _)) = self.sealed.first_key_value()
