@@ -59,6 +59,8 @@ pub struct Engine {
     requests: Arc<Mailbox<EngineRequest>>,
     doorbell: Arc<Doorbell>,
     needs_turn: bool,
+    /// Whether the latest turn has left work that only needs the clock to advance.
+    needs_fresh_time: bool,
     deadline: Option<Instant>,
     outcome: Option<Result<()>>,
     has_emitted_stop: bool,
@@ -134,6 +136,7 @@ impl Engine {
             requests,
             doorbell,
             needs_turn: true,
+            needs_fresh_time: false,
             deadline: None,
             outcome: None,
             has_emitted_stop: false,
@@ -223,6 +226,9 @@ impl Engine {
             }
             let is_due = self.deadline.is_some_and(|deadline| deadline <= now);
             if !(self.doorbell.take() | mem::take(&mut self.needs_turn) | is_due) {
+                if mem::take(&mut self.needs_fresh_time) {
+                    self.doorbell.wake_without_ringing(); // A timer would take a millisecond.
+                }
                 return None;
             }
             self.turn(now);
@@ -246,6 +252,7 @@ impl Engine {
         self.run_host(now);
         self.network.flush(now);
         self.needs_turn |= self.network.has_closed();
+        self.needs_fresh_time = self.client.needs_fresh_time();
 
         self.outcome = match &self.host {
             Some(host) => host.outcome(),

@@ -28,6 +28,11 @@ impl Doorbell {
         self.waker.register(waker);
     }
 
+    /// Makes the engine's caller poll again, without causing another turn at the same time.
+    pub(crate) fn wake_without_ringing(&self) {
+        self.waker.wake();
+    }
+
     /// Returns whether the bell has rung since the last call.
     pub(crate) fn take(&self) -> bool {
         self.has_rung.swap(false, Ordering::AcqRel)

@@ -22,7 +22,11 @@ use super::{
 use crate::{
     Error, Replicated, Result,
     engine::{loopback::Loopback, network::Failure},
-    handle::{call::complete, mailbox::Mailbox, request::Request},
+    handle::{
+        call::{Reply, complete},
+        mailbox::Mailbox,
+        request::Request,
+    },
     util::{earliest, lock},
 };
 
@@ -35,6 +39,9 @@ pub(super) trait Calls: Send {
 
     /// Returns whether responses of the local server wait for the next turn.
     fn has_local_answers(&self) -> bool;
+
+    /// Returns whether lease reads wait for a later time.
+    fn needs_fresh_time(&self) -> bool;
 
     /// Handles an encoded response. Returns whether it shows that its sender is the leader.
     fn on_answer(&mut self, now: Instant, frame: BytesMut) -> Result<bool, Failure>;
@@ -70,6 +77,10 @@ pub(super) struct TypedCalls<M: Replicated> {
     reads: Asks<M, M::Answer>,
     /// The reads that the local server serves itself, if there is one.
     local_reads: Option<Asks<M, M::Answer>>,
+    /// The lease reads that were taken from the mailbox at `lease_reads_at`. That time may have been
+    /// read before their calls began, so the local server must not check its lease against it.
+    lease_reads: Vec<(Instant, RequestOf<M>, Reply<M::Answer>)>,
+    lease_reads_at: Instant,
 }
 
 fn read_result<R, A>(answer: Answer<R, A>) -> Result<A> {
@@ -96,6 +107,8 @@ impl<M: Replicated> TypedCalls<M> {
             writer: Writer::new(ttl_ns, random),
             reads,
             local_reads,
+            lease_reads: Vec::new(),
+            lease_reads_at: Instant(0),
         }
     }
 
@@ -107,8 +120,15 @@ impl<M: Replicated> TypedCalls<M> {
             Request::Read { query, level, timeout, reply } => {
                 let request =
                     client::Request::Read(ReadRequest { level, ..ReadRequest::default() }, query);
-                let local = self.local_reads.as_mut().filter(|_| level == ReadLevel::Local);
-                local.unwrap_or(&mut self.reads).push(context.deadline(timeout), request, reply);
+                let deadline = context.deadline(timeout);
+                match (level, &mut self.local_reads) {
+                    (ReadLevel::Local, Some(local)) => local.push(deadline, request, reply),
+                    (ReadLevel::Lease, Some(_)) => {
+                        self.lease_reads_at = context.now;
+                        self.lease_reads.push((deadline, request, reply));
+                    }
+                    _ => self.reads.push(deadline, request, reply),
+                }
             }
             Request::OpenSession { key, open, timeout } => {
                 self.writer.open(key, open, context.deadline(timeout))
@@ -143,6 +163,11 @@ impl<M: Replicated> Calls for TypedCalls<M> {
     fn turn(&mut self, context: &mut Context<'_>) {
         let answers = mem::take(&mut lock(&self.loopback).answers);
         answers.into_iter().for_each(|(tag, answer)| self.answer(context.now, tag, *answer));
+        if self.lease_reads_at < context.now {
+            for (deadline, request, reply) in self.lease_reads.drain(..) {
+                self.reads.push(deadline, request, reply);
+            }
+        }
         let mut inbox = mem::take(&mut self.inbox);
         self.mailbox.take(&mut inbox);
         inbox.drain(..).for_each(|request| self.on_request(context, request));
@@ -169,7 +194,12 @@ impl<M: Replicated> Calls for TypedCalls<M> {
             self.writer.deadline(),
             self.reads.deadline(),
             self.local_reads.as_ref().and_then(Asks::deadline),
+            self.needs_fresh_time().then(|| self.lease_reads_at.plus(1)),
         ])
+    }
+
+    fn needs_fresh_time(&self) -> bool {
+        !self.lease_reads.is_empty()
     }
 
     fn has_local_answers(&self) -> bool {
@@ -221,7 +251,9 @@ impl<M: Replicated> Calls for TypedCalls<M> {
 
     fn drain(&mut self, context: &mut Context<'_>) -> bool {
         self.mailbox.close().into_iter().for_each(|request| self.on_request(context, request));
-        !self.writer.has_writes() && self.all_reads().all(|reads| reads.is_idle())
+        !self.writer.has_writes()
+            && self.lease_reads.is_empty()
+            && self.all_reads().all(|reads| reads.is_idle())
     }
 
     fn close_sessions(&mut self) {

@@ -215,6 +215,10 @@ impl Client {
         self.calls.has_local_answers()
     }
 
+    pub(super) fn needs_fresh_time(&self) -> bool {
+        self.calls.needs_fresh_time()
+    }
+
     pub(super) fn take_local_requests(&mut self) -> Vec<Vec<u8>> {
         std::mem::take(&mut self.links.local_requests)
     }

@@ -16,7 +16,7 @@ use raft_core::{
         protocol::{Book, Frame, FrameOf},
     },
     driver::{Batch, Fact, Figure, Halted, Server, Todo, Who},
-    rsm::{Event, Format, MachineHalf, Ran, Write},
+    rsm::{Event, Format, Machine, MachineHalf, Ran, Reader, Write},
 };
 
 use super::{
@@ -31,8 +31,8 @@ use crate::{
     util::lock,
 };
 
-type AnswerOf<F> =
-    Answer<<F as raft_core::rsm::Machine>::Reply, <F as raft_core::rsm::Machine>::Answer>;
+type AnswerOf<F> = Answer<<F as Machine>::Reply, <F as Machine>::Answer>;
+type Subscriber<F> = FeedSender<Applied<<F as Machine>::Command, <F as Machine>::Reply>>;
 
 pub(in crate::engine) struct Replica<F: Format> {
     id: GroupId,
@@ -47,7 +47,7 @@ pub(in crate::engine) struct Replica<F: Format> {
     /// The responses for the local handle that are not in the loopback yet.
     answers: Vec<(Tag, Box<AnswerOf<F>>)>,
     /// `None` until the first subscription switches the reporting of commands on.
-    subscribers: Option<Vec<FeedSender<Applied<F::Command, F::Reply>>>>,
+    subscribers: Option<Vec<Subscriber<F>>>,
     addresses: Arc<Book>,
     bootstrap: Option<OperationTicket>,
     frame_bytes_max: usize,
@@ -189,7 +189,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         let Ok(()) = F::write_reply(&reply, &mut encoded) else { return };
         let encoded = encoded.into();
         self.subscribers.get_or_insert_default().retain(|subscriber| {
-            let Ok(reply) = F::read_reply(&mut raft_core::rsm::Reader::new(&encoded)) else {
+            let Ok(reply) = F::read_reply(&mut Reader::new(&encoded)) else {
                 return true;
             };
             let command = command.clone();
