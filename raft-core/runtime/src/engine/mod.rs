@@ -17,6 +17,7 @@ mod join;
 mod loopback;
 mod network;
 mod settings;
+mod simulated;
 
 use std::{mem, sync::Arc, task::Waker};
 
@@ -35,6 +36,7 @@ use self::{
 pub use self::{
     event::{Action, Completion, ConnectionId, Event, Identity, Level, Queue, Work},
     settings::{Entropy, Observer, ServerSettings, Settings, Start},
+    simulated::SimulatedThread,
 };
 use crate::{
     Error, Handle, Replicated, Result,

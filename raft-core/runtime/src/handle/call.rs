@@ -13,7 +13,7 @@ use std::{
 use futures_channel::oneshot;
 use raft_core::{Instant, ReadLevel};
 
-use crate::{Error, Result, util::nanos};
+use crate::{Error, Result, engine::SimulatedThread, util::nanos};
 
 /// The channel on which an engine completes a call.
 pub(crate) type Reply<T> = oneshot::Sender<Result<T>>;
@@ -149,8 +149,14 @@ impl<T, Kind> Call<T, Kind> {
     /// Blocks the current thread until the call completes. In async code, use `.await` instead.
     ///
     /// # Errors
-    /// Returns the same errors as the future.
+    /// Returns the same errors as the future. On the thread of a simulated cluster, where blocking
+    /// would never end, it returns [`Error::Config`] instead of starting the call.
     pub fn wait(self) -> Result<T> {
+        if SimulatedThread::is_current() {
+            let why = "`wait` would block the thread that runs the simulated cluster; pass the \
+                       call to `Cluster::run` instead";
+            return Err(Error::Config(why.into()));
+        }
         pollster::block_on(self)
     }
 }
