@@ -1,41 +1,77 @@
 //! Helpers that run the simulator from a Rust test.
 //!
-//! [`check`] runs a range of seeds, and [`replay`] runs a saved schedule. When a seed fails, the
-//! panic message describes the failure and gives a command that reproduces it. The failing schedule
-//! is written to the temporary directory with every injected outcome (drop, delay, duplicate)
-//! listed, so the command works on any host that has the file.
+//! [`check`] and [`fuzz`] run a range of seeds, and [`replay`] runs a saved schedule. As in
+//! `raft-sim fuzz`, seeds run on all processors, a run that hangs is reported, and a sample of the
+//! runs is repeated to detect nondeterminism.
+//!
+//! When a seed fails, its schedule is shrunk and written to the temporary directory. The panic
+//! message explains the failure and gives a command that reproduces it on any host that has the
+//! file.
 
-use core::ops::Range;
-use std::fmt::Write as _;
+use core::ops::{ControlFlow, Range};
+use std::{path::Path, thread::available_parallelism};
 
 use crate::{
-    fuzz::watched,
+    error::CliError,
+    files,
+    fuzz::{
+        divergence, guard, pool,
+        recipe::Recipe,
+        shrink::{self, Keeper, Limits, SameFailure},
+        trial::{self, Ended, Failure},
+        watched::{self, WatchedRun},
+    },
     oracle::OracleId,
     outcome::{RunOptions, RunOutcome, Verdict},
-    schedule::{Schedule, plan::Plan, swarm},
+    schedule::{Schedule, axes::AxisChoice, plan::Plan, swarm},
     story::{self, lines},
     system::System,
     trace::document::{read_schedule, write_schedule},
 };
 
-/// The number of trace lines, counted from the end, that a failure message includes.
-const STORY_LINES: usize = 16;
+/// The limits for shrinking a failure, which are the defaults of `raft-sim fuzz`.
+pub(crate) const SHRINKING: Limits = Limits { jobs: 1, events: 1_000_000 };
+
+/// [`check`] recognizes the plans of the seeds below this number.
+const RECOGNIZED_SEEDS: u64 = 256;
 
 /// Runs `plan` on `system` once for each of `seeds`.
 ///
+/// One plan has only a few kinds of fault. If `plan` is the unchanged result of [`swarm::plan`] for
+/// a seed below 256 or for the first of `seeds`, each seed therefore also runs its own plan of the
+/// same profile, as in `raft-sim fuzz`. A plan that you have changed is the only one that runs. Use
+/// [`fuzz`] to apply your changes to the plan of every seed.
+///
 /// # Panics
-/// Panics on the first run whose verdict is neither clean nor excused. A run is excused if its own
-/// plan made a liveness goal unreachable. The message contains the last events of the run and a
-/// command that reproduces it.
+/// Panics with an explanation at the first run that fails, or that differs from its repetition. A
+/// run does not fail if its own plan made a liveness goal unreachable.
+#[track_caller]
 pub fn check(system: &System, plan: &Plan, seeds: Range<u64>) {
-    for seed in seeds {
-        let schedule = swarm::schedule(plan.clone(), seed, system.name);
-        let outcome = system.run(&schedule, &RunOptions::default());
-        if matches!(outcome.verdict, Verdict::Clean | Verdict::Excused(_)) {
-            continue;
-        }
-        panic!("{}", failed(system, &schedule, seed, &outcome));
+    let is_plan_of = |seed| swarm::plan(&plan.profile, seed).is_ok_and(|own| own == *plan);
+    let recipe = (0..RECOGNIZED_SEEDS).chain([seeds.start]).any(is_plan_of).then(|| Recipe {
+        system: *system,
+        profile: plan.profile.clone(),
+        axes: AxisChoice::default(),
+        settings: Vec::new(),
+    });
+    check_schedules(system, seeds, |seed| {
+        let own = recipe.as_ref().and_then(|recipe| recipe.schedule(seed).ok());
+        let given = swarm::schedule(plan.clone(), seed, system.name);
+        let own = own.filter(|own| *own != given);
+        [given].into_iter().chain(own).collect()
+    });
+}
+
+/// Runs `seeds` exactly as `raft-sim fuzz` does with the system, profile and overrides of `recipe`.
+///
+/// # Panics
+/// Panics like [`check`], or if `recipe` is invalid.
+#[track_caller]
+pub fn fuzz(recipe: &Recipe, seeds: Range<u64>) {
+    if let Err(error) = recipe.plan(seeds.start) {
+        panic!("{error}");
     }
+    check_schedules(&recipe.system, seeds, |seed| recipe.schedule(seed).into_iter().collect());
 }
 
 /// Replays `schedule`, the contents of a `schedule.json` file, on `system`. The oracles listed in
@@ -44,6 +80,7 @@ pub fn check(system: &System, plan: &Plan, seeds: Range<u64>) {
 /// # Panics
 /// Panics with an explanation if an invariant is violated, if the system panics or hangs, or if
 /// `schedule` cannot be parsed.
+#[track_caller]
 pub fn replay(system: &System, schedule: &str, without: &[OracleId]) {
     let schedule = match read_schedule(schedule.as_bytes()) {
         Ok(schedule) => schedule,
@@ -51,68 +88,136 @@ pub fn replay(system: &System, schedule: &str, without: &[OracleId]) {
     };
     let options = RunOptions { trace: true, without: without.to_vec(), ..RunOptions::default() };
     let outcome = watched::ran(system, &schedule, &options).outcome;
-    if !matches!(outcome.verdict, Verdict::Clean | Verdict::Excused(_)) {
-        let explanation = story::of_failure(&schedule, &outcome);
-        let explanation = explanation.unwrap_or_else(|| sentence(&outcome));
-        panic!("{}", lines::wrapped(&explanation, lines::WIDTH));
+    if !passes(&outcome) {
+        panic!("{}", explanation(&schedule, &outcome));
     }
 }
 
-fn failed(system: &System, schedule: &Schedule, seed: u64, outcome: &RunOutcome) -> String {
-    let options = RunOptions { trace: true, materialise: true, ..RunOptions::default() };
-    let again = system.run(schedule, &options);
-    let mut text = String::new();
-    let _ = writeln!(text, "{} failed with seed {seed}: {}", system.name, sentence(outcome));
-    if again.digest != outcome.digest {
-        let _ = writeln!(
-            text,
-            "a second run of the same schedule was different: the system is not deterministic"
-        );
-    }
-    let from = again.trace.len().saturating_sub(STORY_LINES);
-    for line in &again.trace[from..] {
-        let _ = write!(text, "  #{} {} ns", line.i, line.t);
-        if line.n != 0 {
-            let _ = write!(text, " n{}", line.n);
-        }
-        let _ = write!(text, " {}", line.ev);
-        for (name, value) in line.rest.iter().filter(|(name, _)| *name != "view") {
-            let _ = write!(text, " {name}={value}");
-        }
-        let _ = writeln!(text);
-    }
-    // Flag the saved run as generated from a seed, so that once the bug is fixed, its replay
-    // continues past the failure with the seed's random faults.
-    let complete = again.materialised.map(|listed| Schedule { drawn: true, ..listed });
-    let complete = complete.as_ref().unwrap_or(schedule);
+#[track_caller]
+fn check_schedules(
+    system: &System,
+    seeds: Range<u64>,
+    schedules: impl Fn(u64) -> Vec<Schedule> + Sync,
+) {
+    let problem = first_of(seeds.clone(), |seed| {
+        let repeats = trial::is_rechecked(seed - seeds.start, seed);
+        schedules(seed).into_iter().find_map(|schedule| problem(system, schedule, repeats))
+    });
+    let Some((seed, (schedule, problem))) = problem else { return };
+    let (schedule, text) = match problem {
+        Problem::Failure(run) => shrink_and_explain(system, schedule, run),
+        Problem::Nondeterminism(text) => (schedule, text),
+    };
     let path = std::env::temp_dir().join(format!("raft-sim-{}-{seed}.schedule.json", system.name));
-    match std::fs::write(&path, write_schedule(complete)) {
-        Ok(()) => {
-            let _ = write!(
-                text,
-                "reproduce: raft-sim replay --system {} {}",
-                system.name,
-                path.display()
-            );
-        }
-        Err(error) => {
-            let path = path.display();
-            let _ = write!(text, "the schedule could not be written to {path}: {error}");
+    let next_step = save(system, &schedule, &path);
+    panic!("{} failed with seed {seed}: {}\n\n{next_step}", system.name, text.trim_end());
+}
+
+/// Calls `work` for `seeds` on all processors, and returns the lowest seed that has a result.
+pub(crate) fn first_of<T: Send>(
+    seeds: Range<u64>,
+    work: impl Fn(u64) -> Option<T> + Sync,
+) -> Option<(u64, T)> {
+    let (jobs, mut first) = (available_parallelism().map_or(1, usize::from), None);
+    let count = Some(seeds.end.saturating_sub(seeds.start));
+    let take = |number, result: Option<T>| {
+        first = result.map(|result| (seeds.start + number, result));
+        if first.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    };
+    pool::in_order(jobs, count, |number| work(seeds.start + number), take);
+    first
+}
+
+enum Problem {
+    Failure(WatchedRun),
+    Nondeterminism(String),
+}
+
+fn problem(system: &System, schedule: Schedule, repeats: bool) -> Option<(Schedule, Problem)> {
+    let options = RunOptions::default();
+    let first = watched::ran(system, &schedule, &options);
+    let has_failed = !passes(&first.outcome);
+    if (repeats || has_failed) && !first.crash.as_ref().is_some_and(guard::Crash::hangs) {
+        let left = first.crash.clone().map_or_else(|| Ok(first.outcome.clone()), Err);
+        let right = watched::run(system, &schedule, &options);
+        if !trial::same(&left, &right) {
+            let place = divergence::locate(system, &schedule, &options, &left, &right);
+            let verdict = sentence(&first.outcome);
+            let text = format!("the system is not deterministic: {place}\nfirst run: {verdict}");
+            return Some((schedule, Problem::Nondeterminism(text)));
         }
     }
-    text
+    has_failed.then_some((schedule, Problem::Failure(first)))
+}
+
+/// Returns the smallest schedule that fails like `run`, and its explanation.
+fn shrink_and_explain(system: &System, schedule: Schedule, run: WatchedRun) -> (Schedule, String) {
+    let options = RunOptions::default();
+    // A hang is not shrunk, because each candidate that also hangs would leak a thread.
+    if let Some(crash) = run.crash.as_ref().filter(|crash| crash.hangs()) {
+        let outcome = watched::traced_again(system, &schedule, &options, crash);
+        let text = format!("{}\n\n{}", sentence(&outcome), explanation(&schedule, &outcome));
+        return (schedule, text);
+    }
+    let Ended::Failed(failure) = trial::ended(system, &schedule, &options) else {
+        return (schedule, sentence(&run.outcome));
+    };
+    let Failure { cause, fingerprint, event, schedule: listed, .. } = *failure;
+    let same = SameFailure::new(system, &options, cause, fingerprint, event);
+    let Ok((schedule, shrunk)) =
+        shrink::shrink(listed, &|it| same.tried(it), SHRINKING, &mut Unsaved)
+    else {
+        return (schedule, sentence(&run.outcome));
+    };
+    let outcome = watched::ran(system, &schedule, &RunOptions { trace: true, ..options }).outcome;
+    let (verdict, explanation) = (sentence(&outcome), explanation(&schedule, &outcome));
+    (schedule, format!("{verdict}\n{}\n\n{explanation}", shrunk.told()))
+}
+
+/// A [`Keeper`] that saves no intermediate schedules and never stops.
+pub(crate) struct Unsaved;
+
+impl Keeper for Unsaved {
+    fn keep(&mut self, _: &Schedule) -> Result<(), CliError> {
+        Ok(())
+    }
+
+    fn stop(&mut self) -> bool {
+        false
+    }
+}
+
+/// Writes `schedule` to `path`, and returns the command that replays it.
+fn save(system: &System, schedule: &Schedule, path: &Path) -> String {
+    if let Err(error) = files::write(path, write_schedule(schedule).as_bytes()) {
+        return format!("the schedule could not be saved: {error}");
+    }
+    let (flag, value) = system.flag();
+    let quoted = |word: &str| {
+        let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "/._-+".contains(c));
+        shlex::try_quote(word).ok().filter(|_| !is_plain).map_or(word.into(), String::from)
+    };
+    let (value, path) = (quoted(value), quoted(&path.to_string_lossy()));
+    let disabled = system.disabling_flags(&RunOptions::default());
+    format!("reproduce: raft-sim replay {flag} {value} {path}{disabled}")
+}
+
+pub(crate) const fn passes(outcome: &RunOutcome) -> bool {
+    matches!(outcome.verdict, Verdict::Clean | Verdict::Excused(_))
+}
+
+pub(crate) fn explanation(schedule: &Schedule, outcome: &RunOutcome) -> String {
+    let explanation = story::of_failure(schedule, outcome).unwrap_or_else(|| sentence(outcome));
+    lines::wrapped(&explanation, lines::WIDTH)
 }
 
 fn sentence(outcome: &RunOutcome) -> String {
     match &outcome.verdict {
         Verdict::Clean => "clean".to_owned(),
         Verdict::Excused(why) => format!("excused: {why}"),
-        Verdict::Violation(broken) => {
-            let (oracle, event, at) = (broken.rule(), broken.event, broken.at);
-            format!("{oracle} broken at event {event} ({at} ns): {}", broken.reason)
-        }
-        Verdict::Panic { message, node, event, at } => {
-            format!("node {node} panicked at event {event} ({at} ns): {message}")
+        Verdict::Violation(broken) => format!("{} broken at event {}", broken.rule(), broken.event),
+        Verdict::Panic { message, node, event, .. } => {
+            format!("n{node} panicked or hung at event {event}: {message}")
         }
         Verdict::Inconclusive(why) => format!("inconclusive: {why}"),
         Verdict::Internal(why) => format!("the simulator failed: {why}"),
@@ -124,6 +229,11 @@ mod tests {
     use super::*;
     use crate::naive::Bug;
 
+    fn failure(system: &System, plan: &Plan, seeds: Range<u64>) -> Option<String> {
+        let caught = std::panic::catch_unwind(|| check(system, plan, seeds)).err()?;
+        Some(*caught.downcast::<String>().unwrap())
+    }
+
     #[test]
     fn a_clean_system_passes() {
         let plan = swarm::plan("smoke", 3).unwrap();
@@ -131,18 +241,29 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_tells_the_story_and_the_command() {
-        let plan = swarm::plan("default", 0).unwrap();
+    fn a_failure_is_shrunk_and_explained_and_can_be_replayed() {
         let system = Bug::CommitRegress.as_system();
-        let caught = std::panic::catch_unwind(|| check(&system, &plan, 0..20)).unwrap_err();
-        let text = caught.downcast_ref::<String>().unwrap();
-        assert!(text.contains("monotone broken at event"), "{text}");
+        let text = failure(&system, &swarm::plan("default", 0).unwrap(), 0..20).unwrap();
+        for part in ["monotone broken at event", "shrunk in", "Rule:"] {
+            assert!(text.contains(part), "{text}");
+        }
         let command = text.lines().last().unwrap();
         let path =
             command.strip_prefix("reproduce: raft-sim replay --system naive+commit-regress ");
         let bytes = std::fs::read(path.unwrap()).unwrap();
         let schedule = read_schedule(&bytes).unwrap();
+        assert!(schedule.ops.len() < 10, "{text}");
         let outcome = system.run(&schedule, &RunOptions::default());
         assert!(matches!(outcome.verdict, Verdict::Violation(_)), "{:?}", outcome.verdict);
+    }
+
+    #[test]
+    fn each_seed_gets_its_own_plan_unless_the_caller_has_changed_the_plan() {
+        let plans = (0..).map(|seed| swarm::plan("smoke", seed).unwrap());
+        let mut calm = plans.into_iter().find(|it| it.stratum == "calm" && it.voters == 3).unwrap();
+        let system = Bug::HalfIsMajority.as_system();
+        assert!(failure(&system, &calm, 0..20).is_some());
+        calm.chaos_ns += 1;
+        assert_eq!(failure(&system, &calm, 0..20), None);
     }
 }
