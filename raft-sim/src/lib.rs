@@ -83,6 +83,8 @@
 
 pub mod check;
 pub mod cli;
+#[cfg(feature = "runtime")]
+mod cluster;
 #[doc(hidden)]
 pub mod collections;
 pub mod digest;
@@ -123,6 +125,8 @@ pub mod workload;
 pub mod world;
 
 pub use check::check;
+#[cfg(feature = "runtime")]
+pub use cluster::{Cluster, ClusterBuilder};
 #[doc(inline)]
 pub use raft_lin as lin;
 pub use shipped::systems;

@@ -8,6 +8,8 @@ mod cli_files;
 mod cli_histories;
 mod cli_refusals;
 mod cli_run;
+#[cfg(feature = "runtime")]
+mod cluster;
 mod compatibility;
 mod exports;
 mod findings;

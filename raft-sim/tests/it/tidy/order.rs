@@ -23,7 +23,7 @@ const ORDER: &[&[&str]] = &[
     &["fuzz"],
     &["report"],
     &["check", "export", "recording"],
-    &["cli"],
+    &["cli", "cluster", "simulation"],
     &["lib", "main"],
 ];
 

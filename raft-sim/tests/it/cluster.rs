@@ -1,0 +1,174 @@
+//! `Cluster`, as an application's unit tests use it.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    panic::{AssertUnwindSafe, catch_unwind},
+    pin::pin,
+    task::{Context, Waker},
+    time::Duration,
+};
+
+use raft_runtime::{Applying, Error, Machine, NodeId, ReadLevel, SessionId};
+use raft_sim::{Cluster, ClusterBuilder};
+use serde::{Deserialize, Serialize};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[derive(Default, Serialize, Deserialize)]
+struct Queue {
+    items: VecDeque<u32>,
+    locks: BTreeMap<SessionId, ()>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Command {
+    Push(u32),
+    Pop,
+    Lock,
+}
+
+impl Machine for Queue {
+    type Command = Command;
+    type Reply = Option<u32>;
+    type Query = ();
+    type Answer = usize;
+
+    fn apply(&mut self, at: &Applying, command: Command) -> Option<u32> {
+        match command {
+            Command::Push(item) => self.items.push_back(item),
+            Command::Pop => return self.items.pop_front(),
+            Command::Lock => self.locks.extend(at.session.map(|session| (session, ()))),
+        }
+        None
+    }
+
+    fn query(&self, (): ()) -> usize {
+        self.items.len() + self.locks.len()
+    }
+
+    fn session_ended(&mut self, _: &Applying, session: SessionId) {
+        self.locks.remove(&session);
+    }
+}
+
+fn panic_of<T>(test: impl FnOnce() -> T) -> String {
+    *catch_unwind(AssertUnwindSafe(test)).err().unwrap().downcast().unwrap()
+}
+
+#[test]
+fn writes_survive_a_crash_of_the_leader_and_a_power_loss_of_all() {
+    let cluster = Cluster::new(3, Queue::default);
+    let q = cluster.handle();
+    for item in 0..50 {
+        cluster.run(q.write(Command::Push(item))).unwrap();
+    }
+    let old = cluster.leader();
+    cluster.crash(old);
+    assert_eq!(cluster.run(q.read(())).unwrap(), 50);
+    assert_ne!(cluster.leader(), old);
+    cluster.nodes().into_iter().for_each(|node| cluster.power_loss(node));
+    cluster.nodes().into_iter().for_each(|node| cluster.restart(node));
+    assert_eq!(cluster.run(q.write(Command::Pop)).unwrap(), Some(0));
+}
+
+#[test]
+fn a_write_is_applied_once_whenever_the_leader_loses_power() {
+    for seed in 0..12 {
+        let cluster = ClusterBuilder::new(3).seed(seed).start(Queue::default);
+        let (q, leader) = (cluster.handle(), cluster.leader());
+        cluster.run(q.write(Command::Push(0))).unwrap();
+        let mut write = pin!(q.write(Command::Push(1)));
+        assert!(write.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        cluster.advance(Duration::from_micros(300 * seed));
+        cluster.power_loss(leader);
+        cluster.restart(leader);
+        cluster.run(write).unwrap();
+        assert_eq!(cluster.run(q.read(())).unwrap(), 2, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_minority_serves_only_local_reads_until_the_partition_heals() {
+    let cluster = Cluster::new(3, Queue::default);
+    let old = cluster.leader();
+    let isolated = cluster.handle_of(old);
+    cluster.partition([old]);
+    let majority = cluster.handle_of(cluster.leader());
+    assert_ne!(majority.node(), Some(old));
+    cluster.run(async {
+        majority.write(Command::Push(1)).await.unwrap();
+        assert!(matches!(isolated.read(()).await, Err(Error::TimedOut(_))));
+        assert_eq!(isolated.read(()).level(ReadLevel::Local).await.unwrap(), 0);
+        cluster.heal();
+        assert_eq!(isolated.read(()).await.unwrap(), 1);
+    });
+}
+
+#[test]
+fn all_members_can_be_replaced() {
+    let cluster = Cluster::new(1, Queue::default);
+    let q = cluster.handle();
+    for item in 0..50 {
+        cluster.run(q.write(Command::Push(item))).unwrap();
+    }
+    let new = cluster.add();
+    let local = cluster.handle_of(new).read(()).level(ReadLevel::Local);
+    assert_eq!(cluster.run(local).unwrap(), 50);
+    cluster.run(q.admin().remove(NodeId(1))).unwrap();
+    cluster.crash(NodeId(1));
+    cluster.restart(new);
+    assert_eq!(cluster.run(q.admin().members()).unwrap(), [new]);
+    assert_eq!(cluster.run(q.write(Command::Pop)).unwrap(), Some(0));
+}
+
+#[test]
+fn a_session_ends_with_its_process_and_a_watch_sees_that() {
+    let cluster = Cluster::new(3, Queue::default);
+    let mut changes = cluster.handle().watch(());
+    let session = cluster.run(cluster.handle_of(NodeId(2)).session(5 * SECOND)).unwrap();
+    cluster.run(session.write(Command::Lock)).unwrap();
+    cluster.advance(20 * SECOND);
+    assert_eq!(cluster.run(changes.next()).unwrap(), 1);
+    cluster.crash(NodeId(2));
+    assert_eq!(cluster.run(changes.next()).unwrap(), 0);
+}
+
+#[test]
+fn a_server_that_shuts_down_can_be_started_again() {
+    let cluster = Cluster::new(3, Queue::default);
+    let leader = cluster.leader();
+    cluster.run(cluster.handle_of(leader).write(Command::Push(1))).unwrap();
+    cluster.run(cluster.handle_of(leader).shutdown()).unwrap();
+    assert!(panic_of(|| cluster.handle_of(leader)).contains("is down"));
+    cluster.restart(leader);
+    assert_eq!(cluster.run(cluster.handle_of(leader).read(())).unwrap(), 1);
+}
+
+#[test]
+fn a_seed_determines_the_whole_run() {
+    let run = |seed| {
+        let cluster = ClusterBuilder::new(3).seed(seed).start(Queue::default);
+        cluster.crash(cluster.leader());
+        cluster.run(cluster.handle().write(Command::Pop)).unwrap();
+        cluster.elapsed()
+    };
+    assert_eq!(run(1), run(1));
+    assert_ne!(run(1), run(2));
+}
+
+#[test]
+fn nothing_waits_forever() {
+    let cluster = ClusterBuilder::new(3).time_limit(3 * SECOND).start(Queue::default);
+    let q = cluster.handle();
+    let error = q.read(()).wait().unwrap_err().to_string();
+    assert!(error.contains("Cluster::run"), "{error}");
+    let text = panic_of(|| cluster.run(std::future::pending::<()>()));
+    assert!(text.contains("has not completed within 3"), "{text}");
+    let text = panic_of(|| cluster.run(async { while q.sleep(SECOND).await.is_ok() {} }));
+    assert!(text.contains("has not completed within 3"), "{text}");
+    cluster.crash(NodeId(1));
+    cluster.partition([NodeId(2)]);
+    let text = panic_of(|| cluster.leader());
+    assert!(text.contains("n1 is down") && text.contains("partitioned from n1, n3"), "{text}");
+    assert!(panic_of(|| cluster.crash(NodeId(4))).contains("the ids are 1 to 3"));
+}
