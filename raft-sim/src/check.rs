@@ -261,7 +261,7 @@ mod tests {
     fn each_seed_gets_its_own_plan_unless_the_caller_has_changed_the_plan() {
         let plans = (0..).map(|seed| swarm::plan("smoke", seed).unwrap());
         let mut calm = plans.into_iter().find(|it| it.stratum == "calm" && it.voters == 3).unwrap();
-        let system = Bug::HalfIsMajority.as_system();
+        let system = Bug::ReignResumed.as_system();
         assert!(failure(&system, &calm, 0..20).is_some());
         calm.chaos_ns += 1;
         assert_eq!(failure(&system, &calm, 0..20), None);
