@@ -217,7 +217,11 @@ pub fn transfer(group: &Group, to: Option<NodeId>) -> Result<ExitCode, Trouble> 
         print(format!("{leader} leads already"))?;
         return Ok(exit(true));
     }
-    let leader = admin.transfer(to).wait().map_err(|error| match error {
+    let transferred = match to {
+        Some(to) => admin.transfer_to(to).wait().map(|()| to),
+        None => admin.transfer().wait(),
+    };
+    let leader = transferred.map_err(|error| match error {
         // A transfer changes no data, so its failure has the ordinary exit code.
         Error::Unknown(why) => format!("{why}: see kv status").into(),
         error => Trouble::from(error),
