@@ -27,6 +27,8 @@ pub(super) enum Caller {
     /// This process's administrative requests, which are encoded like those of a remote client.
     Admin,
     Remote(ConnectionId),
+    /// A remote client that predates the runtime.
+    Legacy(ConnectionId),
 }
 
 /// Something that a group needs from its host.

@@ -12,7 +12,7 @@ use raft_core::{
     Bootstrap, BootstrapError, GroupId, HaltReason, Input, Instant, LogIndex, Node, NodeId,
     OperationTicket, Output, ReadLevel, Rejected,
     client::{
-        Answer, Request, Tag,
+        Answer, Never, Request, Tag,
         protocol::{Book, Frame, FrameOf},
     },
     driver::{Batch, Fact, Figure, Halted, Server, Todo, Who},
@@ -126,6 +126,13 @@ impl<F: Format + Replicated + Send> Replica<F> {
             (Caller::Handle, Frame::Answer(tag, answer)) => {
                 self.answers.push((tag, answer));
                 None
+            }
+            // Such a client could not decode the reason, and would retry until its timeout.
+            (Caller::Legacy(_), Frame::Answer(tag, answer))
+                if matches!(*answer, Answer::Never(Never::OutOfSpace)) =>
+            {
+                let nothing_fits = Answer::Never(Never::TooLarge { max: 0 });
+                self.respond(to, Frame::Answer(tag, nothing_fits.into()))
             }
             (to, frame) => Some((to, frame.encode(self.frame_bytes_max).ok()?)),
         }

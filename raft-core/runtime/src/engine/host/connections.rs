@@ -60,7 +60,11 @@ impl Host {
                 self.on_peer_frame(now, node, frame)
             }
             (Incoming::Frame(frame), None) => {
-                self.group.on_request(now, Caller::Remote(connection), frame)
+                let caller = match self.clients.get(&connection) {
+                    Some(true) => Caller::Remote(connection),
+                    _ => Caller::Legacy(connection),
+                };
+                self.group.on_request(now, caller, frame)
             }
             (Incoming::Handshake(greeting), dialed) => {
                 self.on_handshake(now, network, connection, dialed, *greeting)

@@ -196,7 +196,9 @@ impl Host {
 
     fn respond(&mut self, now: Instant, network: &mut Network, to: Caller, frame: Vec<u8>) {
         match to {
-            Caller::Remote(connection) => network.respond(now, connection, &frame),
+            Caller::Remote(connection) | Caller::Legacy(connection) => {
+                network.respond(now, connection, &frame)
+            }
             Caller::Admin | Caller::Handle => self.local_responses.push(frame),
         }
     }
