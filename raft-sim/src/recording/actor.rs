@@ -1,12 +1,11 @@
-//! Replays the recording of one node, and models its disk and state machine.
+//! Reads the recording of one node, and compares its digests with those of the replay.
 
 use std::collections::VecDeque;
 
 use raft_core::{
-    Incarnation, Input, Instant, LogIndex, LogPosition, Node, NodeId, Output, Persist, PersistAck,
-    Term,
+    Input, Instant, NodeId,
     driver::{
-        Happened, MemoryLog,
+        Happened,
         recording::{Beginning, Checkpoint, Part, Recorded},
     },
 };
@@ -17,10 +16,7 @@ use super::{
 };
 use crate::{
     error::CliError,
-    process::{
-        EntryId, HardRecord, NodeView, PeerView,
-        core::{entry_of, record_of},
-    },
+    tape::{Disk, Replica, Step, unknown},
     units::Ns,
 };
 
@@ -36,66 +32,9 @@ pub(super) enum NextStep {
     Start(Box<Checkpoint>),
 }
 
-/// A disk write that is in flight.
-#[derive(Debug)]
-pub(super) struct Write {
-    pub(super) ack: PersistAck,
-    pub(super) done: bool,
-    pub(super) sequence: u64,
-    pub(super) hard: Option<HardRecord>,
-    pub(super) cut: Option<LogIndex>,
-    pub(super) ids: Vec<EntryId>,
-    /// For a snapshot write: its index, the ids of the entries that it covers, and whether later
-    /// entries are kept.
-    pub(super) snapshot: Option<(LogIndex, Vec<EntryId>, bool)>,
-}
-
-/// Pending work of the state machine: an entry to apply or a snapshot to install.
-#[derive(Debug)]
-pub(super) enum Work {
-    Entry(EntryId),
-    Install(LogIndex),
-}
-
-/// The contents of a disk that are known to be durable.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Disk {
-    pub(super) hard: HardRecord,
-    /// The entry ids. Element `i` belongs to log index `i + 1`.
-    pub(super) ids: Vec<EntryId>,
-}
-
-impl Disk {
-    /// Builds the disk contents from `log`. `ids` are the ids of the compacted entries that precede
-    /// it.
-    pub(super) fn of(log: &MemoryLog, mut ids: Vec<EntryId>) -> Self {
-        let entries = log.runs().flat_map(|run| run.iter());
-        ids.extend(entries.map(|at| id_of(at.position, at.entry)));
-        Self { hard: record_of(log.hard_state()), ids }
-    }
-
-    pub(super) fn last(&self) -> u64 {
-        self.ids.len() as u64
-    }
-
-    /// Applies a completed write.
-    pub(super) fn take(&mut self, write: &Write) {
-        if let Some((_, ids, keep_log)) = &write.snapshot
-            && (!keep_log || ids.len() > self.ids.len())
-        {
-            self.ids.clone_from(ids);
-        }
-        if let Some(from) = write.cut {
-            self.ids.truncate(from.0.saturating_sub(1) as usize);
-        }
-        self.ids.extend(&write.ids);
-        self.hard = write.hard.unwrap_or(self.hard);
-    }
-}
-
 #[derive(Debug)]
 pub(super) struct ReplayNode {
-    pub(super) node: Node,
+    pub(super) replica: Replica,
     recording: NodeRecording,
     /// The index of the recording part that is being read.
     at: usize,
@@ -106,11 +45,6 @@ pub(super) struct ReplayNode {
     clock: i128,
     latest: Instant,
     pub(super) replayed: Replayed,
-    pub(super) disk: Disk,
-    pub(super) writes: VecDeque<Write>,
-    pub(super) sequence: u64,
-    pub(super) machine: VecDeque<Work>,
-    pub(super) view: NodeView,
 }
 
 impl ReplayNode {
@@ -128,8 +62,9 @@ impl ReplayNode {
         };
         let node = recording.node;
         let replayed = Replayed { node, steps: 0, starts: 0, digests: 0, digest: 0, astray: None };
+        let disk = Disk::of(&checkpoint.disk, unknown(checkpoint.disk.first().prev()));
         let mut actor = Self {
-            node: checkpoint.node,
+            replica: Replica::new(checkpoint.node, disk),
             recording,
             at,
             part,
@@ -138,79 +73,32 @@ impl ReplayNode {
             clock: i128::from(checkpoint.unix_ns) - i128::from(checkpoint.now.0),
             latest: checkpoint.now,
             replayed,
-            disk: Disk::of(&checkpoint.disk, unknown(checkpoint.disk.first().prev())),
-            writes: VecDeque::new(),
-            sequence: 0,
-            machine: VecDeque::new(),
-            view: NodeView::default(),
         };
         actor.advance()?;
         while actor.peek().is_some_and(|(at, _)| at < from) {
             match actor.take() {
                 Some(NextStep::Turn(now, input, polls)) => {
-                    for output in actor.turn(now, input, polls).1 {
-                        if let Output::Persist(write) = output {
-                            // Treat the write as durable. Its exact completion time no longer
-                            // matters by the time the run starts.
-                            let write = actor.write_of(&write, unknown);
-                            actor.disk.take(&write);
-                        }
-                    }
+                    let step = actor.step(now, input, polls);
+                    // The exact completion times no longer matter by the time the run starts.
+                    actor.replica.persist_unreported(&step);
                 }
                 Some(NextStep::Start(checkpoint)) => {
                     let log = &checkpoint.disk;
-                    actor.disk = Disk::of(log, unknown(log.first().prev()));
-                    actor.node = checkpoint.node;
+                    actor.replica.disk = Disk::of(log, unknown(log.first().prev()));
+                    actor.replica.node = checkpoint.node;
                 }
                 Some(NextStep::End(checkpoint)) => actor.await_start(checkpoint),
                 None => {}
             }
             actor.advance()?;
         }
-        actor.sequence = 0;
         Ok(actor)
     }
 
-    /// Replays one input and its polls. Returns the lowest log index that changed, if any, and the
-    /// outputs.
-    pub(super) fn turn(
-        &mut self,
-        now: Instant,
-        input: Option<Input>,
-        polls: u64,
-    ) -> (Option<LogIndex>, Vec<Output>) {
-        let mut changed = LogIndex::ZERO;
-        if let Some(input) = input {
-            self.replayed.steps += 1;
-            if let Ok(accepted) = self.node.step(now, input) {
-                changed = accepted.log_from;
-            }
-        }
-        let outputs = (0..polls).filter_map(|_| self.node.poll()).collect();
-        let settled = self.node.take_settled().log_from;
-        (([changed, settled].into_iter()).filter(|from| from.0 > 0).min(), outputs)
-    }
-
-    /// Converts a write that the node emitted. `covered` returns the ids of the entries up to a
-    /// snapshot's index.
-    pub(super) fn write_of(
-        &mut self,
-        write: &Persist,
-        covered: impl FnOnce(LogIndex) -> Vec<EntryId>,
-    ) -> Write {
-        self.sequence += 1;
-        Write {
-            ack: write.ack,
-            done: false,
-            sequence: self.sequence,
-            hard: write.hard_state().map(record_of),
-            cut: write.truncate_from(),
-            ids: write.entries.iter().map(|at| id_of(at.position, at.entry)).collect(),
-            snapshot: write.snapshot().map(|publish| {
-                let index = publish.meta.index();
-                (index, covered(index), publish.keep_log)
-            }),
-        }
+    /// Replays one input and its polls.
+    pub(super) fn step(&mut self, now: Instant, input: Option<Input>, polls: u64) -> Step {
+        self.replayed.steps += u64::from(input.is_some());
+        self.replica.step(now, input, polls)
     }
 
     pub(super) fn id(&self) -> NodeId {
@@ -300,7 +188,7 @@ impl ReplayNode {
     }
 
     fn compare(&mut self, now: Instant, digest: u64) {
-        let met = self.node.semantic_digest(now);
+        let met = self.replica.node.semantic_digest(now);
         let replayed = &mut self.replayed;
         if replayed.astray.is_some() {
             return;
@@ -317,79 +205,6 @@ impl ReplayNode {
             ));
         }
     }
-
-    /// Returns the ids of the node's in-memory entries from index `from` onwards.
-    pub(super) fn log_from(&self, from: LogIndex) -> Vec<EntryId> {
-        self.node.entries_from(from).map(|(position, entry)| id_of(position, entry)).collect()
-    }
-}
-
-pub(super) fn id_of(position: LogPosition, entry: &raft_core::Entry) -> EntryId {
-    entry_of(position, entry).id()
-}
-
-/// Returns the state of `node` that the oracles can observe.
-pub(super) fn view_of(node: &Node) -> NodeView {
-    let configuration = node.configuration_in_force_ref();
-    let (voters, outgoing) = (configuration.voters(), configuration.outgoing());
-    let lists = [voters, outgoing, configuration.learners()];
-    let mut members: Vec<NodeId> = lists.into_iter().flatten().copied().collect();
-    members.retain(|member| !configuration.is_witness(*member));
-    members.sort_unstable();
-    members.dedup();
-    let lives: Vec<(NodeId, Incarnation)> = configuration.parts().incarnations.to_vec();
-    let peers = node.peers().map(|peer| PeerView {
-        peer: peer.peer,
-        matched: peer.matched,
-        next: peer.next,
-        inflight: peer.inflight,
-        inflight_bytes: peer.inflight_bytes,
-    });
-    NodeView {
-        role: node.role(),
-        term: node.term(),
-        vote: node.vote(),
-        leader: node.leader_hint(),
-        last: node.last(),
-        durable: node.durable(),
-        commit: node.commit(),
-        applied: node.applied(),
-        halted: node.halted().is_some(),
-        base: node.log_base(),
-        configuration: node.configuration_index(),
-        voters: voters.to_vec(),
-        outgoing: outgoing.to_vec(),
-        lives,
-        members,
-        peers: peers.collect(),
-        ..NodeView::default()
-    }
-}
-
-/// Returns the event code and name that the simulator's traces use for `input`.
-pub(super) const fn event_of(input: Option<&Input>) -> (u64, &'static str) {
-    match input {
-        Some(Input::Receive(_)) => (1, "deliver"),
-        None | Some(Input::Tick) => (2, "timer"),
-        Some(Input::Persisted(_) | Input::PersistFailed(_)) => (3, "write-done"),
-        Some(Input::EntriesRead { .. } | Input::EntriesReadFailed { .. }) => (5, "read-done"),
-        Some(Input::Applied(_) | Input::ApplyFailed(_)) => (6, "apply-done"),
-        Some(Input::SnapshotReceived(_)) => (16, "snapshot-arrives"),
-        Some(Input::SnapshotTaken(_) | Input::SnapshotFailed(_)) => (18, "snapshot-done"),
-        Some(_) => (19, "operator"),
-    }
-}
-
-/// Returns the placeholder id of an entry whose contents were not recorded. It is the same on all
-/// nodes.
-pub(super) fn unknown_at(index: LogIndex) -> EntryId {
-    let position = LogPosition::new(Term(1), index);
-    EntryId { position, hash: 0x7265_636f_7264_6564 ^ index.0 }
-}
-
-/// Returns placeholder ids for all entries up to `upto`.
-pub(super) fn unknown(upto: LogIndex) -> Vec<EntryId> {
-    (1..=upto.0).map(|index| unknown_at(LogIndex(index))).collect()
 }
 
 /// Returns the nanoseconds from Unix time `start` to `unix`, or 0 if `unix` is earlier.

@@ -6,32 +6,26 @@
 //! state with which the group was bootstrapped.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     path::PathBuf,
 };
 
-use raft_core::{
-    Configuration, EntryKind, Input, LogIndex, LogPosition, NodeId, Output, Role,
-    driver::{MemoryLog, recording::Checkpoint},
-};
-use serde_json::json;
+use raft_core::{Input, LogIndex, NodeId, Output, driver::recording::Checkpoint};
 
 use super::{
     Imported,
-    actor::{
-        Disk, NextStep, ReplayNode, Work, Write, event_of, id_of, since, unknown, unknown_at,
-        view_of,
-    },
+    actor::{NextStep, ReplayNode, since},
     files::{NodeRecording, find},
 };
 use crate::{
     error::CliError,
-    oracle::{Observation, OracleId, OracleLevel, OracleSetup, Oracles, Published, Rule, RuleSet},
+    oracle::{Observation, OracleId, OracleLevel, OracleSetup, Oracles, Rule, RuleSet},
     outcome::{FatesMet, RunOutcome, RunStats, Verdict},
-    process::{Changed, Claim, EntryId, MessageLabel, NodeView, Promises},
+    process::{MessageLabel, Promises},
     schedule::{Fault, Schedule, TimedFault, swarm},
+    tape::{Disk, Reporter, Step, unknown},
     units::Ns,
-    world::observe::{Watch, differ},
+    world::observe::Watch,
 };
 
 /// The maximum assumed clock skew between hosts, in nanoseconds.
@@ -61,8 +55,7 @@ struct Cluster {
     watch: Watch,
     /// The Unix time at which the run starts, in nanoseconds.
     start: u64,
-    /// The index up to which entries were committed before the run started.
-    before: LogIndex,
+    reporter: Reporter,
     /// The end of the last snapshot that covers entries which no recorded node had committed.
     unrecorded: LogIndex,
     /// The number of messages with each key that were sent but not yet received.
@@ -105,10 +98,11 @@ fn join_all(
         .into_iter()
         .map(|recording| ReplayNode::open(recording, late.unwrap_or_default()));
     let actors = actors.collect::<Result<Vec<ReplayNode>, _>>()?;
-    let before = actors.iter().map(|actor| actor.node.commit()).max();
+    let before = actors.iter().map(|actor| actor.replica.node.commit()).max();
+    let before = before.unwrap_or_default().max(unrecorded);
     let without = if late.is_some() { without.with(&NEED_FULL_HISTORY) } else { without };
     let recorded: Vec<NodeId> = actors.iter().map(ReplayNode::id).collect();
-    let known = actors.iter().map(|actor| actor.node.configuration_in_force_ref().voters());
+    let known = actors.iter().map(|actor| actor.replica.node.configuration_in_force_ref().voters());
     let voters = known.filter(|voters| !voters.is_empty()).last().unwrap_or(&recorded).to_vec();
     let promises = Promises { bounded: false, linearizable_reads: false, ..Promises::ALL };
     let setup =
@@ -117,13 +111,13 @@ fn join_all(
         actors,
         watch: Watch::new(Oracles::new(setup).ignoring(without), true),
         start: late.or(first).unwrap_or_default(),
-        before: before.unwrap_or_default().max(unrecorded),
+        reporter: Reporter::new(before),
         unrecorded: LogIndex::ZERO,
         in_flight: BTreeMap::new(),
         kills: Vec::new(),
         missing: BTreeSet::new(),
     };
-    cluster.watch.see(Observation::Founded { ids: &unknown(cluster.before), machine: 0 });
+    cluster.watch.see(Observation::Founded { ids: &unknown(before), machine: 0 });
     cluster.run(late.is_some())?;
     let unrecorded = cluster.unrecorded;
     Ok((cluster.outcome(&voters, without), unrecorded))
@@ -148,11 +142,15 @@ impl Cluster {
                 self.enter(n, unix);
             }
             match self.actors[n].take() {
-                Some(NextStep::Turn(now, input, polls)) => self.turn(n, (unix, now), input, polls),
+                Some(NextStep::Turn(now, input, polls)) => {
+                    let step = self.actors[n].step(now, input, polls);
+                    self.report(n, unix, &step);
+                }
                 Some(NextStep::End(next)) => self.end(n, next),
                 Some(NextStep::Start(checkpoint)) => {
-                    self.actors[n].disk = self.disk_of(&checkpoint.disk);
-                    self.actors[n].node = checkpoint.node;
+                    self.actors[n].replica.disk =
+                        self.reporter.disk_of(&self.watch, &checkpoint.disk);
+                    self.actors[n].replica.node = checkpoint.node;
                     self.enter(n, unix);
                 }
                 None => {}
@@ -191,50 +189,29 @@ impl Cluster {
     /// Reports the boot of node `n`, either for a real start or for a node that is already running
     /// when the run starts.
     fn enter(&mut self, n: usize, unix: u64) {
-        self.begin(n, unix, 7, "boot");
-        let view = self.known(view_of(&self.actors[n].node));
-        let ids = core::mem::take(&mut self.actors[n].disk.ids);
-        let ids = self.known_ids(ids);
+        self.advance_time(unix);
         let actor = &mut self.actors[n];
         actor.replayed.starts += 1;
-        (actor.sequence, actor.view, actor.disk.ids) = (0, view, ids);
-        actor.writes.clear();
-        actor.machine.clear();
-        let (node, boot, view) = (actor.id(), actor.replayed.starts, &actor.view);
-        let Disk { hard, ids: log } = &actor.disk;
-        self.watch.digest_view(node, Changed::ALL, view);
-        self.watch.see(Observation::Booted { node, boot, hard: *hard, log, view });
-        let from = LogIndex(actor.disk.last() + 1);
-        let entries = self.known_ids(self.actors[n].log_from(from));
-        if !entries.is_empty() {
-            self.watch.see(Observation::Log { node, from, entries: &entries, leading: false });
-        }
-        // The node may already have emitted entries that are not applied yet.
-        let applied = self.actors[n].view.applied.0;
-        let index = LogIndex(applied + self.actors[n].node.queues().applying);
-        if index.0 > applied {
-            self.watch.see(Observation::InstallHanded { node, index });
-            self.watch.see(Observation::Installed { node, index, machine: None });
-        }
-        self.watch.end();
+        self.reporter.boot(&mut self.watch, &mut actor.replica);
     }
 
     /// Reports the end of a process as a crash. The disk contents at its next start show what
     /// survived.
     fn end(&mut self, n: usize, next: Box<Checkpoint>) {
-        let found = self.disk_of(&next.disk);
+        let found = self.reporter.disk_of(&self.watch, &next.disk);
         let node = self.actors[n].id();
         let ended = self.watch.now.saturating_add(self.start);
         let down = next.unix_ns.saturating_sub(ended);
         let fault = Fault::Kill { node: node.0, down_ns: down, again_after_ns: 0 };
-        self.begin(n, ended, 9, "fault");
+        self.advance_time(ended);
+        self.watch.begin(9, "fault", node.0);
         self.watch.field("fault", || serde_json::to_value(&fault).unwrap_or_default());
         self.watch.note(|| format!("{node} is down; 0 writes lost"));
         let (id, at_ns) = (self.kills.len() as u64, self.watch.now);
         self.kills.push(TimedFault { id, at_ns, fault });
         // Losing state that was reported as durable is a violation, because other nodes may rely on
         // it.
-        if let Some(lost) = lost(&self.actors[n].disk, &found) {
+        if let Some(lost) = lost(&self.actors[n].replica.disk, &found) {
             let how = format!("{node} {lost}");
             self.watch.note(|| how.clone());
             let oracle = OracleId::PersistBeforeSend;
@@ -247,263 +224,35 @@ impl Cluster {
         self.actors[n].await_start(next);
     }
 
-    fn begin(&mut self, n: usize, unix: u64, code: u64, name: &'static str) {
+    fn advance_time(&mut self, unix: u64) {
         self.watch.now = self.watch.now.max(since(self.start, unix));
-        self.watch.begin(code, name, self.actors[n].id().0);
     }
 
-    /// Replays one input on node `n`, and reports its effects.
-    fn turn(
-        &mut self,
-        n: usize,
-        (unix, now): (u64, raft_core::Instant),
-        input: Option<Input>,
-        polls: u64,
-    ) {
-        let (code, name) = event_of(input.as_ref());
-        if let Some(Input::Bootstrap(founding)) = &input
-            && self.before == LogIndex::ZERO
-        {
-            // All initial members bootstrap with the same position, so report only the first.
-            self.before = founding.position.index;
-            self.watch.see(Observation::Founded { ids: &unknown(self.before), machine: 0 });
-        }
-        let actor = &mut self.actors[n];
-        let node = actor.id();
-        let (mut received, mut done, mut applied) = (None, None, None);
-        match &input {
-            Some(Input::Receive(message)) => {
-                received = Some((message.from, MessageLabel::from(&**message)));
-            }
-            Some(Input::Persisted(ack)) => done = Some(*ack),
-            Some(Input::Applied(upto)) => applied = Some(*upto),
-            _ => {}
-        }
-        let (from, outputs) = actor.turn(now, input, polls);
-        let view = view_of(&actor.node);
+    /// Reports one step of node `n`, and keeps track of its messages.
+    fn report(&mut self, n: usize, unix: u64, step: &Step) {
+        let node = &self.actors[n].replica.node;
         let unrecorded = |voter: &&NodeId| self.actors.iter().all(|actor| actor.id() != **voter);
-        self.missing.extend(view.voters.iter().filter(unrecorded));
-        if view.base.index > self.watch.oracles.committed() {
-            self.unrecorded = view.base.index;
+        self.missing.extend(node.configuration_in_force_ref().voters().iter().filter(unrecorded));
+        if node.log_base().index > self.watch.oracles.committed() {
+            self.unrecorded = node.log_base().index;
         }
-        let view = self.known(view);
-        let changed = differ(&self.actors[n].view, &view);
-        let idle = name == "timer" && outputs.is_empty() && from.is_none();
-        if idle && changed == Changed::default() {
-            return;
-        }
-        self.begin(n, unix, code, name);
-        if let Some((from, label)) = received {
-            self.deliver(node, from, &label);
-        }
-        if let Some(ack) = done {
-            self.publish(n, ack);
-        }
-        if let Some(upto) = applied {
-            self.apply(n, upto);
-        }
-        self.observe_configurations(&outputs);
-        self.report(n, view, changed, from);
-        for output in outputs {
-            self.handle_output(n, output);
-        }
-        self.watch.end();
-    }
-
-    fn deliver(&mut self, node: NodeId, from: NodeId, label: &MessageLabel) {
-        let key = message_key(from, node, label);
-        if let Some(count) = self.in_flight.get_mut(&key) {
-            *count -= 1;
-            if *count == 0 {
-                self.in_flight.remove(&key);
-            }
-        }
-        self.watch.field("from", || json!(from.0));
-        self.watch.field("kind", || json!(label.kind.name()));
-        self.watch.field("term", || json!(label.term.0));
-        self.watch.field("first", || json!(label.first.0));
-        self.watch.field("last", || json!(label.last.0));
-        self.watch.field("copy", || json!(false));
-        self.watch.see(Observation::Delivered { node, from, label });
-    }
-
-    /// Marks a write as complete, and reports every write that is now part of the durable prefix.
-    fn publish(&mut self, n: usize, ack: raft_core::PersistAck) {
-        let actor = &mut self.actors[n];
-        let node = actor.id();
-        if let Some(write) = actor.writes.iter_mut().find(|write| write.ack == ack) {
-            write.done = true;
-        }
-        while actor.writes.front().is_some_and(|write| write.done)
-            && let Some(write) = actor.writes.pop_front()
+        if let Some((from, label)) = &step.received
+            && let Entry::Occupied(mut count) =
+                self.in_flight.entry(message_key(*from, node.id(), label))
         {
-            actor.disk.take(&write);
-            let (sequence, hard, truncate_from) = (write.sequence, write.hard, write.cut);
-            let (entries, snapshot) = (write.ids.as_slice(), published(&write));
-            let durable = Observation::PersistDurable {
-                node,
-                sequence,
-                hard,
-                truncate_from,
-                entries,
-                snapshot,
-            };
-            self.watch.see(durable);
-        }
-    }
-
-    fn apply(&mut self, n: usize, upto: LogIndex) {
-        let actor = &mut self.actors[n];
-        let node = actor.id();
-        let is_done = |work: &Work| match work {
-            Work::Entry(entry) => entry.position.index <= upto,
-            Work::Install(index) => *index <= upto,
-        };
-        while actor.machine.front().is_some_and(is_done)
-            && let Some(work) = actor.machine.pop_front()
-        {
-            self.watch.see(match work {
-                Work::Entry(entry) => Observation::Applied { node, entry, machine: 0 },
-                Work::Install(index) => Observation::Installed { node, index, machine: None },
-            });
-        }
-    }
-
-    fn observe_configurations(&mut self, outputs: &[Output]) {
-        for output in outputs {
-            let Output::Persist(write) = output else { continue };
-            for at in write.entries.iter().filter(|at| at.entry.kind == EntryKind::CONFIGURATION) {
-                let Ok(configuration) = Configuration::decode(at.entry.payload.clone()) else {
-                    continue;
-                };
-                let entry = self.known_id(id_of(at.position, at.entry));
-                let (voters, outgoing) = (configuration.voters(), configuration.outgoing());
-                let lives = &configuration.parts().incarnations[..];
-                let seen = Observation::ConfigurationWritten { entry, voters, outgoing, lives };
-                self.watch.see(seen);
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
             }
         }
-    }
-
-    /// Reports the changes to a node's log and view.
-    fn report(&mut self, n: usize, view: NodeView, changed: Changed, from: Option<LogIndex>) {
-        let (node, boot) = (self.actors[n].id(), self.actors[n].replayed.starts);
-        let before = core::mem::replace(&mut self.actors[n].view, view);
-        let base = self.actors[n].view.base;
-        if before.base != base {
-            let ids = self.ids_upto(base.index);
-            self.watch.see(Observation::Based { node, base, ids: &ids });
+        for output in &step.outputs {
+            if let Output::Send(message) = output {
+                let key = message_key(node.id(), message.to, &MessageLabel::from(&**message));
+                *self.in_flight.entry(key).or_default() += 1;
+            }
         }
-        let mut changed = changed;
-        if let Some(from) = from {
-            let from = from.max(base.index.next());
-            let entries = self.known_ids(self.actors[n].log_from(from));
-            let after = &self.actors[n].view;
-            let leading = before.role == Role::Leader
-                && after.role == Role::Leader
-                && before.term == after.term;
-            changed = changed.and(Changed::LOG);
-            self.watch.see(Observation::Log { node, from, entries: &entries, leading });
-        }
-        if changed != Changed::default() {
-            let after = &self.actors[n].view;
-            self.watch.digest_view(node, changed, after);
-            self.watch.see(Observation::View { node, boot, changed, before: &before, after });
-        }
-    }
-
-    fn handle_output(&mut self, n: usize, output: Output) {
-        let node = self.actors[n].id();
-        match output {
-            Output::Persist(write) => {
-                let covered = write.snapshot().map(|publish| self.ids_upto(publish.meta.index()));
-                let mut write = self.actors[n].write_of(&write, |_| covered.unwrap_or_default());
-                write.ids = self.known_ids(write.ids);
-                let (sequence, hard) = (write.sequence, write.hard);
-                let ends = |id: Option<&EntryId>| id.map_or(0, |id| id.position.index.0);
-                let (first, last) = (ends(write.ids.first()), ends(write.ids.last()));
-                self.watch.note(|| format!("persist #{sequence} {first} to {last} {hard:?}"));
-                self.watch.see(Observation::PersistHanded {
-                    node,
-                    sequence,
-                    hard,
-                    truncate_from: write.cut,
-                    entries: &write.ids,
-                    snapshot: published(&write),
-                });
-                self.actors[n].writes.push_back(write);
-            }
-            Output::Send(message) => {
-                let (to, mut label) = (message.to, MessageLabel::from(&*message));
-                *self.in_flight.entry(message_key(node, to, &label)).or_default() += 1;
-                if let Claim::Candidacy(last) = &mut label.claim {
-                    *last = self.known_position(*last);
-                }
-                let (kind, first, last) = (label.kind.name(), label.first, label.last);
-                self.watch.note(|| format!("send {kind} {first} to {last} to {to}"));
-                self.watch.see(Observation::Sent { node, to, label: &label });
-            }
-            Output::Apply(apply) => {
-                let (first, last) = (apply.entries.first().unwrap_or_default(), apply.last());
-                self.watch.note(|| format!("apply {first} to {last}"));
-                self.watch.see(Observation::ApplyHanded { node, first, last });
-                for at in apply.entries.iter() {
-                    let id = self.known_id(id_of(at.position, at.entry));
-                    self.actors[n].machine.push_back(Work::Entry(id));
-                }
-            }
-            Output::InstallSnapshot(meta) => {
-                let index = meta.index();
-                self.watch.see(Observation::InstallHanded { node, index });
-                self.actors[n].machine.push_back(Work::Install(index));
-            }
-            Output::RoleChanged { role, term } => {
-                self.watch.see(Observation::RoleChanged { node, role, term });
-            }
-            Output::ReadEntries(ask) => {
-                let (first, last) = (ask.first, ask.last);
-                self.watch.see(Observation::ReadEntries { node, first, last });
-            }
-            Output::CompactTo(index) => self.watch.note(|| format!("compact to {index}")),
-            Output::Halted(reason) => self.watch.note(|| format!("{node} halts: {reason}")),
-            _ => {}
-        }
-    }
-
-    /// Returns the ids of the committed entries up to `index`, with placeholders for unknown ones.
-    fn ids_upto(&self, index: LogIndex) -> Vec<EntryId> {
-        let mut ids = self.watch.oracles.committed_ids(index);
-        let known = ids.len();
-        ids.extend(unknown(index).into_iter().skip(known));
-        ids
-    }
-
-    /// Converts the disk contents in a checkpoint.
-    fn disk_of(&self, log: &MemoryLog) -> Disk {
-        let Disk { hard, ids } = Disk::of(log, self.ids_upto(log.first().prev()));
-        Disk { hard, ids: self.known_ids(ids) }
-    }
-
-    /// Replaces a position that was committed before the run with its placeholder, so that all
-    /// nodes agree on it.
-    fn known_position(&self, position: LogPosition) -> LogPosition {
-        let early = position.index.0 > 0 && position.index <= self.before;
-        if early { unknown_at(position.index).position } else { position }
-    }
-
-    fn known_id(&self, id: EntryId) -> EntryId {
-        let early = id.position.index <= self.before;
-        if early { unknown_at(id.position.index) } else { id }
-    }
-
-    fn known_ids(&self, ids: Vec<EntryId>) -> Vec<EntryId> {
-        ids.into_iter().map(|id| self.known_id(id)).collect()
-    }
-
-    fn known(&self, mut view: NodeView) -> NodeView {
-        view.last = self.known_position(view.last);
-        view.base = self.known_position(view.base);
-        view
+        let at = since(self.start, unix);
+        self.reporter.step(&mut self.watch, &mut self.actors[n].replica, at, step);
     }
 
     fn outcome(mut self, voters: &[NodeId], without: RuleSet) -> Imported {
@@ -527,17 +276,13 @@ impl Cluster {
             trace: watch.take_trace(),
             history: Vec::new(),
         };
-        let timeout = self.actors.first().map_or(0, |actor| actor.node.options().election_min_ns);
+        let timeout =
+            self.actors.first().map_or(0, |actor| actor.replica.node.options().election_min_ns);
         let schedule = schedule(voters.len(), timeout, self.kills);
         let nodes = self.actors.into_iter().map(|actor| actor.replayed).collect();
         let missing = self.missing.into_iter().collect();
         Imported { nodes, missing, schedule, outcome, without }
     }
-}
-
-fn published(write: &Write) -> Option<Published<'_>> {
-    let (index, ids, keep_log) = write.snapshot.as_ref()?;
-    Some(Published { index: *index, ids, keep_log: *keep_log })
 }
 
 fn message_key(from: NodeId, to: NodeId, label: &MessageLabel) -> MessageKey {

@@ -8,7 +8,7 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `files` | finds the usable parts of each node's recording |
-//! | `actor` | replays one node and models its disk and state machine |
+//! | `actor` | reads the recording of one node |
 //! | `cluster` | merges all nodes in time order and feeds the oracles and the trace |
 
 mod actor;

@@ -6,7 +6,7 @@
 mod boot;
 mod describe;
 pub mod letter;
-mod operate;
+pub(crate) mod operate;
 #[doc(hidden)]
 pub mod options;
 mod serving;
@@ -405,6 +405,40 @@ impl Core {
     }
 }
 
+/// Copies the state of `node` into `view`, except for the sizes of its queues.
+pub(crate) fn view_of(node: &Node, view: &mut NodeView) {
+    view.role = node.role();
+    view.term = node.term();
+    view.vote = node.vote();
+    view.leader = node.leader_hint();
+    view.last = node.last();
+    view.durable = node.durable();
+    view.commit = node.commit();
+    view.applied = node.applied();
+    view.halted = node.halted().is_some();
+    view.base = node.log_base();
+    let configuration = node.configuration_in_force_ref();
+    view.configuration = node.configuration_index();
+    fill(&mut view.voters, configuration.voters());
+    fill(&mut view.outgoing, configuration.outgoing());
+    fill(&mut view.lives, &configuration.parts().incarnations);
+    fill(&mut view.members, configuration.voters());
+    for others in [configuration.outgoing(), configuration.learners()] {
+        for node in others {
+            if let Err(at) = view.members.binary_search(node) {
+                view.members.insert(at, *node);
+            }
+        }
+    }
+    if !configuration.parts().witnesses.is_empty() {
+        view.members.retain(|node| !configuration.is_witness(*node));
+    }
+    view.peers.clear();
+    for PeerStatus { peer, matched, next, inflight, inflight_bytes, .. } in node.peers() {
+        view.peers.push(PeerView { peer, matched, next, inflight, inflight_bytes });
+    }
+}
+
 impl Process for Core {
     type Message = Letter;
     type Ack = PersistAck;
@@ -572,36 +606,7 @@ impl Process for Core {
     fn view(&self, view: &mut NodeView) {
         let node = &self.node;
         let options = node.options();
-        view.role = node.role();
-        view.term = node.term();
-        view.vote = node.vote();
-        view.leader = node.leader_hint();
-        view.last = node.last();
-        view.durable = node.durable();
-        view.commit = node.commit();
-        view.applied = node.applied();
-        view.halted = node.halted().is_some();
-        view.base = node.log_base();
-        let configuration = node.configuration_in_force_ref();
-        view.configuration = node.configuration_index();
-        fill(&mut view.voters, configuration.voters());
-        fill(&mut view.outgoing, configuration.outgoing());
-        fill(&mut view.lives, &configuration.parts().incarnations);
-        fill(&mut view.members, configuration.voters());
-        for others in [configuration.outgoing(), configuration.learners()] {
-            for node in others {
-                if let Err(at) = view.members.binary_search(node) {
-                    view.members.insert(at, *node);
-                }
-            }
-        }
-        if !configuration.parts().witnesses.is_empty() {
-            view.members.retain(|node| !configuration.is_witness(*node));
-        }
-        view.peers.clear();
-        for PeerStatus { peer, matched, next, inflight, inflight_bytes, .. } in node.peers() {
-            view.peers.push(PeerView { peer, matched, next, inflight, inflight_bytes });
-        }
+        view_of(node, view);
         let queues = node.queues();
         let (entries, bytes) = self.spared;
         let inflight = view.peers.iter().map(|peer| peer.inflight).max().unwrap_or(0);

@@ -1,0 +1,204 @@
+//! A copy of a node that repeats the node's steps, with models of its disk and state machine.
+
+use std::collections::VecDeque;
+
+use raft_core::{
+    Input, Instant, LogIndex, LogPosition, Node, NodeId, Output, Persist, PersistAck, Term,
+    driver::MemoryLog,
+};
+
+use crate::process::{
+    EntryId, HardRecord, MessageLabel, NodeView,
+    core::{entry_of, record_of},
+};
+
+/// A disk write that is in flight.
+#[derive(Debug)]
+pub(super) struct Write {
+    pub(super) ack: PersistAck,
+    pub(super) done: bool,
+    pub(super) sequence: u64,
+    pub(super) hard: Option<HardRecord>,
+    pub(super) cut: Option<LogIndex>,
+    pub(super) ids: Vec<EntryId>,
+    /// For a snapshot write: its index, the ids of the entries that it covers, and whether later
+    /// entries are kept.
+    pub(super) snapshot: Option<(LogIndex, Vec<EntryId>, bool)>,
+}
+
+/// Pending work of the state machine: an entry to apply or a snapshot to install.
+#[derive(Debug)]
+pub(super) enum Work {
+    Entry(EntryId),
+    Install(LogIndex),
+}
+
+/// The contents of a disk that are known to be durable.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Disk {
+    pub(crate) hard: HardRecord,
+    /// The entry ids. Element `i` belongs to log index `i + 1`.
+    pub(crate) ids: Vec<EntryId>,
+}
+
+impl Disk {
+    /// Builds the disk contents from `log`. `ids` are the ids of the compacted entries that precede
+    /// it.
+    pub(crate) fn of(log: &MemoryLog, mut ids: Vec<EntryId>) -> Self {
+        let entries = log.runs().flat_map(|run| run.iter());
+        ids.extend(entries.map(|at| id_of(at.position, at.entry)));
+        Self { hard: record_of(log.hard_state()), ids }
+    }
+
+    pub(crate) fn last(&self) -> u64 {
+        self.ids.len() as u64
+    }
+
+    /// Applies a completed write.
+    pub(super) fn take(&mut self, write: &Write) {
+        if let Some((_, ids, keep_log)) = &write.snapshot
+            && (!keep_log || ids.len() > self.ids.len())
+        {
+            self.ids.clone_from(ids);
+        }
+        if let Some(from) = write.cut {
+            self.ids.truncate(from.0.saturating_sub(1) as usize);
+        }
+        self.ids.extend(&write.ids);
+        self.hard = write.hard.unwrap_or(self.hard);
+    }
+}
+
+/// One input of a node, and the results of the polls that followed it.
+#[derive(Debug)]
+pub(crate) struct Step {
+    /// The code and name of the event in digests and traces.
+    pub(super) event: (u64, &'static str),
+    pub(crate) received: Option<(NodeId, MessageLabel)>,
+    pub(super) persisted: Option<PersistAck>,
+    pub(super) applied: Option<LogIndex>,
+    /// The last index of the initial state, if the input was a bootstrap.
+    pub(super) bootstrapped: Option<LogIndex>,
+    /// The lowest log index that changed, if any.
+    pub(super) changed_from: Option<LogIndex>,
+    pub(crate) outputs: Vec<Output>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Replica {
+    pub(crate) node: Node,
+    pub(crate) disk: Disk,
+    /// The number of starts that have been reported.
+    pub(crate) boots: u64,
+    pub(super) writes: VecDeque<Write>,
+    pub(super) sequence: u64,
+    pub(super) machine: VecDeque<Work>,
+    pub(crate) view: NodeView,
+}
+
+impl Replica {
+    pub(crate) fn new(node: Node, disk: Disk) -> Self {
+        let (writes, machine) = (VecDeque::new(), VecDeque::new());
+        Self { node, disk, boots: 0, writes, sequence: 0, machine, view: NodeView::default() }
+    }
+
+    /// Repeats one input and its polls.
+    pub(crate) fn step(&mut self, now: Instant, input: Option<Input>, polls: u64) -> Step {
+        let (mut received, mut persisted, mut applied, mut bootstrapped) = (None, None, None, None);
+        match &input {
+            Some(Input::Receive(message)) => {
+                received = Some((message.from, MessageLabel::from(&**message)));
+            }
+            Some(Input::Persisted(ack)) => persisted = Some(*ack),
+            Some(Input::Applied(upto)) => applied = Some(*upto),
+            Some(Input::Bootstrap(arguments)) => bootstrapped = Some(arguments.position.index),
+            _ => {}
+        }
+        let event = event_of(input.as_ref());
+        let accepted = input.and_then(|input| self.node.step(now, input).ok());
+        let outputs = (0..polls).filter_map(|_| self.node.poll()).collect();
+        let changed = [accepted.map(|it| it.log_from), Some(self.node.take_settled().log_from)];
+        let changed_from = changed.into_iter().flatten().filter(|from| from.0 > 0).min();
+        Step { event, received, persisted, applied, bootstrapped, changed_from, outputs }
+    }
+
+    /// Treats the writes of a step that is not reported as durable.
+    pub(crate) fn persist_unreported(&mut self, step: &Step) {
+        for output in &step.outputs {
+            if let Output::Persist(write) = output {
+                let write = self.write_of(write, unknown);
+                self.disk.take(&write);
+            }
+        }
+    }
+
+    /// Converts a write that the node emitted. `covered` returns the ids of the entries up to a
+    /// snapshot's index.
+    pub(super) fn write_of(
+        &mut self,
+        write: &Persist,
+        covered: impl FnOnce(LogIndex) -> Vec<EntryId>,
+    ) -> Write {
+        self.sequence += 1;
+        Write {
+            ack: write.ack,
+            done: false,
+            sequence: self.sequence,
+            hard: write.hard_state().map(record_of),
+            cut: write.truncate_from(),
+            ids: write.entries.iter().map(|at| id_of(at.position, at.entry)).collect(),
+            snapshot: write.snapshot().map(|publish| {
+                let index = publish.meta.index();
+                (index, covered(index), publish.keep_log)
+            }),
+        }
+    }
+
+    /// Returns the ids of the node's in-memory entries from index `from` onwards.
+    pub(super) fn log_from(&self, from: LogIndex) -> Vec<EntryId> {
+        self.node.entries_from(from).map(|(position, entry)| id_of(position, entry)).collect()
+    }
+
+    /// Returns all contents that a crash may leave on the disk: the durable state, and that state
+    /// after each further write in flight.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn possible_disks(&self) -> Vec<Disk> {
+        let mut disks = vec![self.disk.clone()];
+        for write in &self.writes {
+            let mut next = disks[disks.len() - 1].clone();
+            next.take(write);
+            disks.push(next);
+        }
+        disks
+    }
+}
+
+pub(super) fn id_of(position: LogPosition, entry: &raft_core::Entry) -> EntryId {
+    entry_of(position, entry).id()
+}
+
+/// Returns the event code and name that the simulator's traces use for `input`.
+const fn event_of(input: Option<&Input>) -> (u64, &'static str) {
+    match input {
+        Some(Input::Receive(_)) => (1, "deliver"),
+        None | Some(Input::Tick) => (2, "timer"),
+        Some(Input::Persisted(_) | Input::PersistFailed(_)) => (3, "write-done"),
+        Some(Input::EntriesRead { .. } | Input::EntriesReadFailed { .. }) => (5, "read-done"),
+        Some(Input::Applied(_) | Input::ApplyFailed(_)) => (6, "apply-done"),
+        Some(Input::SnapshotReceived(_)) => (16, "snapshot-arrives"),
+        Some(Input::SnapshotTaken(_) | Input::SnapshotFailed(_)) => (18, "snapshot-done"),
+        Some(_) => (19, "operator"),
+    }
+}
+
+/// Returns the placeholder id of an entry whose contents were not recorded. It is the same on all
+/// nodes.
+pub(super) fn unknown_at(index: LogIndex) -> EntryId {
+    let position = LogPosition::new(Term(1), index);
+    EntryId { position, hash: 0x7265_636f_7264_6564 ^ index.0 }
+}
+
+/// Returns placeholder ids for all entries up to `upto`.
+pub(crate) fn unknown(upto: LogIndex) -> Vec<EntryId> {
+    (1..=upto.0).map(|index| unknown_at(LogIndex(index))).collect()
+}
