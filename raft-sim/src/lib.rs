@@ -112,12 +112,14 @@ pub mod recording;
 pub mod replay;
 pub mod report;
 #[cfg(feature = "runtime")]
-mod runtime;
+pub mod runtime;
 pub mod schedule;
 mod shipped;
 #[doc(hidden)]
 pub mod story;
 pub mod system;
+#[cfg(feature = "recordings")]
+mod tape;
 pub mod trace;
 pub mod units;
 pub mod workload;

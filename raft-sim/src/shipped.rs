@@ -2,8 +2,8 @@
 
 use crate::{naive, process::core::Core, system::System};
 
-/// Returns the built-in systems: `raft-core`, the state machine layer if the `layer` feature is
-/// enabled, and a naive Raft with and without planted bugs.
+/// Returns the built-in systems: `raft-core`, the state machine layer and the runtime if the
+/// features `layer` and `runtime` are enabled, and a naive Raft with and without planted bugs.
 #[must_use]
 pub fn systems() -> Vec<System> {
     let mut systems = vec![System::of::<Core>()];
@@ -13,6 +13,8 @@ pub fn systems() -> Vec<System> {
         layer.profile = "default";
         systems.push(layer);
     }
+    #[cfg(feature = "runtime")]
+    systems.push(crate::runtime::system());
     systems.extend(naive::systems());
     systems
 }

@@ -51,9 +51,23 @@ pub struct System {
     how: &'static str,
     /// The command line, if the system runs as a child process.
     command: Option<&'static str>,
-    family: Family,
+    executor: Executor,
     /// The rules that runs of this system do not check.
     ignored: RuleSet,
+}
+
+/// A function that executes a schedule without checking the given rules.
+#[cfg(feature = "runtime")]
+pub(crate) type Run = fn(&Schedule, &RunOptions, RuleSet) -> RunOutcome;
+
+/// What executes the schedules of a system.
+#[derive(Clone, Copy, Debug)]
+enum Executor {
+    /// The simulator drives bare nodes of this family.
+    World(Family),
+    /// The simulator runs whole servers and clients of `raft-runtime`.
+    #[cfg(feature = "runtime")]
+    Runtime(Run),
 }
 
 // The factory is shared by all runs and no run mutates it, so a panic cannot leave it inconsistent.
@@ -89,7 +103,7 @@ impl System {
             profile: P::PROFILE,
             promises,
             liberties,
-            family: Family::of::<P>(),
+            executor: Executor::World(Family::of::<P>()),
             ignored: RuleSet::default(),
         }
     }
@@ -100,6 +114,18 @@ impl System {
     pub fn hosted<R: Raft>(name: &'static str, variant: u8) -> Self {
         let system = Self::of_kind::<Hosted>(name, host::kind::<R>(variant));
         Self { version: R::version(), process: core::any::type_name::<R>, how: "hosted", ..system }
+    }
+
+    /// Creates a system called `name` for an application of `raft-runtime`, which `run` executes.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn running(name: &'static str, run: Run) -> Self {
+        let core = Self::variant::<crate::process::core::Core>(name, 0);
+        Self { profile: "runtime", executor: Executor::Runtime(run), ..core }
+    }
+
+    /// Returns whether this system runs whole servers and clients of `raft-runtime`.
+    pub(crate) const fn is_runtime(&self) -> bool {
+        !matches!(self.executor, Executor::World(_))
     }
 
     /// Returns this system with the checks of `rules` disabled in all of its runs.
@@ -153,6 +179,7 @@ impl System {
         let (how, process) = (self.how, (self.process)());
         let system = match self.command {
             Some(command) => format!("raft_sim::pipe::system({command:?}).unwrap()"),
+            None if self.is_runtime() => "raft_sim::runtime::system()".to_owned(),
             None => format!("System::{how}::<{process}>({:?}, {})", self.name, self.variant),
         };
         let ignored = self
@@ -170,7 +197,13 @@ impl System {
     pub fn run(&self, schedule: &Schedule, options: &RunOptions) -> RunOutcome {
         // Unwinding is safe because only the outcome outlives the run, so no inconsistent state can
         // be observed.
-        let run = || run_kind(schedule, options, self.family, self.kind(), self.ignored);
+        let run = || match self.executor {
+            Executor::World(family) => {
+                run_kind(schedule, options, family, self.kind(), self.ignored)
+            }
+            #[cfg(feature = "runtime")]
+            Executor::Runtime(run) => run(schedule, options, self.ignored),
+        };
         let caught = catch_unwind(AssertUnwindSafe(run));
         caught.unwrap_or_else(|payload| cut_short(&place(), panic_text(payload.as_ref())))
     }
@@ -195,7 +228,7 @@ pub(crate) fn cut_short(place: &Place, message: String) -> RunOutcome {
     }
 }
 
-fn panic_text(payload: &(dyn Any + Send)) -> String {
+pub(crate) fn panic_text(payload: &(dyn Any + Send)) -> String {
     if let Some(text) = payload.downcast_ref::<&str>() {
         (*text).to_owned()
     } else if let Some(text) = payload.downcast_ref::<String>() {

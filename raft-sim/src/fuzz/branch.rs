@@ -9,7 +9,7 @@ use super::watched;
 use crate::{
     oracle::OracleId,
     outcome::{Line, RunOptions, RunOutcome, Verdict},
-    schedule::{Exception, Fault, Schedule, TimedFault, swarm},
+    schedule::{Exception, Schedule, TimedFault, swarm},
     system::System,
 };
 
@@ -78,7 +78,7 @@ impl<'a> Branches<'a> {
     pub fn schedule(&self, place: usize, number: u64) -> Schedule {
         let Some(line) = self.lines.get(place) else { return self.schedule.clone() };
         let other = swarm::schedule(self.schedule.plan.clone(), number, self.system.name);
-        let later = |timed: &TimedFault| timed.at_ns > line.t && is_timed(&timed.fault);
+        let later = |timed: &TimedFault| timed.at_ns > line.t && timed.fault.is_timed();
         let mut faults = self.schedule.faults.clone();
         faults.retain(|timed| !later(timed));
         let next = faults.iter().map(|timed| timed.id + 1).max().unwrap_or(0);
@@ -128,17 +128,4 @@ impl<'a> Branches<'a> {
         let before = high.checked_sub(1).map(|place| self.tally(place));
         Some(Doomed { place: high, before })
     }
-}
-
-/// Returns whether `fault` occurs at its start time, as opposed to configuring the whole run.
-const fn is_timed(fault: &Fault) -> bool {
-    !matches!(
-        fault,
-        Fault::Unlike { .. }
-            | Fault::Upkeep { .. }
-            | Fault::SlowDisks { .. }
-            | Fault::Chunks { .. }
-            | Fault::Strict { .. }
-            | Fault::Unknown(_)
-    )
 }

@@ -123,6 +123,26 @@ defects! {
     NoCommitAfterHealing, Live, "no write committed after healing";
     OperationsPending, Live, "operations still pending after healing";
     NotConverged, Converges, "the healed nodes did not converge";
+    WriteNotApplied, NothingLost, "acknowledged write not applied";
+    WriteAppliedTwice, NothingLost, "write applied twice";
+    FailedWriteApplied, NothingLost, "write applied although it failed";
+    WrongResult, Linearizable, "result from no state machine";
+    StaleRead, Linearizable, "read from an outdated state";
+    ReplicasDiffer, ApplyOnceInOrder, "state machines behave differently";
+    SnapshotsDiffer, SnapshotAgrees, "state differs from a replay of the log";
+    InvariantBroken, ApplicationInvariant, "invariant of the application violated";
+    SessionEndedEarly, Sessions, "session ended before its client was notified";
+    EndedSessionUsed, Sessions, "session used after its end";
+    SessionNeverEnds, Sessions, "session outlives its client";
+    WatchWrong, Watches, "watch returned a wrong answer";
+    WatchBehind, Watches, "watch missed the latest answer";
+    CallOverdue, RequestDeadline, "call overdue";
+    FalseStatus, StatusAccuracy, "handle reported something untrue";
+    DurableWriteLost, StoreDurable, "durable write lost";
+    FalseCorruption, CorruptionReal, "intact disk reported as corrupt";
+    BackupIncomplete, BackupComplete, "incomplete backup";
+    ResourcesPileUp, Bounded, "unbounded growth";
+    EngineSpins, PollTerminates, "busy loop";
 }
 
 impl Defect {

@@ -202,6 +202,16 @@ rules! {
         "A node that accepts a request for a snapshot takes that snapshot.";
     LogSizeBound, "log-size-bound", Healthy,
         "A node takes a snapshot when its log exceeds the configured number of entries or bytes.";
+    ApplicationInvariant, "application-invariant", ApplyOnceInOrder,
+        "The invariant of the application holds after every command, tick and end of a session.";
+    StoreDurable, "store-durable", PersistBeforeSend,
+        "A server that starts from its data directory finds every write that it had reported as \
+         durable.";
+    CorruptionReal, "corruption-real", Live,
+        "A server reports corruption or enters quarantine only if its files were damaged.";
+    BackupComplete, "backup-complete", NothingLost,
+        "A backup can be restored, and contains every write that completed before it was \
+         requested.";
 }
 
 impl Rule {

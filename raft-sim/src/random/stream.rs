@@ -98,6 +98,12 @@ impl Purpose {
     pub const FILES: Self = Self(100);
     /// The choices of a simulated network of byte streams. The seed is a word of the run.
     pub const STREAMS: Self = Self(101);
+    /// The kinds of fault that the profiles of the runtime add to a plan.
+    pub const RUNTIME_AXES: Self = Self(36);
+    /// Crashes at the moments that only the runtime has.
+    pub const RUNTIME_MOMENTS: Self = Self(37);
+    /// The first incident of the runtime. Each further kind uses the next number, up to 99.
+    pub const INCIDENTS: Self = Self(64);
 }
 
 /// A deterministic random generator for one seed and one [`Purpose`].

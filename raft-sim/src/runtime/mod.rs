@@ -1,4 +1,28 @@
-//! The engine, store and handles of `raft-runtime`, on a simulated file system and network.
+//! The system `runtime`: the engine, store and handles of `raft-runtime`, on a simulated file system
+//! and network.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `fs`, `stream` | the simulated data directories and connections |
+//! | `application`, `sample` | the interface to a state machine, and the one that `raft-sim` ships |
+//! | `probe`, `ledger` | the end-to-end oracles |
+//! | `world` | the execution of a schedule |
 
+mod application;
 pub(crate) mod fs;
+mod ledger;
+mod probe;
+mod sample;
 pub(crate) mod stream;
+mod world;
+
+pub(crate) use self::{application::Application, world::run};
+use crate::system::System;
+
+/// Returns the system `runtime`, whose servers replicate lists of numbers and locks.
+#[must_use]
+pub fn system() -> System {
+    System::running("runtime", |schedule, options, ignored| {
+        run(&sample::Sample { padding: schedule.plan.work.padding }, schedule, options, ignored)
+    })
+}

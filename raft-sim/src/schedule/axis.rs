@@ -120,6 +120,15 @@ axes! {
     // Append new kinds of fault here. The documentation of the `generate` module lists the other
     // steps.
     added {
+        /// Connections of the runtime are reset, half-open, silently dead or limited in bandwidth.
+        Connections => "connections",
+        /// Client processes of the runtime are killed or partitioned.
+        ClientFaults => "client-faults",
+        /// Operators restart and move servers of the runtime, take and restore backups, and raise
+        /// the version.
+        Operations => "operations",
+        /// Files of the runtime are corrupted, truncated, deleted or replaced by older versions.
+        Corruption => "corruption",
         /// A test-only kind of fault that enables `PlanExtension::example`. Tests use it to check
         /// that a newly added kind works end to end.
         #[cfg(test)]

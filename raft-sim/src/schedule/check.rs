@@ -337,7 +337,8 @@ impl Schedule {
                     time(*plan_after_ns, field("fault.plan_after_ns"))?;
                     time(*back_after_ns, field("fault.back_after_ns"))?;
                 }
-                Fault::AtMoment { node: who, for_ns, .. } => {
+                Fault::AtMoment { node: who, for_ns, .. }
+                | Fault::Incident { node: who, for_ns, .. } => {
                     in_range(*who, 0, nodes, field("fault.node"))?;
                     time(*for_ns, field("fault.for_ns"))?;
                 }

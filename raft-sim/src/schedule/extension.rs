@@ -53,6 +53,11 @@ impl PlanExtension {
         match axis {
             #[cfg(test)]
             AxisId::Example => self.example = 0,
+            // These have no settings.
+            AxisId::Connections
+            | AxisId::ClientFaults
+            | AxisId::Operations
+            | AxisId::Corruption => {}
             _ => debug_assert!(axis.as_axis().is_some(), "{axis:?} needs an arm here"),
         }
     }

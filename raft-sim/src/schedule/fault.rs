@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Operation, is_default,
+    Incident, Operation, is_default,
     strike::{Demand, Hanging, Moment, Oddity, Strike},
 };
 use crate::units::Ns;
@@ -193,8 +193,35 @@ pub enum Fault {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         also: Vec<Demand>,
     },
+    /// Something happens around a server or client of `raft-runtime`. Other systems ignore it.
+    Incident {
+        /// The affected node, or 0 if the incident concerns a client or the whole cluster.
+        #[serde(default, skip_serializing_if = "is_default")]
+        node: u64,
+        /// What happens.
+        what: Incident,
+        /// The duration of the incident, or the time until a stopped process starts again, in
+        /// nanoseconds.
+        #[serde(default, skip_serializing_if = "is_default")]
+        for_ns: Ns,
+    },
     /// A fault of a kind that this version does not know. It is preserved, has no effect, and is
     /// counted as not applied.
     #[serde(skip)]
     Unknown(serde_json::Value),
+}
+
+impl Fault {
+    /// Returns whether this fault occurs at its start time, as opposed to configuring the whole run.
+    pub(crate) const fn is_timed(&self) -> bool {
+        !matches!(
+            self,
+            Self::Unlike { .. }
+                | Self::Upkeep { .. }
+                | Self::SlowDisks { .. }
+                | Self::Chunks { .. }
+                | Self::Strict { .. }
+                | Self::Unknown(_)
+        )
+    }
 }

@@ -27,6 +27,7 @@ impl Fault {
         "chunks",
         "wipe-removed",
         "strict",
+        "incident",
     ];
 }
 
@@ -133,7 +134,7 @@ mod tests {
     fn every_kind_is_read_as_it_was_written() {
         let mut text = String::new();
         for seed in 0..1_500 {
-            let plan = swarm::plan("harsh", seed).unwrap();
+            let plan = swarm::plan(if seed < 20 { "runtime" } else { "harsh" }, seed).unwrap();
             for fault in draw_faults(&plan, seed) {
                 let value = serde_json::to_value(&fault.fault).unwrap();
                 text.push_str(&value.to_string());

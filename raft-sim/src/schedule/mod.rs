@@ -15,6 +15,7 @@ mod exception;
 mod extension;
 mod fault;
 mod generate;
+mod incident;
 #[doc(hidden)]
 pub mod keep;
 mod kinds;
@@ -26,6 +27,7 @@ pub use exception::{DiskOpId, Exception, MessageId};
 pub use fault::{Fault, TimedFault};
 pub(crate) use generate::driver;
 pub use generate::swarm;
+pub use incident::Incident;
 pub use operation::{Expectation, Operation};
 use serde::{Deserialize, Serialize};
 

@@ -28,6 +28,12 @@ pub enum Moment {
     SnapshotWritten,
     /// The node passes a snapshot to its state machine for installation.
     InstallBegun,
+    /// A server of the runtime is recovering its data directory after a restart.
+    Recovering,
+    /// A server of the runtime creates a file, such as the next segment of its log.
+    FileCreated,
+    /// A server of the runtime reads entries from its disk.
+    DiskRead,
 }
 
 /// The fault that is injected on a node when a [`Moment`] occurs.

@@ -320,6 +320,13 @@ impl<'a> Narrator<'a> {
         let number = |word: &str| word.trim_end_matches(':').parse::<u64>().ok();
         let before = self.actions.len();
         match words.as_slice() {
+            // The system `runtime` writes complete sentences after a label.
+            ["call", op, rest @ ..] => {
+                self.add_sentence(line, Kind::Client, rest.join(" "));
+                self.actions[before].operation = number(op);
+            }
+            ["runtime:", rest @ ..] => self.add_sentence(line, Kind::Fault, rest.join(" ")),
+            ["log:", ..] => {}
             ["apply", first, "to", last] => {
                 let (Some(first), Some(last)) = (number(first), number(last)) else { return };
                 let before = self.apply_requested.insert(line.n, last).unwrap_or(0);

@@ -164,5 +164,11 @@ const fn summary_and_source(rule: oracle::Rule) -> (&'static str, &'static str) 
             ("a node accepted a snapshot request and took no snapshot", "docs/INVARIANTS.md")
         }
         R::LogSizeBound => ("a log outgrew its limit without a snapshot", "thesis §5.1.2"),
+        R::ApplicationInvariant => {
+            ("a state machine broke the application's invariant", "docs/INVARIANTS.md")
+        }
+        R::StoreDurable => ("a server lost a write that it had persisted", "docs/FORMATS.md"),
+        R::CorruptionReal => ("a server reported an intact disk as corrupt", "docs/FORMATS.md"),
+        R::BackupComplete => ("a backup lacked an earlier write", "docs/OPERATIONS.md"),
     }
 }

@@ -5,7 +5,7 @@ use serde_json::Value;
 pub use crate::units::time;
 use crate::{
     schedule::{
-        Fault, Operation,
+        Fault, Incident, Operation,
         strike::{Hanging, LogBytes, Moment, Oddity, Strike},
     },
     units::Ns,
@@ -220,7 +220,29 @@ fn describe_fault(fault: &Fault) -> String {
         }
         Fault::Chunks { bytes, .. } => format!("snapshots are sent in chunks of {bytes} bytes"),
         Fault::Strict { .. } => "strict checks are enabled for this run".to_owned(),
+        Fault::Incident { node, what, for_ns } => describe_incident(*node, *what, *for_ns),
         Fault::Unknown(value) => format!("a fault that this version does not support: {value}"),
+    }
+}
+
+fn describe_incident(node: u64, what: Incident, for_ns: Ns) -> String {
+    let (long, down) = (time(for_ns), down(for_ns));
+    match what {
+        Incident::Reset => format!("connections of n{node} are reset"),
+        Incident::Silence => format!("connections of n{node} die without notice"),
+        Incident::HalfOpen => format!("connections of n{node} end at one side only"),
+        Incident::Throttle => format!("the bandwidth of n{node} is limited for {long}"),
+        Incident::KillClient => format!("a client process is killed{down}"),
+        Incident::IsolateClient => format!("a client process is partitioned for {long}"),
+        Incident::Restart => format!("n{node} is shut down{down}"),
+        Incident::Move => format!("n{node} is given another address, and is shut down{down}"),
+        Incident::Backup => "an operator takes a backup".to_owned(),
+        Incident::Restore => {
+            "an operator replaces the cluster by its last backup, if any".to_owned()
+        }
+        Incident::RaiseVersion => "an operator asks to raise the version".to_owned(),
+        Incident::Corrupt => format!("a file of n{node} is corrupted"),
+        Incident::CorruptStopped => format!("a file of n{node} is corrupted while it is stopped"),
     }
 }
 
@@ -262,6 +284,9 @@ fn describe_trigger(node: &str, moment: Moment, strike: Strike, for_ns: Ns) -> S
         Moment::TailCut => "truncates its log",
         Moment::SnapshotWritten => "replaces its log with a snapshot",
         Moment::InstallBegun => "starts to install a snapshot",
+        Moment::Recovering => "recovers its data directory",
+        Moment::FileCreated => "creates a file",
+        Moment::DiskRead => "reads entries from its disk",
     };
     let duration = match strike {
         Strike::Kill | Strike::PowerLoss | Strike::PowerLossOfAll => down(for_ns),

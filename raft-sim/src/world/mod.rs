@@ -5,7 +5,7 @@
 //! schedule determines the run completely.
 
 mod clients;
-mod clock;
+pub(crate) mod clock;
 mod diagnosis;
 mod event;
 mod faults;
@@ -17,7 +17,7 @@ mod node;
 pub(crate) mod observe;
 mod operator;
 mod phases;
-mod queue;
+pub(crate) mod queue;
 
 use core::cell::RefCell;
 
@@ -73,7 +73,7 @@ pub(crate) fn run_kind(
 }
 
 /// Returns the outcome for a schedule that is invalid for the reason `why`.
-fn refused(why: &str) -> RunOutcome {
+pub(crate) fn refused(why: &str) -> RunOutcome {
     RunOutcome {
         verdict: Verdict::Internal(format!("the schedule cannot be run: {why}")),
         digest: 0,

@@ -115,4 +115,9 @@ pub trait Observer: Send {
     /// Called with no steps directly after the boot, and then whenever the node has no more
     /// outputs. `node` and `log` are the state after the steps in `happened`.
     fn observe(&mut self, now: Instant, node: &Node, log: &MemoryLog, happened: Vec<Happened>);
+
+    /// Returns whether `log` must hold all entries, which switches their eviction off.
+    fn needs_whole_log(&self) -> bool {
+        true
+    }
 }

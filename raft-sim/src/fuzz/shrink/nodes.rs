@@ -97,6 +97,7 @@ impl Renumbering {
             | Fault::WipeRemoved { node }
             | Fault::AtMoment { node, .. }
             | Fault::Hang { node, .. }
+            | Fault::Incident { node, .. }
             | Fault::BreakMachine { node, .. }
             | Fault::Unlike { node, .. } => self.one(node),
             Fault::Poison {}

@@ -61,6 +61,7 @@ fn each(schedule: &mut Schedule, visit: &mut dyn FnMut(&mut Ns)) {
             | Fault::Clog { for_ns, .. }
             | Fault::Pause { for_ns, .. }
             | Fault::AtMoment { for_ns, .. }
+            | Fault::Incident { for_ns, .. }
             | Fault::Hang { for_ns, .. } => visit(for_ns),
             Fault::Kill { down_ns, again_after_ns, .. } => {
                 visit(down_ns);

@@ -12,7 +12,7 @@ use crate::schedule::{Expectation, Operation};
 
 /// Returns the input that performs `operation` on `node`, or `None` if no input corresponds to it.
 /// `planned` holds the settings from the run's plan.
-pub(super) fn operation_of(
+pub(crate) fn operation_of(
     operation: &Operation,
     node: &Node,
     planned: &Settings,

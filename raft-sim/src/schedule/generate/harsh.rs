@@ -41,10 +41,10 @@ const DEMANDS: [Demand; 12] = [
 ];
 
 impl Plan {
-    /// Returns whether this plan belongs to the `harsh` profile.
+    /// Returns whether this plan belongs to the `harsh` profile, or to one that extends it.
     #[must_use]
     pub(crate) fn is_harsh(&self) -> bool {
-        self.profile == ProfileId::Harsh.name()
+        self.profile.parse().is_ok_and(ProfileId::is_harsh)
     }
 
     /// Returns the scenario on which the run of `seed` focuses, if any.

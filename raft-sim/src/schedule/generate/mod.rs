@@ -32,6 +32,7 @@ mod operate;
 mod ops;
 mod partition;
 mod profile;
+mod runtime;
 pub mod swarm;
 pub(super) mod timed;
 mod upgrade;

@@ -20,12 +20,24 @@ pub enum ProfileId {
     Calm,
     /// Runs with faults at critical moments and all optional checks.
     Harsh,
+    /// Short `harsh` runs with the faults that only the system `runtime` has.
+    Runtime,
+    /// Runs like those of `runtime`, in which files are also corrupted.
+    Corruption,
 }
 
 impl ProfileId {
     /// All available profiles.
-    pub const ALL: &'static [Self] =
-        &[Self::Smoke, Self::Default, Self::Deep, Self::Soak, Self::Calm, Self::Harsh];
+    pub const ALL: &'static [Self] = &[
+        Self::Smoke,
+        Self::Default,
+        Self::Deep,
+        Self::Soak,
+        Self::Calm,
+        Self::Harsh,
+        Self::Runtime,
+        Self::Corruption,
+    ];
 
     /// Returns the name and the run length of this profile.
     #[must_use]
@@ -45,7 +57,19 @@ impl ProfileId {
         match self {
             // Seed tokens of these profiles are in circulation, so this list stays empty.
             Self::Smoke | Self::Default | Self::Deep | Self::Soak | Self::Calm | Self::Harsh => &[],
+            Self::Runtime => &[AxisId::Connections, AxisId::ClientFaults, AxisId::Operations],
+            Self::Corruption => &[AxisId::Connections, AxisId::Operations, AxisId::Corruption],
         }
+    }
+
+    /// Returns whether this profile is for the system `runtime`.
+    pub(super) const fn is_for_runtime(self) -> bool {
+        matches!(self, Self::Runtime | Self::Corruption)
+    }
+
+    /// Returns whether this profile has all faults of the `harsh` profile.
+    pub(super) const fn is_harsh(self) -> bool {
+        matches!(self, Self::Harsh) || self.is_for_runtime()
     }
 }
 
@@ -124,6 +148,22 @@ pub const PROFILES: &[Profile] = &[
         about: "faults at critical moments, with all optional checks enabled",
         ops: 200,
         chaos_elections: 200,
+        events_max: 300_000,
+        calm: false,
+    },
+    Profile {
+        name: "runtime",
+        about: "harsh runs with faults of connections, files and clients, for the system runtime",
+        ops: 80,
+        chaos_elections: 80,
+        events_max: 300_000,
+        calm: false,
+    },
+    Profile {
+        name: "corruption",
+        about: "like runtime, and files are corrupted, truncated or lost",
+        ops: 80,
+        chaos_elections: 80,
         events_max: 300_000,
         calm: false,
     },

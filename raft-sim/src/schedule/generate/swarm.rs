@@ -20,7 +20,7 @@ use crate::{
             focus::Focus,
             harsh,
             leanings::{self, Biases},
-            operate, ops, timed,
+            operate, ops, runtime, timed,
         },
         plan::{
             Axis, DiskPlan, ExtendedPlan, Knobs, NetPlan, OperatePlan, Plan, PlanExtension,
@@ -74,7 +74,7 @@ fn draw_extension(seed: u64) -> PlanExtension {
 /// Generates a run's settings as if every kind of fault were enabled, and returns them with the
 /// kinds that `seed` selects.
 fn draw_base(id: ProfileId, seed: u64) -> (Plan, Vec<Axis>) {
-    let (profile, is_harsh) = (id.profile(), id == ProfileId::Harsh);
+    let (profile, is_harsh) = (id.profile(), id.is_harsh());
     let mut s = Stream::new(seed, Purpose::PLAN);
     let (stratum, mut drawn_axes) = stratum(&mut s, profile.calm);
     let voters = draw_voters(&mut s, is_harsh);
@@ -118,6 +118,9 @@ fn draw_base(id: ProfileId, seed: u64) -> (Plan, Vec<Axis>) {
     let mut focus = Focus::of(stratum, seed).filter(|_| is_harsh);
     if let Some((focus, s)) = &mut focus {
         focus.narrow(&mut drawn_axes, s);
+    }
+    if id.is_for_runtime() {
+        runtime::adjust_axes(&mut drawn_axes, seed);
     }
     // Drop kinds of fault that are incompatible with each other. The `harsh` profile allows disk
     // replacement together with membership changes.
@@ -390,7 +393,8 @@ mod tests {
     fn unknown_profile_names_the_known_ones() {
         assert_eq!(
             plan("defualt", 1).unwrap_err().to_string(),
-            "unknown profile \"defualt\"; use one of: smoke, default, deep, soak, calm, harsh"
+            "unknown profile \"defualt\"; use one of: smoke, default, deep, soak, calm, harsh, runtime, \
+             corruption"
         );
     }
 

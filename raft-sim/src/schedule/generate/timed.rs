@@ -12,7 +12,7 @@ use crate::{
         generate::{
             driver, harsh, operate,
             partition::{Shape, draw_shape, isolate},
-            upgrade,
+            runtime, upgrade,
         },
         plan::Plan,
     },
@@ -44,6 +44,7 @@ pub(crate) fn draw_faults(plan: &Plan, seed: u64) -> Vec<TimedFault> {
     all.extend(driver::snapshot_requests(plan, &mut Stream::new(seed, Purpose::POLICY)));
     all.extend(operate::conditional(plan, &mut Stream::new(seed, Purpose::CONDITIONS)));
     all.extend(harsh::faults(plan, seed));
+    all.extend(runtime::faults(plan, seed));
     all.sort_by_key(|(at_ns, _)| *at_ns);
     (1..).zip(all).map(|(id, (at_ns, fault))| TimedFault { id, at_ns, fault }).collect()
 }

@@ -150,6 +150,7 @@ impl World<'_> {
             | Fault::SlowDisks { .. }
             | Fault::Chunks { .. }
             | Fault::Strict { .. } => {}
+            Fault::Incident { what, .. } => self.count_fault(what.axis(), false),
             // A fault of an unknown kind is preserved in the schedule file but has no effect.
             Fault::Unknown(_) => {}
         }

@@ -140,6 +140,7 @@ impl World<'_> {
             Moment::InstallBegun => {
                 writes(&|effect| matches!(effect, Effect::InstallSnapshot { .. }))
             }
+            Moment::Recovering | Moment::FileCreated | Moment::DiskRead => false,
         };
         let here = |armed: &TriggeredFault| armed.node == 0 || armed.node == host.id.0;
         let at =

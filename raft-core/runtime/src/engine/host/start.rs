@@ -34,7 +34,7 @@ impl Host {
         let created = (unix_ms % (1 << (62 - RANDOM_BITS))) << RANDOM_BITS;
         let incarnation = Incarnation(created | random.random_range(1..1 << RANDOM_BITS));
         let blank = (HardState::new(ClusterId(0), id, own.id, incarnation), random.random());
-        if own.observer.is_some() {
+        if own.observer.as_ref().is_some_and(|observer| observer.needs_whole_log()) {
             storage.keep_log_in_memory();
         }
         own.options.validate().map_err(|error| Error::Config(error.to_string()))?;

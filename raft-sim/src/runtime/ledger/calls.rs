@@ -1,0 +1,224 @@
+//! Checks the result of each call of a handle against the steps of the state machines.
+
+use raft_core::{LogIndex, NodeId, rsm::Applying};
+use raft_runtime::Error;
+
+use super::Ledger;
+use crate::{oracle::Defect, units::Ns};
+
+/// The number of a call, which is unique in the run.
+pub(in crate::runtime) type CallId = usize;
+
+/// What a call asks for. Commands and queries are encoded.
+pub(in crate::runtime) enum Purpose<'a> {
+    Write(&'a [u8]),
+    Read(&'a [u8]),
+    /// A read that may return an outdated answer.
+    LocalRead(&'a [u8]),
+    Watch(&'a [u8]),
+    /// Any other call, with a phrase such as "opens a session".
+    Other(&'a dyn Fn() -> String),
+}
+
+pub(super) struct Call {
+    pub(super) process: usize,
+    /// The time by which the call must complete, or `Ns::MAX` if there is none or it has.
+    pub(super) due: Ns,
+    /// The number of steps that the call's result must reflect.
+    floor: usize,
+    /// The step in which the call's command was applied.
+    pub(super) step: Option<usize>,
+    /// The error that promised the caller that the command has no effect.
+    rejection: Option<String>,
+    /// Each answer that a state machine has given to the call's query, after so many steps.
+    pub(super) answers: Vec<(usize, Vec<u8>)>,
+    /// The answer that a watch has returned last.
+    latest: Option<Vec<u8>>,
+    pub(super) is_poison: bool,
+    is_unknown: bool,
+}
+
+impl Ledger {
+    /// Records that `who`, which runs in `process`, starts a call that must complete within `limit`.
+    pub(in crate::runtime) fn begin(
+        &mut self,
+        (process, who): (usize, &str),
+        purpose: &Purpose<'_>,
+        limit: Ns,
+    ) -> CallId {
+        let id = self.calls.len();
+        self.note(|Self { printers, .. }| {
+            let what = match purpose {
+                Purpose::Write(command) => format!("writes {}", (printers.command)(command)),
+                Purpose::Read(query) => format!("reads {}", (printers.query)(query)),
+                Purpose::LocalRead(query) => format!("reads {} locally", (printers.query)(query)),
+                Purpose::Watch(query) => format!("watches {}", (printers.query)(query)),
+                Purpose::Other(phrase) => phrase(),
+            };
+            format!("call {id} {who} {what} (operation {id})")
+        });
+        self.calls.push(Call {
+            process,
+            due: self.clock.1.saturating_add(limit),
+            floor: if matches!(purpose, Purpose::LocalRead(_)) { 0 } else { self.seen },
+            step: None,
+            rejection: None,
+            answers: Vec::new(),
+            latest: None,
+            is_poison: false,
+            is_unknown: false,
+        });
+        id
+    }
+
+    /// Returns the number of calls, and how many of them ended with an unknown outcome.
+    pub(in crate::runtime) fn call_counts(&self) -> (u64, u64) {
+        (self.calls.len() as u64, self.calls.iter().filter(|it| it.is_unknown).count() as u64)
+    }
+
+    /// Records that a call has completed.
+    pub(in crate::runtime) fn end(&mut self, id: CallId, error: Option<&Error>) {
+        if let Some(error) = error {
+            self.note(|_| format!("call {id} operation {id} fails: {error}"));
+        }
+        let problem = self.lateness(id);
+        self.check(Defect::CallOverdue, None, problem);
+        self.calls[id].due = Ns::MAX;
+        self.calls[id].is_unknown = error.is_some_and(Error::is_unknown);
+    }
+
+    fn lateness(&self, id: CallId) -> Option<String> {
+        let late = self.clock.1.checked_sub(self.calls[id].due).filter(|late| *late > 0)?;
+        Some(format!(
+            "operation {id} was still pending {} after its timeout",
+            crate::units::time(late)
+        ))
+    }
+
+    /// Checks that no call is pending after its timeout.
+    pub(in crate::runtime) fn check_pending(&mut self) {
+        let problem = (0..self.calls.len()).find_map(|id| self.lateness(id));
+        self.check(Defect::CallOverdue, None, problem);
+    }
+
+    /// Checks a command that no state machine has reached before.
+    pub(super) fn on_command(&mut self, node: NodeId, id: CallId, at: &Applying) {
+        let (index, step) = (at.index, self.steps.len());
+        let Some(call) = self.calls.get_mut(id) else { return };
+        let (earlier, rejection) = (call.step.replace(step), call.rejection.clone());
+        let twice = earlier.map(|earlier| {
+            let first = self.index_after(earlier + 1);
+            format!("operation {id} was applied at index {first} and again at index {index}")
+        });
+        self.check(Defect::WriteAppliedTwice, Some(node), twice);
+        let rejected = rejection.map(|why| applied_after_failure(id, index, &why));
+        self.check(Defect::FailedWriteApplied, Some(node), rejected);
+        if let Some(session) = at.session {
+            let has_ended = self.sessions.entry(session).or_default().has_ended;
+            let problem =
+                has_ended.then(|| format!("operation {id} ran in {session} at index {index}"));
+            self.check(Defect::EndedSessionUsed, Some(node), problem);
+        }
+    }
+
+    /// Checks the result of a write.
+    pub(in crate::runtime) fn end_write(&mut self, id: CallId, result: &Result<Vec<u8>, Error>) {
+        self.end(id, result.as_ref().err());
+        let step = self.calls[id].step;
+        match result {
+            Err(Error::Unknown(_)) => {}
+            Ok(_) | Err(Error::ReplyLost) => {
+                let missing =
+                    || format!("operation {id} succeeded, but no state machine applied it");
+                self.check(Defect::WriteNotApplied, None, step.is_none().then(missing));
+                let (Some(step), Ok(reply)) = (step, result) else { return };
+                self.seen = self.seen.max(step + 1);
+                let (print, index) = (self.printers.reply, self.index_after(step + 1));
+                self.note(|_| {
+                    format!("call {id} operation {id} returns {} from index {index}", print(reply))
+                });
+                let actual = &self.steps[step].reply;
+                let problem = (actual != reply).then(|| {
+                    let (told, actual) = (print(reply), print(actual));
+                    format!("operation {id} returned {told}, but its reply at index {index} was {actual}")
+                });
+                self.check(Defect::WrongResult, None, problem);
+            }
+            Err(error) => {
+                let why = error.to_string();
+                let index = step.map(|step| self.index_after(step + 1));
+                let problem = index.map(|index| applied_after_failure(id, index, &why));
+                self.check(Defect::FailedWriteApplied, None, problem);
+                self.calls[id].rejection = Some(why);
+            }
+        }
+    }
+
+    /// Finds the earliest state that gave `answer` to a call and is recent enough. Returns its number
+    /// of steps, or the defect and its details.
+    fn source_of(&mut self, id: CallId, answer: &[u8]) -> Result<usize, (Defect, String)> {
+        let print = self.printers.answer;
+        self.note(|_| format!("call {id} operation {id} returns {}", print(answer)));
+        let call = &self.calls[id];
+        let sources = call.answers.iter().filter(|(_, given)| given == answer).map(|it| it.0);
+        if let Some(steps) = sources.clone().filter(|steps| *steps >= call.floor).min() {
+            return Ok(steps);
+        }
+        let returned = format!("operation {id} returned {}", print(answer));
+        let Some(newest) = sources.max() else { return Err((Defect::WrongResult, returned)) };
+        let (old, known) = (self.index_after(newest), self.index_after(call.floor));
+        let details = format!("{returned} as of index {old}, but a client had seen index {known}");
+        Err((Defect::StaleRead, details))
+    }
+
+    /// Checks the result of a read. A read that `is_ordered` is also a limit for all later ones.
+    pub(in crate::runtime) fn end_read(
+        &mut self,
+        id: CallId,
+        result: &Result<Vec<u8>, Error>,
+        is_ordered: bool,
+    ) {
+        self.end(id, result.as_ref().err());
+        let Ok(answer) = result else { return };
+        match self.source_of(id, answer) {
+            Ok(steps) => {
+                self.seen = self.seen.max(if is_ordered { steps } else { 0 });
+                self.check(Defect::StaleRead, None, None);
+            }
+            Err((defect, details)) => self.check(defect, None, Some(details)),
+        }
+    }
+
+    /// Checks an answer of a watch, which must be newer than the previous one and differ from it.
+    pub(in crate::runtime) fn on_watch_answer(&mut self, id: CallId, answer: Vec<u8>) {
+        let problem = match self.source_of(id, &answer) {
+            Err((_, details)) => Some(details),
+            Ok(steps) => {
+                self.calls[id].floor = steps;
+                let is_repeated = self.calls[id].latest.as_ref() == Some(&answer);
+                is_repeated.then(|| format!("operation {id} returned the same answer twice"))
+            }
+        };
+        self.calls[id].latest = Some(answer);
+        self.check(Defect::WatchWrong, None, problem);
+    }
+
+    /// Returns whether the last answer of the watch `id` is `answer`.
+    pub(in crate::runtime) fn watch_has(&self, id: CallId, answer: &[u8]) -> bool {
+        self.calls[id].latest.as_deref() == Some(answer)
+    }
+
+    /// Checks that a backup that ends at `index` has every write that completed before its call.
+    pub(in crate::runtime) fn check_backup(&mut self, id: CallId, index: LogIndex) {
+        self.note(|_| format!("call {id} operation {id} returns a backup up to index {index}"));
+        let known = self.index_after(self.calls[id].floor);
+        let problem = (index < known).then(|| {
+            format!("operation {id} saved the log up to index {index}, but a client had seen index {known}")
+        });
+        self.check(Defect::BackupIncomplete, None, problem);
+    }
+}
+
+fn applied_after_failure(id: CallId, index: LogIndex, why: &str) -> String {
+    format!("operation {id} was applied at index {index}, but its client was told: {why}")
+}

@@ -1,0 +1,360 @@
+//! The end-to-end oracles, which need no model of the application.
+//!
+//! The first state machine that reaches a command, a tick or the end of a session appends it to the
+//! ledger as a *step*, and all others must repeat that step with the same reply. The number of steps
+//! therefore identifies a state. `calls` compares what clients are told with the steps, and `replay`
+//! runs a fresh state machine through them.
+
+mod calls;
+mod replay;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use raft_core::{
+    LogIndex, NodeId, Term,
+    rsm::{Applying, SessionId},
+};
+use raft_runtime::{Message, Replicated};
+use serde::Serialize;
+
+use self::calls::Call;
+pub(super) use self::calls::{CallId, Purpose};
+use crate::{
+    oracle::{Check, Defect},
+    units::Ns,
+};
+
+/// The maximum length of a value in a message.
+const SHOWN_CHARS_MAX: usize = 160;
+
+/// A node, and the number of steps that its state machine has taken.
+pub(super) type Position = (NodeId, usize);
+
+/// Encodes a value for comparison.
+pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_allocvec(value).unwrap_or_default()
+}
+
+/// Returns an encoded `T` as JSON.
+fn show<T: Message>(encoded: &[u8]) -> String {
+    let value = postcard::from_bytes::<T>(encoded).ok();
+    let text = value.and_then(|value| serde_json::to_string(&value).ok());
+    let text = text.unwrap_or_else(|| format!("the bytes {encoded:?}"));
+    match text.char_indices().nth(SHOWN_CHARS_MAX) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text,
+    }
+}
+
+/// The functions that turn the application's encoded values into text.
+struct Printers {
+    command: fn(&[u8]) -> String,
+    reply: fn(&[u8]) -> String,
+    query: fn(&[u8]) -> String,
+    answer: fn(&[u8]) -> String,
+}
+
+/// The cause of a step.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Input {
+    Command(CallId, Vec<u8>),
+    SessionEnded(SessionId),
+    Tick,
+}
+
+/// Something that a state machine has revealed about its state.
+pub(super) enum Sample {
+    Query {
+        call: CallId,
+        query: Vec<u8>,
+        answer: Vec<u8>,
+    },
+    /// The digest of the state, serialized by the code of this version.
+    State {
+        version: u32,
+        digest: u64,
+    },
+}
+
+/// Where and when something was recorded.
+#[derive(Clone, Copy)]
+pub(super) struct Origin {
+    pub(super) node: NodeId,
+    pub(super) event: u64,
+    pub(super) at: Ns,
+}
+
+struct Step {
+    context: Applying,
+    input: Input,
+    reply: Vec<u8>,
+    origin: Origin,
+}
+
+#[derive(Default)]
+struct SessionRecord {
+    /// The process that holds the session and has not been notified of its end.
+    trusted_by: Option<usize>,
+    has_ended: bool,
+}
+
+pub(super) struct Ledger {
+    /// The current event and time.
+    pub(super) clock: (u64, Ns),
+    /// The results of checks that the oracles have not received yet.
+    pub(super) checks: Vec<(Defect, Check)>,
+    /// The notes that the trace has not received yet, or `None` if there is no trace.
+    pub(super) notes: Option<Vec<String>>,
+    printers: Printers,
+    steps: Vec<Step>,
+    /// Each sample, with the number of steps before it.
+    samples: Vec<(usize, Origin, Sample)>,
+    calls: Vec<Call>,
+    /// The highest number of steps that the result of a completed call reflects.
+    seen: usize,
+    sessions: BTreeMap<SessionId, SessionRecord>,
+    leaders: BTreeMap<Term, NodeId>,
+    /// Whether the next new command becomes one on which every state machine fails.
+    pub(super) poisons_next: bool,
+    /// The log indexes of such commands.
+    pub(super) poisoned: BTreeSet<LogIndex>,
+    /// The nodes whose state machine fails on its next command.
+    pub(super) breaking: BTreeSet<NodeId>,
+}
+
+/// The ledger of a run, which its state machines, clients and world share.
+#[derive(Clone)]
+pub(super) struct SharedLedger(Arc<Mutex<Ledger>>);
+
+impl SharedLedger {
+    pub(super) fn new<M: Replicated>(is_tracing: bool) -> Self {
+        let printers = Printers {
+            command: show::<M::Command>,
+            reply: show::<M::Reply>,
+            query: show::<M::Query>,
+            answer: show::<M::Answer>,
+        };
+        Self(Arc::new(Mutex::new(Ledger {
+            clock: (0, 0),
+            checks: Vec::new(),
+            notes: is_tracing.then(Vec::new),
+            printers,
+            steps: Vec::new(),
+            samples: Vec::new(),
+            calls: Vec::new(),
+            seen: 0,
+            sessions: BTreeMap::new(),
+            leaders: BTreeMap::new(),
+            poisons_next: false,
+            poisoned: BTreeSet::new(),
+            breaking: BTreeSet::new(),
+        })))
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Ledger> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Ledger {
+    /// Records a check, which has failed if there is a `problem`.
+    pub(super) fn check(&mut self, defect: Defect, node: Option<NodeId>, problem: Option<String>) {
+        self.checks.push((defect, problem.map_or(Ok(()), |details| defect.at(node, details))));
+    }
+
+    /// Adds a sentence to the trace.
+    pub(super) fn note(&mut self, text: impl FnOnce(&Self) -> String) {
+        if self.notes.is_some() {
+            let text = text(self);
+            self.notes.get_or_insert_default().push(text);
+        }
+    }
+
+    const fn origin(&self, node: NodeId) -> Origin {
+        Origin { node, event: self.clock.0, at: self.clock.1 }
+    }
+
+    /// Returns the number of commands that have been applied.
+    pub(super) fn commands(&self) -> u64 {
+        self.steps.iter().filter(|step| matches!(step.input, Input::Command(..))).count() as u64
+    }
+
+    /// Returns the log index of the last step among the first `steps`.
+    fn index_after(&self, steps: usize) -> LogIndex {
+        let last = steps.checked_sub(1).and_then(|last| self.steps.get(last));
+        last.map_or(LogIndex::ZERO, |step| step.context.index)
+    }
+
+    fn describe(&self, context: &Applying, input: &Input) -> String {
+        let what = match input {
+            Input::Command(call, command) => {
+                format!("operation {call}, {},", (self.printers.command)(command))
+            }
+            Input::SessionEnded(session) => format!("the end of {session}"),
+            Input::Tick => "a tick".to_owned(),
+        };
+        format!("{what} at index {}", context.index)
+    }
+
+    /// Returns whether a state machine must fail instead of applying the command of `call`.
+    pub(super) fn is_poison(
+        &mut self,
+        (node, steps): Position,
+        at: LogIndex,
+        call: CallId,
+    ) -> bool {
+        let is_new = steps == self.steps.len();
+        let Some(call) = self.calls.get_mut(call) else { return false };
+        if is_new && core::mem::take(&mut self.poisons_next) {
+            call.is_poison = true;
+        }
+        if call.is_poison {
+            self.poisoned.insert(at);
+        }
+        call.is_poison || self.breaking.remove(&node)
+    }
+
+    pub(super) fn on_panic(&mut self, node: NodeId, message: &str) {
+        let problem = format!("the state machine of {node} panicked: {message}");
+        self.check(Defect::StateMachineStopped, Some(node), Some(problem));
+    }
+
+    pub(super) fn on_step(
+        &mut self,
+        (node, steps): Position,
+        at: &Applying,
+        input: Input,
+        reply: Vec<u8>,
+    ) {
+        // The original also carries the keys that the step has changed.
+        let mut context = Applying::at(at.index, at.now_ns);
+        (context.term, context.version, context.session) = (at.term, at.version, at.session);
+        let step = Step { context, input, reply, origin: self.origin(node) };
+        if let Some(first) = self.steps.get(steps) {
+            let problem = self.difference(first, &step);
+            return self.check(Defect::ReplicasDiffer, Some(node), problem);
+        }
+        match step.input {
+            Input::Command(call, _) => self.on_command(node, call, at),
+            Input::SessionEnded(session) => self.on_session_ended(node, session, at.index),
+            Input::Tick => {}
+        }
+        self.steps.push(step);
+    }
+
+    fn difference(&self, first: &Step, second: &Step) -> Option<String> {
+        let (a, b) = (first.origin.node, second.origin.node);
+        let what = |step: &Step| self.describe(&step.context, &step.input);
+        if (first.context.index, &first.input) != (second.context.index, &second.input) {
+            Some(format!(
+                "from the same state, {a} applied {}, but {b} applied {}",
+                what(first),
+                what(second)
+            ))
+        } else if first.context != second.context {
+            let (x, y) = (&first.context, &second.context);
+            Some(format!("for {}, {a} had the context {x:?}, but {b} had {y:?}", what(first)))
+        } else if first.reply != second.reply {
+            let [x, y] = [first, second].map(|step| (self.printers.reply)(&step.reply));
+            Some(format!("for {}, {a} replied {x}, but {b} replied {y}", what(first)))
+        } else {
+            None
+        }
+    }
+
+    fn on_session_ended(&mut self, node: NodeId, session: SessionId, index: LogIndex) {
+        self.note(|_| format!("runtime: the cluster ends {session} at index {index}"));
+        let record = self.sessions.entry(session).or_default();
+        let (was_ended, is_trusted) = (record.has_ended, record.trusted_by.is_some());
+        record.has_ended = true;
+        let again = was_ended.then(|| format!("{session} ended again at index {index}"));
+        self.check(Defect::EndedSessionUsed, Some(node), again);
+        let early = is_trusted.then(|| {
+            format!("the cluster ended {session} at index {index}, but `ended` has not completed")
+        });
+        self.check(Defect::SessionEndedEarly, Some(node), early);
+    }
+
+    /// Records that `process` holds `session`, and has not been notified of its end.
+    pub(super) fn trust(&mut self, process: usize, session: SessionId) {
+        let record = self.sessions.entry(session).or_default();
+        record.trusted_by = Some(process);
+        let late = record.has_ended.then(|| format!("{session} was opened after it had ended"));
+        self.check(Defect::SessionEndedEarly, None, late);
+    }
+
+    /// Records that the holder of `session` no longer relies on it.
+    pub(super) fn distrust(&mut self, session: SessionId) {
+        self.sessions.entry(session).or_default().trusted_by = None;
+    }
+
+    /// Releases `process` from all deadlines, because it is paused or stopping.
+    pub(super) fn excuse(&mut self, process: usize) {
+        self.sessions.values_mut().for_each(|it| _ = it.trusted_by.take_if(|by| *by == process));
+        self.calls
+            .iter_mut()
+            .filter(|call| call.process == process)
+            .for_each(|it| it.due = Ns::MAX);
+    }
+
+    /// Returns a session that has been used and has not ended.
+    pub(super) fn open_session(&self) -> Option<SessionId> {
+        self.sessions.iter().find(|(_, record)| !record.has_ended).map(|(session, _)| *session)
+    }
+
+    pub(super) fn on_sample(&mut self, (node, steps): Position, sample: Sample) {
+        if let Sample::Query { call, answer, .. } = &sample
+            && let Some(call) = self.calls.get_mut(*call)
+        {
+            call.answers.push((steps, answer.clone()));
+        }
+        self.samples.push((steps, self.origin(node), sample));
+    }
+
+    /// Checks the report of a handle that `node` leads in `term`.
+    pub(super) fn on_leadership(&mut self, node: NodeId, term: Term) {
+        let other = self.leaders.insert(term, node);
+        let problem = other.map(|other| format!("{other} and {node} both led in term {term}"));
+        self.check(Defect::FalseStatus, Some(node), problem);
+    }
+
+    /// Checks a command that `Handle::applied` has reported on `node`.
+    pub(super) fn on_reported(
+        &mut self,
+        node: NodeId,
+        call: CallId,
+        index: LogIndex,
+        reply: &[u8],
+    ) {
+        let step = self.calls.get(call).and_then(|call| self.steps.get(call.step?));
+        let is_true = step.is_some_and(|step| step.context.index == index && step.reply == reply);
+        let problem = (!is_true).then(|| {
+            let reply = (self.printers.reply)(reply);
+            format!("operation {call} was not applied at index {index} with the reply {reply}")
+        });
+        self.check(Defect::FalseStatus, Some(node), problem);
+    }
+
+    /// Forgets everything after `index`, because the cluster restarts from a backup.
+    pub(super) fn rewind(&mut self, index: LogIndex) {
+        self.steps.retain(|step| step.context.index <= index);
+        self.seen = self.steps.len();
+        self.samples.clear();
+        self.leaders.clear();
+        self.poisoned.clear();
+        self.sessions.clear();
+        for step in &self.steps {
+            let (session, has_ended) = match step.input {
+                Input::SessionEnded(session) => (Some(session), true),
+                _ => (step.context.session, false),
+            };
+            let record = SessionRecord { trusted_by: None, has_ended };
+            self.sessions.extend(session.map(|session| (session, record)));
+        }
+    }
+}

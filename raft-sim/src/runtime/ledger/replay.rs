@@ -1,0 +1,105 @@
+//! Runs a fresh state machine through the ledger's steps, and compares it with the real ones.
+//!
+//! The fresh state machine never loads a snapshot, so it also finds state that snapshots omit.
+
+use raft_core::rsm::{Format, Machine};
+
+use super::{Input, Ledger, Origin, Sample, Step, encode};
+use crate::{
+    oracle::Defect,
+    runtime::{Application, probe::digest_of},
+};
+
+/// The likely causes of a difference between two state machines with the same history.
+const HINT: &str = "check that the state machine uses no clock, randomness or hash map order, and \
+                    that its snapshot has all of its state";
+
+/// A difference, with the place where the real state machine showed it.
+pub(in crate::runtime) type Mismatch = (Origin, Defect, String);
+
+impl Ledger {
+    /// Replays all steps, and returns the first difference or violation of the invariant.
+    pub(in crate::runtime) fn replay<A: Application>(
+        &self,
+        application: &A,
+    ) -> Result<(), Mismatch> {
+        let mut machine = application.machine();
+        let mut samples: Vec<_> = self.samples.iter().collect();
+        samples.sort_by_key(|(steps, ..)| *steps);
+        let mut samples = samples.into_iter().peekable();
+        for done in 0..=self.steps.len() {
+            while let Some((_, origin, sample)) = samples.next_if(|(steps, ..)| *steps == done) {
+                if let Some((defect, what)) = self.compare::<A>(&machine, sample) {
+                    let (node, index) = (origin.node, self.index_after(done));
+                    return Err((
+                        *origin,
+                        defect,
+                        format!("after index {index}, {node} {what}; {HINT}"),
+                    ));
+                }
+            }
+            let Some(step) = self.steps.get(done) else { break };
+            let what = || self.describe(&step.context, &step.input);
+            let reply = repeat::<A>(&mut machine, step);
+            if reply != step.reply {
+                let [real, fresh] = [&step.reply, &reply].map(|it| (self.printers.reply)(it));
+                let (node, what) = (step.origin.node, what());
+                let details = format!(
+                    "for {what}, {node} replied {real}, but a replay of the log replies {fresh}; {HINT}"
+                );
+                return Err((step.origin, Defect::ReplicasDiffer, details));
+            }
+            if let Err(why) = application.invariant(&machine) {
+                return Err((
+                    step.origin,
+                    Defect::InvariantBroken,
+                    format!("after {}: {why}", what()),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Describes how `sample` differs from what `machine` gives, if it does.
+    fn compare<A: Application>(
+        &self,
+        machine: &A::Machine,
+        sample: &Sample,
+    ) -> Option<(Defect, String)> {
+        match sample {
+            Sample::Query { call, query, answer } => {
+                let fresh = encode(&machine.query(postcard::from_bytes(query).ok()?));
+                (fresh != *answer).then(|| {
+                    let query = (self.printers.query)(query);
+                    let [real, fresh] = [answer, &fresh].map(|it| (self.printers.answer)(it));
+                    let what = format!(
+                        "answered operation {call}, {query}, with {real}, but a replay of the log \
+                         answers {fresh}"
+                    );
+                    (Defect::ReplicasDiffer, what)
+                })
+            }
+            &Sample::State { version, digest } => {
+                let is_current = version == A::Machine::VERSION;
+                let fresh =
+                    if is_current { machine.capture().ok() } else { machine.capture_as(version) };
+                let what = "serialized its state differently";
+                (digest_of(fresh?) != digest).then(|| (Defect::SnapshotsDiffer, what.to_owned()))
+            }
+        }
+    }
+}
+
+/// Repeats `step` on `machine`, and returns the encoded reply.
+fn repeat<A: Application>(machine: &mut A::Machine, step: &Step) -> Vec<u8> {
+    match &step.input {
+        Input::Command(_, command) => {
+            let command = postcard::from_bytes(command).ok();
+            let reply = command.and_then(|command| machine.try_apply(&step.context, command).ok());
+            return reply.as_ref().map(encode).unwrap_or_default();
+        }
+        Input::SessionEnded(session) => machine.session_ended(&step.context, *session),
+        Input::Tick => machine.replicated_tick(&step.context),
+    }
+    Vec::new()
+}

@@ -1,0 +1,191 @@
+//! The application of `--system runtime`: lists of numbers under keys, and the core's locks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use raft_core::rsm::{
+    Applying, Codec, Machine, Reader, Scope, Serde, SessionId,
+    machines::{LockCommand, LockReply, LockState, Locks},
+};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+
+use super::Application;
+use crate::{schedule::ClientOp, workload::kv::Call};
+
+const LOCK_NAMES: [Bytes; 2] = [Bytes::from_static(b"a"), Bytes::from_static(b"b")];
+
+pub(super) struct Sample {
+    /// The maximum number of filler bytes in a command.
+    pub(super) padding: u32,
+}
+
+/// The state machine in version `VERSION`. Version 2 adds the command that deletes a key.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct State<const VERSION: u32> {
+    lists: BTreeMap<u32, Vec<u64>>,
+    /// The filler of the last command, so that snapshots vary in size.
+    filler: Bytes,
+    #[serde(serialize_with = "write_locks", deserialize_with = "read_locks")]
+    locks: Locks,
+    /// The sessions that have used a lock and have not ended.
+    lockers: BTreeSet<SessionId>,
+}
+
+fn write_locks<S: Serializer>(locks: &Locks, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_bytes(&locks.to_bytes())
+}
+
+fn read_locks<'de, D: Deserializer<'de>>(from: D) -> Result<Locks, D::Error> {
+    Reader::new(&Bytes::deserialize(from)?).last().map_err(D::Error::custom)
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Command {
+    Put { key: u32, value: u64, filler: Bytes },
+    Append { key: u32, value: u64 },
+    Swap { key: u32, old: Option<u64>, new: u64 },
+    Delete { key: u32 },
+    Lock(LockCommand),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Reply {
+    /// The last value of the key before the command.
+    Previous(Option<u64>),
+    Lock(LockReply),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Query {
+    List(u32),
+    Lock(Bytes),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Answer {
+    List(Vec<u64>),
+    Lock(Option<LockState>),
+}
+
+fn name_of(key: u32) -> Bytes {
+    Bytes::copy_from_slice(&key.to_be_bytes())
+}
+
+impl<const VERSION: u32> State<VERSION> {
+    /// Changes the list under `key`. `change` also gets the list's last value.
+    fn edit(
+        &mut self,
+        at: &Applying,
+        key: u32,
+        change: impl FnOnce(&mut Vec<u64>, Option<u64>),
+    ) -> Reply {
+        let list = self.lists.entry(key).or_default();
+        let previous = list.last().copied();
+        change(list, previous);
+        at.wrote(&name_of(key));
+        Reply::Previous(previous)
+    }
+}
+
+impl<const VERSION: u32> Machine for State<VERSION> {
+    type Command = Command;
+    type Reply = Reply;
+    type Query = Query;
+    type Answer = Answer;
+
+    const VERSION: u32 = VERSION;
+
+    fn apply(&mut self, at: &Applying, command: Command) -> Reply {
+        match command {
+            Command::Put { key, value, filler } => {
+                self.filler = filler;
+                self.edit(at, key, |list, _| *list = vec![value])
+            }
+            Command::Append { key, value } => self.edit(at, key, |list, _| list.push(value)),
+            Command::Swap { key, old, new } => {
+                self.edit(at, key, |list, last| list.extend((last == old).then_some(new)))
+            }
+            Command::Delete { key } => self.edit(at, key, |list, _| list.clear()),
+            Command::Lock(command) => {
+                self.lockers.extend(at.session);
+                Reply::Lock(self.locks.apply(at, command))
+            }
+        }
+    }
+
+    fn query(&self, query: Query) -> Answer {
+        match query {
+            Query::List(key) => Answer::List(self.lists.get(&key).cloned().unwrap_or_default()),
+            Query::Lock(name) => Answer::Lock(self.locks.query(name)),
+        }
+    }
+
+    fn needs(command: &Command) -> u32 {
+        1 + u32::from(matches!(command, Command::Delete { .. }))
+    }
+
+    fn session_ended(&mut self, at: &Applying, session: SessionId) {
+        self.lockers.remove(&session);
+        self.locks.session_ended(at, session);
+    }
+
+    fn command_frees_space(command: &Command) -> bool {
+        matches!(command, Command::Delete { .. })
+    }
+
+    fn scope(query: &Query) -> Scope {
+        match query {
+            Query::List(key) => Scope::Keys(vec![name_of(*key)]),
+            Query::Lock(name) => Locks::scope(name),
+        }
+    }
+
+    fn to_older(&self, _version: u32) -> Option<Vec<u8>> {
+        postcard::to_allocvec(self).ok()
+    }
+}
+
+impl Application for Sample {
+    type Machine = Serde<State<2>>;
+    type OldMachine = Serde<State<1>>;
+
+    fn machine(&self) -> Self::Machine {
+        Serde(State::default())
+    }
+
+    fn old_machine(&self) -> Self::OldMachine {
+        Serde(State::default())
+    }
+
+    fn command(&self, op: &ClientOp, word: u64) -> Command {
+        let name = LOCK_NAMES[(word >> 8) as usize % LOCK_NAMES.len()].clone();
+        match (word % 16, op.call.clone()) {
+            (0 | 1, _) => Command::Lock(LockCommand::Acquire(name)),
+            (2, _) => Command::Lock(LockCommand::TryAcquire(name)),
+            (3, _) => Command::Lock(LockCommand::Release(name)),
+            (_, Call::Put { key, value }) => {
+                let filler = vec![0x5a; ((word >> 16) % (u64::from(self.padding) + 1)) as usize];
+                Command::Put { key, value, filler: filler.into() }
+            }
+            (_, Call::Append { key, value }) => Command::Append { key, value },
+            (_, Call::Cas { key, old, new }) => Command::Swap { key, old, new },
+            (_, Call::Delete { key } | Call::Get { key }) => Command::Delete { key },
+        }
+    }
+
+    fn query(&self, op: &ClientOp, word: u64) -> Option<Query> {
+        let name = LOCK_NAMES[(word >> 8) as usize % LOCK_NAMES.len()].clone();
+        Some(if word.is_multiple_of(4) { Query::Lock(name) } else { Query::List(op.call.key()) })
+    }
+
+    fn invariant(&self, Serde(state): &Self::Machine) -> Result<(), String> {
+        for name in LOCK_NAMES {
+            let Some(lock) = state.locks.query(name) else { continue };
+            let mut users = lock.waiting.iter().chain([&lock.holder]);
+            if let Some(session) = users.find(|session| !state.lockers.contains(session)) {
+                return Err(format!("{session} has ended, but holds or waits for a lock"));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,381 @@
+//! Injects the timed and the triggered faults of a schedule.
+
+use raft_core::{EntryKind, Input, NodeId, Output, Role};
+
+use super::{Event, World, choose};
+use crate::{
+    net::partition::all_links_of,
+    oracle::Phase,
+    runtime::{
+        Application,
+        fs::{Corruption, Failure},
+        stream::Link,
+    },
+    schedule::{
+        Fault, Incident, Operation, TimedFault,
+        driver::ROOMY,
+        plan::AxisId,
+        strike::{Hanging, Moment, Strike},
+    },
+    units::Ns,
+};
+
+/// A fault that waits for its moment.
+#[derive(Clone, Copy)]
+pub(super) struct Trigger {
+    moment: Moment,
+    /// The id of the node on which the moment must occur, or 0 for any node.
+    node: u64,
+    pub(super) after_outputs: u64,
+    strike: Strike,
+    for_ns: Ns,
+    /// The host whose disk will crash at this trigger's moment.
+    armed_on: Option<usize>,
+}
+
+impl Trigger {
+    /// Returns how many actions of the triggering turn are carried out before the fault.
+    pub(super) const fn actions_before(self) -> usize {
+        match self.strike {
+            Strike::Kill | Strike::PowerLoss | Strike::PowerLossOfAll => {
+                self.after_outputs as usize
+            }
+            _ => usize::MAX,
+        }
+    }
+}
+
+/// Returns the moment that occurs if a node acts on `input`.
+pub(super) const fn moment_of_input(input: &Input) -> Option<Moment> {
+    match input {
+        Input::Propose(_) | Input::ProposeWith(_) => Some(Moment::ProposalAccepted),
+        Input::ChangeConfig(_) | Input::TransferLeader(_) => Some(Moment::OperationAccepted),
+        _ => None,
+    }
+}
+
+/// Returns whether `output` of the node `id` marks `moment`.
+pub(super) fn is_moment(moment: Moment, id: NodeId, output: &Output) -> bool {
+    match (moment, output) {
+        (Moment::Elected, Output::RoleChanged { role, .. }) => *role == Role::Leader,
+        (Moment::ChangeWritten, Output::Persist(write)) => {
+            write.entries.iter().any(|at| at.entry.kind.base() == EntryKind::CONFIGURATION)
+        }
+        (Moment::VoteWritten, Output::Persist(write)) => {
+            write.hard_state().and_then(|hard| hard.vote).is_some_and(|vote| vote != id)
+        }
+        (Moment::TailCut, Output::Persist(write)) => write.truncate_from().is_some(),
+        (Moment::SnapshotWritten, Output::Persist(write)) => write.snapshot().is_some(),
+        (Moment::InstallBegun, Output::InstallSnapshot(_))
+        | (Moment::DiskRead, Output::ReadEntries(_)) => true,
+        _ => false,
+    }
+}
+
+/// Returns the host of the node with this id. The schedule has been checked, so it exists.
+const fn host_of(node: u64) -> usize {
+    node.saturating_sub(1) as usize
+}
+
+impl<A: Application> World<'_, A> {
+    pub(super) fn count_fault(&mut self, axis: impl Into<AxisId>, is_applied: bool) {
+        let count = &mut self.stats.axes[axis.into() as usize];
+        *if is_applied { &mut count.injected } else { &mut count.refused } += 1;
+    }
+
+    pub(super) fn on_fault(&mut self, timed: &TimedFault) {
+        if matches!(timed.fault, Fault::Upkeep { .. }) {
+            self.upkeep_left -= 1;
+        } else if self.phase != Some(Phase::Chaos) {
+            return;
+        }
+        self.watch.begin(9, "fault", 0);
+        self.watch.field("fault", || serde_json::to_value(&timed.fault).unwrap_or_default());
+        self.watch.end();
+        let word = self.fates.choose(choose::FAULT, timed.id, u64::MAX);
+        if let Some((axis, is_applied)) = self.inject(&timed.fault, word) {
+            self.count_fault(axis, is_applied);
+            if !is_applied {
+                self.note(|| "this is not possible at the moment, so nothing happens".to_owned());
+            }
+        }
+    }
+
+    /// Injects `fault`, whose details derive from `word`. Returns its kind, and whether it applied.
+    fn inject(&mut self, fault: &Fault, word: u64) -> Option<(AxisId, bool)> {
+        Some(match *fault {
+            Fault::Cut { ref links, for_ns, drop_inflight, .. } => {
+                let links = match self.leader() {
+                    Some(leader) if links.is_empty() => self.links_of(leader, self.servers.len()),
+                    _ => links.iter().map(|(from, to)| (host_of(*from), host_of(*to))).collect(),
+                };
+                // A stream loses nothing in the middle, so a loss kills the whole connection.
+                for (from, to) in links.iter().filter(|_| drop_inflight) {
+                    self.net.silence(*from as u64, *to as u64);
+                }
+                (AxisId::Partition, self.cut(links, for_ns))
+            }
+            Fault::Clog { from, to, for_ns, .. } => {
+                (AxisId::Clog, self.cut(vec![(host_of(from), host_of(to))], for_ns))
+            }
+            Fault::Kill { node, down_ns, again_after_ns } => {
+                let host = host_of(node);
+                if again_after_ns > 0 {
+                    let delay_ns = down_ns.saturating_add(again_after_ns);
+                    self.push_after(delay_ns, Event::KillAgain { host, down_ns });
+                }
+                (AxisId::Crash, self.crash(host, false, down_ns))
+            }
+            Fault::PowerLoss { ref nodes, ref down_ns } => {
+                for (node, down_ns) in nodes.iter().zip(down_ns) {
+                    self.crash(host_of(*node), true, *down_ns);
+                }
+                let is_total = nodes.len() == self.servers.len() && nodes.len() > 1;
+                (if is_total { AxisId::ClusterPowerLoss } else { AxisId::PowerLoss }, true)
+            }
+            Fault::Pause { node, for_ns } => {
+                (AxisId::Pause, self.stall(host_of(node), None, for_ns))
+            }
+            Fault::Hang { node, what, for_ns } => {
+                let for_ns = if for_ns == 0 { self.schedule.plan.chaos_ns } else { for_ns };
+                (AxisId::DiskLatency, self.stall(host_of(node), Some(what), for_ns))
+            }
+            Fault::Operate { node, ref what } | Fault::Upkeep { node, ref what } => {
+                let host = if node == 0 { self.leader() } else { Some(host_of(node)) };
+                (what.axis().into(), host.is_some_and(|host| self.on_operation(host, what, word)))
+            }
+            Fault::Relevel { node, level, down_ns, .. } => {
+                let is_upgrade = level == raft_core::Options::LEVEL_MAX;
+                let is_allowed = is_upgrade || !self.is_version_raised;
+                if is_allowed {
+                    self.servers[host_of(node)].is_upgraded = is_upgrade;
+                    self.shut_down(host_of(node), down_ns, None);
+                }
+                (AxisId::MixedVersions, is_allowed)
+            }
+            Fault::LoseDisk { node } => (AxisId::Replace, self.lose_disk(host_of(node))),
+            Fault::WipeRemoved { node } => (AxisId::Replace, self.wipe_removed(host_of(node))),
+            Fault::LoseMajority { .. } => (AxisId::Recovery, self.restore()),
+            Fault::Poison {} => {
+                self.ledger.lock().poisons_next = true;
+                (AxisId::Poison, true)
+            }
+            Fault::BreakMachine { node, .. } => {
+                (AxisId::Poison, self.ledger.lock().breaking.insert(NodeId(node)))
+            }
+            Fault::AtMoment { moment, node, after_outputs, strike, for_ns } => {
+                self.triggers.push(Trigger {
+                    moment,
+                    node,
+                    after_outputs,
+                    strike,
+                    for_ns,
+                    armed_on: None,
+                });
+                return None;
+            }
+            Fault::Incident { node, what, for_ns } => {
+                (what.axis(), self.on_incident(host_of(node), what, for_ns, word))
+            }
+            _ => return None,
+        })
+    }
+
+    fn on_operation(&mut self, host: usize, what: &Operation, word: u64) -> bool {
+        let (server, reserve) = (&mut self.servers[host], self.sizes.storage.reserve_bytes);
+        match *what {
+            Operation::Capacity { level } => {
+                server.may_fail = true;
+                server.disk.set_free_bytes(match level {
+                    0 => Some(word % 2_048),
+                    ROOMY.. => None,
+                    _ => Some(reserve / 2),
+                });
+            }
+            Operation::FailWrite => {
+                server.may_fail = true;
+                let failures = [Failure::Sync, Failure::Sync, Failure::Write, Failure::Read];
+                server.disk.fail(Some(failures[(word % 4) as usize]));
+            }
+            Operation::Shutdown => return self.shut_down(host, self.sizes.round_ns / 2, None),
+            _ => return self.operate(host, what, word),
+        }
+        true
+    }
+
+    fn on_incident(&mut self, host: usize, what: Incident, for_ns: Ns, word: u64) -> bool {
+        let (now, first_client) = (self.now(), self.operator() + 1);
+        let clients = self.hosts.len() - first_client;
+        let client = word.checked_rem(clients as u64).map(|nth| first_client + nth as usize);
+        match what {
+            Incident::Reset | Incident::Silence | Incident::HalfOpen => {
+                let is_hit = |other: &u64| word & 1 == 0 || word >> (2 + other % 60) & 1 == 0;
+                for other in (0..self.hosts.len() as u64).filter(is_hit) {
+                    let (a, b) =
+                        if word & 2 == 0 { (host as u64, other) } else { (other, host as u64) };
+                    match what {
+                        Incident::Reset => self.net.reset(now, a, b),
+                        Incident::Silence => self.net.silence(a, b),
+                        _ => self.net.half_open(now, a, b),
+                    }
+                }
+            }
+            Incident::Throttle => {
+                self.throttle(host, Some(1_000 << (word % 7)));
+                self.push_after(for_ns, Event::Unthrottle { host });
+            }
+            Incident::KillClient | Incident::IsolateClient => {
+                let Some(client) = client else { return false };
+                self.watch.note(|| format!("runtime: this hits {}", self.hosts[client].name));
+                return match what {
+                    Incident::KillClient => self.crash(client, word >> 32 & 1 == 0, for_ns),
+                    _ => self.cut(self.links_of(client, self.hosts.len()), for_ns),
+                };
+            }
+            Incident::Restart => return self.shut_down(host, for_ns, None),
+            Incident::Move => {
+                self.servers[host].moves += 1;
+                self.shut_down(host, for_ns, None);
+            }
+            Incident::Backup => return self.back_up(),
+            Incident::Restore => return self.restore(),
+            Incident::RaiseVersion => return self.raise_version(),
+            Incident::Corrupt => return self.corrupt(host, word),
+            Incident::CorruptStopped => return self.shut_down(host, for_ns, Some(word)),
+        }
+        true
+    }
+
+    /// Corrupts a file on `host`, if the cluster can tolerate the loss of that disk.
+    pub(super) fn corrupt(&mut self, host: usize, word: u64) -> bool {
+        if self.phase != Some(Phase::Chaos) || !self.tolerates_loss_of(host) {
+            return false;
+        }
+        let server = &mut self.servers[host];
+        let kind = Corruption::ALL[(word >> 48) as usize % Corruption::ALL.len()];
+        let Some(damage) = server.disk.corrupt(kind, word) else { return false };
+        server.is_damaged = true;
+        self.note(|| damage);
+        true
+    }
+
+    fn links_of(&self, host: usize, among: usize) -> Vec<(usize, usize)> {
+        all_links_of(host, among).into_iter().map(|(from, to)| (from.into(), to.into())).collect()
+    }
+
+    /// Blocks `links` for a while. Returns whether there are any.
+    fn cut(&mut self, links: Vec<(usize, usize)>, for_ns: Ns) -> bool {
+        for &(from, to) in &links {
+            *self.cuts.entry((from, to)).or_default() += 1;
+            self.net.block(from as u64, to as u64);
+        }
+        let has_links = !links.is_empty();
+        self.push_after(for_ns, Event::Reconnect(links));
+        has_links
+    }
+
+    pub(super) fn reconnect(&mut self, links: &[(usize, usize)]) {
+        for &(from, to) in links {
+            let Some(count) = self.cuts.get_mut(&(from, to)) else { continue };
+            *count -= 1;
+            if *count == 0 {
+                self.cuts.remove(&(from, to));
+                self.net.unblock(self.watch.now, from as u64, to as u64);
+            }
+        }
+    }
+
+    /// Limits the bandwidth of all links of `host`, or lifts the limit.
+    pub(super) fn throttle(&mut self, host: usize, bytes_per_second: Option<u64>) {
+        let link = Link { bytes_per_second, buffer_bytes: 2 << 10, ..self.sizes.link };
+        for (from, to) in self.links_of(host, self.hosts.len()) {
+            self.net.set_link_between(from as u64, to as u64, bytes_per_second.map(|_| link));
+        }
+    }
+
+    /// Makes a part of the process on `host` hang, or pauses all of it.
+    fn stall(&mut self, host: usize, part: Option<Hanging>, for_ns: Ns) -> bool {
+        let end = self.now().saturating_add(for_ns);
+        let Some(process) = &mut self.hosts[host].process else { return false };
+        let until = match part {
+            Some(Hanging::Disk) => &mut process.disk_hangs_until,
+            Some(Hanging::Machine) => &mut process.machine_hangs_until,
+            None => {
+                self.net.pause(host as u64);
+                self.ledger.lock().excuse(host);
+                &mut process.paused_until
+            }
+        };
+        *until = end.max(*until);
+        self.push_at(end, Event::Resume { host });
+        true
+    }
+
+    /// Removes and returns the first trigger for `host` whose moment `occurs`.
+    pub(super) fn take_trigger(
+        &mut self,
+        host: usize,
+        occurs: impl Fn(Moment) -> bool,
+    ) -> Option<Trigger> {
+        let is_here = |trigger: &Trigger| trigger.node == 0 || host_of(trigger.node) == host;
+        let first = self.triggers.iter().position(|it| is_here(it) && occurs(it.moment))?;
+        Some(self.triggers.remove(first))
+    }
+
+    /// Arranges for the disk on `host` to crash after its next file creation, if a trigger waits for
+    /// that.
+    pub(super) fn arm_disk_trigger(&mut self, host: usize) {
+        if self.triggers.iter().any(|trigger| trigger.armed_on == Some(host)) {
+            return;
+        }
+        let is_free = |it: &&mut Trigger| it.moment == Moment::FileCreated && it.armed_on.is_none();
+        if let Some(trigger) = self.triggers.iter_mut().find(is_free)
+            && (trigger.node == 0 || host_of(trigger.node) == host)
+        {
+            trigger.armed_on = Some(host);
+            self.servers[host].disk.crash_after_creation(trigger.after_outputs as u32);
+        }
+    }
+
+    /// Kills the server on `host` if its disk has reached the crash that a trigger has arranged.
+    pub(super) fn strike_if_disk_crashed(&mut self, host: usize) -> bool {
+        if !self.servers[host].disk.has_crashed() {
+            return false;
+        }
+        match self.triggers.iter().position(|trigger| trigger.armed_on == Some(host)) {
+            Some(index) => {
+                let trigger = self.triggers.remove(index);
+                self.strike(host, trigger);
+            }
+            // The faults have been healed since.
+            None => _ = self.crash(host, false, 0),
+        }
+        true
+    }
+
+    pub(super) fn strike(&mut self, host: usize, Trigger { moment, strike, for_ns, .. }: Trigger) {
+        let node = self.servers[host].id;
+        self.begin_event("strike", host);
+        self.watch.note(|| format!("{strike:?} strikes {node} at the moment {moment:?}"));
+        let axis = match strike {
+            Strike::Kill | Strike::PowerLoss => {
+                self.crash(host, strike == Strike::PowerLoss, for_ns);
+                if strike == Strike::Kill { AxisId::Crash } else { AxisId::PowerLoss }
+            }
+            Strike::PowerLossOfAll => {
+                (0..self.servers.len()).for_each(|host| _ = self.crash(host, true, for_ns));
+                AxisId::ClusterPowerLoss
+            }
+            Strike::CutOff => {
+                self.cut(self.links_of(host, self.hosts.len()), for_ns);
+                AxisId::Partition
+            }
+            // A stream delivers no message twice, but a reset makes the peers send them again.
+            Strike::OldMessages | Strike::Rush => {
+                self.on_incident(host, Incident::Reset, 0, 0);
+                AxisId::Connections
+            }
+        };
+        self.count_fault(axis, true);
+    }
+}

@@ -1,0 +1,372 @@
+//! Executes a schedule with the real engines, stores and handles of `raft-runtime`.
+//!
+//! Each simulated computer is a *host* that runs one process at a time: first the servers, then the
+//! operator, then the clients that have a process of their own. The world carries out the actions of
+//! their engines on simulated disks and connections.
+
+mod clients;
+mod faults;
+mod operator;
+mod phases;
+mod process;
+mod servers;
+mod settings;
+mod tasks;
+
+use core::cell::RefCell;
+use std::{collections::BTreeMap, rc::Rc};
+
+use raft_core::{LogIndex, NodeId};
+use raft_runtime::engine::Queue as WorkQueue;
+
+use self::{
+    clients::Script, faults::Trigger, operator::BackupFile, process::Host, servers::Server,
+    settings::Sizes,
+};
+use super::{Application, ledger::SharedLedger, stream::Net};
+use crate::{
+    fault::fates::Fates,
+    oracle::{Defect, OracleId, OracleLevel, OracleSetup, Oracles, Phase, RuleSet},
+    outcome::{FatesMet, LinHow, RunOptions, RunOutcome, RunStats, Verdict},
+    process::Promises,
+    schedule::{Schedule, plan::AxisId},
+    tape::Reporter,
+    units::Ns,
+    world::{
+        clock::Clock,
+        observe::Watch,
+        queue::{Class, Queue},
+        refused,
+    },
+};
+
+/// The key domains of the world's random choices.
+mod choose {
+    pub(super) const HOME: u64 = 0x42;
+    pub(super) const DRIFT: u64 = 0x43;
+    pub(super) const FAULT: u64 = 0x44;
+    pub(super) const CRASH: u64 = 0x45;
+    pub(super) const DISK: u64 = 0x46;
+}
+
+/// An event in the queue. `host` is an index, and `boot` identifies one process on that host.
+enum Event {
+    /// The network has something to deliver.
+    Network,
+    Timer {
+        host: usize,
+    },
+    /// The first work in a queue completes.
+    WorkDone {
+        host: usize,
+        boot: u64,
+        queue: WorkQueue,
+    },
+    /// A pause or a hang may have ended.
+    Resume {
+        host: usize,
+    },
+    Start {
+        host: usize,
+    },
+    /// A server is killed again shortly after its restart.
+    KillAgain {
+        host: usize,
+        down_ns: Ns,
+    },
+    /// The fault or the operator request at this index of the schedule starts.
+    Fault(usize),
+    /// These directed links are no longer cut by one partition.
+    Reconnect(Vec<(usize, usize)>),
+    Unthrottle {
+        host: usize,
+    },
+    /// The operator looks for something to repair, and the goal of the phase is checked.
+    Look,
+    PhaseLimit(Phase),
+}
+
+struct World<'a, A: Application> {
+    application: &'a A,
+    schedule: &'a Schedule,
+    options: &'a RunOptions,
+    ignored: RuleSet,
+    sizes: Sizes,
+    fates: Fates,
+    queue: Queue<Event>,
+    watch: Watch,
+    reporter: Reporter,
+    ledger: SharedLedger,
+    net: Net,
+    /// The time of the earliest [`Event::Network`] in the queue.
+    net_timer: Option<Ns>,
+    /// The number of partitions that cut each directed link.
+    cuts: BTreeMap<(usize, usize), u32>,
+    hosts: Vec<Host<'a, A>>,
+    /// The servers, which have the same indexes as their hosts.
+    servers: Vec<Server>,
+    triggers: Vec<Trigger>,
+    backup: Rc<RefCell<Option<BackupFile>>>,
+    /// Whether an operator has asked to raise the version, which forbids downgrades.
+    is_version_raised: bool,
+    /// The current phase, or `None` once the run is over.
+    phase: Option<Phase>,
+    /// The number of operator requests after healing that are still to come.
+    upkeep_left: usize,
+    excused: Option<String>,
+    stats: RunStats,
+}
+
+/// Runs `schedule` on a cluster that replicates `application`, without checking the `ignored` rules.
+pub(crate) fn run<A: Application>(
+    application: &A,
+    schedule: &Schedule,
+    options: &RunOptions,
+    ignored: RuleSet,
+) -> RunOutcome {
+    if let Err(impossible) = schedule.check() {
+        return refused(&impossible.to_string());
+    }
+    World::new(application, schedule, options, ignored).run()
+}
+
+fn oracles(schedule: &Schedule, options: &RunOptions, ignored: RuleSet) -> Oracles {
+    let voters: Vec<NodeId> = (1..=u64::from(schedule.plan.voters)).map(NodeId).collect();
+    let setup = OracleSetup {
+        voters: &voters,
+        promises: Promises::ALL,
+        without: &options.without,
+        level: options.oracles,
+        clock_error_ppm: schedule.plan.knobs.clock_error(),
+    };
+    Oracles::new(setup).ignoring(ignored)
+}
+
+/// Creates the hosts, and gives each client of the schedule its own process or that of a voter.
+fn hosts<'a, A: Application>(schedule: &'a Schedule, fates: &Fates) -> Vec<Host<'a, A>> {
+    let (plan, bound) = (&schedule.plan, i64::from(schedule.plan.timed.drift_ppb));
+    let clock = |n: usize| {
+        let own = fates.choose(choose::DRIFT, n as u64, 2 * bound.unsigned_abs() + 1).cast_signed();
+        Clock::new(0, schedule.drift_ppb.get(n).copied().unwrap_or(own - bound))
+    };
+    let nodes = plan.nodes() as usize;
+    let mut hosts: Vec<_> =
+        (0..nodes).map(|n| Host::new(format!("n{}", n + 1), clock(n))).collect();
+    hosts.push(Host::new("the operator".to_owned(), clock(nodes)));
+    for client in 0..plan.work.clients {
+        let mut ops: Vec<_> = schedule.ops.iter().filter(|op| op.client == client).collect();
+        ops.sort_by_key(|op| op.number);
+        let mut home =
+            fates.choose(choose::HOME, client.into(), 3 * u64::from(plan.voters)) as usize;
+        if ops.is_empty() {
+            continue;
+        } else if home >= plan.voters as usize {
+            home = hosts.len();
+            hosts.push(Host::new(format!("client {client}"), clock(home)));
+        }
+        hosts[home].scripts.push(Script::new(RefCell::new(ops.into())));
+    }
+    hosts
+}
+
+impl<'a, A: Application> World<'a, A> {
+    fn new(
+        application: &'a A,
+        schedule: &'a Schedule,
+        options: &'a RunOptions,
+        ignored: RuleSet,
+    ) -> Self {
+        let fates = Fates::new(schedule, options.materialise);
+        let sizes = Sizes::of(schedule, &fates);
+        let nodes = 1..=u64::from(schedule.plan.nodes());
+        Self {
+            application,
+            schedule,
+            options,
+            ignored,
+            sizes,
+            queue: Queue::new(),
+            watch: Watch::new(oracles(schedule, options, ignored), options.trace),
+            reporter: Reporter::new(LogIndex::ZERO),
+            ledger: SharedLedger::new::<A::Machine>(options.trace),
+            net: Net::new(fates.boot_seed(0, 0), sizes.link),
+            net_timer: None,
+            cuts: BTreeMap::new(),
+            hosts: hosts(schedule, &fates),
+            servers: nodes.map(|id| Server::new(schedule, &fates, NodeId(id))).collect(),
+            triggers: Vec::new(),
+            backup: Rc::default(),
+            is_version_raised: false,
+            phase: Some(Phase::Chaos),
+            upkeep_left: 0,
+            excused: None,
+            stats: RunStats::empty(),
+            fates,
+        }
+    }
+
+    const fn now(&self) -> Ns {
+        self.watch.now
+    }
+
+    fn push_at(&mut self, at: Ns, event: Event) {
+        self.queue.push(at, Class::World, 0, event);
+    }
+
+    fn push_after(&mut self, delay_ns: Ns, event: Event) {
+        self.push_at(self.now().saturating_add(delay_ns), event);
+    }
+
+    /// Adds a sentence to the trace and to explanations.
+    fn note(&mut self, text: impl FnOnce() -> String) {
+        self.watch.note(|| format!("runtime: {}", text()));
+    }
+
+    /// Records a check, which has failed if there is a `problem`.
+    fn check(&mut self, defect: Defect, node: Option<NodeId>, problem: Option<String>) {
+        let check = problem.map_or(Ok(()), |details| defect.at(node, details));
+        self.watch.record(defect.rule().oracle(), check);
+    }
+
+    /// Exchanges the time, the notes and the results of checks with the ledger.
+    fn sync_ledger(&mut self) {
+        let mut ledger = self.ledger.lock();
+        ledger
+            .notes
+            .iter_mut()
+            .flat_map(|notes| notes.drain(..))
+            .for_each(|it| self.watch.note(|| it));
+        for (defect, check) in ledger.checks.drain(..) {
+            self.watch.digest.word(defect as u64);
+            self.watch.record(defect.rule().oracle(), check);
+        }
+        ledger.clock = (self.watch.events.saturating_sub(1), self.watch.now);
+    }
+
+    fn run(mut self) -> RunOutcome {
+        (0..self.hosts.len()).for_each(|host| self.push_at(0, Event::Start { host }));
+        for (index, timed) in self.schedule.faults.iter().enumerate() {
+            if timed.fault.is_timed() {
+                self.push_at(timed.at_ns, Event::Fault(index));
+            }
+        }
+        self.push_at(self.sizes.round_ns, Event::Look);
+        let heal_at = self.schedule.heal_at_ns.min(self.schedule.plan.chaos_ns.max(1));
+        self.push_at(heal_at, Event::PhaseLimit(Phase::Chaos));
+        self.queue.begin();
+
+        let (mut turns, mut passed) = (0, 0);
+        while self.phase.is_some()
+            && self.watch.violation.is_none()
+            && turns < self.schedule.plan.events_max
+            && let Some((now, event)) = self.queue.pop()
+        {
+            self.watch.now = now;
+            self.sync_ledger();
+            self.turn(event);
+            self.sync_ledger();
+            (passed..self.watch.events).for_each(|event| self.fates.pass(event));
+            (turns, passed) = (turns + 1, self.watch.events);
+            if let Some(at) =
+                self.net.deadline().filter(|at| self.net_timer.is_none_or(|t| *at < t))
+            {
+                self.net_timer = Some(at);
+                self.push_at(at.max(now), Event::Network);
+            }
+        }
+        self.finish()
+    }
+
+    fn turn(&mut self, event: Event) {
+        match event {
+            Event::Network => self.on_network(),
+            Event::Timer { host } => self.on_timer(host),
+            Event::WorkDone { host, boot, queue } => self.on_work_done(host, boot, queue),
+            Event::Resume { host } => self.resume(host),
+            Event::Start { host } => self.start(host),
+            Event::KillAgain { host, down_ns } if self.phase == Some(Phase::Chaos) => {
+                self.begin_event("kill-again", host);
+                self.crash(host, false, down_ns);
+            }
+            Event::KillAgain { .. } => {}
+            Event::Fault(index) => self.on_fault(&self.schedule.faults[index]),
+            Event::Reconnect(links) => self.reconnect(&links),
+            Event::Unthrottle { host } => self.throttle(host, None),
+            Event::Look => {
+                self.push_after(self.sizes.round_ns / 2, Event::Look);
+                self.ledger.lock().check_pending();
+                self.repair();
+                self.check_goal();
+            }
+            Event::PhaseLimit(phase) => self.on_phase_limit(phase),
+        }
+    }
+
+    /// Adds an event to the trace that is not a step of a node. Later notes belong to it.
+    fn begin_event(&mut self, name: &'static str, host: usize) {
+        self.watch.begin(26, name, self.servers.get(host).map_or(0, |server| server.id.0));
+        self.watch.end();
+    }
+
+    /// Ends all processes, and compares their state machines with a fresh one.
+    fn end_processes(&mut self) {
+        (0..self.hosts.len()).for_each(|host| self.drop_process(host));
+        self.sync_ledger();
+        if self.watch.violation.is_some() || self.options.oracles == OracleLevel::None {
+            return;
+        }
+        let replayed = self.ledger.lock().replay(self.application);
+        let Err((origin, defect, details)) = replayed else {
+            return self.check(Defect::SnapshotsDiffer, None, None);
+        };
+        self.check(defect, Some(origin.node), Some(details));
+        if let Some(violation) = &mut self.watch.violation {
+            (violation.event, violation.at) = (origin.event, origin.at);
+        }
+    }
+
+    /// Adds the counts of the current oracles to the statistics.
+    fn collect_counts(&mut self) {
+        let (oracles, stats) = (&self.watch.oracles, &mut self.stats);
+        stats.checks.iter_mut().zip(oracles.checks()).for_each(|(sum, more)| *sum += more);
+        stats.marks.iter_mut().zip(oracles.hits()).for_each(|(sum, more)| *sum += more);
+        stats.terms += oracles.terms();
+    }
+
+    fn finish(mut self) -> RunOutcome {
+        self.end_processes();
+        self.watch.close();
+        self.collect_counts();
+        let events_max = self.schedule.plan.events_max;
+        let verdict = match (self.watch.violation.take(), self.excused.take(), self.phase) {
+            (Some(violation), ..) => Verdict::Violation(violation),
+            (None, Some(why), _) => Verdict::Excused(why),
+            (None, None, None) => Verdict::Clean,
+            _ => Verdict::Inconclusive(format!("the run did not end within {events_max} events")),
+        };
+        let mut stats = core::mem::replace(&mut self.stats, RunStats::empty());
+        for (count, axis) in stats.axes.iter_mut().zip(AxisId::ALL) {
+            count.on = self.schedule.plan.is_on(*axis);
+        }
+        let drifting = self.schedule.drift_ppb.iter().filter(|ppb| **ppb != 0);
+        stats.axes[AxisId::Drift as usize].injected += drifting.count() as u64;
+        (stats.ops, stats.unknown_ops) = self.ledger.lock().call_counts();
+        stats.commits = self.ledger.lock().commands();
+        (stats.events, stats.virtual_ns) = (self.watch.events, self.watch.now);
+        if self.watch.oracles.is_on(OracleId::Linearizable) {
+            stats.lin = LinHow::Witness;
+        }
+        let (applied, listed) = self.fates.applied();
+        let materialise = || self.schedule.materialised(self.fates.exceptions());
+        RunOutcome {
+            verdict,
+            digest: self.watch.digest.value(),
+            stats,
+            materialised: self.options.materialise.then(materialise),
+            fates: FatesMet { applied, listed },
+            checkpoints: core::mem::take(&mut self.watch.checkpoints),
+            trace: self.watch.take_trace(),
+            history: Vec::new(),
+        }
+    }
+}

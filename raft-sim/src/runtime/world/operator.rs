@@ -1,0 +1,323 @@
+//! The operator, who changes the cluster through an admin handle and follows the manual's
+//! procedures for lost disks, poison commands and backups.
+
+use std::rc::Rc;
+
+use raft_core::{
+    ConfigAction, ConfigChange, Configuration, Input, LogIndex, Node, NodeId, Role, TransferRequest,
+};
+use raft_runtime::{Call, engine::Start, store::restore_into};
+
+use super::{
+    Event, World, choose, oracles,
+    servers::{Server, blank_disk},
+    settings::oddities,
+    tasks::Duty,
+};
+use crate::{
+    oracle::{Defect, Phase},
+    process::core::operate::operation_of,
+    runtime::{Application, ledger::Purpose},
+    schedule::{Operation, strike::Oddity},
+    story::words,
+    tape::Reporter,
+    units::Ns,
+};
+
+/// The last backup that the operator has taken.
+pub(super) struct BackupFile {
+    bytes: Vec<u8>,
+    index: LogIndex,
+}
+
+impl<'a, A: Application> World<'a, A> {
+    /// Returns the host of the operator.
+    pub(super) const fn operator(&self) -> usize {
+        self.servers.len()
+    }
+
+    /// Returns the node on `host`, if it is running.
+    pub(super) fn node(&self, host: usize) -> Option<&Node> {
+        self.hosts[host].process.as_ref()?.engine.node()
+    }
+
+    /// Returns the host of the leader with the highest term.
+    pub(super) fn leader(&self) -> Option<usize> {
+        let term = |host| self.node(host).filter(|it| it.role() == Role::Leader).map(Node::term);
+        (0..self.servers.len()).filter_map(|host| Some((term(host)?, host))).max().map(|it| it.1)
+    }
+
+    /// Returns the configuration of the leader, if it is committed and no server has a later term.
+    pub(super) fn settled_configuration(&self) -> Option<&Configuration> {
+        let leader = self.node(self.leader()?)?;
+        let mut others = self.servers.iter().filter_map(Server::node);
+        let is_current = others.all(|it| it.last().term <= leader.term());
+        let is_committed = leader.configuration_index() <= leader.commit();
+        (is_current && is_committed).then(|| leader.configuration_in_force_ref())
+    }
+
+    /// Returns whether `member` still has the intact disk that `configuration` expects.
+    pub(super) fn is_intact(&self, configuration: &Configuration, member: NodeId) -> bool {
+        let expected = configuration.incarnation(member);
+        self.servers.iter().any(|server| {
+            server.id == member
+                && !server.is_damaged
+                && server.incarnation.is_some_and(|it| expected.0 == 0 || it == expected)
+        })
+    }
+
+    /// Returns whether a majority of the voters keeps its data if the disk on `host` is lost.
+    pub(super) fn tolerates_loss_of(&self, host: usize) -> bool {
+        let Some(configuration) = self.settled_configuration() else { return false };
+        let (id, voters) = (self.servers[host].id, configuration.voters());
+        let can_vote = |voter: &&NodeId| {
+            let node = self.servers[voter.0 as usize - 1].node();
+            **voter != id
+                && self.is_intact(configuration, **voter)
+                && !configuration.is_witness(**voter)
+                && node.is_some_and(|node| node.configuration_in_force_ref() == configuration)
+        };
+        let is_changing = self.caller(self.operator()).is_some_and(|it| it.tasks.has(Duty::Calls));
+        configuration.is_member(id)
+            && configuration.outgoing().is_empty()
+            && !is_changing
+            && 2 * voters.iter().filter(can_vote).count() > voters.len()
+    }
+
+    /// Makes the operator call `call`, which `phrase` describes.
+    fn ask<T: 'a>(&mut self, duty: Duty, phrase: String, call: Call<T>) -> bool {
+        self.spawn(self.operator(), duty, |caller| async move {
+            caller.call(|| format!("asks to {phrase}"), call).await
+        })
+    }
+
+    /// Carries out a request of the schedule for the server on `host`, if the runtime supports it.
+    pub(super) fn operate(&mut self, host: usize, what: &Operation, word: u64) -> bool {
+        let Some(admin) = self.caller(self.operator()).map(|it| it.handle.admin()) else {
+            return false;
+        };
+        let Some(node) = self.servers[host].node() else { return false };
+        let (phrase, planned) =
+            (words::operation(what), self.sizes.node(self.schedule, 0).settings());
+        let mut change = match operation_of(what, node, &planned) {
+            Some(Input::ChangeConfig(change)) => *change,
+            Some(Input::TransferLeader(TransferRequest { to: Some(to), .. })) => {
+                return self.ask(Duty::Calls, phrase, admin.transfer_to(to));
+            }
+            Some(Input::TransferLeader(_) | Input::StepDown) => {
+                return self.ask(Duty::Calls, phrase, admin.transfer());
+            }
+            Some(Input::TakeSnapshot) => return self.back_up(),
+            _ => return false,
+        };
+        // A careful operator changes nothing else while a disk is being replaced.
+        if self.servers.iter().any(|server| server.is_lost || server.is_damaged)
+            || !self.names_known_disks(&mut change.action)
+        {
+            return false;
+        }
+        self.servers.iter_mut().for_each(|server| server.must_join = false);
+        let is_plain = change.expect.is_none() && !change.force;
+        let call = match change.action {
+            ConfigAction::AddVoter { node, witness: false, .. } if is_plain => {
+                let host = node.0 as usize - 1;
+                if word & 1 == 0 && self.node(host).is_some_and(|it| it.last().index.0 == 0) {
+                    self.note(|| format!("{node} is restarted and told to join"));
+                    self.servers[host].start = Start::Join;
+                    return self.shut_down(host, 0, None);
+                }
+                admin.add(node)
+            }
+            ConfigAction::AddLearner { node, witness: false, .. } if is_plain => {
+                admin.add_learner(node)
+            }
+            ConfigAction::Remove { node } if is_plain => admin.remove(node),
+            _ => admin.change(change),
+        };
+        self.ask(Duty::Calls, phrase, call)
+    }
+
+    /// Fills in the incarnation of a new member. Returns `false` if a new member has none, or if the
+    /// action cannot say which of its successive disks is meant.
+    fn names_known_disks(&self, action: &mut ConfigAction) -> bool {
+        let disks = |node: &NodeId| self.reporter.incarnations.get(node).map_or(&[][..], |it| it);
+        match action {
+            ConfigAction::AddVoter { node, incarnation, .. }
+            | ConfigAction::AddLearner { node, incarnation, .. } => {
+                let server = self.servers.iter().find(|server| server.id == *node);
+                server.and_then(|server| server.incarnation).map(|it| *incarnation = it).is_some()
+            }
+            ConfigAction::ReplaceVoters { voters, .. } => {
+                voters.iter().all(|it| disks(it).len() == 1)
+            }
+            _ => true,
+        }
+    }
+
+    /// Shuts the server on `host` down gracefully, and starts it again after `down_ns`.
+    pub(super) fn shut_down(&mut self, host: usize, down_ns: Ns, corruption: Option<u64>) -> bool {
+        if self.hosts[host].process.is_some() {
+            self.servers[host].restart = Some((down_ns, corruption));
+        }
+        self.ledger.lock().excuse(host);
+        self.spawn(host, Duty::Background, |caller| caller.handle.shutdown())
+    }
+
+    pub(super) fn raise_version(&mut self) -> bool {
+        let Some(caller) = self.caller(self.operator()) else { return false };
+        // The cluster must refuse while a member runs old code. The operator cannot rely on that for
+        // a server that is not a member yet, or that is about to be downgraded.
+        let is_checked = |server: &Server| {
+            let is_member = self.settled_configuration().is_some_and(|it| it.is_member(server.id));
+            is_member && server.restart.is_none() && !self.schedule.plan.members_change()
+        };
+        if !self.servers.iter().all(|server| server.is_upgraded || is_checked(server)) {
+            return false;
+        }
+        self.is_version_raised = true;
+        self.ask(Duty::Calls, "raise the version".to_owned(), caller.handle.admin().raise_version())
+    }
+
+    pub(super) fn back_up(&mut self) -> bool {
+        let file = Rc::clone(&self.backup);
+        self.spawn(self.operator(), Duty::Background, |caller| async move {
+            // The timeout applies to each step, so the whole call has no deadline.
+            let id = caller.begin_within(&Purpose::Other(&|| "takes a backup".to_owned()), Ns::MAX);
+            let result = caller.handle.admin().backup_to(Vec::new()).await;
+            caller.ledger.lock().end(id, result.as_ref().err());
+            if let Ok((bytes, backup)) = result {
+                caller.ledger.lock().check_backup(id, backup.index);
+                file.replace(Some(BackupFile { bytes, index: backup.index }));
+            }
+        })
+    }
+
+    /// Replaces all processes and disks by a new cluster that starts from the last backup.
+    pub(super) fn restore(&mut self) -> bool {
+        let Some(backup) = self.backup.take() else { return false };
+        for host in 0..self.hosts.len() {
+            self.crash(host, true, self.sizes.round_ns / 8);
+        }
+        self.end_processes();
+        self.collect_counts();
+        self.ledger.lock().rewind(backup.index);
+        self.watch.oracles = oracles(self.schedule, self.options, self.ignored);
+        self.reporter = Reporter::new(LogIndex::ZERO);
+        self.note(|| format!("a new cluster starts from the backup up to index {}", backup.index));
+        for host in 0..self.servers.len() {
+            let old = &self.servers[host];
+            let (id, moves, disk) = (old.id, old.moves, self.new_disk(host));
+            let mut server = Server::new(self.schedule, &self.fates, id);
+            (server.disk, server.moves, server.is_upgraded) = (disk, moves, true);
+            if server.start == Start::Bootstrap {
+                let restored = restore_into(&backup.bytes[..], "the backup", server.disk.mount());
+                self.check(
+                    Defect::BackupIncomplete,
+                    Some(id),
+                    restored.err().map(|it| it.to_string()),
+                );
+            }
+            self.servers[host] = server;
+        }
+        true
+    }
+
+    fn new_disk(&self, host: usize) -> crate::runtime::fs::Disk {
+        let (id, boots) = (self.servers[host].id, self.hosts[host].boots);
+        blank_disk(self.schedule, id, self.fates.choose(choose::DISK, boots << 8 | id.0, u64::MAX))
+    }
+
+    pub(super) fn lose_disk(&mut self, host: usize) -> bool {
+        let is_tolerated = self.tolerates_loss_of(host);
+        if is_tolerated {
+            self.crash(host, true, 0);
+            self.replace_disk(host);
+        }
+        is_tolerated
+    }
+
+    /// Gives the server on `host`, which is down, an empty disk and tells it to join.
+    pub(super) fn replace_disk(&mut self, host: usize) {
+        self.forget_disk(host);
+        let (disk, server) = (self.new_disk(host), &mut self.servers[host]);
+        let is_eager =
+            oddities(self.schedule, server.id.0).any(|it| it == Oddity::ComesUnannounced);
+        (server.disk, server.start, server.restart) = (disk, Start::Join, None);
+        (server.is_lost, server.is_held, server.must_join) = (true, !is_eager, true);
+        self.push_after(0, Event::Start { host });
+    }
+
+    /// Gives a server that has been removed an empty disk.
+    pub(super) fn wipe_removed(&mut self, host: usize) -> bool {
+        let is_removed = self.settled_configuration().is_some_and(|configuration| {
+            let knows =
+                |node: &Node| node.configuration_in_force_ref().is_member(self.servers[host].id);
+            let members = configuration.members().into_iter();
+            !members.into_iter().any(|it| self.servers[it.0 as usize - 1].node().is_none_or(knows))
+        });
+        let is_changing = self.caller(self.operator()).is_some_and(|it| it.tasks.has(Duty::Calls));
+        if !is_removed || is_changing || self.servers[host].start == Start::Join {
+            return false;
+        }
+        self.crash(host, true, 0);
+        self.replace_disk(host);
+        true
+    }
+
+    /// Takes the next step towards a working cluster, if one is needed.
+    pub(super) fn repair(&mut self) {
+        let mut has_poison = false;
+        for host in 0..self.servers.len() {
+            let Some(failure) = self.node(host).and_then(Node::apply_halted) else { continue };
+            if self.ledger.lock().poisoned.contains(&failure.index) {
+                has_poison = true;
+            } else if self.servers[host].restart.is_none() {
+                self.begin_event("operator", host);
+                self.note(|| {
+                    "the operator restarts the server whose state machine has failed".to_owned()
+                });
+                self.shut_down(host, 0, None);
+            }
+        }
+        let configuration = self.settled_configuration().cloned();
+        let mut lost = None;
+        for (host, server) in self.servers.iter_mut().enumerate().filter(|(_, it)| it.is_lost) {
+            let Some(configuration) = &configuration else { break };
+            let listed = configuration.incarnation(server.id);
+            if configuration.is_member(server.id) && server.incarnation != Some(listed) {
+                lost = Some(server.id);
+            } else {
+                (server.is_lost, server.is_held) = (false, false);
+                self.queue.push(self.watch.now, super::Class::World, 0, Event::Start { host });
+            }
+        }
+        let Some(caller) = self.caller(self.operator()).filter(|it| !it.tasks.has(Duty::Repair))
+        else {
+            return;
+        };
+        let (admin, is_healed) = (caller.handle.admin(), self.phase != Some(Phase::Chaos));
+        if has_poison {
+            self.spawn(self.operator(), Duty::Repair, |caller| async move {
+                let status =
+                    admin.status().timeout(core::time::Duration::from_nanos(caller.sizes.round_ns));
+                let servers =
+                    caller.call(|| "asks for the status".to_owned(), status).await.ok()?;
+                let failed = servers.iter().filter_map(|it| it.status.as_ref().ok()?.failed_entry);
+                let is_poison = |index| caller.ledger.lock().poisoned.contains(&index);
+                let entry = failed.filter(|it| is_poison(it.index)).max_by_key(|it| it.index)?;
+                let phrase = || format!("asks to skip entry {}", entry.index);
+                caller.call(phrase, admin.skip(entry.index, entry.digest)).await.ok()
+            });
+        } else if is_healed && configuration.is_some_and(|it| !it.outgoing().is_empty()) {
+            let change =
+                ConfigChange { expect: None, action: ConfigAction::LeaveJoint, force: false };
+            self.ask(Duty::Repair, words::operation(&Operation::LeaveJoint), admin.change(change));
+        } else if let Some(node) = lost {
+            self.ask(
+                Duty::Repair,
+                format!("remove {node}, whose disk is lost"),
+                admin.remove(node),
+            );
+        }
+    }
+}

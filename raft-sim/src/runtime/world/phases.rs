@@ -1,0 +1,230 @@
+//! The phases of a run, and the goals that the cluster must reach once the faults have ended.
+//!
+//! | phase | goal |
+//! |---|---|
+//! | `Settle` | All calls have ended, and every process with a handle has completed a write. |
+//! | `Drain` | The operator's last requests have ended. |
+//! | `FinalReads` | Every watch has returned the latest answer. |
+//! | `Quiesce` | All sessions have ended, and every member is ready and has applied the whole log. |
+
+use core::fmt::Write;
+
+use raft_core::{Node, NodeId};
+
+use super::{Event, World, servers::Server, tasks::Duty};
+use crate::{
+    oracle::{Defect, Observation, Phase},
+    runtime::{Application, stream::Link},
+    schedule::Fault,
+};
+
+/// The number of election timeouts within which each phase after healing must reach its goal.
+const ELECTIONS_MAX: u64 = 60;
+
+impl<A: Application> World<'_, A> {
+    fn has_tasks(&self, duty: Duty) -> bool {
+        let mut processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
+        processes.any(|process| process.caller.tasks.has(duty))
+    }
+
+    /// Ends the current phase if it has reached its goal.
+    pub(super) fn check_goal(&mut self) {
+        let Some(phase) = self.phase.filter(|_| !self.has_tasks(Duty::Calls)) else { return };
+        let mut scripts = self.hosts.iter().flat_map(|host| &host.scripts);
+        let is_reached = match phase {
+            Phase::Chaos => scripts.all(|script| script.borrow().is_empty()),
+            Phase::Settle => true,
+            Phase::Drain => {
+                self.upkeep_left == 0 && self.servers.iter().all(|it| it.restart.is_none())
+            }
+            Phase::FinalReads => !self.has_tasks(Duty::Watch),
+            Phase::Quiesce => self.has_converged() && self.ledger.lock().open_session().is_none(),
+        };
+        if is_reached {
+            self.end_phase(phase, true);
+        }
+    }
+
+    pub(super) fn on_phase_limit(&mut self, phase: Phase) {
+        if self.phase != Some(phase) {
+            return;
+        }
+        self.begin_event("given-up", self.operator());
+        if phase == Phase::FinalReads && self.has_converged() {
+            let mut hosts = self.hosts.iter();
+            let has_watch = |it: &super::process::Process<'_, A>| it.caller.tasks.has(Duty::Watch);
+            let host = hosts.find(|host| host.process.as_ref().is_some_and(has_watch));
+            let problem =
+                host.map(|it| format!("a watch of {} still differs from a read", it.name));
+            self.check(Defect::WatchBehind, None, problem);
+        } else if phase == Phase::Quiesce && self.has_converged() {
+            let session = self.ledger.lock().open_session();
+            self.check(
+                Defect::SessionNeverEnds,
+                None,
+                session.map(|it| format!("{it} is still open")),
+            );
+        }
+        self.end_phase(phase, phase == Phase::Chaos);
+    }
+
+    /// Returns the hosts of the members that store data.
+    fn members(&self) -> Vec<usize> {
+        let Some(configuration) = self.settled_configuration() else { return Vec::new() };
+        let members = configuration.members().into_iter();
+        members.filter(|it| !configuration.is_witness(*it)).map(|it| it.0 as usize - 1).collect()
+    }
+
+    fn has_converged(&self) -> bool {
+        let Some(leader) = self.leader().and_then(|host| self.node(host)) else { return false };
+        let last = leader.last();
+        let is_current = |node: &Node| node.last() == last && node.applied() == last.index;
+        let has_joined = |server: &Server| leader.configuration_in_force_ref().is_voter(server.id);
+        self.settled_configuration().is_some()
+            && self.members().into_iter().all(|host| self.node(host).is_some_and(is_current))
+            && self.servers.iter().all(|it| !it.is_lost && (!it.must_join || has_joined(it)))
+    }
+
+    /// Returns whether the intact disks form a quorum of every configuration that may be in effect.
+    fn is_recoverable(&self) -> bool {
+        let nodes = || self.servers.iter().filter_map(Server::node);
+        let committed = nodes().filter(|node| node.configuration_index() <= node.commit());
+        let oldest = committed.map(Node::configuration_index).max().unwrap_or_default();
+        nodes().filter(|node| node.configuration_index() >= oldest).all(|node| {
+            let configuration = node.configuration_in_force_ref();
+            let has_majority = |voters: &[NodeId]| {
+                let intact = voters.iter().filter(|it| self.is_intact(configuration, **it));
+                voters.is_empty() || 2 * intact.count() > voters.len()
+            };
+            has_majority(configuration.voters()) && has_majority(configuration.outgoing())
+        })
+    }
+
+    /// Describes what is still pending, and the state of each server.
+    fn describe(&self) -> String {
+        let is_waiting = |host: &&super::Host<'_, A>| {
+            host.process.as_ref().is_some_and(|it| it.caller.tasks.has(Duty::Calls))
+        };
+        let waiting: Vec<_> = self.hosts.iter().filter(is_waiting).map(|it| &it.name[..]).collect();
+        let mut text = match (self.leader(), self.has_converged()) {
+            (None, _) => "there is no leader",
+            (_, false) => "the members differ from the leader",
+            _ => "the members agree",
+        }
+        .to_owned();
+        if !waiting.is_empty() {
+            let _infallible = write!(text, "; waiting: {}", waiting.join(", "));
+        }
+        for (host, server) in self.servers.iter().enumerate() {
+            let _infallible = match self.node(host) {
+                Some(node) => write!(text, "; {}", node.status()),
+                None => write!(text, "; {} is down", server.id),
+            };
+        }
+        text
+    }
+
+    fn end_phase(&mut self, phase: Phase, reached: bool) {
+        let recoverable = reached || self.is_recoverable();
+        let missing = &if reached { String::new() } else { self.describe() };
+        self.watch.note(|| format!("{phase:?} ends; goal reached: {reached}"));
+        self.watch.see(Observation::PhaseEnded { phase, reached, recoverable, missing });
+        if !recoverable {
+            self.excused = Some(format!("{phase:?}: {missing}"));
+        }
+        self.phase = match phase {
+            _ if !reached => None,
+            Phase::Chaos => Some(Phase::Settle),
+            Phase::Settle => Some(Phase::Drain),
+            Phase::Drain => Some(Phase::FinalReads),
+            Phase::FinalReads => Some(Phase::Quiesce),
+            Phase::Quiesce => {
+                self.members().into_iter().for_each(|host| self.check_files(host));
+                None
+            }
+        };
+        let Some(phase) = self.phase else { return };
+        match phase {
+            Phase::Chaos | Phase::Settle => self.heal(),
+            Phase::Drain => self.schedule_upkeep(),
+            Phase::FinalReads => {
+                for host in 0..self.hosts.len() {
+                    self.spawn(host, Duty::Watch, |it| async move { it.catch_up_watches().await });
+                }
+            }
+            Phase::Quiesce => self.stop_clients(),
+        }
+        // An operator may make the election timeout up to eight times as long.
+        let nodes = self.servers.iter().filter_map(Server::node);
+        let election_ns = nodes.map(|node| node.options().election_max_ns).max().unwrap_or(0);
+        let round_ns = self.sizes.round_ns.saturating_add(election_ns);
+        let limit_ns = round_ns.saturating_mul(ELECTIONS_MAX);
+        self.push_after(
+            limit_ns.saturating_add(self.sizes.session_ttl_ns),
+            Event::PhaseLimit(phase),
+        );
+        self.check_goal();
+    }
+
+    /// Ends all faults. Connections that have died without notice stay dead.
+    fn heal(&mut self) {
+        let (now, election_ns) = (self.now(), self.schedule.plan.knobs.election_ns);
+        self.fates.heal(election_ns / 100, election_ns / 1_000);
+        self.net.set_link(Link {
+            latency_ns: (election_ns / 200, election_ns / 100),
+            ..self.sizes.link
+        });
+        self.net.heal(now);
+        self.cuts.clear();
+        self.triggers.clear();
+        self.ledger.lock().poisons_next = false;
+        self.ledger.lock().breaking.clear();
+        for server in &self.servers {
+            server.disk.fail(None);
+            server.disk.set_free_bytes(None);
+        }
+        for host in 0..self.hosts.len() {
+            self.hosts[host].scripts.iter().for_each(|script| script.borrow_mut().clear());
+            self.throttle(host, None);
+            self.resume(host);
+            self.start(host);
+        }
+        let addresses: Vec<String> = self.servers.iter().map(Server::address).collect();
+        for host in 0..self.hosts.len() {
+            // A client can find the cluster only through an address that still leads to it.
+            if host >= self.operator()
+                && !addresses.iter().any(|it| self.hosts[host].seeds.contains(it))
+            {
+                self.crash(host, false, 0);
+                self.start(host);
+            }
+            if host == self.operator() || !self.hosts[host].scripts.is_empty() {
+                self.spawn(host, Duty::Calls, |caller| async move { caller.write_once().await });
+            }
+        }
+    }
+
+    fn schedule_upkeep(&mut self) {
+        for (index, timed) in self.schedule.faults.iter().enumerate() {
+            if matches!(timed.fault, Fault::Upkeep { .. }) {
+                self.push_after(self.upkeep_left as u64 * self.sizes.round_ns, Event::Fault(index));
+                self.upkeep_left += 1;
+            }
+        }
+    }
+
+    /// Ends the work of all clients, so that their sessions end, and asks each member for its health.
+    fn stop_clients(&mut self) {
+        for host in 0..self.hosts.len() {
+            self.caller(host).inspect(|caller| caller.tasks.cancel());
+            self.ledger.lock().excuse(host);
+            if host > self.operator() {
+                self.spawn(host, Duty::Background, |caller| caller.handle.shutdown());
+            }
+            self.drive(host);
+        }
+        for host in self.members() {
+            self.spawn(host, Duty::Calls, |caller| async move { caller.await_ready().await });
+        }
+    }
+}

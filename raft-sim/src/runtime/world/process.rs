@@ -1,0 +1,327 @@
+//! Runs one process: its engine, its work queues and the tasks that use its handle.
+
+use core::{
+    pin::pin,
+    task::{Context, Poll, Waker},
+};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    rc::Rc,
+};
+
+use raft_core::Instant;
+use raft_runtime::{
+    Handle,
+    engine::{Action, Engine, Entropy, Event as EngineEvent, Queue as WorkQueue, Work},
+};
+
+use super::{
+    Event, World,
+    clients::{Caller, Machine, Script},
+    tasks::{Duty, Tasks},
+};
+use crate::{
+    oracle::{Defect, Phase},
+    random::prf::Prf,
+    runtime::Application,
+    schedule::{DiskOpId, plan::AxisId},
+    units::Ns,
+    world::clock::Clock,
+};
+
+/// The number of actions or of immediate timers in a row that counts as a busy loop.
+const SPINS_MAX: usize = 10_000;
+/// The interval below which a timer counts as immediate.
+const IMMEDIATE_NS: Ns = 1_000;
+/// The number of jobs in one work queue that counts as unbounded growth.
+const WORK_MAX: usize = 1_000;
+
+/// A computer that runs one process at a time.
+pub(super) struct Host<'a, A: Application> {
+    pub(super) name: String,
+    clock: Clock,
+    pub(super) process: Option<Process<'a, A>>,
+    /// The number of processes that have been started.
+    pub(super) boots: u64,
+    /// The clients of the schedule that run here.
+    pub(super) scripts: Vec<Script<'a>>,
+    /// The addresses that the process was given.
+    pub(super) seeds: Vec<String>,
+}
+
+pub(super) struct Process<'a, A: Application> {
+    pub(super) engine: Engine,
+    pub(super) caller: Rc<Caller<'a, A>>,
+    /// The reading of the host's clock at which the engine's clock was 0.
+    started_at: Ns,
+    /// The time of the earliest timer in the queue.
+    timer: Option<Ns>,
+    spins: usize,
+    pub(super) work: BTreeMap<WorkQueue, VecDeque<Work>>,
+    works_started: u64,
+    /// The times until which the process is paused, its disk hangs and its state machine hangs.
+    pub(super) paused_until: Ns,
+    pub(super) disk_hangs_until: Ns,
+    pub(super) machine_hangs_until: Ns,
+    /// The queues whose first work waits for one of these times.
+    stalled: Vec<WorkQueue>,
+}
+
+impl<A: Application> Drop for Process<'_, A> {
+    fn drop(&mut self) {
+        self.caller.tasks.cancel();
+    }
+}
+
+impl<A: Application> Host<'_, A> {
+    pub(super) const fn new(name: String, clock: Clock) -> Self {
+        Self { name, clock, process: None, boots: 0, scripts: Vec::new(), seeds: Vec::new() }
+    }
+
+    /// Passes an event to the engine, if there is one.
+    fn handle(&mut self, now: Ns, event: EngineEvent) {
+        if let Some(process) = &mut self.process {
+            process.engine.handle(Instant(self.clock.local(now) - process.started_at), event);
+        }
+    }
+}
+
+impl<'a, A: Application> World<'a, A> {
+    pub(super) fn caller(&self, host: usize) -> Option<Rc<Caller<'a, A>>> {
+        Some(Rc::clone(&self.hosts[host].process.as_ref()?.caller))
+    }
+
+    /// Runs `task` in the process on `host`. Returns `false` if there is none.
+    pub(super) fn spawn<F: Future + 'a>(
+        &mut self,
+        host: usize,
+        duty: Duty,
+        task: impl FnOnce(Rc<Caller<'a, A>>) -> F,
+    ) -> bool {
+        let Some(caller) = self.caller(host) else { return false };
+        let task = task(Rc::clone(&caller));
+        caller.tasks.spawn(duty, async move { drop(task.await) });
+        self.drive(host);
+        true
+    }
+
+    /// Returns the randomness for the next process on `host`.
+    pub(super) fn entropy(&self, host: usize) -> Entropy {
+        let mut seed = [0; 32];
+        let word = self.fates.boot_seed(host as u64 + 1, self.hosts[host].boots);
+        seed[..8].copy_from_slice(&word.to_le_bytes());
+        Entropy { seed, unix_ms: 1_700_000_000_000 + self.now() / 1_000_000 }
+    }
+
+    /// Starts a process on `host`, unless one is running.
+    pub(super) fn start(&mut self, host: usize) {
+        if self.hosts[host].process.is_some() {
+            return;
+        }
+        self.hosts[host].boots += 1;
+        self.hosts[host].seeds = self.servers.iter().map(|server| server.address()).collect();
+        if host < self.servers.len() {
+            return self.start_server(host);
+        }
+        let settings = self.sizes.engine(self.hosts[host].seeds.clone());
+        self.launch(host, Engine::client(settings, self.entropy(host)));
+    }
+
+    /// Makes `engine` the process on `host`, and starts its clients.
+    pub(super) fn launch(&mut self, host: usize, (engine, handle): (Engine, Handle<Machine<A>>)) {
+        let Host { name, clock, scripts, .. } = &self.hosts[host];
+        let caller = Rc::new(Caller {
+            application: self.application,
+            handle,
+            ledger: self.ledger.clone(),
+            tasks: Tasks::default(),
+            sizes: self.sizes,
+            random: Prf::new(self.schedule.key),
+            process: host,
+            name: name.clone(),
+            drift_ppm: self.schedule.plan.knobs.clock_error().into(),
+            watches: Default::default(),
+        });
+        for script in scripts {
+            let client = Rc::clone(&caller).follow(Rc::clone(script));
+            caller.tasks.spawn(Duty::Calls, async move { drop(client.await) });
+        }
+        caller.watch_leadership();
+        self.hosts[host].process = Some(Process {
+            engine,
+            caller,
+            started_at: clock.local(self.watch.now),
+            timer: None,
+            spins: 0,
+            work: BTreeMap::new(),
+            works_started: 0,
+            paused_until: 0,
+            disk_hangs_until: 0,
+            machine_hangs_until: 0,
+            stalled: Vec::new(),
+        });
+        self.drive(host);
+    }
+
+    /// Drops the process on `host` without notifying the network or the disk.
+    pub(super) fn drop_process(&mut self, host: usize) {
+        self.ledger.lock().excuse(host);
+        self.hosts[host].process = None;
+    }
+
+    pub(super) fn on_network(&mut self) {
+        let now = self.now();
+        self.net_timer.take_if(|at| *at <= now);
+        let mut receivers = Vec::new();
+        while let Some((host, event)) = self.net.poll(now) {
+            self.hosts[host as usize].handle(now, event);
+            if !receivers.contains(&host) {
+                receivers.push(host);
+            }
+        }
+        receivers.into_iter().for_each(|host| self.drive(host as usize));
+    }
+
+    pub(super) fn on_timer(&mut self, host: usize) {
+        let now = self.now();
+        let process = self.hosts[host].process.as_mut();
+        if process.and_then(|process| process.timer.take_if(|at| *at <= now)).is_some() {
+            self.drive(host);
+        }
+    }
+
+    /// Runs the engine and the tasks on `host` until they wait, and carries out their actions.
+    pub(super) fn drive(&mut self, host: usize) {
+        let now = self.now();
+        let Host { clock, process: Some(process), .. } = &mut self.hosts[host] else { return };
+        if process.paused_until > now {
+            return;
+        }
+        let local = Instant(clock.local(now) - process.started_at);
+        let (mut actions, mut spins) = (Vec::new(), 0);
+        while spins < SPINS_MAX {
+            match process.engine.poll(local) {
+                Some(action) => actions.push(action),
+                None if process.caller.tasks.run() => {}
+                None => break,
+            }
+            spins += 1;
+        }
+        let deadline = process.engine.deadline();
+        let deadline = deadline.map(|at| clock.world(at.0.saturating_add(process.started_at)));
+        let is_immediate = deadline.is_some_and(|at| at < now + IMMEDIATE_NS);
+        process.spins = if is_immediate { process.spins + 1 } else { 0 };
+        let is_spinning = spins.max(process.spins) >= SPINS_MAX;
+        if let Some(at) = deadline.filter(|at| process.timer.is_none_or(|timer| *at < timer)) {
+            process.timer = Some(at);
+            self.push_at(at.max(now), Event::Timer { host });
+        }
+        if is_spinning {
+            let problem = format!("the engine of {} never waits", self.hosts[host].name);
+            return self.check(Defect::EngineSpins, None, Some(problem));
+        }
+        let trigger = self.report_steps(host);
+        self.sync_ledger();
+        let carried_out = trigger.map_or(usize::MAX, |trigger| trigger.actions_before());
+        actions.into_iter().take(carried_out).for_each(|action| self.carry_out(host, action));
+        if let Some(trigger) = trigger {
+            self.strike(host, trigger);
+        }
+    }
+
+    fn carry_out(&mut self, host: usize, action: Action) {
+        match self.net.act(self.watch.now, host as u64, action) {
+            Some(Action::Run(work)) => {
+                let Some(process) = &mut self.hosts[host].process else { return };
+                let (queue, jobs) = (work.queue(), process.work.entry(work.queue()).or_default());
+                jobs.push_back(work);
+                match jobs.len() {
+                    1 => self.start_work(host, queue),
+                    WORK_MAX => {
+                        let name = &self.hosts[host].name;
+                        let problem =
+                            format!("{WORK_MAX} jobs wait in the queue {queue:?} of {name}");
+                        self.check(Defect::ResourcesPileUp, None, Some(problem));
+                    }
+                    _ => {}
+                }
+            }
+            Some(Action::Log(_, line)) => {
+                self.watch.note(|| format!("log: {}: {line}", self.hosts[host].name));
+            }
+            Some(Action::Stop) => {
+                let Some(caller) = self.caller(host) else { return };
+                self.drop_process(host);
+                self.net.kill(self.watch.now, host as u64);
+                let stopped =
+                    pin!(caller.handle.stopped()).poll(&mut Context::from_waker(Waker::noop()));
+                if let Poll::Ready(result) = stopped
+                    && host < self.servers.len()
+                {
+                    self.on_server_stopped(host, result);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Schedules the completion of the first work in `queue`, if there is one.
+    fn start_work(&mut self, host: usize, queue: WorkQueue) {
+        let Host { process: Some(process), boots: boot, .. } = &mut self.hosts[host] else {
+            return;
+        };
+        let Some(work) = process.work.get(&queue).and_then(VecDeque::front) else { return };
+        let (boot, is_quick, nth) = (*boot, work.is_quick(), process.works_started);
+        process.works_started += 1;
+        let (kind, floor_ns) = match queue {
+            WorkQueue::Log => (DiskOpId::WRITE, self.sizes.write_ns),
+            WorkQueue::Files => (DiskOpId::READ, 0),
+            WorkQueue::Machine(_) => (DiskOpId::APPLY, 0),
+        };
+        let id = DiskOpId { node: host as u64 + 1, boot, kind, first: 0, last: 0, nth };
+        let (latency_ns, axes) = if is_quick { (0, 0) } else { self.fates.disk_with_axes(&id) };
+        for axis in [AxisId::DiskLatency, AxisId::SlowNode] {
+            self.stats.axes[axis as usize].injected += u64::from(axes >> axis as u32 & 1);
+        }
+        self.push_after(latency_ns.max(floor_ns), Event::WorkDone { host, boot, queue });
+    }
+
+    pub(super) fn on_work_done(&mut self, host: usize, boot: u64, queue: WorkQueue) {
+        let (now, is_current) = (self.now(), self.hosts[host].boots == boot);
+        let Some(process) = self.hosts[host].process.as_mut().filter(|_| is_current) else {
+            return;
+        };
+        let is_disk = !matches!(queue, WorkQueue::Machine(_));
+        let hangs_until =
+            if is_disk { process.disk_hangs_until } else { process.machine_hangs_until };
+        if hangs_until.max(process.paused_until) > now {
+            return process.stalled.push(queue);
+        }
+        let Some(work) = process.work.get_mut(&queue).and_then(VecDeque::pop_front) else { return };
+        self.arm_disk_trigger(host);
+        let completion = work.run();
+        if self.strike_if_disk_crashed(host) {
+            return;
+        }
+        self.start_work(host, queue);
+        self.hosts[host].handle(now, EngineEvent::Finished(completion));
+        self.drive(host);
+    }
+
+    /// Continues whatever no longer waits for a pause or a hang on `host`.
+    pub(super) fn resume(&mut self, host: usize) {
+        let (now, boot) = (self.now(), self.hosts[host].boots);
+        let Some(process) = &mut self.hosts[host].process else { return };
+        if self.phase != Some(Phase::Chaos) {
+            (process.paused_until, process.disk_hangs_until, process.machine_hangs_until) =
+                (0, 0, 0);
+        }
+        if process.paused_until <= now {
+            for queue in core::mem::take(&mut process.stalled) {
+                self.push_at(now, Event::WorkDone { host, boot, queue });
+            }
+            self.net.resume(now, host as u64);
+            self.drive(host);
+        }
+    }
+}

@@ -1,0 +1,389 @@
+//! Starts, observes and crashes servers, and checks what their data directories keep.
+
+use core::mem;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use raft_core::{
+    Incarnation, Instant, Lifecycle, LogIndex, LogPosition, Node, NodeId, Output,
+    driver::{Happened, MemoryLog},
+};
+use raft_runtime::{
+    Error, Handle, Result,
+    engine::{Engine, Observer, Queue as WorkQueue, ServerSettings, Start},
+    store::Storage,
+};
+
+use super::{Event, World, choose, clients::Machine, faults::Trigger};
+use crate::{
+    fault::fates::Fates,
+    oracle::{Defect, Observation},
+    runtime::{Application, fs::Disk, probe::Probe},
+    schedule::{Fault, Incident, Schedule, strike::Moment},
+    tape::{self, Replica},
+    units::Ns,
+};
+
+/// What outlives the processes of a server.
+pub(super) struct Server {
+    pub(super) id: NodeId,
+    pub(super) disk: Disk,
+    /// The incarnation of the data directory, once a process has started from it.
+    pub(super) incarnation: Option<Incarnation>,
+    pub(super) start: Start,
+    /// The number of times that the server has moved to another address.
+    pub(super) moves: u32,
+    pub(super) is_upgraded: bool,
+    /// Whether a file was corrupted, so that the server may report corruption.
+    pub(super) is_damaged: bool,
+    /// Whether an operation of the disk has been made to fail, so that the server may stop.
+    pub(super) may_fail: bool,
+    /// Whether the operator keeps the server down.
+    pub(super) is_held: bool,
+    /// Whether the operator still has to remove the server's lost disk from the cluster.
+    pub(super) is_lost: bool,
+    /// Whether the server has been told to join, and must therefore become a voter.
+    pub(super) must_join: bool,
+    /// For a server that is shutting down, the time until its restart, and a random number if a file
+    /// is to be corrupted in between.
+    pub(super) restart: Option<(Ns, Option<u64>)>,
+    replica: Option<Replica>,
+    tape: Tape,
+}
+
+/// What the observer of a server has recorded and the world has not reported yet.
+#[derive(Default)]
+struct Recorded {
+    has_booted: bool,
+    boot: Option<(Node, MemoryLog)>,
+    steps: Vec<Happened>,
+}
+
+#[derive(Clone, Default)]
+struct Tape(Arc<Mutex<Recorded>>);
+
+impl Tape {
+    fn with<T>(&self, access: impl FnOnce(&mut Recorded) -> T) -> T {
+        access(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl Observer for Tape {
+    fn observe(&mut self, _: Instant, node: &Node, log: &MemoryLog, mut happened: Vec<Happened>) {
+        self.with(|recorded| {
+            if !mem::replace(&mut recorded.has_booted, true) {
+                recorded.boot = Some((node.clone(), log.clone()));
+            }
+            recorded.steps.append(&mut happened);
+        });
+    }
+
+    fn needs_whole_log(&self) -> bool {
+        false
+    }
+}
+
+impl Server {
+    pub(super) fn new(schedule: &Schedule, fates: &Fates, id: NodeId) -> Self {
+        let is_voter = id.0 <= u64::from(schedule.plan.voters);
+        Self {
+            id,
+            disk: blank_disk(schedule, id, fates.choose(choose::DISK, id.0, u64::MAX)),
+            incarnation: None,
+            start: if is_voter { Start::Bootstrap } else { Start::Wait },
+            moves: 0,
+            is_upgraded: !schedule.plan.versions.old.contains(&id.0),
+            is_damaged: false,
+            may_fail: false,
+            is_held: false,
+            is_lost: false,
+            must_join: false,
+            restart: None,
+            replica: None,
+            tape: Tape::default(),
+        }
+    }
+
+    pub(super) fn address(&self) -> String {
+        format!("{}.{}:7000", self.id, self.moves)
+    }
+
+    /// Returns the node as of its last step.
+    pub(super) fn node(&self) -> Option<&Node> {
+        self.replica.as_ref().map(|replica| &replica.node)
+    }
+}
+
+pub(super) fn blank_disk(schedule: &Schedule, id: NodeId, word: u64) -> Disk {
+    let disk = Disk::new(format!("/{id}"), word);
+    let corrupts = |fault: &Fault| {
+        matches!(fault, Fault::Incident { what: Incident::Corrupt | Incident::CorruptStopped, .. })
+    };
+    if schedule.faults.iter().any(|timed| corrupts(&timed.fault)) {
+        disk.keep_history();
+    }
+    disk
+}
+
+impl<A: Application> World<'_, A> {
+    pub(super) fn start_server(&mut self, host: usize) {
+        if self.servers[host].is_held {
+            return;
+        }
+        let has_data = self.servers[host].incarnation.is_some();
+        let trigger = self.take_trigger(host, |moment| moment == Moment::Recovering && has_data);
+        if let Some(trigger) = trigger {
+            self.servers[host].disk.crash_after(trigger.after_outputs as u32);
+        }
+        self.arm_disk_trigger(host);
+        let started = self.open_server(host);
+        if let Some(trigger) = trigger {
+            return self.strike(host, trigger);
+        } else if self.strike_if_disk_crashed(host) {
+            return;
+        }
+        match started {
+            Ok(engine) => {
+                self.report_boot(host);
+                self.net.listen(host as u64, &self.servers[host].address());
+                self.launch(host, engine);
+            }
+            Err(error) => {
+                self.servers[host].disk.crash();
+                self.begin_event("start-failed", host);
+                self.after_stop(host, Err(error));
+            }
+        }
+    }
+
+    fn open_server(&mut self, host: usize) -> Result<(Engine, Handle<Machine<A>>)> {
+        self.servers[host].tape = Tape::default();
+        let server = &self.servers[host];
+        let mut own = ServerSettings::new(server.id, server.address());
+        let voters = self.servers.iter().take(self.schedule.plan.voters as usize);
+        // An initial member keeps its list of peers, and a later one knows all servers.
+        let peers = if server.start == Start::Bootstrap {
+            voters
+        } else {
+            self.servers.iter().take(usize::MAX)
+        };
+        own.peers = peers.map(|peer| (peer.id, peer.address())).collect();
+        own.start = server.start;
+        own.options = self.sizes.node(self.schedule, server.id.0);
+        own.apply_inline = self.schedule.key.k0 >> 8 & 3 == 0;
+        own.observer = Some(Box::new(server.tape.clone()));
+        let mut seeds = self.hosts[host].seeds.clone();
+        seeds.remove(host);
+        let (settings, entropy) = (self.sizes.engine(seeds), self.entropy(host));
+        let storage = Storage::open(server.disk.mount(), None, self.sizes.storage)?;
+        let (id, ledger) = (server.id, self.ledger.clone());
+        if server.is_upgraded {
+            let machine = Probe::new(self.application.machine(), id, ledger);
+            Engine::server(settings, own, storage, machine, entropy)
+        } else {
+            let machine = Probe::new(self.application.old_machine(), id, ledger);
+            Engine::server(settings, own, storage, machine, entropy)
+        }
+    }
+
+    /// Reports the start of a server, and checks that its disk has kept every durable write.
+    fn report_boot(&mut self, host: usize) {
+        let server = &mut self.servers[host];
+        let Some((node, log)) = server.tape.with(|recorded| recorded.boot.take()) else { return };
+        let (id, incarnation) = (server.id, log.hard_state().incarnation);
+        let is_new = server.incarnation != Some(incarnation);
+        if is_new && server.incarnation.is_some() {
+            let problem =
+                (!server.is_damaged).then(|| format!("{id} started with a new incarnation"));
+            self.check(Defect::FalseCorruption, Some(id), problem);
+            self.forget_disk(host);
+        }
+        let earlier = self.servers[host].replica.take();
+        let possible = earlier.as_ref().map_or_else(Vec::new, Replica::possible_disks);
+        let found = self.reporter.disk_of(&self.watch, &log);
+        let has_term_of = |id: &crate::process::EntryId| {
+            let index = id.position.index;
+            let position = node.term_at(index).map(|term| LogPosition::new(term, index));
+            position.is_none_or(|position| self.reporter.known_position(position) == id.position)
+        };
+        // The journal has evicted some entries, so identify the disk by their positions.
+        let kept = possible.iter().rev().find(|disk| {
+            (disk.hard.term, disk.hard.vote) == (found.hard.term, found.hard.vote)
+                && disk.last() == log.last().index.0
+                && disk.ids.iter().skip(log.first().prev().0 as usize).all(has_term_of)
+        });
+        let problem = possible.first().filter(|_| kept.is_none()).map(|durable| {
+            let state = |disk: &tape::Disk, last: u64| {
+                let vote =
+                    disk.hard.vote.map_or("no vote".to_owned(), |to| format!("a vote for {to}"));
+                format!("term {}, {vote} and the log up to index {last}", disk.hard.term)
+            };
+            let (had, has) = (state(durable, durable.last()), state(&found, log.last().index.0));
+            format!("{id} had persisted {had}, but started with {has}")
+        });
+        let ids = kept.map_or(found.ids, |disk| disk.ids.clone());
+        let is_quarantined = node.lifecycle() == Lifecycle::Quarantined;
+        let mut replica = Replica::new(node, tape::Disk { hard: found.hard, ids });
+        replica.boots = self.hosts[host].boots - 1;
+        if is_new {
+            self.reporter.incarnations.entry(id).or_default().push(incarnation);
+        }
+        if problem.is_some() {
+            self.begin_event("start-failed", host);
+        }
+        self.check(Defect::DurableWriteLost, Some(id), problem);
+        self.reporter.boot(&mut self.watch, &mut replica);
+        let server = &mut self.servers[host];
+        (server.incarnation, server.replica) = (Some(incarnation), Some(replica));
+        let is_false = is_quarantined && !server.is_damaged;
+        self.check(
+            Defect::FalseCorruption,
+            Some(id),
+            is_false.then(|| format!("{id} is quarantined")),
+        );
+    }
+
+    /// Records that the server on `host`, which is down, has lost the data of its incarnation.
+    pub(super) fn forget_disk(&mut self, host: usize) {
+        let server = &mut self.servers[host];
+        (server.replica, server.is_damaged) = (None, false);
+        if server.incarnation.take().is_some() {
+            let node = server.id;
+            self.watch.see(Observation::DiskLost { node });
+            self.note(|| format!("{node} has lost its data"));
+        }
+    }
+
+    /// Reports the new steps of the node on `host`. Returns the fault that they trigger, if any.
+    pub(super) fn report_steps(&mut self, host: usize) -> Option<Trigger> {
+        let steps = self.servers.get(host)?.tape.with(|recorded| mem::take(&mut recorded.steps));
+        let (mut steps, mut trigger) = (steps.into_iter().peekable(), None);
+        while let Some(happened) = steps.next() {
+            let polls = match (&happened, steps.next_if(|next| matches!(next, Happened::Polls(_))))
+            {
+                (Happened::Polls(first), Some(Happened::Polls(more))) => first + more,
+                (Happened::Polls(count), _) => *count,
+                (_, Some(Happened::Polls(count))) => count,
+                _ => 0,
+            };
+            let (local, input) = match happened {
+                Happened::Step(local, input) => (local, Some(input)),
+                Happened::Polls(_) => (Instant(0), None),
+            };
+            let replica = self.servers[host].replica.as_mut()?;
+            let cause = input.as_ref().and_then(super::faults::moment_of_input);
+            let step = replica.step(local, input, polls);
+            let now = self.watch.now;
+            self.reporter.step(&mut self.watch, replica, now, &step);
+            let installs =
+                step.outputs.iter().filter(|it| matches!(it, Output::InstallSnapshot(_)));
+            self.stats.snapshots += installs.count() as u64;
+            if trigger.is_none() && !self.triggers.is_empty() {
+                let id = self.servers[host].id;
+                let occurs = |moment| {
+                    cause == Some(moment) && !step.outputs.is_empty()
+                        || step.outputs.iter().any(|it| super::faults::is_moment(moment, id, it))
+                };
+                trigger = self.take_trigger(host, occurs);
+            }
+        }
+        trigger
+    }
+
+    /// Kills the process on `host`, possibly in the middle of its disk work, and starts another
+    /// after `down_ns`. Returns whether a process was running.
+    pub(super) fn crash(&mut self, host: usize, is_power_loss: bool, down_ns: Ns) -> bool {
+        let (now, was_running) = (self.now(), self.hosts[host].process.is_some());
+        if let Some(server) = self.servers.get(host) {
+            let key = (host as u64) << 32 | self.hosts[host].boots;
+            let word = self.fates.choose(choose::CRASH, key, u64::MAX);
+            let queue = [WorkQueue::Log, WorkQueue::Log, WorkQueue::Files][(word % 3) as usize];
+            let jobs = self.hosts[host].process.as_mut().and_then(|it| it.work.get_mut(&queue));
+            if let Some(work) = jobs.and_then(|jobs| jobs.pop_front())
+                && !server.disk.has_crashed()
+            {
+                server.disk.crash_after((word >> 8) as u32 % 4);
+                drop(work.run());
+            }
+            let has_lost = is_power_loss && server.disk.power_loss(word);
+            server.disk.crash();
+            if was_running {
+                self.report_down(host, is_power_loss, has_lost);
+            }
+        }
+        self.drop_process(host);
+        match is_power_loss {
+            true => self.net.unplug(now, host as u64),
+            false => self.net.kill(now, host as u64),
+        }
+        self.push_after(down_ns, Event::Start { host });
+        was_running
+    }
+
+    /// Tells the oracles that a server is down. Until its next start shows what its disk holds, they
+    /// count only on the writes that it had reported as durable.
+    fn report_down(&mut self, host: usize, power_loss: bool, has_lost_writes: bool) {
+        let Some(Replica { node, disk, .. }) = &self.servers[host].replica else { return };
+        let (node, writes_lost) = (node.id(), u64::from(has_lost_writes));
+        self.watch.note(|| format!("{node} is down; {writes_lost} writes lost"));
+        let (hard, log) = (disk.hard, &disk.ids[..]);
+        self.watch.see(Observation::Crashed { node, hard, log, writes_lost, power_loss });
+    }
+
+    /// Handles a server that has stopped by itself.
+    pub(super) fn on_server_stopped(&mut self, host: usize, result: Result<()>) {
+        self.begin_event("stopped", host);
+        self.servers[host].disk.crash();
+        self.report_down(host, false, false);
+        self.after_stop(host, result);
+    }
+
+    /// Checks the reason why a server has stopped or has not started, and starts it again.
+    fn after_stop(&mut self, host: usize, result: Result<()>) {
+        let server = &mut self.servers[host];
+        let (id, is_damaged, restart) = (server.id, server.is_damaged, server.restart.take());
+        let has_failed_machine = server.node().is_some_and(|node| node.apply_halted().is_some());
+        let may_fail = server.may_fail;
+        self.note(|| match &result {
+            Ok(()) => format!("{id} has shut down"),
+            Err(error) => format!("{id} stops: {error}"),
+        });
+        match result {
+            Ok(()) if restart.is_some() => {}
+            Err(Error::Store(error)) if error.is_corruption() => {
+                self.check(
+                    Defect::FalseCorruption,
+                    Some(id),
+                    (!is_damaged).then(|| error.to_string()),
+                );
+                return self.replace_disk(host);
+            }
+            Err(Error::Store(_)) if may_fail => {}
+            Err(Error::Halted(_)) if has_failed_machine => {}
+            result => {
+                let why =
+                    &result.map_or_else(|error| error.to_string(), |()| "no reason".to_owned());
+                self.watch.see(Observation::Stopped { node: id, why });
+            }
+        }
+        let (down_ns, corruption) = restart.unwrap_or((self.sizes.round_ns / 2, None));
+        if let Some(word) = corruption {
+            self.corrupt(host, word);
+        }
+        self.push_after(down_ns, Event::Start { host });
+    }
+
+    /// Checks that the data directory on `host` is not much larger than its contents.
+    pub(super) fn check_files(&mut self, host: usize) {
+        let server = &self.servers[host];
+        let Some(node) = server.node() else { return };
+        let entries = node.last().index.0 - node.log_base().index.max(LogIndex::ZERO).0;
+        let (id, names) = (server.id, server.disk.fork().mount().list().unwrap_or_default());
+        let problem = (names.len() as u64 > FILES_MAX + entries).then(|| {
+            format!("{id} has {} files for {entries} entries: {}", names.len(), names.join(", "))
+        });
+        self.check(Defect::ResourcesPileUp, Some(id), problem);
+    }
+}
+
+/// The number of files that a data directory may have in addition to one for each entry in its log.
+const FILES_MAX: u64 = 16;

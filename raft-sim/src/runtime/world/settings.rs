@@ -1,0 +1,100 @@
+//! Translates a schedule into the settings of engines, stores and links.
+
+use core::time::Duration;
+
+use raft_core::Options;
+use raft_runtime::{engine::Settings, store::StorageOptions};
+
+use crate::{
+    fault::fates::Fates,
+    process::core::options::{limit_log, options, tune},
+    runtime::stream::Link,
+    schedule::{Fault, Schedule, strike::Oddity},
+    units::Ns,
+};
+
+const SECOND_NS: Ns = 1_000_000_000;
+/// The key domain of the random sizes and timeouts.
+const CHOOSE_SETTING: u64 = 0x40;
+
+/// The sizes and times of one run.
+#[derive(Clone, Copy)]
+pub(super) struct Sizes {
+    /// The time that an election takes, including its writes. All timeouts are multiples of it.
+    pub(super) round_ns: Ns,
+    /// The minimum latency of a write.
+    pub(super) write_ns: Ns,
+    pub(super) call_timeout_ns: Ns,
+    pub(super) link_timeout_ns: Ns,
+    pub(super) session_ttl_ns: Ns,
+    pub(super) frame_bytes_max: u32,
+    pub(super) storage: StorageOptions,
+    pub(super) link: Link,
+}
+
+impl Sizes {
+    pub(super) fn of(schedule: &Schedule, fates: &Fates) -> Self {
+        let plan = &schedule.plan;
+        let pick = |setting: u64, values: [u64; 4]| {
+            values[fates.choose(CHOOSE_SETTING, setting, values.len() as u64) as usize]
+        };
+        let slow = schedule.faults.iter().filter_map(|timed| match timed.fault {
+            Fault::SlowDisks { write_ns } => Some(write_ns),
+            _ => None,
+        });
+        let write_ns = slow.max().unwrap_or(0);
+        let round_ns = plan.knobs.election_ns.saturating_add(write_ns.saturating_mul(2));
+        let mut storage = StorageOptions::default();
+        storage.may_create = true;
+        storage.cache_bytes = pick(0, [1, 256, 2 << 10, 1 << 20]);
+        storage.segment_bytes = pick(1, [1 << 10, 2 << 10, 4 << 10, 32 << 10]);
+        storage.reserve_bytes = 64 << 10;
+        let delay_max_ns = plan.net.delay_min_ns.saturating_add(plan.net.delay_mean_ns);
+        let frame_bytes = pick(2, [8 << 10, 8 << 10, 64 << 10, 1 << 20]) as u32;
+        Self {
+            round_ns,
+            write_ns,
+            call_timeout_ns: plan.work.timeout_ns.saturating_add(write_ns.saturating_mul(12)),
+            link_timeout_ns: round_ns.saturating_mul(pick(3, [3, 6, 6, 12])),
+            session_ttl_ns: round_ns.saturating_mul(pick(4, [6, 8, 12, 20])).max(SECOND_NS),
+            frame_bytes_max: frame_bytes.max(plan.work.padding * 4),
+            storage,
+            link: Link {
+                latency_ns: (plan.net.delay_min_ns, delay_max_ns),
+                split_one_in: pick(5, [0, 0, 16, 4]) as _,
+                ..Link::default()
+            },
+        }
+    }
+
+    pub(super) fn engine(&self, seeds: Vec<String>) -> Settings {
+        let mut settings = Settings::default();
+        settings.seeds = seeds;
+        settings.link_timeout = Duration::from_nanos(self.link_timeout_ns);
+        settings.call_timeout = Duration::from_nanos(self.call_timeout_ns);
+        settings.session_ttl = Duration::from_nanos(self.session_ttl_ns);
+        settings.frame_bytes_max = self.frame_bytes_max;
+        settings
+    }
+
+    /// Returns the options of the Raft node `id`.
+    pub(super) fn node(&self, schedule: &Schedule, id: u64) -> Options {
+        let mut options = options(&schedule.plan, u64::from(self.frame_bytes_max / 2));
+        for oddity in oddities(schedule, id) {
+            match oddity {
+                Oddity::LogBytes(limits) => limit_log(&mut options, limits),
+                Oddity::Tuned(tuning) => tune(&mut options, tuning),
+                _ => {}
+            }
+        }
+        options
+    }
+}
+
+/// Returns the ways in which node `id` differs from the others.
+pub(super) fn oddities(schedule: &Schedule, id: u64) -> impl Iterator<Item = Oddity> {
+    schedule.faults.iter().filter_map(move |timed| match timed.fault {
+        Fault::Unlike { node, how } if node == id => Some(how),
+        _ => None,
+    })
+}

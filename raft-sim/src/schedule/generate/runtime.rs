@@ -1,0 +1,94 @@
+//! The profiles `runtime` and `corruption`, which extend `harsh` by the faults of a whole server.
+
+use crate::{
+    random::stream::{Purpose, Stream},
+    schedule::{
+        Fault, Incident,
+        generate::timed::times,
+        plan::{Axis, Plan},
+        strike::{Moment, Strike},
+        swarm::ProfileId,
+    },
+    units::Ns,
+};
+
+/// The kinds of fault that a byte stream or a server hides, or for which the runtime has no
+/// interface.
+const INAPPLICABLE: [Axis; 7] = [
+    Axis::Loss,
+    Axis::Duplicate,
+    Axis::Hold,
+    Axis::DiskReorder,
+    Axis::Unreachable,
+    Axis::Recovery,
+    Axis::Founding,
+];
+
+/// Each incident, the percentage of runs that have it, and its shortest mean interval in election
+/// timeouts.
+const INCIDENTS: [(Incident, u64, u64); 13] = [
+    (Incident::Reset, 40, 3),
+    (Incident::Silence, 40, 6),
+    (Incident::HalfOpen, 30, 6),
+    (Incident::Throttle, 20, 10),
+    (Incident::KillClient, 30, 6),
+    (Incident::IsolateClient, 40, 8),
+    (Incident::Restart, 30, 6),
+    (Incident::Move, 30, 8),
+    (Incident::Backup, 50, 4),
+    (Incident::Restore, 25, 12),
+    (Incident::RaiseVersion, 60, 4),
+    (Incident::Corrupt, 70, 5),
+    (Incident::CorruptStopped, 70, 5),
+];
+
+/// Drops the kinds of fault that do not apply to the runtime, and makes those more frequent that
+/// concern its files.
+pub(super) fn adjust_axes(axes: &mut Vec<Axis>, seed: u64) {
+    let mut s = Stream::new(seed, Purpose::RUNTIME_AXES);
+    let frequent = [(Axis::Snapshots, 6), (Axis::StorePressure, 1), (Axis::MixedVersions, 1)];
+    axes.extend(frequent.into_iter().filter(|(_, times)| s.one_in(*times, 8)).map(|it| it.0));
+    axes.retain(|axis| !INAPPLICABLE.contains(axis));
+}
+
+/// Generates the incidents and the triggered faults of the runtime. Returns none for the profiles
+/// of other systems.
+pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
+    let (e, nodes) = (plan.knobs.election_ns, u64::from(plan.nodes()));
+    let mut all = Vec::new();
+    for (number, (what, percent, gap)) in (Purpose::INCIDENTS.0..).zip(INCIDENTS) {
+        if !plan.is_on(what.axis()) {
+            continue;
+        }
+        let s = &mut Stream::new(seed, Purpose(number));
+        let gap_ns = if s.one_in(percent, 100) { s.log_uniform(gap * e, 5 * gap * e) } else { 0 };
+        for at in times(plan, gap_ns, s) {
+            let (node, for_ns) = (s.between(1, nodes), s.log_uniform(e / 10, 25 * e));
+            let (node, for_ns) = match what {
+                Incident::Backup | Incident::Restore | Incident::RaiseVersion => (0, 0),
+                Incident::KillClient | Incident::IsolateClient => (0, for_ns),
+                Incident::Throttle => (node, for_ns),
+                Incident::Restart | Incident::Move | Incident::CorruptStopped => (node, for_ns / 4),
+                _ => (node, 0),
+            };
+            all.push((at, Fault::Incident { node, what, for_ns }));
+        }
+    }
+    if plan.profile.parse().is_ok_and(ProfileId::is_for_runtime) && plan.timed.crash_gap_ns > 0 {
+        all.extend(triggered_crashes(plan, &mut Stream::new(seed, Purpose::RUNTIME_MOMENTS)));
+    }
+    all
+}
+
+fn triggered_crashes(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
+    let e = plan.knobs.election_ns;
+    let times = times(plan, s.log_uniform(4 * e, 40 * e), s);
+    let crash = |at| {
+        let moment = [Moment::Recovering, Moment::FileCreated, Moment::DiskRead];
+        let moment = moment[s.weighted(&[3, 5, 2])];
+        let strike = [Strike::Kill, Strike::PowerLoss][s.weighted(&[1, 2])];
+        let (after_outputs, for_ns) = (s.below(10), s.log_uniform(e / 100, 4 * e));
+        (at, Fault::AtMoment { moment, node: 0, after_outputs, strike, for_ns })
+    };
+    times.into_iter().map(crash).collect()
+}

@@ -1,0 +1,57 @@
+//! The faults and operator actions that only the system `runtime` has.
+
+use serde::{Deserialize, Serialize};
+
+use super::plan::AxisId;
+
+/// Something that happens around a server or client of `raft-runtime`.
+///
+/// Details, such as the affected connections, client or file, derive from the run key and the id of
+/// the fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Incident {
+    /// Some or all connections of the node are reset.
+    Reset,
+    /// Some or all connections of the node never deliver anything again, and neither side is
+    /// notified.
+    Silence,
+    /// Some or all connections of the node end, and only one side is notified.
+    HalfOpen,
+    /// The node's links have little bandwidth for a while.
+    Throttle,
+    /// A client process is killed.
+    KillClient,
+    /// A client process can reach no server for a while.
+    IsolateClient,
+    /// The node is shut down gracefully and started again.
+    Restart,
+    /// The node is shut down gracefully and started again at another address.
+    Move,
+    /// An operator takes a backup.
+    Backup,
+    /// All processes and disks are lost, and an operator restores the last backup, if there is one.
+    Restore,
+    /// An operator asks the cluster to raise its application version.
+    RaiseVersion,
+    /// A file of the node is corrupted, whether or not the node is running.
+    Corrupt,
+    /// The node is shut down gracefully, and one of its files is corrupted before it starts again.
+    CorruptStopped,
+}
+
+impl Incident {
+    /// Returns the kind of fault under which this incident is enabled and counted.
+    #[must_use]
+    pub const fn axis(self) -> AxisId {
+        match self {
+            Self::Reset | Self::Silence | Self::HalfOpen | Self::Throttle => AxisId::Connections,
+            Self::KillClient | Self::IsolateClient => AxisId::ClientFaults,
+            Self::Restart | Self::Move | Self::Backup | Self::Restore | Self::RaiseVersion => {
+                AxisId::Operations
+            }
+            Self::Corrupt | Self::CorruptStopped => AxisId::Corruption,
+        }
+    }
+}
