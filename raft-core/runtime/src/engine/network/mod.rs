@@ -219,6 +219,11 @@ impl Network {
     /// Closes a connection and discards its output. Its owner learns of it through
     /// [`Network::pop_closed`].
     pub(super) fn close(&mut self, id: ConnectionId, failure: Failure) {
+        // The connection's bytes stop counting against the limit, so they must be freed now.
+        if self.connections.get(&id).is_some_and(|it| it.unsent_bytes > SMALL_BYTES) {
+            self.actions
+                .retain(|it| !matches!(it, Action::Send { connection, .. } if *connection == id));
+        }
         if self.remove(id, failure) {
             self.actions.push_back(Action::Close { connection: id, flush: false });
         }
