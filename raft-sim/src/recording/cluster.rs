@@ -166,8 +166,25 @@ impl Cluster {
         let mut times: Vec<(u64, usize)> =
             times.filter_map(|(n, actor)| Some((actor.peek()?.0, n))).collect();
         times.sort_unstable();
-        let ready = times.iter().find(|(at, n)| !self.is_early(*at, *n)).or(times.first())?;
-        Some((ready.1, ready.0))
+        let ready = times.iter().find(|(at, n)| !self.is_early(*at, *n));
+        let ready = ready.or_else(|| times.iter().find(|(_, n)| self.awaits_extra_heartbeat(*n)));
+        ready.or(times.first()).map(|(at, n)| (*n, *at))
+    }
+
+    /// Returns whether node `n` is about to receive a heartbeat that its leader could send now.
+    /// `raft-runtime` adds such heartbeats to those of the node, so no recording shows them as sent.
+    fn awaits_extra_heartbeat(&self, n: usize) -> bool {
+        let Some((_, NextStep::Turn(_, Some(Input::Receive(envelope)), _))) = self.actors[n].peek()
+        else {
+            return false;
+        };
+        let raft_core::Message::AppendEntries(append) = &envelope.message else { return false };
+        let could_send = |node: &raft_core::Node| {
+            node.id() == envelope.from
+                && node.term() >= envelope.term
+                && node.commit() >= append.commit
+        };
+        append.entries.is_empty() && self.actors.iter().any(|actor| could_send(&actor.node))
     }
 
     /// Returns whether node `n` is about to receive a message that its sender may not have sent
