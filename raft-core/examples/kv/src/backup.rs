@@ -2,10 +2,12 @@
 
 use std::{path::Path, process::ExitCode};
 
-pub use raft_runtime::store::BACKUP_MAGIC as MAGIC;
 use raft_runtime::{Backup, store};
 
 use crate::commands::{Group, Trouble, print, text};
+
+/// The first bytes of a backup.
+pub const MAGIC: &[u8] = store::BACKUP_MAGIC;
 
 /// Writes a verified backup of the cluster to `file`.
 pub fn take(group: &Group, file: &Path) -> Result<ExitCode, Trouble> {

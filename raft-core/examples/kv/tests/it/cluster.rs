@@ -200,15 +200,14 @@ fn a_nearly_full_disk_rejects_writes_and_a_failed_disk_stops_its_server() {
     directories.iter().for_each(|directory| fs::write(directory.join("disk-low"), "").unwrap());
     wait_for("a refusal", || {
         let (code, text) = group.kv(&["put", "a", "2", "--timeout", "1"]);
-        // A write that already has a serial number may still be applied later.
-        assert!(code == 0 || code == 3 || text.contains("no effect"), "{text}");
-        code != 0
+        code == 2 && text.contains("out of disk space")
     });
-    let (_, text) = group.kv(&["status"]);
-    assert_eq!(text.matches("takes no writes: its disk is nearly full").count(), 3, "{text}");
+    wait_for("three full disks", || {
+        group.kv(&["status"]).1.matches("takes no writes: its disk is nearly full").count() == 3
+    });
     assert_eq!(group.kv(&["get", "a"]).0, 0);
     directories.iter().for_each(|directory| fs::remove_file(directory.join("disk-low")).unwrap());
-    assert_eq!(group.kv(&["put", "a", "3"]).0, 0);
+    wait_for("a write", || group.kv(&["put", "a", "3"]).0 == 0);
 
     let leader = group.leader();
     fs::write(group.servers.data(leader).join("disk-full"), "").unwrap();

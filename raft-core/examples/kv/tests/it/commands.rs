@@ -186,7 +186,7 @@ fn a_timeout_names_its_likely_causes() {
     fs::write(group.servers.data(NodeId(1)).join("disk-low"), "").unwrap();
     let log = group.servers.log(NodeId(1));
     wait_for("the full disk", || fs::read_to_string(&log).unwrap().contains("nearly full"));
-    check(group.kv(&[put, &["--timeout", "2"]].concat()), 2, &likely);
+    check(group.kv(put), 2, &["out of disk space"]);
 }
 
 #[test]

@@ -100,8 +100,8 @@ fn files_of_an_interrupted_start_are_cleaned_up() {
     client(&servers).write(KvCommand::put("a", "b")).wait().unwrap();
     servers.kill(NodeId(1)).unwrap();
     // An unfinished snapshot is deleted too.
-    fs::write(data.join("snapshot-7.new"), "half").unwrap();
+    fs::write(data.join("snapshot-7"), "half").unwrap();
     start(&mut servers, NodeId(1), &[]);
     client(&servers).write(KvCommand::put("a", "c")).wait().unwrap();
-    assert!(!data.join("snapshot-7.new").exists());
+    assert!(!data.join("snapshot-7").exists());
 }
