@@ -30,11 +30,35 @@ impl<M: Replicated> Handle<M> {
         self.0.mailbox.push_release(Request::Watch { key, query, answers: sender });
         Watch { handle: self.clone(), key, answers }
     }
+
+    /// Waits until the answer to `query` satisfies `condition`, and returns that answer. The first
+    /// answer that is tested reflects every write that completed before the call.
+    ///
+    /// The call has no timeout by default. Like a [`Watch`], it may miss a state that is soon undone.
+    pub fn read_when(
+        &self,
+        query: M::Query,
+        mut condition: impl FnMut(&M::Answer) -> bool + Send + 'static,
+    ) -> Call<M::Answer> {
+        let handle = self.clone();
+        self.0.port.wait_for(async move {
+            let mut watch = handle.watch(query);
+            loop {
+                let answer = watch.next().await?;
+                if condition(&answer) {
+                    return Ok(answer);
+                }
+            }
+        })
+    }
 }
 
 impl<M: Replicated> Watch<M> {
     /// Returns the current answer on the first call. Each later call waits until the answer differs
-    /// from the previous one. No change is lost if the call is dropped or times out.
+    /// from the previous one. Wait for one call to end before you start the next.
+    ///
+    /// No change is lost if the call is dropped or times out. The next call then returns the answer
+    /// that has arrived in the meantime, even if there is already a newer one.
     #[expect(clippy::should_implement_trait, reason = "this is the async form of the method")]
     pub fn next(&mut self) -> Call<M::Answer> {
         let (handle, key, answers) = (self.handle.clone(), self.key, self.answers.clone());

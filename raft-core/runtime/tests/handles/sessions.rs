@@ -81,3 +81,19 @@ fn a_timer_fires_in_an_idle_cluster() {
     client.write(Command::ResetIn(200)).wait().unwrap();
     assert_eq!(total.next().wait().unwrap(), 0);
 }
+
+#[test]
+fn a_conditional_read_sees_a_state_that_has_returned() {
+    let cluster = Cluster::ledger(1);
+    let client = cluster.client(1);
+    let someone_is_present = || client.read_when(Query::Present, |count| *count > 0);
+    for _ in 0..2 {
+        assert!(matches!(someone_is_present().timeout(MOMENT).wait(), Err(Error::TimedOut(_))));
+        let session = client.session(PATIENCE).wait().unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| assert_eq!(someone_is_present().timeout(PATIENCE).wait().unwrap(), 1));
+            session.write(Command::Enter).wait().unwrap();
+        });
+        session.close().wait().unwrap();
+    }
+}
