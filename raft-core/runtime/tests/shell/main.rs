@@ -3,6 +3,8 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "real servers need time")]
 
 mod config;
+#[cfg(unix)]
+mod jobs;
 mod metrics;
 #[cfg(unix)]
 mod processes;

@@ -1,4 +1,4 @@
-//! Runs `examples/queue.rs` as separate processes.
+//! Runs the examples as separate processes.
 
 use std::{
     fs::{self, File},
@@ -20,21 +20,21 @@ use crate::{Queue, enqueue};
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PREFACE: &[u8] = b"raft-kv1";
 
-/// Returns the example's executable. `cargo test` builds it unless it runs only selected targets.
-fn executable() -> PathBuf {
+/// Returns an example's executable. `cargo test` builds it unless it runs only selected targets.
+pub(crate) fn executable(example: &str) -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    let path = test.ancestors().nth(2).unwrap().join("examples/queue");
-    assert!(path.exists(), "build the example first: cargo build -p raft-runtime --example queue");
+    let path = test.ancestors().nth(2).unwrap().join("examples").join(example);
+    assert!(path.exists(), "build the examples first: cargo build -p raft-runtime --examples");
     path
 }
 
-fn free_addresses<const N: usize>() -> [String; N] {
+pub(crate) fn free_addresses<const N: usize>() -> [String; N] {
     let listeners = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     listeners.each_ref().map(|listener| listener.local_addr().unwrap().to_string())
 }
 
 #[track_caller]
-fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
         if let Some(value) = attempt() {
@@ -45,18 +45,22 @@ fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// A process of the example, which is killed when this value is dropped.
-struct Server {
+/// A process of an example, which is killed when this value is dropped.
+pub(crate) struct Server {
     child: Child,
     output: PathBuf,
 }
 
 impl Server {
     fn start(directory: &Path, name: &str, arguments: &str) -> Self {
-        Self::start_with(directory, name, Command::new(executable()).args(arguments.split(' ')))
+        Self::start_with(
+            directory,
+            name,
+            Command::new(executable("queue")).args(arguments.split(' ')),
+        )
     }
 
-    fn start_with(directory: &Path, name: &str, command: &mut Command) -> Self {
+    pub(crate) fn start_with(directory: &Path, name: &str, command: &mut Command) -> Self {
         let output = directory.join(format!("{name}.log"));
         let file = File::create(&output).unwrap();
         command.current_dir(directory).env_remove("RUST_LOG");
@@ -64,7 +68,7 @@ impl Server {
         Self { child, output }
     }
 
-    fn output(&self) -> String {
+    pub(crate) fn output(&self) -> String {
         fs::read_to_string(&self.output).unwrap()
     }
 
@@ -205,7 +209,7 @@ fn silent_connections_leave_room_for_files_and_other_connections() {
     let mut command = Command::new("sh");
     command.args(["-c", "ulimit -n 128 && exec \"$0\" --listen \"$1\""]);
     let mut server =
-        Server::start_with(directory.path(), "n1", command.arg(executable()).arg(&address));
+        Server::start_with(directory.path(), "n1", command.arg(executable("queue")).arg(&address));
     server.waiting();
     let client: Handle<Queue> = connect([&address]).unwrap();
     client.write(enqueue("b")).wait().unwrap();
@@ -231,7 +235,7 @@ fn a_closed_or_full_standard_error_stops_nothing() {
         let _reader = Some(reader).filter(|_| !is_closed);
 
         let output = directory.path().join("output");
-        let mut command = Command::new(executable());
+        let mut command = Command::new(executable("queue"));
         command.args(["--listen", &address]).current_dir(&directory);
         command.stderr(Stdio::from(std::os::fd::OwnedFd::from(stderr)));
         let child = command.stdout(File::create(&output).unwrap()).spawn().unwrap();
