@@ -34,6 +34,11 @@ pub(crate) enum Timeout {
 }
 
 impl Timeout {
+    /// Returns `None` unless the caller has set a timeout.
+    pub(super) fn if_set(self) -> Option<Self> {
+        (!matches!(self, Self::Default)).then_some(self)
+    }
+
     pub(crate) fn deadline(self, now: Instant, default: Duration) -> Instant {
         match self {
             Self::Default => now.plus(nanos(default)),

@@ -35,6 +35,7 @@ use self::{
     port::Port,
     request::Request,
 };
+use crate::Error;
 
 /// A value that can be sent between threads and over the network.
 pub trait Message: Serialize + DeserializeOwned + Send + 'static {}
@@ -70,8 +71,9 @@ struct Inner<M: Machine> {
 /// Clone a handle to share it between tasks or threads. Each call finds the leader and retries
 /// until its timeout. Calls that are pending at the same time may take effect in any order.
 ///
-/// When the last clone is dropped, the server or client shuts down in the background. Call
-/// [`Handle::shutdown`] to wait for that.
+/// The server or client shuts down in the background when the last clone has been dropped, along
+/// with all sessions, watches and other values that came from it. Call [`Handle::shutdown`] to wait
+/// for that.
 pub struct Handle<M: Machine>(Arc<Inner<M>>);
 
 impl<M: Replicated> Handle<M> {
@@ -155,9 +157,10 @@ impl<M: Replicated> Handle<M> {
     /// leadership. When the call completes, the data directory can be opened again.
     pub fn shutdown(&self) -> Call<()> {
         let port = self.0.port.clone();
-        self.0.port.wait_for(async move {
+        Call::steps(|timeout| async move {
             port.shut_down();
-            port.stopped().await
+            let stopped = port.within(timeout.if_set(), port.clone().stopped()).await;
+            stopped.map_err(|_| Error::Unknown("the shutdown has not finished yet".into()))?
         })
     }
 

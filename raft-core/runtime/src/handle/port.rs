@@ -121,32 +121,34 @@ impl Port {
         event: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Call<T> {
         let port = self.clone();
-        Call::steps(|timeout| async move {
-            let mut timer = match timeout {
-                Timeout::After(duration) => Some(port.sleep(duration)),
-                _ => None,
-            };
-            let mut event = pin!(event);
-            poll_fn(|context| {
-                let result = event.as_mut().poll(context);
-                match timer
-                    .as_mut()
-                    .filter(|_| result.is_pending())
-                    .map(|it| Pin::new(it).poll(context))
-                {
-                    Some(Poll::Ready(Ok(_))) => {
-                        Poll::Ready(Err(Error::TimedOut("the awaited event did not occur".into())))
-                    }
-                    // An engine that stops also ends everything that a caller can wait for.
-                    Some(Poll::Ready(Err(Error::Stopped))) => {
-                        timer = None;
-                        Poll::Pending
-                    }
-                    Some(Poll::Ready(Err(error))) => Poll::Ready(Err(error)),
-                    _ => result,
+        Call::steps(|timeout| async move { port.within(timeout.if_set(), event).await? })
+    }
+
+    /// Returns the output of `event`, or an error if `timeout` passes first.
+    pub(super) async fn within<T>(
+        &self,
+        timeout: Option<Timeout>,
+        event: impl Future<Output = T>,
+    ) -> Result<T> {
+        let sleep = |timeout| self.submit(Effect::None, |it| EngineRequest::Sleep(timeout, it));
+        let (mut timer, mut event) = (timeout.map(sleep), pin!(event));
+        poll_fn(|context| {
+            if let Poll::Ready(output) = event.as_mut().poll(context) {
+                return Poll::Ready(Ok(output));
+            }
+            match timer.as_mut().map(|timer| Pin::new(timer).poll(context)) {
+                Some(Poll::Ready(Ok(_))) => {
+                    Poll::Ready(Err(Error::TimedOut("the awaited event did not occur".into())))
                 }
-            })
-            .await
+                // An engine that stops also ends everything that a caller can wait for.
+                Some(Poll::Ready(Err(Error::Stopped))) => {
+                    timer = None;
+                    Poll::Pending
+                }
+                Some(Poll::Ready(Err(error))) => Poll::Ready(Err(error)),
+                Some(Poll::Pending) | None => Poll::Pending,
+            }
         })
+        .await
     }
 }

@@ -74,12 +74,16 @@ impl<M: Replicated> Session<M> {
     }
 
     /// Closes the session, and waits until the cluster has released everything that it owned.
-    /// Fails if the session has expired instead.
+    ///
+    /// The call fails if the session has expired instead. After a timeout, the error is
+    /// [`Error::Unknown`], and the session is still closed in the background or expires.
     pub fn close(self) -> Call<()> {
         let (port, ended) = (self.handle.0.port.clone(), self.ended());
-        port.wait_for(async move {
+        Call::steps(|timeout| async move {
             drop(self);
-            match ended.await? {
+            let why = "no leader has confirmed the end of the session yet";
+            let ended = port.within(Some(timeout), ended).await;
+            match ended.map_err(|_| Error::Unknown(why.into()))?? {
                 SessionEnd::Closed => Ok(()),
                 why => Err(Error::SessionEnded(why)),
             }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use raft_runtime::{Error, Limits, SessionEnd};
+use raft_runtime::{ClientConfig, Error, Limits, SessionEnd};
 
-use crate::cluster::{Cluster, Command, MOMENT, PATIENCE, Query};
+use crate::cluster::{Cluster, Command, Ledger, MOMENT, PATIENCE, Query};
 
 #[test]
 fn a_session_and_a_watch_survive_the_loss_of_the_leader() {
@@ -95,5 +95,20 @@ fn a_conditional_read_sees_a_state_that_has_returned() {
             session.write(Command::Enter).wait().unwrap();
         });
         session.close().wait().unwrap();
+    }
+}
+
+#[test]
+fn a_close_or_a_shutdown_that_times_out_has_an_unknown_outcome() {
+    let mut cluster = Cluster::ledger(1);
+    let config = ClientConfig::new([cluster.address(1)]).call_timeout(MOMENT);
+    let client = raft_runtime::connect_with::<Ledger>(config).unwrap();
+    let open = || client.session(PATIENCE).timeout(PATIENCE).wait().unwrap();
+    let (first, second) = (open(), open());
+    cluster.stop(1).unwrap();
+    let calls = [first.close().timeout(MOMENT), second.close(), client.shutdown().timeout(MOMENT)];
+    for call in calls {
+        let error = call.wait().unwrap_err();
+        assert!(error.is_unknown(), "{error}");
     }
 }
