@@ -4,4 +4,5 @@ mod admin;
 mod calls;
 mod cluster;
 mod sessions;
+mod timers;
 mod walkthroughs;

@@ -38,6 +38,8 @@ pub(super) struct Session<M: Machine> {
     pub(super) purpose: Purpose,
     /// The number of writes that the cluster lets the session have in flight.
     pub(super) window: usize,
+    /// The time to live that the cluster has granted.
+    pub(super) ttl_ns: u64,
     pub(super) writes: usize,
     /// The key of each watch in this session, by the number that the session has given it.
     pub(super) watches: BTreeMap<u64, u64>,
@@ -48,6 +50,14 @@ pub(super) struct Session<M: Machine> {
     first_call: Option<CallId>,
     timer: Option<Instant>,
     needs_poll: bool,
+}
+
+impl<M: Machine<Command: Clone, Query: Clone>> Session<M> {
+    /// Returns whether the session is open and its keep-alives succeed. Otherwise a new write should
+    /// wait, because it would end with the session, before its own timeout.
+    pub(super) fn is_reliable(&self, now: Instant) -> bool {
+        self.client.certain_until().is_some_and(|until| now.plus(self.ttl_ns / 3) <= until)
+    }
 }
 
 /// A set of sessions, each identified by its position.
@@ -79,6 +89,7 @@ impl<M: Machine> Sessions<M> {
             client,
             purpose,
             window: 1,
+            ttl_ns: 0,
             writes: 0,
             watches: BTreeMap::new(),
             used_at: now,

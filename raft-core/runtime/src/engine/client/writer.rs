@@ -119,7 +119,8 @@ impl<M: Replicated> Writer<M> {
 
     pub(super) fn on_answer(&mut self, now: Instant, tag: Tag, answer: AnswerOf<M>) {
         let Some(session) = self.sessions.touch_owner_of(tag) else { return };
-        if let Answer::Written(Response::Opened { window, .. }) = answer {
+        if let Answer::Written(Response::Opened { window, ttl_ns, .. }) = answer {
+            session.ttl_ns = ttl_ns;
             session.window = usize::try_from(window).unwrap_or(usize::MAX).clamp(1, 512);
         }
         session.client.answer(now, tag, answer);
@@ -210,8 +211,9 @@ impl<M: Replicated> Writer<M> {
     /// Returns whether any session has changed.
     fn distribute(&mut self, context: &mut Context<'_>) -> bool {
         let now = context.now;
+        // `has_due` comes first, because it also clears the timer for a retry.
         let has_work =
-            !self.backlog.is_empty() || !self.to_open.is_empty() || self.watches.has_due(now);
+            self.watches.has_due(now) || !self.backlog.is_empty() || !self.to_open.is_empty();
         // While no server is connected, a write is better off in the backlog, where it cannot end
         // with a session.
         if !has_work || !context.links.ensure_connected() {
@@ -228,7 +230,7 @@ impl<M: Replicated> Writer<M> {
         }
         for &at in &self.implicit {
             let Some(session) = self.sessions.get(at) else { continue };
-            if session.client.session().is_none() {
+            if !session.is_reliable(now) {
                 opening += 1;
                 continue;
             }
