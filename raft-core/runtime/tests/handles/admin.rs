@@ -107,3 +107,17 @@ fn a_command_that_panics_is_skipped() {
     cluster.run(1);
     assert_eq!(client.write(Command::Add(1)).wait().unwrap(), 2);
 }
+
+#[test]
+fn running_handles_forget_a_removed_member_once_it_has_stopped() {
+    let mut cluster = Cluster::ledger(3);
+    let handles = [cluster.server(1), cluster.client(1), cluster.client(3)];
+    cluster.await_health(3, Health::Ready);
+    handles.iter().for_each(|handle| _ = handle.admin().status().wait().unwrap());
+    handles[0].admin().remove(3).wait().unwrap();
+    cluster.stop(3).unwrap();
+    for handle in handles {
+        let known = || handle.admin().status().timeout(MOMENT).wait().unwrap_or_default();
+        cluster.until(|| known().iter().map(|server| server.id.0).eq([1, 2]));
+    }
+}

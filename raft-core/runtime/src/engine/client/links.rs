@@ -79,6 +79,16 @@ struct Link {
     attempt: usize,
     dial_not_before: Instant,
     failure: Option<String>,
+    /// The latest other server whose address book had this one.
+    listed_by: Option<NodeId>,
+    /// Whether the server has left the address book. It is forgotten once its connection has ended.
+    is_unlisted: bool,
+}
+
+impl Link {
+    const fn is_obsolete(&self) -> bool {
+        self.is_unlisted && matches!(self.state, State::Closed)
+    }
 }
 
 pub(super) struct Links {
@@ -378,19 +388,25 @@ impl Links {
         }
         let (before, book) = (self.servers(), &theirs.hello.book);
         let index = theirs.extension.as_ref().map_or(self.book_index, |it| it.configuration_index);
-        if index > self.book_index {
-            self.book_index = index;
-            self.links.retain(|node, link| {
-                book.contains_key(node) || !matches!(link.state, State::Closed)
-            });
+        let sender = theirs.hello.node;
+        // A book also has the non-members that are connected to its sender, so books of the same
+        // configuration can differ. Only the server that has listed a node can then withdraw it.
+        for (_, link) in self.links.iter_mut().filter(|(node, _)| !book.contains_key(node)) {
+            link.is_unlisted |=
+                index > self.book_index || index == self.book_index && link.listed_by == sender;
         }
+        self.links.retain(|_, link| !link.is_obsolete());
+        self.book_index = self.book_index.max(index);
         // A server with an outdated configuration is trusted only about itself.
         let is_current = index == self.book_index;
-        for (node, address) in
-            book.iter().filter(|(node, _)| is_current || theirs.hello.node == Some(**node))
+        for (node, address) in book.iter().filter(|(node, _)| is_current || sender == Some(**node))
         {
             if self.links.len() < SERVERS_MAX || self.links.contains_key(node) {
-                self.links.entry(*node).or_default().advertised.clone_from(address);
+                let link = self.links.entry(*node).or_default();
+                link.advertised.clone_from(address);
+                if sender != Some(*node) {
+                    (link.listed_by, link.is_unlisted) = (sender, false);
+                }
             }
         }
         if !self.links.keys().eq(&before) {
@@ -424,6 +440,10 @@ impl Links {
                     .extend(waiting.into_iter().map(|(sender, _)| LinkEvent::NotSent(sender)));
             }
             _ => self.events.push_back(LinkEvent::HungUp(node)),
+        }
+        if link.is_obsolete() {
+            self.links.remove(&node);
+            self.events.push_back(LinkEvent::ServersChanged);
         }
     }
 }
