@@ -121,3 +121,20 @@ fn running_handles_forget_a_removed_member_once_it_has_stopped() {
         cluster.until(|| known().iter().map(|server| server.id.0).eq([1, 2]));
     }
 }
+
+#[test]
+fn a_second_server_with_the_id_of_a_running_member_does_not_displace_it() {
+    let mut cluster = Cluster::ledger(3);
+    let admin = cluster.server(1).admin();
+    admin.transfer_to(2).wait().unwrap();
+    cluster.await_health(1, Health::Ready);
+    let seed = cluster.address(1);
+    cluster.run_with(4, |config| config.id(2).join([seed]));
+    for _ in 0..20 {
+        let servers = admin.status().wait().unwrap();
+        assert_eq!(servers[1].address, cluster.address(2));
+        cluster.server(1).sleep(MOMENT / 6).wait().unwrap();
+    }
+    assert_eq!(cluster.client(1).write(Command::Add(1)).wait().unwrap(), 1);
+    assert_eq!(cluster.server(4).health().wait().unwrap(), Health::NotMember);
+}

@@ -152,6 +152,7 @@ impl Host {
             let why = format!("its certificate is not that of {node}");
             return Err(Failure::new(FailureKind::Unauthenticated, why));
         }
+        self.choose_between_disks(network, node, &theirs)?;
         self.learn_from(node, &theirs);
         self.peers.on_open(now, network, connection, (node, theirs));
         if dialed.is_some() {
@@ -196,6 +197,28 @@ impl Host {
         } else {
             Ok(())
         }
+    }
+
+    /// Keeps only one of two servers that have the id `node` and different disks. The member's disk
+    /// wins, so that a newcomer with a wrong id cannot take the member's connections and address.
+    fn choose_between_disks(
+        &self,
+        network: &mut Network,
+        node: NodeId,
+        new: &Greeting,
+    ) -> Result<(), Failure> {
+        let disk = |greeting: &Greeting| greeting.hello.disks.get(&node).copied();
+        let connected = self.peers.greeting(node).and_then(disk);
+        let Some((connected, _)) = connected.zip(disk(new)).filter(|(old, new)| old != new) else {
+            return Ok(());
+        };
+        let why = format!("another server also has the id {node}");
+        let failure = Failure::new(FailureKind::Foreign, why);
+        if connected == self.node().configuration_in_force_ref().incarnation(node) {
+            return Err(failure);
+        }
+        self.peers.open_connections(node).for_each(|it| network.close(it, failure.clone()));
+        Ok(())
     }
 
     fn learn_from(&mut self, node: NodeId, greeting: &Greeting) {

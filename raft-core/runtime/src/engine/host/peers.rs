@@ -91,6 +91,12 @@ impl Peers {
         self.peers.get(&node)?.connection(lane)
     }
 
+    /// Returns the connections with `node` whose handshake is complete.
+    pub(super) fn open_connections(&self, node: NodeId) -> impl Iterator<Item = ConnectionId> {
+        let peer = self.peers.get(&node).into_iter();
+        peer.flat_map(|peer| peer.accepted.into_iter().chain(peer.open_dialed()))
+    }
+
     /// Sets the nodes to which this server needs a connection.
     pub(super) fn set_needed(
         &mut self,
