@@ -94,16 +94,28 @@ impl Admin {
     pub fn remove(&self, node: impl Into<NodeId>) -> Call<()> {
         let node = node.into();
         self.call(move |admin, deadline| async move {
-            loop {
+            let mut is_in_doubt = false;
+            let error = loop {
                 match admin.apply(ConfigAction::Remove { node }, Timeout::At(deadline)).await {
+                    Ok(_) => return Ok(()),
                     Err(Error::Rejected(Never::Change(error)))
                         if *error == ChangeError::CannotRemoveLeader =>
                     {
-                        admin.transfer_from(node, None, deadline).await?;
+                        if let Err(error) = admin.transfer_from(node, None, deadline).await {
+                            break error;
+                        }
                     }
-                    result => return result.map(drop),
+                    // The rejection of a repeated request is reported as unknown, without its reason.
+                    Err(Error::Unknown(_)) if matches!(admin.pause(deadline).await, Ok(true)) => {
+                        is_in_doubt = true;
+                    }
+                    Err(error) => break error,
                 }
-            }
+            };
+            Err(match error {
+                error if is_in_doubt && !error.is_unknown() => Error::Unknown(error.to_string()),
+                error => error,
+            })
         })
     }
 

@@ -138,3 +138,15 @@ fn a_second_server_with_the_id_of_a_running_member_does_not_displace_it() {
     assert_eq!(cluster.client(1).write(Command::Add(1)).wait().unwrap(), 1);
     assert_eq!(cluster.server(4).health().wait().unwrap(), Health::NotMember);
 }
+
+#[test]
+fn the_leader_is_removed_while_another_change_is_in_progress() {
+    let cluster = Cluster::ledger(3);
+    let admin = cluster.server(3).admin();
+    admin.transfer_to(1).wait().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let (follower, leader) =
+        runtime.block_on(async { tokio::join!(admin.remove(2), admin.remove(1)) });
+    follower.and(leader).unwrap();
+    assert_eq!(admin.members().wait().unwrap(), [NodeId(3)]);
+}
