@@ -76,8 +76,10 @@ pub enum Error {
     /// The call needs the handle of a server, but this handle is from `connect`.
     #[error("this call works only on the handle that `start` returned")]
     NotAServer,
-    /// The server or client of this handle has been shut down.
-    #[error("the handle has been shut down")]
+    /// The server or client of this handle has been shut down, or has failed.
+    #[error(
+        "the server or client has stopped; if it has failed, `Handle::stopped` returns the cause"
+    )]
     Stopped,
 }
 

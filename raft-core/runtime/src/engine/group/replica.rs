@@ -302,7 +302,9 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             if self.subscribers.is_none() {
                 self.tasks.push(Task::ReportCommands(self.server.node().last()));
             }
-            self.subscribers.get_or_insert_default().extend(subscribers);
+            let all = self.subscribers.get_or_insert_default();
+            all.retain(FeedSender::has_receiver);
+            all.extend(subscribers);
         }
         if self.server.deadline().is_some_and(|deadline| deadline <= now) {
             let _halted = self.server.step(now, Input::Tick);
