@@ -115,6 +115,8 @@ pub enum Never {
     /// The leader is out of storage space, and the command does not free any. The command may be
     /// submitted again as a new request once there is space.
     OutOfSpace,
+    /// The leader cannot decode the command or query, for example because it runs older code.
+    Unreadable,
 }
 
 impl fmt::Display for Never {
@@ -141,6 +143,10 @@ impl fmt::Display for Never {
             Self::OutOfSpace => f.write_str(
                 "the leader is out of disk space and accepts only commands that free space; \
                  delete data or enlarge the disk, then submit the command again",
+            ),
+            Self::Unreadable => f.write_str(
+                "the leader cannot decode the request; check that it runs the same state machine \
+                 and has been upgraded, and check the serde attributes of the request",
             ),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use raft_runtime::{ClientConfig, Error, Health, Never, ReadLevel};
+use raft_runtime::{Applying, ClientConfig, Error, Health, Machine, Never, ReadLevel};
 
 use crate::cluster::{Cluster, Command, Ledger, MOMENT, Query};
 
@@ -146,4 +146,37 @@ fn the_leader_is_told_of_its_term_and_of_applied_commands() {
     leadership.lost().wait().unwrap();
     assert!(second.leadership().wait().unwrap().term() > leadership.term());
     assert_eq!(at_second.next().wait().unwrap().index, applied.index, "the new leader repeats it");
+}
+
+#[test]
+fn a_request_that_the_servers_cannot_decode_is_rejected() {
+    /// A later release of `Ledger`. 0 is `Query::Total`, and `(0, n)` is `Command::Add(n)`.
+    struct Newer;
+    impl Machine for Newer {
+        type Command = (u8, u64);
+        type Reply = u64;
+        type Query = u8;
+        type Answer = u64;
+        fn apply(&mut self, _: &Applying, _: (u8, u64)) -> u64 {
+            unreachable!("a client applies nothing")
+        }
+        fn query(&self, _: u8) -> u64 {
+            unreachable!("a client evaluates nothing")
+        }
+    }
+
+    let cluster = Cluster::ledger(3);
+    let follower = cluster.leader() % 3 + 1;
+    let client = raft_runtime::connect::<Newer>([cluster.address(follower)]).unwrap();
+    let errors = [
+        client.read(99).wait(),
+        client.watch(99).next().timeout(20 * MOMENT).wait(),
+        client.write((99, 1)).wait(),
+    ];
+    for error in errors.map(Result::unwrap_err) {
+        assert!(matches!(error, Error::Rejected(_)), "{error}");
+        assert!(error.to_string().contains("cannot decode"), "{error}");
+    }
+    assert_eq!(client.write((0, 5)).wait().unwrap(), 5);
+    assert_eq!(client.read(0).wait().unwrap(), 5);
 }

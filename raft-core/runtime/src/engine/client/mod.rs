@@ -18,10 +18,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::BytesMut;
 use raft_core::{
     Instant, NodeId,
-    client::{
-        Tag,
-        protocol::{Book, Frame},
-    },
+    client::protocol::{Book, Frame},
 };
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
@@ -307,8 +304,7 @@ impl Client {
         from: Option<NodeId>,
         frame: BytesMut,
     ) -> Result<(), Failure> {
-        let (kind, body) = frame::split(&frame);
-        let tag = postcard::from_bytes::<Tag>(body).ok().filter(|_| kind == Some(kind::ANSWER));
+        let tag = frame::tag(&frame, kind::ANSWER);
         let operator = tag.map(|tag| self.operator.asks.owner_of(tag));
         if let Some(None) = operator {
             if self.calls.on_answer(now, frame)? {

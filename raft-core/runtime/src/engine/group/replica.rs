@@ -10,7 +10,7 @@ use std::{
 use bytes::BytesMut;
 use raft_core::{
     Bootstrap, BootstrapError, GroupId, HaltReason, Input, Instant, LogIndex, Node, NodeId,
-    OperationTicket, Output, ReadLevel, Rejected,
+    OperationTicket, Output, ReadLevel, Rejected, Role,
     client::{
         Answer, Never, Request, Tag,
         protocol::{Book, Frame, FrameOf},
@@ -25,7 +25,14 @@ use super::{
 };
 use crate::{
     Applied, Error, Replicated, Result,
-    engine::{Level, Observer, Queue, Work, loopback::Loopback, network::Failure},
+    engine::{
+        Level, Observer, Queue, Work,
+        loopback::Loopback,
+        network::{
+            Failure,
+            frame::{self, kind},
+        },
+    },
     handle::{feed::FeedSender, mailbox::CALLS_MAX},
     store::{Snapshots, Storage},
     util::lock,
@@ -108,6 +115,18 @@ impl<F: Format + Replicated + Send> Replica<F> {
             how.level = ReadLevel::Linearizable;
         }
         self.take(now, Fact::Said(Who::Client(from), frame));
+    }
+
+    /// Responds to a request that this server's code does not know. Closing the connection instead
+    /// would make the client repeat the request, and would interrupt its other calls each time.
+    fn reject_unreadable(&mut self, to: Caller, tag: Tag) {
+        let node = self.server.node();
+        let answer = match node.role() {
+            Role::Leader => Answer::Never(Never::Unreadable),
+            _ => Answer::NotLeader(node.leader_hint().map(|leader| (leader, node.term()))),
+        };
+        let response = self.respond(to, Frame::Answer(tag, answer.into()));
+        self.outputs.extend(response.map(|(to, bytes)| GroupOutput::Response(to, bytes)));
     }
 
     fn on_progress(&mut self, now: Instant, progress: Progress<F>) {
@@ -265,7 +284,12 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn on_request(&mut self, now: Instant, from: Caller, frame: BytesMut) -> Result<(), Failure> {
-        self.on_client_frame(now, from, Self::decode(frame, None)?);
+        let tag = frame::tag(&frame, kind::ASK).filter(|_| matches!(from, Caller::Remote(_)));
+        match (Self::decode(frame, None), tag) {
+            (Ok(frame), _) => self.on_client_frame(now, from, frame),
+            (Err(_), Some(tag)) => self.reject_unreadable(from, tag),
+            (Err(failure), None) => return Err(failure),
+        }
         Ok(())
     }
 

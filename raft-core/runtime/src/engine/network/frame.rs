@@ -6,7 +6,10 @@
 use bytes::{Bytes, BytesMut};
 use raft_core::{
     ClusterId, LogIndex, LogPosition, NodeId,
-    client::protocol::{Book, Frame, Hello, Stranger},
+    client::{
+        Tag,
+        protocol::{Book, Frame, Hello, Stranger},
+    },
 };
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +26,7 @@ pub(in crate::engine) mod kind {
     pub(in crate::engine) const HELLO: u8 = 0;
     pub(in crate::engine) const BOOK: u8 = 1;
     pub(in crate::engine) const RAFT: u8 = 2;
+    pub(in crate::engine) const ASK: u8 = 4;
     pub(in crate::engine) const ANSWER: u8 = 5;
     pub(in crate::engine) const CONTROL: u8 = 8;
 }
@@ -115,6 +119,12 @@ fn encode(kind: u8, body: &impl Serialize) -> Vec<u8> {
 /// Returns the kind and the body of a complete frame.
 pub(in crate::engine) fn split(frame: &[u8]) -> (Option<u8>, &[u8]) {
     (frame.first().copied(), frame.get(HEADER_BYTES..).unwrap_or_default())
+}
+
+/// Returns the tag of a request or a response, if `frame` has the given kind.
+pub(in crate::engine) fn tag(frame: &[u8], kind: u8) -> Option<Tag> {
+    let (found, body) = split(frame);
+    postcard::from_bytes(body).ok().filter(|_| found == Some(kind))
 }
 
 pub(in crate::engine) fn decode_untyped(mut frame: BytesMut) -> Option<UntypedFrame> {
