@@ -56,8 +56,9 @@ struct Counts {
 
 impl Jobs {
     fn requeue(&mut self, is_over: impl Fn(&Lease) -> bool) {
-        let over = self.leased.extract_if(.., |_, lease| is_over(lease));
-        self.waiting.extend(over.map(|(id, lease)| (id, lease.job)));
+        let over = self.leased.iter().filter(|(_, lease)| is_over(lease));
+        self.waiting.extend(over.map(|(id, lease)| (*id, lease.job.clone())));
+        self.leased.retain(|_, lease| !is_over(lease));
     }
 }
 

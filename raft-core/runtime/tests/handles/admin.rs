@@ -70,7 +70,7 @@ fn a_backup_has_all_completed_writes() {
         let mut restored = Cluster::<Ledger>::stopped(1, raft_runtime::start);
         let file = restored.data(0);
         std::fs::write(&file, bytes).unwrap();
-        store::restore(&file, &restored.data(1)).unwrap();
+        store::restore(&file, restored.data(1)).unwrap();
         restored.run(1);
         assert_eq!(restored.server(1).read(Query::Total).wait().unwrap(), total);
     }
