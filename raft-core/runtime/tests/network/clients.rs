@@ -1,0 +1,102 @@
+//! Clients that send garbage, stall, or exceed the server's limit.
+
+use std::{
+    io::{Read, Write},
+    net::TcpStream,
+};
+
+use raft_core::{
+    client::protocol::{Frame, FrameOf, Hello},
+    rsm::machines::{Kv, KvQuery},
+};
+use raft_runtime::{Config, Handle, NodeId, connect};
+
+use crate::{TIMEOUT, metric, put, start, wait_for};
+
+const PREFACE: &[u8] = b"raft-kv1";
+
+fn single(config: Config) -> (Handle<Kv>, String) {
+    let server = start(config.in_memory().listen("127.0.0.1:0"));
+    let address = server.address().unwrap().to_owned();
+    (server, address)
+}
+
+fn encode(frame: FrameOf<Kv>) -> Vec<u8> {
+    frame.encode(1 << 20).unwrap()
+}
+
+fn handshake(cluster: &str, node: Option<NodeId>) -> Vec<u8> {
+    let hello = Hello { cluster: cluster.into(), node, ..Hello::default() };
+    [PREFACE, &encode(Frame::Hello(hello))].concat()
+}
+
+fn send(address: &str, bytes: &[u8]) -> TcpStream {
+    let mut socket = TcpStream::connect(address).unwrap();
+    socket.write_all(bytes).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    socket
+}
+
+fn await_close(mut socket: TcpStream) {
+    let _may_be_reset = socket.read_to_end(&mut Vec::new());
+}
+
+#[test]
+fn garbage_closes_its_connection_and_is_counted() {
+    let (server, address) = single(Config::new());
+    let after_handshake = |bytes: &[u8]| [&handshake("raft", None), bytes].concat();
+    let garbage = [
+        b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03".to_vec(), // The start of a TLS handshake.
+        [PREFACE, &[2, 0, 0, 0, 0]].concat(),
+        after_handshake(&[4, 255, 255, 255, 255]),
+        after_handshake(&[99, 0, 0, 0, 0]),
+        after_handshake(&[4, 3, 0, 0, 0, 1, 1, 200]),
+        after_handshake(&encode(Frame::Raft("only nodes may send this".into()))),
+    ];
+    garbage.iter().for_each(|bytes| await_close(send(&address, bytes)));
+    assert_eq!(metric(&address, "garbage_connections"), garbage.len() as u64);
+
+    await_close(send(&address, &handshake("another", None)));
+    assert_eq!(metric(&address, "foreign_connections"), 1);
+    put(&server, "a", "b");
+}
+
+#[test]
+fn corrupt_messages_of_a_node_are_dropped_and_counted() {
+    let (_server, address) = single(Config::new());
+    let mut node = send(&address, &handshake("raft", Some(NodeId(9))));
+    for _ in 0..100 {
+        node.write_all(&encode(Frame::Raft(vec![7; 1_000].into()))).unwrap();
+        node.write_all(&encode(Frame::Chunk(vec![7; 1_000].into()))).unwrap();
+    }
+    wait_for("counting them", || metric(&address, "refused_frames") == 200);
+}
+
+#[test]
+fn a_frame_that_stops_halfway_closes_its_connection() {
+    let (server, address) = single(Config::new());
+    // Each client announces a frame of 1 MiB and sends one byte of it.
+    let start_of_frame = [handshake("raft", None), vec![4, 0, 0, 16, 0, 1]].concat();
+    let stalled = [(); 100].map(|()| send(&address, &start_of_frame));
+    put(&server, "a", "b");
+    stalled.into_iter().for_each(await_close);
+    assert_eq!(metric(&address, "slow_connections"), 100);
+}
+
+#[test]
+fn a_client_beyond_the_limit_is_told_why_and_the_others_continue() {
+    let (server, address) = single(Config::new().clients_max(3));
+    put(&server, "a", "old");
+    let clients = [(); 3].map(|()| connect::<Kv>([&address]).unwrap());
+    let mut watches = clients.each_ref().map(|client| client.watch(KvQuery::get("a")));
+    watches.iter_mut().for_each(|watch| drop(watch.next().timeout(TIMEOUT).wait().unwrap()));
+
+    let connect_another = || connect::<Kv>([&address]).unwrap().connected().wait();
+    let error = connect_another().unwrap_err().to_string();
+    assert!(error.contains("limit of 3 client connections"), "{error}");
+    put(&server, "a", "new");
+    watches.iter_mut().for_each(|watch| drop(watch.next().timeout(TIMEOUT).wait().unwrap()));
+
+    clients[0].shutdown().wait().unwrap();
+    wait_for("a free slot", || connect_another().is_ok());
+}
