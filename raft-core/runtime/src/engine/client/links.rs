@@ -10,7 +10,7 @@ use std::{
 };
 
 use raft_core::{
-    ClusterId, Instant, LogIndex, NodeId,
+    ClusterId, Instant, LogIndex, NodeId, Term,
     client::{
         Peers, Tag,
         protocol::{Book, Hello, Stranger},
@@ -101,6 +101,8 @@ pub(super) struct Links {
     connections: BTreeMap<ConnectionId, Result<NodeId, String>>,
     /// The index of the newest configuration whose address book has been adopted.
     book_index: LogIndex,
+    /// The server that first reported that configuration, and its term at the time.
+    book_source: (Option<NodeId>, Term),
     /// The latest address book from a remote server, until the local server has read it.
     pub(super) heard: Option<Book>,
     /// Each seed address, with its latest failure until any server has been reached.
@@ -124,6 +126,7 @@ impl Links {
             links: BTreeMap::new(),
             connections: BTreeMap::new(),
             book_index: LogIndex::ZERO,
+            book_source: (None, Term::ZERO),
             heard: None,
             seeds: settings.seeds.iter().map(|address| (address.clone(), None)).collect(),
             is_searching: false,
@@ -396,7 +399,12 @@ impl Links {
                 index > self.book_index || index == self.book_index && link.listed_by == sender;
         }
         self.links.retain(|_, link| !link.is_obsolete());
-        self.book_index = self.book_index.max(index);
+        // An uncommitted configuration can be truncated, after which an older one is the newest.
+        let (source, term) = self.book_source;
+        let may_be_truncated = source == sender || term < theirs.hello.term;
+        if index > self.book_index || index < self.book_index && may_be_truncated {
+            (self.book_index, self.book_source) = (index, (sender, theirs.hello.term));
+        }
         // A server with an outdated configuration is trusted only about itself.
         let is_current = index == self.book_index;
         for (node, address) in book.iter().filter(|(node, _)| is_current || sender == Some(**node))
@@ -444,6 +452,32 @@ impl Links {
         if link.is_obsolete() {
             self.links.remove(&node);
             self.events.push_back(LinkEvent::ServersChanged);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Adopts the greeting of `sender`, and returns the servers that are known afterwards.
+    fn adopt(links: &mut Links, (sender, term, index): (u64, u64, u64), book: &[u64]) -> Vec<u64> {
+        let book = book.iter().map(|id| (NodeId(*id), id.to_string())).collect();
+        let hello =
+            Hello { node: Some(NodeId(sender)), term: Term(term), book, ..Hello::default() };
+        let extension = Extension { configuration_index: LogIndex(index), ..Extension::default() };
+        links.adopt(&Greeting { hello, extension: Some(extension) });
+        links.servers().iter().map(|node| node.0).collect()
+    }
+
+    #[test]
+    fn a_member_is_known_again_after_its_removal_was_truncated() {
+        for after_truncation in [(2, 2, 1), (1, 1, 1)] {
+            let links = &mut Links::new(&Settings::default(), None);
+            assert_eq!(adopt(links, (1, 1, 1), &[1, 2, 3]), [1, 2, 3]);
+            assert_eq!(adopt(links, (1, 1, 9), &[1, 2]), [1, 2]);
+            assert_eq!(adopt(links, (2, 1, 1), &[1, 2, 3]), [1, 2], "this server only lags");
+            assert_eq!(adopt(links, after_truncation, &[1, 2, 3]), [1, 2, 3]);
         }
     }
 }
