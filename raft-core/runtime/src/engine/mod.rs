@@ -142,7 +142,10 @@ impl Engine {
             deadline: None,
             outcome: None,
             has_emitted_stop: false,
-            end: Ending(end, Error::Halted("its thread or task was ended from outside".into())),
+            end: Ending(
+                end,
+                Error::Halted("its thread or task has panicked or was ended from outside".into()),
+            ),
         };
         (engine, Handle::new(calls, port, server), own_port)
     }
