@@ -24,6 +24,9 @@ use crate::{
 
 /// The interval at which an operation checks for the state that it waits for.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a rejected transfer is repeated. A new leader rejects it until the target has replied,
+/// and the protocol does not tell such a reason from a permanent one.
+const TRANSFER_RETRY_NS: u64 = 1_000_000_000;
 
 /// The administrative interface of a cluster. Obtain it from [`Handle::admin`](super::Handle::admin).
 ///
@@ -259,7 +262,17 @@ impl Admin {
         deadline: Instant,
     ) -> Result<NodeId> {
         let timeout = Timeout::At(deadline);
-        self.operate(old, Operate::Transfer(to), timeout).await?;
+        let now = self.port.deadline(Timeout::After(Duration::ZERO)).await?;
+        let retry_until = deadline.min(now.plus(TRANSFER_RETRY_NS));
+        while let Err(error) = self.operate(old, Operate::Transfer(to), timeout).await {
+            if !matches!(error, Error::Declined(_)) || !self.pause(retry_until).await? {
+                return Err(error);
+            }
+            let leader = self.leader(timeout).await.map_err(|_| error)?;
+            if leader != old {
+                return Ok(leader);
+            }
+        }
         while self.pause(deadline).await? {
             match self.leader(timeout).await {
                 Ok(leader) if leader != old => return Ok(leader),

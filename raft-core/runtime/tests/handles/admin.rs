@@ -150,3 +150,24 @@ fn the_leader_is_removed_while_another_change_is_in_progress() {
     follower.and(leader).unwrap();
     assert_eq!(admin.members().wait().unwrap(), [NodeId(3)]);
 }
+
+#[test]
+fn a_rejected_transfer_is_repeated_briefly() {
+    let mut cluster = Cluster::ledger(1);
+    let admin = cluster.server(1).admin();
+    let peers = [(1, cluster.address(1))];
+    cluster.run_with(2, |config| config.peers(peers).wait_until_added());
+    admin.add_learner(2).wait().unwrap();
+    cluster.await_health(2, Health::Ready);
+    let (pause, mut transfer) = (cluster.server(1).sleep(MOMENT), admin.transfer_to(2));
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    runtime.block_on(async {
+        tokio::select! {
+            biased;
+            _ = pause => {}
+            result = &mut transfer => panic!("the transfer was not repeated: {result:?}"),
+        }
+    });
+    let error = transfer.wait().unwrap_err();
+    assert!(matches!(&error, Error::Declined(why) if why.contains("learner")), "{error}");
+}
