@@ -173,3 +173,19 @@ fn reachable_address(bound: SocketAddr, peers: &Book) -> SocketAddr {
     let ip = peers.values().find_map(route_to).map_or(loopback, |local| local.ip().to_canonical());
     SocketAddr::new(ip, bound.port())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wildcard_becomes_an_address_that_others_can_dial() {
+        let reachable = |bound: &str, peers: &Book| {
+            reachable_address(bound.parse().unwrap(), peers).to_string()
+        };
+        let peers = Book::from([(NodeId(2), "127.0.0.1:7002".into())]);
+        assert_eq!(reachable("0.0.0.0:7001", &peers), "127.0.0.1:7001");
+        assert_eq!(reachable("[::]:7001", &Book::new()), "[::1]:7001");
+        assert_eq!(reachable("127.0.0.2:7001", &peers), "127.0.0.2:7001");
+    }
+}
