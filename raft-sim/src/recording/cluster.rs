@@ -184,7 +184,7 @@ impl Cluster {
                 && node.term() >= envelope.term
                 && node.commit() >= append.commit
         };
-        append.entries.is_empty() && self.actors.iter().any(|actor| could_send(&actor.node))
+        append.entries.is_empty() && self.actors.iter().any(|actor| could_send(&actor.replica.node))
     }
 
     /// Returns whether node `n` is about to receive a message that its sender may not have sent
