@@ -4,6 +4,9 @@
 //! seed, so any failure can be replayed exactly. This crate implements the `raft-sim` command. Use
 //! it as a library to run simulations in your tests, or to test your own Raft implementation.
 //!
+//! To test your own state machine, enable the feature `runtime` and use `Cluster` and `Simulation`.
+//! `docs/TESTING.md` describes both.
+//!
 //! # Run a seed
 //!
 //! ```
@@ -81,6 +84,11 @@
 //! | [`lin`], [`workload`] | The linearizability checker (the package `raft-lin`), and the simulated clients. |
 //! | [`random`], [`digest`], [`units`], `collections`, `files` | Deterministic randomness and small utilities. |
 
+/// Runs the examples in `docs/TESTING.md` as doctests.
+#[cfg(all(doctest, feature = "runtime"))]
+#[doc = include_str!("../../docs/TESTING.md")]
+struct Testing;
+
 pub mod check;
 pub mod cli;
 #[cfg(feature = "runtime")]
@@ -115,6 +123,8 @@ pub mod report;
 pub mod runtime;
 pub mod schedule;
 mod shipped;
+#[cfg(feature = "runtime")]
+mod simulation;
 #[doc(hidden)]
 pub mod story;
 pub mod system;
@@ -131,4 +141,9 @@ pub use check::check;
 pub use cluster::{Cluster, ClusterBuilder};
 #[doc(inline)]
 pub use raft_lin as lin;
+#[cfg(feature = "runtime")]
+#[doc(inline)]
+pub use random::stream::Stream as Random;
 pub use shipped::systems;
+#[cfg(feature = "runtime")]
+pub use simulation::Simulation;

@@ -85,10 +85,19 @@ pub fn guarded<T>(work: impl FnOnce() -> T) -> T {
             }
         }));
     });
-    GUARDED.set(true);
+    let was_guarded = GUARDED.replace(true);
     let done = work();
-    GUARDED.set(false);
+    GUARDED.set(was_guarded);
     done
+}
+
+/// Calls `work` and catches its panic silently. The error reads `panics at FILE:LINE: MESSAGE`.
+#[cfg(feature = "runtime")]
+pub(crate) fn catch<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+    guarded(|| panic::catch_unwind(panic::AssertUnwindSafe(work))).map_err(|payload| {
+        let ((file, line), message) = (PLACE.take(), crate::system::panic_text(payload.as_ref()));
+        format!("panics at {}:{line}: {message}", file.display())
+    })
 }
 
 /// Converts an outcome that ended in a panic into an error. Call this on the same thread,

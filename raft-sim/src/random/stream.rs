@@ -104,6 +104,8 @@ impl Purpose {
     pub const RUNTIME_MOMENTS: Self = Self(37);
     /// The first incident of the runtime. Each further kind uses the next number, up to 99.
     pub const INCIDENTS: Self = Self(64);
+    /// The commands, queries and upgrades of a user's state machine.
+    pub const APPLICATION: Self = Self(102);
 }
 
 /// A deterministic random generator for one seed and one [`Purpose`].

@@ -30,6 +30,8 @@ mod seed_tokens;
 mod settings;
 mod shards;
 mod shrink;
+#[cfg(feature = "runtime")]
+mod simulation;
 mod stories;
 mod tidy;
 mod waiting;

@@ -1,0 +1,197 @@
+//! The input of one simulated run: a schedule, and the commands and queries of its clients.
+
+use std::{
+    cell::Cell,
+    sync::{Arc, PoisonError},
+};
+
+use raft_core::Options;
+use raft_runtime::{Format, Message, Replicated};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    adapter::{Adapter, Log},
+    input::{Encoded, Generator},
+    instance::Code,
+    script::{Script, Step},
+};
+use crate::{
+    fuzz::guard,
+    random::stream::{Purpose, Stream},
+    runtime::Application,
+    schedule::{
+        ClientOp, Fault, Incident, Schedule, TimedFault,
+        axes::AxisFilter,
+        plan::AxisId,
+        swarm::{self, ProfileId},
+    },
+    workload::kv::Call,
+};
+
+/// The number of commands for the writes that the simulator adds after the faults have ended.
+const SPARE_COMMANDS: usize = 24;
+const QUERIES: usize = 8;
+
+/// The commands and queries of one run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Workload {
+    /// The command of each write in the schedule, by its client and its number.
+    pub(super) commands: Vec<((u32, u32), Encoded)>,
+    pub(super) spare_commands: Vec<Encoded>,
+    pub(super) queries: Vec<Encoded>,
+}
+
+/// What a schedule must do about versions.
+#[derive(Clone, Copy)]
+pub(super) struct Rollout {
+    /// Whether the nodes start with old code.
+    pub(super) has_old_code: bool,
+    /// Whether old code can read the snapshots of new code.
+    pub(super) can_roll_back: bool,
+    pub(super) raises_version: bool,
+}
+
+/// Generates the run of `seed`.
+pub(super) fn generate(
+    seed: u64,
+    rollout: Rollout,
+    commands: &dyn Generator,
+    queries: Option<&dyn Generator>,
+) -> Result<(Schedule, Workload), String> {
+    let mut random = Stream::new(seed, Purpose::APPLICATION);
+    let mut filter = AxisFilter::default();
+    filter.without.extend((!rollout.can_roll_back).then_some(AxisId::MixedVersions));
+    let plan = swarm::extended_plan(ProfileId::Runtime, seed, &filter);
+    let mut schedule = swarm::extended_schedule(plan, seed, "runtime");
+    schedule.token = None;
+    add_rollout(&mut schedule, rollout, &mut random);
+
+    let mut workload = Workload::default();
+    for op in schedule.ops.iter().filter(|op| !matches!(op.call, Call::Get { .. })) {
+        workload.commands.push(((op.client, op.number), commands.generate(random.word())?));
+    }
+    for _ in 0..SPARE_COMMANDS {
+        workload.spare_commands.push(commands.generate(random.word())?);
+    }
+    for generator in queries.into_iter().cycle().take(QUERIES) {
+        let query = generator.generate(random.word())?;
+        if workload.queries.iter().all(|known| known.postcard != query.postcard) {
+            workload.queries.push(query);
+        }
+    }
+    // The limits on frames and entries follow from the padding.
+    let largest = workload.all_commands().map(|command| command.postcard.len()).max().unwrap_or(0);
+    let padding = &mut schedule.plan.work.padding;
+    *padding = u32::try_from(largest).unwrap_or(u32::MAX).max(*padding);
+    Ok((schedule, workload))
+}
+
+/// Upgrades one node after the other while the clients work, and then raises the version.
+fn add_rollout(schedule: &mut Schedule, rollout: Rollout, random: &mut Stream) {
+    let (plan, mut faults) = (&mut schedule.plan, Vec::new());
+    let thinking: u64 = schedule.ops.iter().map(|op| op.think_ns).sum();
+    let busy_ns = plan.chaos_ns.min(thinking / u64::from(plan.work.clients.max(1)));
+    let (election_ns, nodes) = (plan.knobs.election_ns, u64::from(plan.nodes()));
+    let mut at = 2 * election_ns;
+    if rollout.has_old_code {
+        (plan.versions.old, plan.versions.finish) = ((1..=nodes).collect(), true);
+        let mut order = plan.versions.old.clone();
+        random.shuffle(&mut order);
+        for node in order {
+            at += random.below(busy_ns / nodes);
+            let (level, down_ns) = (Options::LEVEL_MAX, random.between(1, election_ns));
+            faults.push((at, Fault::Relevel { node, level, down_ns, hostile: false }));
+        }
+    }
+    // An attempt fails if a member is down.
+    for _ in 0..if rollout.raises_version { 3 } else { 0 } {
+        at += election_ns + random.below(busy_ns / 8);
+        faults.push((at, Fault::Incident { node: 0, what: Incident::RaiseVersion, for_ns: 0 }));
+    }
+    let first_id = schedule.faults.iter().map(|timed| timed.id + 1).max().unwrap_or(0);
+    let timed =
+        (first_id..).zip(faults).map(|(id, (at_ns, fault))| TimedFault { id, at_ns, fault });
+    schedule.faults.extend(timed.filter(|timed| timed.at_ns < plan.chaos_ns));
+    schedule.faults.sort_by_key(|timed| timed.at_ns);
+}
+
+impl Workload {
+    pub(super) fn all_commands(&self) -> impl Iterator<Item = &Encoded> {
+        self.commands.iter().map(|(_, command)| command).chain(&self.spare_commands)
+    }
+
+    /// Returns this workload without the commands of operations that `schedule` does not have.
+    pub(super) fn restricted_to(&self, schedule: &Schedule) -> Self {
+        let mut workload = self.clone();
+        let is_scheduled = |key| schedule.ops.iter().any(|op| (op.client, op.number) == key);
+        workload.commands.retain(|(key, _)| is_scheduled(*key));
+        workload
+    }
+}
+
+/// The user's state machines and a workload, for one run of the system `runtime`.
+pub(super) struct UserApplication<F, O> {
+    new: Code<F>,
+    old: Code<O>,
+    workload: Arc<Workload>,
+    spare_commands_used: Cell<usize>,
+    log: Log,
+}
+
+impl<F, O> UserApplication<F, O> {
+    pub(super) fn new(new: Code<F>, old: Code<O>, workload: Arc<Workload>) -> Self {
+        Self { new, old, workload, spare_commands_used: Cell::new(0), log: Log::default() }
+    }
+
+    pub(super) fn into_log(self) -> Script {
+        let mut steps = self.log.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        for step in &mut steps {
+            if let Step::Command(_, command) = step {
+                let mut generated = self.workload.all_commands();
+                command.word = generated.find(|it| it.json == command.json).and_then(|it| it.word);
+            }
+        }
+        Script { steps, queries: self.workload.queries.clone(), starts_old: false }
+    }
+}
+
+/// Decodes a value that was verified when it was generated or loaded.
+fn decoded<T: Message>(value: &Encoded) -> T {
+    value.decode().unwrap_or_else(|why| panic!("{why}"))
+}
+
+impl<F, O> Application for UserApplication<F, O>
+where
+    F: Format + Replicated + Send,
+    O: Format + Replicated + Send,
+{
+    type Machine = Adapter<F, F>;
+    type OldMachine = Adapter<O, F>;
+
+    fn machine(&self) -> Adapter<F, F> {
+        Adapter::new((self.new.create)(&()), Arc::clone(&self.log))
+    }
+
+    fn old_machine(&self) -> Adapter<O, F> {
+        Adapter::new((self.old.create)(&()), Arc::clone(&self.log))
+    }
+
+    fn command(&self, op: &ClientOp, _word: u64) -> F::Command {
+        let Workload { commands, spare_commands, .. } = &*self.workload;
+        let own = commands.iter().find(|(key, _)| *key == (op.client, op.number));
+        decoded(own.map(|(_, command)| command).unwrap_or_else(|| {
+            let used = self.spare_commands_used.replace(self.spare_commands_used.get() + 1);
+            &spare_commands[used % spare_commands.len()]
+        }))
+    }
+
+    fn query(&self, _op: &ClientOp, word: u64) -> Option<F::Query> {
+        let queries = &self.workload.queries;
+        queries.get(word.checked_rem(queries.len() as u64)? as usize).map(decoded)
+    }
+
+    fn invariant(&self, adapter: &Adapter<F, F>) -> Result<(), String> {
+        guard::catch(|| self.new.check(&adapter.machine))
+            .map_err(|panic| format!("the invariant {panic}"))?
+    }
+}

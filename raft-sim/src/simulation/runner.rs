@@ -1,0 +1,211 @@
+//! Runs seeds on the system `runtime`, and turns the first failure into a report.
+
+use std::{ops::Range, sync::Arc};
+
+use super::{
+    case::{self, Rollout, Workload},
+    input::Generator,
+    instance::Versions,
+    saved::Saved,
+    script::Script,
+};
+use crate::{
+    check::{self, SHRINKING, Unsaved},
+    fuzz::{
+        shrink::{self, Tried},
+        watched,
+    },
+    outcome::{RunOptions, RunOutcome, Verdict},
+    schedule::Schedule,
+    system::HANGS,
+    trace::document::read_schedule,
+};
+
+/// The maximum number of seeds whose workloads are generated together. Generators need not be
+/// `Send`, so this happens on the caller's thread.
+const BATCH_MAX: u64 = 128;
+
+const NEEDS_CLUSTER: &str = "The state machines pass when they run this log without a cluster. \
+    Check that `restore` replaces the whole state, that `query` changes nothing, and that `scope`, \
+    `Applying::wrote` and `Applying::unchanged` report every change. If they do, this may be a bug \
+    in raft-runtime or in the simulator; please report it with the file.";
+
+/// Runs a schedule on the calling thread. Returns the outcome or a panic, and the cluster's log.
+pub(super) type Execute = Arc<
+    dyn Fn(&Schedule, Arc<Workload>, &RunOptions) -> (Result<RunOutcome, String>, Script)
+        + Send
+        + Sync,
+>;
+
+/// The parts of a simulation that several threads share.
+pub(super) struct Runner {
+    pub(super) versions: Versions,
+    pub(super) execute: Execute,
+    pub(super) rollout: Rollout,
+}
+
+/// The generators of commands and of queries.
+pub(super) type Generators<'a> = [Option<&'a dyn Generator>; 2];
+
+pub(super) struct Report {
+    pub(super) headline: &'static str,
+    pub(super) text: String,
+    pub(super) saved: Saved,
+}
+
+/// A run that has failed, or whose log fails an experiment.
+struct Suspect {
+    schedule: Schedule,
+    workload: Arc<Workload>,
+    /// The outcome, or a sentence about a panic or a hang.
+    outcome: Result<RunOutcome, String>,
+    /// The cluster's log, unless the run hangs.
+    log: Option<Script>,
+}
+
+/// Returns whether a run shows a defect. A run that exceeds its budget of events does not.
+const fn has_failed(outcome: &Result<RunOutcome, String>) -> bool {
+    !matches!(outcome, Ok(it) if check::passes(it) || matches!(it.verdict, Verdict::Inconclusive(_)))
+}
+
+/// What the seeds that passed have tested.
+#[derive(Default)]
+pub(super) struct Totals {
+    pub(super) commands: u64,
+    pub(super) inconclusive: u64,
+    /// The runs in which the group reached the version of the new code.
+    pub(super) upgrades: u64,
+}
+
+impl Runner {
+    fn run(&self, schedule: Schedule, workload: Arc<Workload>, options: RunOptions) -> Suspect {
+        let (execute, input) =
+            (Arc::clone(&self.execute), (schedule.clone(), Arc::clone(&workload)));
+        let (outcome, log) = match watched::wait(move || execute(&input.0, input.1, &options)) {
+            Ok((outcome, log)) => (outcome.map_err(|panic| format!("The code {panic}")), Some(log)),
+            Err(hang) => {
+                let (node, how_long) = (hang.crash.node, hang.crash.message.replace(HANGS, ""));
+                (Err(format!("n{node} hangs{how_long}. Look for an endless loop or a lock.")), None)
+            }
+        };
+        Suspect { schedule, workload, outcome, log }
+    }
+
+    /// Runs `seeds`, and returns the lowest one that fails with its report.
+    pub(super) fn check(
+        &self,
+        seeds: Range<u64>,
+        commands: &dyn Generator,
+        queries: Option<&dyn Generator>,
+    ) -> Result<Result<Totals, (u64, Report)>, String> {
+        let (totals, mut next) = (std::sync::Mutex::new(Totals::default()), seeds.start);
+        while next < seeds.end {
+            // Most defects show in the first seeds, so the batches start small.
+            let size = (next - seeds.start).clamp(4, BATCH_MAX);
+            let batch = next..seeds.end.min(next.saturating_add(size));
+            let generate = |seed| case::generate(seed, self.rollout, commands, queries);
+            let cases = batch.clone().map(generate).collect::<Result<Vec<_>, _>>()?;
+            let first = check::first_of(batch.clone(), |seed| {
+                let (schedule, workload) = cases[(seed - batch.start) as usize].clone();
+                let run = self.run(schedule, Arc::new(workload), RunOptions::default());
+                if self.is_suspect(&run, seed == seeds.start) {
+                    return Some(run);
+                }
+                self.count(&run, &mut *totals.lock().ok()?);
+                None
+            });
+            next = batch.end;
+            if let Some((seed, suspect)) = first {
+                return Ok(Err((seed, self.report(suspect, [Some(commands), queries]))));
+            }
+        }
+        Ok(Ok(totals.into_inner().unwrap_or_default()))
+    }
+
+    fn is_suspect(&self, run: &Suspect, is_patient: bool) -> bool {
+        has_failed(&run.outcome)
+            || run.log.as_ref().is_some_and(|log| self.versions.is_suspect(log, is_patient))
+    }
+
+    fn count(&self, run: &Suspect, totals: &mut Totals) {
+        let (Ok(outcome), Some(log)) = (&run.outcome, &run.log) else { return };
+        totals.commands += outcome.stats.commits;
+        totals.inconclusive += u64::from(!check::passes(outcome));
+        let version = log.steps.last().and_then(|step| step.context()).map(|at| at.version);
+        totals.upgrades += u64::from(version == Some(self.versions.new.version()));
+    }
+
+    /// Repeats a saved failure, and returns its report if it still fails.
+    pub(super) fn replay(&self, saved: Saved) -> Result<Option<Report>, String> {
+        match saved {
+            Saved::Script(script) => Ok(self.isolate(&script, None)),
+            Saved::Run { schedule, workload } => {
+                let schedule = read_schedule(schedule.to_string().as_bytes());
+                let schedule = schedule.map_err(|error| error.to_string())?;
+                let run = self.run(schedule, Arc::new(workload), traced());
+                Ok(self.is_suspect(&run, false).then(|| {
+                    let isolated = run.log.as_ref().and_then(|log| self.isolate(log, None));
+                    isolated.unwrap_or_else(|| describe(&run, ""))
+                }))
+            }
+        }
+    }
+
+    /// Explains `log` by an experiment without a cluster, and shrinks it if there are generators.
+    fn isolate(&self, log: &Script, generators: Option<Generators<'_>>) -> Option<Report> {
+        let mut finding = self.versions.diagnose(log)?;
+        if let Some(generators) = generators {
+            finding = self.versions.shrink(finding, generators);
+        }
+        let (headline, text) = (finding.headline(), finding.explain(&self.versions));
+        Some(Report { headline, text, saved: Saved::Script(finding.script) })
+    }
+
+    fn report(&self, suspect: Suspect, generators: Generators<'_>) -> Report {
+        let isolated = suspect.log.as_ref().and_then(|log| self.isolate(log, Some(generators)));
+        isolated.or_else(|| self.shrink_run(&suspect)).unwrap_or_else(|| describe(&suspect, ""))
+    }
+
+    /// Shrinks the schedule of a violation. Returns `None` if the violation does not repeat.
+    fn shrink_run(&self, suspect: &Suspect) -> Option<Report> {
+        let rule_of = |run: &Suspect| match &run.outcome.as_ref().ok()?.verdict {
+            Verdict::Violation(violation) => Some(violation.rule()),
+            _ => None,
+        };
+        let run = |schedule: &Schedule, options| {
+            self.run(schedule.clone(), Arc::clone(&suspect.workload), options)
+        };
+        let rule = rule_of(suspect)?;
+        let listed =
+            run(&suspect.schedule, RunOptions { materialise: true, ..RunOptions::default() });
+        let fails = |schedule: &Schedule| {
+            let run = run(schedule, RunOptions::default());
+            // A candidate that hangs leaks its thread, so it ends the search.
+            let events = run.outcome.as_ref().map_or(SHRINKING.events, |it| it.stats.events);
+            Tried { fails: rule_of(&run) == Some(rule), events }
+        };
+        let schedule = listed.outcome.ok()?.materialised?;
+        let (schedule, shrunk) = shrink::shrink(schedule, &fails, SHRINKING, &mut Unsaved).ok()?;
+        let smallest = run(&schedule, traced());
+        rule_of(&smallest).map(|_| describe(&smallest, &format!("{}\n\n", shrunk.told())))
+    }
+}
+
+fn traced() -> RunOptions {
+    RunOptions { trace: true, ..RunOptions::default() }
+}
+
+/// Reports a failure that no experiment reproduces.
+fn describe(run: &Suspect, preface: &str) -> Report {
+    let text = match &run.outcome {
+        Err(sentence) => format!("{sentence}\n"),
+        Ok(outcome) if has_failed(&run.outcome) => {
+            let explanation = check::explanation(&run.schedule, outcome);
+            format!("{preface}{}\n\n{NEEDS_CLUSTER}\n", explanation.trim_end())
+        }
+        Ok(_) => "Two state machines differed on the log of this run, but did not when they were \
+                  run again. Look for a clock, a random number or a global variable.\n"
+            .into(),
+    };
+    Report { headline: "the cluster fails", text, saved: Saved::run(&run.schedule, &run.workload) }
+}

@@ -1,0 +1,319 @@
+//! `Simulation`, with correct state machines and with the mistakes that it must explain.
+#![expect(
+    clippy::disallowed_types,
+    clippy::disallowed_methods,
+    reason = "these state machines are wrong on purpose"
+)]
+
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    panic::{AssertUnwindSafe, catch_unwind},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use bytes::Bytes;
+use proptest::prelude::*;
+use raft_core::rsm::{FormatError, Reader};
+use raft_runtime::{Applying, Format, Machine, SessionId};
+use raft_sim::Simulation;
+use serde::{Deserialize, Serialize};
+
+/// Implements `Machine` with commands, replies and answers of type `u64`.
+macro_rules! machine {
+    ($name:ident, |$state:ident, $at:pat_param, $command:pat_param| $apply:expr $(, $more:item)*) => {
+        impl Machine for $name {
+            type Command = u64;
+            type Reply = u64;
+            type Query = ();
+            type Answer = u64;
+            fn apply(&mut self, $at: &Applying, $command: u64) -> u64 {
+                let $state = self;
+                $apply
+            }
+            fn query(&self, (): ()) -> u64 {
+                0
+            }
+            $($more)*
+        }
+    };
+}
+
+/// Returns the message with which `test` panics, on one line.
+fn panic_of(test: impl FnOnce()) -> String {
+    let payload = catch_unwind(AssertUnwindSafe(test)).expect_err("the test should fail");
+    let text = payload.downcast_ref::<String>().map(String::as_str);
+    let text = text.or(payload.downcast_ref::<&str>().copied()).unwrap();
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[track_caller]
+fn assert_has(text: &str, parts: &[&str]) {
+    parts.iter().for_each(|part| assert!(text.contains(part), "no {part:?} in: {text}"));
+}
+
+fn file_in(text: &str) -> &str {
+    text.split_once(".replay(\"").unwrap().1.trim_end_matches("\")")
+}
+
+/// Leases that end with their session or at their time.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Leases(BTreeMap<u64, (Option<SessionId>, u64)>);
+
+impl Machine for Leases {
+    type Command = (u64, String);
+    type Reply = bool;
+    type Query = u64;
+    type Answer = Option<u64>;
+
+    fn apply(&mut self, at: &Applying, (key, _): (u64, String)) -> bool {
+        self.0.entry(key).or_insert((at.session, at.now_ns + 300_000_000)).0 == at.session
+    }
+
+    fn query(&self, key: u64) -> Option<u64> {
+        self.0.get(&key).map(|(_, end)| *end)
+    }
+
+    fn session_ended(&mut self, _: &Applying, session: SessionId) {
+        self.0.retain(|_, (owner, _)| *owner != Some(session));
+    }
+
+    fn replicated_deadline_ns(&self) -> Option<u64> {
+        self.0.values().map(|(_, end)| *end).min()
+    }
+
+    fn replicated_tick(&mut self, at: &Applying) {
+        self.0.retain(|_, (_, end)| *end > at.now_ns);
+    }
+}
+
+#[test]
+fn a_correct_state_machine_passes() {
+    let simulation = Simulation::new(Leases::default).queries(0..4_u64);
+    let simulation = simulation.invariant(|leases| leases.0.len() <= 4);
+    simulation.commands((0..4_u64, "[a-z]{0,3}")).check(0..seeds());
+}
+
+#[test]
+fn large_commands_pass() {
+    let command = |random: &mut raft_sim::Random| (1, "x".repeat(random.below(20_000) as usize));
+    Simulation::new(Leases::default).commands_with(command).check(0..seeds() / 4);
+}
+
+fn seeds() -> u64 {
+    std::env::var("SEEDS").map_or(8, |it| it.parse().unwrap())
+}
+
+#[test]
+fn a_hash_map_in_the_state_is_explained() {
+    #[derive(Default, Serialize, Deserialize)]
+    struct Jobs {
+        waiting: HashMap<u64, u64>,
+    }
+    machine!(Jobs, |jobs, at, job| {
+        jobs.waiting.insert(job, at.index.0);
+        jobs.waiting.keys().copied().next().unwrap()
+    });
+    let simulation = Simulation::new(Jobs::default).commands(any::<u64>());
+    let text = panic_of(|| simulation.check(0..4));
+    assert_has(&text, &["not deterministic", "at `waiting`", "different order", "`BTreeMap`"]);
+    assert!(text.contains(" 2. at ") && !text.contains(" 3. at "), "{text}");
+    assert_has(&panic_of(|| simulation.replay(file_in(&text))), &["`HashMap`"]);
+}
+
+#[test]
+fn a_temporary_hash_set_is_explained() {
+    #[derive(Default, Serialize, Deserialize)]
+    struct Picker(u64);
+    machine!(Picker, |picker, _, number| {
+        picker.0 = HashSet::from([picker.0, number]).into_iter().next().unwrap();
+        0
+    });
+    let text = panic_of(|| Simulation::new(Picker::default).commands(0..9_u64).check(0..4));
+    assert_has(&text, &["not deterministic", "most likely iterates over a `HashMap`"]);
+}
+
+#[test]
+fn a_clock_of_any_resolution_is_explained() {
+    #[derive(Serialize, Deserialize)]
+    struct Stamps {
+        unit: Duration,
+        written_at: u64,
+    }
+    machine!(Stamps, |stamps, _, _| {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+        stamps.written_at = (now.as_nanos() / stamps.unit.as_nanos()) as u64;
+        0
+    });
+    for unit in [1, 1_000_000, 1_000_000_000].map(Duration::from_nanos) {
+        let simulation = Simulation::new(move || Stamps { unit, written_at: 0 });
+        let text = panic_of(|| simulation.commands(Just(0)).check(0..4));
+        assert_has(&text, &["not deterministic", "at `written_at`", "most likely reads the clock"]);
+    }
+}
+
+#[test]
+fn a_field_that_the_snapshot_omits_is_named_and_its_replay_passes_after_the_fix() {
+    #[derive(Debug, Default, Serialize, Deserialize)]
+    struct Tickets {
+        last: u64,
+        #[serde(skip)]
+        issued: u64,
+    }
+    machine!(Tickets, |tickets, _, owner| {
+        (tickets.last, tickets.issued) = (owner, tickets.issued + 1);
+        tickets.issued
+    });
+    let simulation = Simulation::new(Tickets::default).commands(any::<u64>());
+    let text = panic_of(|| simulation.check(0..4));
+    assert_has(
+        &text,
+        &["does not restore", "2. B restarts", r#"is {"last":0}"#, "`#[serde(skip)]`"],
+    );
+    let again = panic_of(|| simulation.debug_state().replay(file_in(&text)));
+    assert_has(&again, &["turns `issued: 1` into `issued: 0`"]);
+
+    Simulation::new(Sum::default).replay(file_in(&text));
+    let other_types = panic_of(|| Simulation::new(Leases::default).replay(file_in(&text)));
+    assert_has(&other_types, &["cannot replay", "the types have changed"]);
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Sum(u64);
+machine!(Sum, |sum, _, more| {
+    assert_ne!(more, 1_000, "too much");
+    sum.0 += more;
+    sum.0
+});
+
+#[test]
+fn a_violated_invariant_and_a_panic_are_shrunk_to_one_command() {
+    let simulation = Simulation::new(Sum::default).commands(0..99_u64).invariant(|sum| sum.0 < 1);
+    let text = panic_of(|| simulation.check(0..4));
+    assert_has(&text, &["writes 1 Then the invariant at", "simulation.rs"]);
+    let simulation = Simulation::new(Sum::default).commands(990..1_001_u64);
+    assert_has(&panic_of(|| simulation.check(0..4)), &["1. at", "writes 1000 Then", "too much"]);
+}
+
+#[test]
+fn a_mistake_in_the_test_is_named() {
+    assert_has(&panic_of(|| Simulation::new(Sum::default).check(0..1)), &["no commands"]);
+    let simulation = Simulation::new(Sum::default).commands(Just(1));
+    assert_has(&panic_of(|| simulation.check(0..0)), &["nothing was tested"]);
+    assert_has(&panic_of(|| simulation.replay("Cargo.toml")), &["not a failure"]);
+}
+
+/// Version 2 of `Sum`, in which large commands count double. `FLAW` selects a mistake.
+#[derive(Default, Serialize, Deserialize)]
+struct Doubling<const FLAW: u8> {
+    doubled: u64,
+    sum: u64,
+}
+
+const NO_ROLLBACK: u8 = 1;
+const IGNORES_VERSION: u8 = 2;
+const LOSES_SUM: u8 = 3;
+
+impl<const FLAW: u8> Machine for Doubling<FLAW> {
+    type Command = u64;
+    type Reply = u64;
+    type Query = ();
+    type Answer = u64;
+    const VERSION: u32 = 2;
+
+    fn apply(&mut self, at: &Applying, more: u64) -> u64 {
+        let doubles = more > 5 && (at.version >= 2 || FLAW == IGNORES_VERSION);
+        self.doubled += u64::from(doubles);
+        self.sum += more << u32::from(doubles);
+        self.sum
+    }
+
+    fn query(&self, (): ()) -> u64 {
+        0
+    }
+
+    fn from_older(_: u32, state: &[u8]) -> Option<Self> {
+        let sum = if FLAW == LOSES_SUM { 0 } else { postcard::from_bytes(state).ok()? };
+        Some(Self { doubled: 0, sum })
+    }
+
+    fn to_older(&self, _: u32) -> Option<Vec<u8>> {
+        postcard::to_allocvec(&self.sum)
+            .ok()
+            .filter(|_| FLAW < IGNORES_VERSION && FLAW != NO_ROLLBACK)
+    }
+}
+
+fn upgrade<const FLAW: u8>() {
+    let simulation = Simulation::new(Doubling::<FLAW>::default).upgrade_from(Sum::default);
+    simulation.commands(0..9_u64).queries(Just(())).check(0..seeds());
+}
+
+#[test]
+fn a_correct_upgrade_passes_with_and_without_rollback() {
+    upgrade::<0>();
+    upgrade::<NO_ROLLBACK>();
+}
+
+#[test]
+fn an_unsafe_upgrade_is_explained() {
+    let text = panic_of(upgrade::<IGNORES_VERSION>);
+    assert_has(&text, &["not safe", "writes 6 Then their replies differ", "`Applying::version`"]);
+    assert_has(&panic_of(upgrade::<LOSES_SUM>), &["not safe", "at `sum`", "`Machine::from_older`"]);
+}
+
+/// A counter whose commands claim to change nothing, so that watches miss them.
+#[derive(Default)]
+struct Silent(u64);
+
+impl Machine for Silent {
+    type Command = ();
+    type Reply = ();
+    type Query = ();
+    type Answer = u64;
+
+    fn apply(&mut self, at: &Applying, (): ()) {
+        self.0 += 1;
+        at.unchanged();
+    }
+
+    fn query(&self, (): ()) -> u64 {
+        self.0
+    }
+}
+
+impl Format for Silent {
+    type Capture = std::iter::Once<Bytes>;
+
+    fn write_command((): &(), _: &mut Vec<u8>) -> Result<(), FormatError> {
+        Ok(())
+    }
+
+    fn read_command(_: &mut Reader<'_>) -> Result<(), FormatError> {
+        Ok(())
+    }
+
+    fn write_reply((): &(), _: &mut Vec<u8>) -> Result<(), FormatError> {
+        Ok(())
+    }
+
+    fn read_reply(_: &mut Reader<'_>) -> Result<(), FormatError> {
+        Ok(())
+    }
+
+    fn capture(&self) -> Result<Self::Capture, FormatError> {
+        Ok(std::iter::once(Bytes::copy_from_slice(&self.0.to_le_bytes())))
+    }
+
+    fn restore(&mut self, _: u32, state: Bytes) -> Result<(), FormatError> {
+        self.0 = u64::from_le_bytes(*state.first_chunk().ok_or(FormatError::Corrupt)?);
+        Ok(())
+    }
+}
+
+#[test]
+fn a_failure_that_needs_a_cluster_is_shrunk_and_can_be_replayed() {
+    let simulation = Simulation::with_format(Silent::default).commands(Just(())).queries(Just(()));
+    let text = panic_of(|| simulation.check(0..20));
+    assert_has(&text, &["the cluster fails", "shrunk in", "watch", "`Applying::unchanged`"]);
+    assert_has(&panic_of(|| simulation.replay(file_in(&text))), &["BROKEN", "watch"]);
+}
