@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// The limits for shrinking a failure, which are the defaults of `raft-sim fuzz`.
-pub(crate) const SHRINKING: Limits = Limits { jobs: 1, events: 1_000_000 };
+const SHRINKING: Limits = Limits { jobs: 1, events: 1_000_000 };
 
 /// [`check`] recognizes the plans of the seeds below this number.
 const RECOGNIZED_SEEDS: u64 = 256;

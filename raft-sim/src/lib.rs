@@ -141,9 +141,6 @@ pub use check::check;
 pub use cluster::{Cluster, ClusterBuilder};
 #[doc(inline)]
 pub use raft_lin as lin;
-#[cfg(feature = "runtime")]
-#[doc(inline)]
-pub use random::stream::Stream as Random;
 pub use shipped::systems;
 #[cfg(feature = "runtime")]
-pub use simulation::Simulation;
+pub use simulation::{Random, Simulation};

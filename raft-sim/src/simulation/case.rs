@@ -94,7 +94,7 @@ fn add_rollout(schedule: &mut Schedule, rollout: Rollout, random: &mut Stream) {
     let (election_ns, nodes) = (plan.knobs.election_ns, u64::from(plan.nodes()));
     let mut at = 2 * election_ns;
     if rollout.has_old_code {
-        (plan.versions.old, plan.versions.finish) = ((1..=nodes).collect(), true);
+        plan.versions.old = (1..=nodes).collect();
         let mut order = plan.versions.old.clone();
         random.shuffle(&mut order);
         for node in order {

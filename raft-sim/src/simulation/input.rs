@@ -9,6 +9,7 @@ use raft_runtime::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use serde_json::Value;
 
+use super::Random;
 use crate::random::stream::{Purpose, Stream};
 
 /// The maximum number of simpler values that are tried for one command or query.
@@ -92,9 +93,9 @@ pub(super) trait Generator {
 
 pub(super) struct FromClosure<G>(pub(super) G);
 
-impl<T: Message, G: Fn(&mut Stream) -> T> Generator for FromClosure<G> {
+impl<T: Message, G: Fn(&mut Random) -> T> Generator for FromClosure<G> {
     fn generate(&self, word: u64) -> Result<Encoded, String> {
-        Encoded::generated(&self.0(&mut Stream::new(word, Purpose::WORKLOAD)), word)
+        Encoded::generated(&self.0(&mut Random(Stream::new(word, Purpose::WORKLOAD))), word)
     }
 }
 

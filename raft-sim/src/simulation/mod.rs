@@ -2,7 +2,7 @@
 //!
 //! | module | purpose |
 //! | --- | --- |
-//! | `input`, `case`, `adapter` | generate a run, and present the application to the system |
+//! | `input`, `random`, `case`, `adapter` | generate a run, and present the application to the system |
 //! | `runner` | runs seeds and reports the first failure |
 //! | `script`, `instance`, `difference` | run the cluster's log on state machines alone |
 //! | `experiment`, `explain` | isolate, shrink and describe a defect of the state machine |
@@ -15,6 +15,7 @@ mod experiment;
 mod explain;
 mod input;
 mod instance;
+mod random;
 mod runner;
 mod saved;
 mod script;
@@ -26,6 +27,7 @@ use raft_core::rsm::Serde;
 use raft_runtime::{Format, Replicated};
 use serde::{Serialize, de::DeserializeOwned};
 
+pub use self::random::Random;
 use self::{
     case::{Rollout, UserApplication},
     input::{FromClosure, FromStrategy, Generator},
@@ -34,7 +36,6 @@ use self::{
     saved::Saved,
 };
 use crate::{
-    Random,
     digest::Digest,
     fuzz::guard,
     oracle::RuleSet,
@@ -200,6 +201,13 @@ where
         }
         if totals.inconclusive > 0 {
             summary += &format!("; {} ended early at the limit on events", totals.inconclusive);
+        }
+        if totals.rejected_snapshots > 0 {
+            let count = totals.rejected_snapshots;
+            summary += &format!(
+                "; {count} ended early because old code rejected a snapshot, which \
+                 `Machine::to_older` would avoid"
+            );
         }
         println!("{summary}");
     }

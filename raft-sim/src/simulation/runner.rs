@@ -2,6 +2,8 @@
 
 use std::{ops::Range, sync::Arc};
 
+use raft_core::rsm::ImageError;
+
 use super::{
     case::{self, Rollout, Workload},
     input::Generator,
@@ -10,9 +12,9 @@ use super::{
     script::Script,
 };
 use crate::{
-    check::{self, SHRINKING, Unsaved},
+    check::{self, Unsaved},
     fuzz::{
-        shrink::{self, Tried},
+        shrink::{self, Limits, Tried},
         watched,
     },
     outcome::{RunOptions, RunOutcome, Verdict},
@@ -24,6 +26,9 @@ use crate::{
 /// The maximum number of seeds whose workloads are generated together. Generators need not be
 /// `Send`, so this happens on the caller's thread.
 const BATCH_MAX: u64 = 128;
+
+/// The budget for shrinking a schedule. It is small because tests are often built without optimisation.
+const SHRINKING: Limits = Limits { jobs: 1, events: 150_000 };
 
 const NEEDS_CLUSTER: &str = "The state machines pass when they run this log without a cluster. \
     Check that `restore` replaces the whole state, that `query` changes nothing, and that `scope`, \
@@ -73,6 +78,7 @@ const fn has_failed(outcome: &Result<RunOutcome, String>) -> bool {
 pub(super) struct Totals {
     pub(super) commands: u64,
     pub(super) inconclusive: u64,
+    pub(super) rejected_snapshots: u64,
     /// The runs in which the group reached the version of the new code.
     pub(super) upgrades: u64,
 }
@@ -122,15 +128,29 @@ impl Runner {
         Ok(Ok(totals.into_inner().unwrap_or_default()))
     }
 
+    /// Returns whether an old node has stopped at a snapshot in the new format. That is the documented
+    /// behaviour without `to_older`, and upgrading the node ends it.
+    fn has_rejected_snapshot(&self, run: &Suspect) -> bool {
+        let old = self.versions.old.as_ref().filter(|_| !self.rollout.can_roll_back);
+        let (Some(old), Ok(RunOutcome { verdict: Verdict::Violation(violation), .. })) =
+            (old, &run.outcome)
+        else {
+            return false;
+        };
+        let (version, known) = (self.versions.new.version(), old.version());
+        violation.reason.contains(&ImageError::NewerVersion { version, known }.to_string())
+    }
+
     fn is_suspect(&self, run: &Suspect, is_patient: bool) -> bool {
-        has_failed(&run.outcome)
+        has_failed(&run.outcome) && !self.has_rejected_snapshot(run)
             || run.log.as_ref().is_some_and(|log| self.versions.is_suspect(log, is_patient))
     }
 
     fn count(&self, run: &Suspect, totals: &mut Totals) {
         let (Ok(outcome), Some(log)) = (&run.outcome, &run.log) else { return };
         totals.commands += outcome.stats.commits;
-        totals.inconclusive += u64::from(!check::passes(outcome));
+        totals.inconclusive += u64::from(matches!(outcome.verdict, Verdict::Inconclusive(_)));
+        totals.rejected_snapshots += u64::from(self.has_rejected_snapshot(run));
         let version = log.steps.last().and_then(|step| step.context()).map(|at| at.version);
         totals.upgrades += u64::from(version == Some(self.versions.new.version()));
     }

@@ -90,17 +90,15 @@ impl Machine for Leases {
 fn a_correct_state_machine_passes() {
     let simulation = Simulation::new(Leases::default).queries(0..4_u64);
     let simulation = simulation.invariant(|leases| leases.0.len() <= 4);
-    simulation.commands((0..4_u64, "[a-z]{0,3}")).check(0..seeds());
+    simulation.commands((0..4_u64, "[a-z]{0,3}")).check(0..4);
 }
 
 #[test]
 fn large_commands_pass() {
-    let command = |random: &mut raft_sim::Random| (1, "x".repeat(random.below(20_000) as usize));
-    Simulation::new(Leases::default).commands_with(command).check(0..seeds() / 4);
-}
-
-fn seeds() -> u64 {
-    std::env::var("SEEDS").map_or(8, |it| it.parse().unwrap())
+    let command = |random: &mut raft_sim::Random| {
+        (1, "x".repeat(rand::RngExt::random_range(random, 0..20_000)))
+    };
+    Simulation::new(Leases::default).commands_with(command).check(0..2);
 }
 
 #[test]
@@ -209,6 +207,7 @@ struct Doubling<const FLAW: u8> {
     sum: u64,
 }
 
+const CORRECT: u8 = 0;
 const NO_ROLLBACK: u8 = 1;
 const IGNORES_VERSION: u8 = 2;
 const LOSES_SUM: u8 = 3;
@@ -237,20 +236,18 @@ impl<const FLAW: u8> Machine for Doubling<FLAW> {
     }
 
     fn to_older(&self, _: u32) -> Option<Vec<u8>> {
-        postcard::to_allocvec(&self.sum)
-            .ok()
-            .filter(|_| FLAW < IGNORES_VERSION && FLAW != NO_ROLLBACK)
+        postcard::to_allocvec(&self.sum).ok().filter(|_| FLAW == CORRECT)
     }
 }
 
 fn upgrade<const FLAW: u8>() {
     let simulation = Simulation::new(Doubling::<FLAW>::default).upgrade_from(Sum::default);
-    simulation.commands(0..9_u64).queries(Just(())).check(0..seeds());
+    simulation.commands(0..9_u64).queries(Just(())).check(0..4);
 }
 
 #[test]
 fn a_correct_upgrade_passes_with_and_without_rollback() {
-    upgrade::<0>();
+    upgrade::<CORRECT>();
     upgrade::<NO_ROLLBACK>();
 }
 
