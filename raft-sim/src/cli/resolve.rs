@@ -179,14 +179,15 @@ pub fn system(systems: &[System], name: Option<&str>) -> Result<System, CliError
         None => systems.first(),
         Some(name) => systems.iter().find(|system| system.name == name),
     };
-    if found.is_none() && name == Some("layer") && !cfg!(feature = "layer") {
+    let features = [("layer", cfg!(feature = "layer")), ("runtime", cfg!(feature = "runtime"))];
+    if let Some(name) = name.filter(|name| found.is_none() && features.contains(&(name, false))) {
         return Err(CliError::BadValue {
             what: "--system".to_owned(),
-            given: "layer".to_owned(),
-            expected:
-                "a system that is compiled in; rebuild with `--features layer` to enable this \
+            given: name.to_owned(),
+            expected: format!(
+                "a system that is compiled in; rebuild with `--features {name}` to enable this \
                  system"
-                    .into(),
+            ),
         });
     }
     if found.is_none() && name == Some("recording") {

@@ -84,6 +84,10 @@ fn the_corpus_is_clean() {
         let system = match &*schedule.system {
             "layer" if !cfg!(feature = "layer") => continue,
             "layer" => System::variant::<Core>("layer", Core::LAYER),
+            #[cfg(feature = "runtime")]
+            "runtime" => raft_sim::runtime::system(),
+            #[cfg(not(feature = "runtime"))]
+            "runtime" => continue,
             _ => System::of::<Core>(),
         };
         let outcome = system.run(&schedule, &RunOptions::default());

@@ -15,7 +15,8 @@ use crate::cli::error::CliError;
 pub(super) struct Builder {
     workspace: Workspace,
     patches: Vec<Patch>,
-    needs_layer: bool,
+    /// The Cargo features of the systems that the patches need, separated by commas.
+    features: String,
     /// The ids of the patches in the shared program, once that program has been built.
     switchable: Option<BTreeSet<String>>,
 }
@@ -31,10 +32,12 @@ pub(super) struct Program {
 
 impl Builder {
     pub(super) fn new(workspace: Workspace, files: &[PatchFile]) -> Self {
+        let is_needed = |system: &&str| files.iter().any(|file| file.system == *system);
+        let features: Vec<&str> = ["layer", "runtime"].into_iter().filter(is_needed).collect();
         Self {
             workspace,
             patches: files.iter().map(PatchFile::patch).collect(),
-            needs_layer: files.iter().any(|file| file.system == "layer"),
+            features: features.join(","),
             switchable: None,
         }
     }
@@ -64,7 +67,7 @@ impl Builder {
     fn build(&self, name: &str) -> Result<(), CliError> {
         let output = (self.workspace.cargo("build"))
             .args(["--release", "-p", "raft-sim", "--bin", "raft-sim"])
-            .args(["-F", if self.needs_layer { "layer" } else { "" }])
+            .args(["-F", &self.features])
             .output()
             .map_err(|error| CliError::Internal(format!("cargo cannot be started: {error}")))?;
         if !output.status.success() {

@@ -95,6 +95,11 @@ impl Ledger {
         ))
     }
 
+    /// Returns whether a call with a timeout has not completed.
+    pub(in crate::runtime) fn has_pending_calls(&self) -> bool {
+        self.calls.iter().any(|call| call.due != Ns::MAX)
+    }
+
     /// Checks that no call is pending after its timeout.
     pub(in crate::runtime) fn check_pending(&mut self) {
         let problem = (0..self.calls.len()).find_map(|id| self.lateness(id));

@@ -1,1 +1,293 @@
+//! Each check of the ledger fires for a history that breaks its rule, and only then.
 
+use raft_core::{
+    LogIndex, NodeId, Term,
+    rsm::{Applying, Machine, Serde, SessionId},
+};
+use raft_runtime::Error;
+use serde::{Deserialize, Serialize};
+
+use super::{CallId, Purpose, SharedLedger, encode};
+use crate::{
+    oracle::Defect,
+    runtime::{Application, probe::Probe},
+    schedule::ClientOp,
+};
+
+/// Adds up its commands, and must stay below 100.
+#[derive(Default, Serialize, Deserialize)]
+struct Total(u64);
+
+impl Machine for Total {
+    type Command = u64;
+    type Reply = u64;
+    type Query = ();
+    type Answer = u64;
+
+    fn apply(&mut self, _: &Applying, more: u64) -> u64 {
+        self.0 = self.0.checked_add(more).expect("overflow");
+        self.0
+    }
+
+    fn query(&self, (): ()) -> u64 {
+        self.0
+    }
+}
+
+impl Application for Total {
+    type Machine = Serde<Self>;
+    type OldMachine = Serde<Self>;
+
+    fn machine(&self) -> Serde<Self> {
+        Serde(Self(self.0))
+    }
+
+    fn old_machine(&self) -> Serde<Self> {
+        self.machine()
+    }
+
+    fn command(&self, _: &ClientOp, word: u64) -> u64 {
+        word
+    }
+
+    fn query(&self, _: &ClientOp, _: u64) -> Option<()> {
+        Some(())
+    }
+
+    fn invariant(&self, Serde(total): &Serde<Self>) -> Result<(), String> {
+        if total.0 < 100 { Ok(()) } else { Err("too much".to_owned()) }
+    }
+}
+
+const SESSION: SessionId = SessionId(1);
+const TIMEOUT_NS: u64 = 10;
+
+/// A ledger with two state machines.
+struct History {
+    ledger: SharedLedger,
+    nodes: [Probe<Serde<Total>>; 2],
+}
+
+impl History {
+    /// The state machines start with the given totals, whereas a replay starts with 0.
+    fn starting_at(totals: [u64; 2]) -> Self {
+        let ledger = SharedLedger::new::<Total>(true);
+        let node = |n: usize| Probe::new(Serde(Total(totals[n])), NodeId(n as u64), ledger.clone());
+        Self { nodes: [node(0), node(1)], ledger }
+    }
+
+    fn begin(&self, purpose: &Purpose<'_>) -> CallId {
+        self.ledger.lock().begin((0, "a client"), purpose, TIMEOUT_NS)
+    }
+
+    fn apply(&mut self, node: usize, index: u64, command: (CallId, u64)) -> Vec<u8> {
+        encode(&self.nodes[node].apply(&Applying::at(LogIndex(index), 0).by(SESSION), command))
+    }
+
+    /// Starts a write, and applies it on node 0.
+    fn write(&mut self, index: u64, more: u64) -> (CallId, Vec<u8>) {
+        let id = self.begin(&Purpose::Write(&encode(&more)));
+        (id, self.apply(0, index, (id, more)))
+    }
+
+    fn acknowledged_write(&mut self, index: u64, more: u64) -> CallId {
+        let (id, reply) = self.write(index, more);
+        self.ledger.lock().end_write(id, &Ok(reply));
+        id
+    }
+
+    fn read(&self, node: usize, purpose: &Purpose<'_>) {
+        let id = self.begin(purpose);
+        let answer = encode(&self.nodes[node].query((id, ())));
+        self.ledger.lock().end_read(id, &Ok(answer), matches!(purpose, Purpose::Read(_)));
+    }
+
+    fn notify(&self, node: usize, watch: CallId) {
+        let answer = encode(&self.nodes[node].query((watch, ())));
+        self.ledger.lock().on_watch_answer(watch, answer);
+    }
+
+    fn end_session(&mut self, index: u64) {
+        self.nodes[0].session_ended(&Applying::at(LogIndex(index), 0), SESSION);
+    }
+
+    /// Returns the first defect that the ledger has seen, or that a replay finds.
+    fn defect(self) -> Option<Defect> {
+        drop(self.nodes);
+        let ledger = self.ledger.lock();
+        let seen = ledger.checks.iter().find(|(_, check)| check.is_err()).map(|it| it.0);
+        seen.or_else(|| ledger.replay(&Total(0)).err().map(|it| it.1))
+    }
+}
+
+fn defect_of(play: impl FnOnce(&mut History)) -> Option<Defect> {
+    let mut history = History::starting_at([0, 0]);
+    play(&mut history);
+    history.defect()
+}
+
+#[test]
+fn a_correct_history_passes() {
+    let defect = defect_of(|h| {
+        let id = h.acknowledged_write(2, 5);
+        h.read(1, &Purpose::LocalRead(&[]));
+        h.apply(1, 2, (id, 5));
+        h.read(1, &Purpose::Read(&[]));
+        let (id, _) = h.write(3, 1);
+        h.ledger.lock().end_write(id, &Err(Error::Unknown(String::new())));
+        h.ledger.lock().trust(0, SESSION);
+        h.ledger.lock().distrust(SESSION);
+        h.end_session(4);
+        assert_eq!(h.ledger.lock().open_session(), None);
+    });
+    assert_eq!(defect, None);
+}
+
+#[test]
+fn a_write_is_applied_as_its_result_says() {
+    let lost = defect_of(|h| {
+        let id = h.begin(&Purpose::Write(&[1]));
+        h.ledger.lock().end_write(id, &Ok(vec![1]));
+    });
+    assert_eq!(lost, Some(Defect::WriteNotApplied));
+    let twice = defect_of(|h| {
+        let (id, _) = h.write(2, 1);
+        h.apply(0, 3, (id, 1));
+    });
+    assert_eq!(twice, Some(Defect::WriteAppliedTwice));
+    let before = defect_of(|h| {
+        let (id, _) = h.write(2, 1);
+        h.ledger.lock().end_write(id, &Err(Error::Overloaded));
+    });
+    assert_eq!(before, Some(Defect::FailedWriteApplied));
+    let after = defect_of(|h| {
+        let id = h.begin(&Purpose::Write(&[1]));
+        h.ledger.lock().end_write(id, &Err(Error::TimedOut(String::new())));
+        h.apply(0, 2, (id, 1));
+    });
+    assert_eq!(after, Some(Defect::FailedWriteApplied));
+    let wrong = defect_of(|h| {
+        let (id, _) = h.write(2, 1);
+        h.ledger.lock().end_write(id, &Ok(vec![7]));
+    });
+    assert_eq!(wrong, Some(Defect::WrongResult));
+}
+
+#[test]
+fn a_read_reflects_what_completed_writes_and_reads_have_seen() {
+    let after_write = defect_of(|h| {
+        h.acknowledged_write(2, 1);
+        h.read(1, &Purpose::Read(&[]));
+    });
+    assert_eq!(after_write, Some(Defect::StaleRead));
+    let after_read = defect_of(|h| {
+        h.write(2, 1);
+        h.read(0, &Purpose::Read(&[]));
+        h.read(1, &Purpose::Read(&[]));
+    });
+    assert_eq!(after_read, Some(Defect::StaleRead));
+    let invented = defect_of(|h| {
+        let id = h.begin(&Purpose::Read(&[]));
+        h.ledger.lock().end_read(id, &Ok(vec![0]), true);
+    });
+    assert_eq!(invented, Some(Defect::WrongResult));
+}
+
+#[test]
+fn a_watch_neither_repeats_nor_goes_back() {
+    for second in [0, 1] {
+        let defect = defect_of(|h| {
+            let watch = h.begin(&Purpose::Watch(&[]));
+            h.write(2, 1);
+            h.notify(0, watch);
+            h.notify(second, watch);
+        });
+        assert_eq!(defect, Some(Defect::WatchWrong));
+    }
+}
+
+#[test]
+fn state_machines_agree_with_each_other_and_with_a_replay() {
+    let other_command = defect_of(|h| {
+        let (id, _) = h.write(2, 1);
+        h.apply(1, 2, (id + 1, 1));
+    });
+    assert_eq!(other_command, Some(Defect::ReplicasDiffer));
+    let mut other_reply = History::starting_at([0, 1]);
+    let (id, _) = other_reply.write(2, 1);
+    other_reply.apply(1, 2, (id, 1));
+    assert_eq!(other_reply.defect(), Some(Defect::ReplicasDiffer));
+    let other_answer = History::starting_at([0, 1]);
+    other_answer.read(1, &Purpose::Read(&[]));
+    assert_eq!(other_answer.defect(), Some(Defect::ReplicasDiffer));
+    assert_eq!(History::starting_at([0, 1]).defect(), Some(Defect::SnapshotsDiffer));
+    assert_eq!(defect_of(|h| _ = h.write(2, 100)), Some(Defect::InvariantBroken));
+}
+
+#[test]
+fn a_panic_of_the_application_is_reported() {
+    let defect = defect_of(|h| {
+        h.write(2, 1);
+        let write = core::panic::AssertUnwindSafe(|| h.write(3, u64::MAX));
+        assert!(std::panic::catch_unwind(write).is_err());
+    });
+    assert_eq!(defect, Some(Defect::StateMachineStopped));
+}
+
+#[test]
+fn a_session_ends_once_and_after_its_holder_knows() {
+    let early = defect_of(|h| {
+        h.ledger.lock().trust(0, SESSION);
+        h.end_session(2);
+    });
+    assert_eq!(early, Some(Defect::SessionEndedEarly));
+    let used = defect_of(|h| {
+        h.end_session(2);
+        h.write(3, 1);
+    });
+    assert_eq!(used, Some(Defect::EndedSessionUsed));
+    let again = defect_of(|h| (2..4).for_each(|index| h.end_session(index)));
+    assert_eq!(again, Some(Defect::EndedSessionUsed));
+}
+
+#[test]
+fn a_call_ends_by_its_timeout_unless_its_process_was_paused() {
+    for (is_paused, expected) in [(false, Some(Defect::CallOverdue)), (true, None)] {
+        let defect = defect_of(|h| {
+            h.begin(&Purpose::Read(&[]));
+            let mut ledger = h.ledger.lock();
+            ledger.excuse(usize::from(!is_paused));
+            ledger.clock.1 = TIMEOUT_NS + 1;
+            ledger.check_pending();
+        });
+        assert_eq!(defect, expected);
+    }
+}
+
+#[test]
+fn a_backup_has_the_writes_that_completed_before_it() {
+    for (index, expected) in [(1, Some(Defect::BackupIncomplete)), (2, None)] {
+        let defect = defect_of(|h| {
+            h.acknowledged_write(2, 1);
+            let id = h.begin(&Purpose::Other(&String::new));
+            h.acknowledged_write(3, 1);
+            h.ledger.lock().check_backup(id, LogIndex(index));
+        });
+        assert_eq!(defect, expected);
+    }
+}
+
+#[test]
+fn a_handle_reports_true_leadership_and_commands() {
+    let shared_term = defect_of(|h| {
+        (1..3).for_each(|node| h.ledger.lock().on_leadership(NodeId(node), Term(2)));
+    });
+    assert_eq!(shared_term, Some(Defect::FalseStatus));
+    for (index, expected) in [(2, None), (3, Some(Defect::FalseStatus))] {
+        let defect = defect_of(|h| {
+            let (id, reply) = h.write(2, 1);
+            h.ledger.lock().on_reported(NodeId(1), id, LogIndex(index), &reply);
+        });
+        assert_eq!(defect, expected);
+    }
+}

@@ -29,7 +29,8 @@ impl<A: Application> World<'_, A> {
 
     /// Ends the current phase if it has reached its goal.
     pub(super) fn check_goal(&mut self) {
-        let Some(phase) = self.phase.filter(|_| !self.has_tasks(Duty::Calls)) else { return };
+        let is_busy = self.has_tasks(Duty::Calls) || self.ledger.lock().has_pending_calls();
+        let Some(phase) = self.phase.filter(|_| !is_busy) else { return };
         let mut scripts = self.hosts.iter().flat_map(|host| &host.scripts);
         let is_reached = match phase {
             Phase::Chaos => scripts.all(|script| script.borrow().is_empty()),

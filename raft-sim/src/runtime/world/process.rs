@@ -144,7 +144,7 @@ impl<'a, A: Application> World<'a, A> {
         });
         for script in scripts {
             let client = Rc::clone(&caller).follow(Rc::clone(script));
-            caller.tasks.spawn(Duty::Calls, async move { drop(client.await) });
+            caller.tasks.spawn(Duty::Background, async move { drop(client.await) });
         }
         caller.watch_leadership();
         self.hosts[host].process = Some(Process {

@@ -293,7 +293,8 @@ impl<A: Application> World<'_, A> {
     /// after `down_ns`. Returns whether a process was running.
     pub(super) fn crash(&mut self, host: usize, is_power_loss: bool, down_ns: Ns) -> bool {
         let (now, was_running) = (self.now(), self.hosts[host].process.is_some());
-        if let Some(server) = self.servers.get(host) {
+        if let Some(server) = self.servers.get_mut(host) {
+            server.restart = None;
             let key = (host as u64) << 32 | self.hosts[host].boots;
             let word = self.fates.choose(choose::CRASH, key, u64::MAX);
             let queue = [WorkQueue::Log, WorkQueue::Log, WorkQueue::Files][(word % 3) as usize];
