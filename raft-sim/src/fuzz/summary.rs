@@ -271,7 +271,8 @@ impl Summary {
         }
         let on =
             |axis: Axis| stats.axes.get(AxisId::from(axis) as usize).is_some_and(|count| count.on);
-        self.marks.add_free(on, voters, (system.promises, system.liberties), &stats.marks);
+        let declared = (system.promises, system.liberties);
+        self.marks.add_run(on, voters, declared, system.is_runtime(), &stats.marks);
         match stats.lin {
             LinHow::Skipped => self.lin.skipped += 1,
             LinHow::Witness => self.lin.witness += 1,

@@ -12,7 +12,7 @@ use crate::{
     },
     oracle::{OracleId, Rule, coverage::Point},
     report::rate::{per_second, seconds},
-    schedule::plan::Axis,
+    schedule::plan::AxisId,
     story::rules::describe,
 };
 
@@ -159,7 +159,7 @@ fn folder(finding: &Finding) -> String {
 }
 
 /// A kind of fault, with its name in the singular and in the plural.
-type AxisLabel = (Axis, &'static str, &'static str);
+type AxisLabel = (AxisId, &'static str, &'static str);
 
 /// The rows of the fault summary. Each has a heading and its kinds of fault, with the words to
 /// print after their counts.
@@ -167,38 +167,42 @@ const INJECTED: &[(&str, &[AxisLabel])] = &[
     (
         "Network",
         &[
-            (Axis::Loss, "lost message", "lost messages"),
-            (Axis::Duplicate, "duplicate", "duplicates"),
-            (Axis::Hold, "long delay", "long delays"),
-            (Axis::Partition, "partition", "partitions"),
+            (AxisId::Loss, "lost message", "lost messages"),
+            (AxisId::Duplicate, "duplicate", "duplicates"),
+            (AxisId::Hold, "long delay", "long delays"),
+            (AxisId::Partition, "partition", "partitions"),
+            (AxisId::Connections, "connection fault", "connection faults"),
         ],
     ),
     (
         "Nodes",
         &[
-            (Axis::Crash, "crash", "crashes"),
-            (Axis::PowerLoss, "power loss", "power losses"),
-            (Axis::Pause, "process pause", "process pauses"),
-            (Axis::Drift, "drifting clock", "drifting clocks"),
-            (Axis::Recovery, "lost majority", "lost majorities"),
+            (AxisId::Crash, "crash", "crashes"),
+            (AxisId::PowerLoss, "power loss", "power losses"),
+            (AxisId::Pause, "process pause", "process pauses"),
+            (AxisId::Drift, "drifting clock", "drifting clocks"),
+            (AxisId::Recovery, "lost majority", "lost majorities"),
+            (AxisId::ClientFaults, "client fault", "client faults"),
         ],
     ),
     (
         "Disks",
         &[
-            (Axis::SlowNode, "slow write", "slow writes"),
-            (Axis::DiskReorder, "reordered write", "reordered writes"),
-            (Axis::StorePressure, "full-disk or write error", "full-disk or write errors"),
-            (Axis::Replace, "lost disk", "lost disks"),
+            (AxisId::SlowNode, "slow write", "slow writes"),
+            (AxisId::DiskReorder, "reordered write", "reordered writes"),
+            (AxisId::StorePressure, "full-disk or write error", "full-disk or write errors"),
+            (AxisId::Replace, "lost disk", "lost disks"),
+            (AxisId::Corruption, "corruption", "corruptions"),
         ],
     ),
     (
         // These count requests, because a system may reject or ignore them.
         "Requested",
         &[
-            (Axis::Membership, "membership change", "membership changes"),
-            (Axis::Leadership, "leadership change", "leadership changes"),
-            (Axis::Snapshots, "snapshot", "snapshots"),
+            (AxisId::Membership, "membership change", "membership changes"),
+            (AxisId::Leadership, "leadership change", "leadership changes"),
+            (AxisId::Snapshots, "snapshot", "snapshots"),
+            (AxisId::Operations, "other operation", "other operations"),
         ],
     ),
 ];
@@ -217,7 +221,7 @@ fn statistics(text: &mut String, account: &Account<'_>) {
         grouped(per_second(sums.events, wall_ms)),
     );
     for (heading, axes) in INJECTED {
-        let count = |axis: Axis| sums.axes.get(axis as usize).map_or(0, |sum| sum.injected);
+        let count = |axis: AxisId| sums.axes.get(axis as usize).map_or(0, |sum| sum.injected);
         let parts: Vec<String> = axes
             .iter()
             .filter_map(|(axis, one, many)| match count(*axis) {

@@ -23,6 +23,12 @@ use crate::system::System;
 #[must_use]
 pub fn system() -> System {
     System::running("runtime", |schedule, options, ignored| {
-        run(&sample::Sample { padding: schedule.plan.work.padding }, schedule, options, ignored)
+        let ballast = [0, 0, 3_000, 9_000][(schedule.key.k1 % 4) as usize];
+        run(
+            &sample::Sample { padding: schedule.plan.work.padding, ballast },
+            schedule,
+            options,
+            ignored,
+        )
     })
 }

@@ -17,6 +17,8 @@ const LOCK_NAMES: [Bytes; 2] = [Bytes::from_static(b"a"), Bytes::from_static(b"b
 pub(super) struct Sample {
     /// The maximum number of filler bytes in a command.
     pub(super) padding: u32,
+    /// The number of filler bytes in the state, so that a snapshot can take several chunks.
+    pub(super) ballast: usize,
 }
 
 /// The state machine in version `VERSION`. Version 2 adds the command that deletes a key.
@@ -25,6 +27,9 @@ pub(super) struct State<const VERSION: u32> {
     lists: BTreeMap<u32, Vec<u64>>,
     /// The filler of the last command, so that snapshots vary in size.
     filler: Bytes,
+    ballast: Bytes,
+    /// The keys that are deleted at a replicated time.
+    expiries: BTreeSet<(u64, u32)>,
     #[serde(serialize_with = "write_locks", deserialize_with = "read_locks")]
     locks: Locks,
     /// The sessions that have used a lock and have not ended.
@@ -46,6 +51,7 @@ pub(super) enum Command {
     Swap { key: u32, old: Option<u64>, new: u64 },
     Delete { key: u32 },
     Lock(LockCommand),
+    Expire { key: u32, after_ns: u64 },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -106,6 +112,10 @@ impl<const VERSION: u32> Machine for State<VERSION> {
                 self.edit(at, key, |list, last| list.extend((last == old).then_some(new)))
             }
             Command::Delete { key } => self.edit(at, key, |list, _| list.clear()),
+            Command::Expire { key, after_ns } => {
+                self.expiries.insert((at.now_ns + after_ns, key));
+                self.edit(at, key, |_, _| {})
+            }
             Command::Lock(command) => {
                 self.lockers.extend(at.session);
                 Reply::Lock(self.locks.apply(at, command))
@@ -129,6 +139,16 @@ impl<const VERSION: u32> Machine for State<VERSION> {
         self.locks.session_ended(at, session);
     }
 
+    fn replicated_deadline_ns(&self) -> Option<u64> {
+        self.expiries.first().map(|(at_ns, _)| *at_ns)
+    }
+
+    fn replicated_tick(&mut self, at: &Applying) {
+        if let Some((_, key)) = self.expiries.pop_first() {
+            self.edit(at, key, |list, _| list.clear());
+        }
+    }
+
     fn command_frees_space(command: &Command) -> bool {
         matches!(command, Command::Delete { .. })
     }
@@ -150,11 +170,11 @@ impl Application for Sample {
     type OldMachine = Serde<State<1>>;
 
     fn machine(&self) -> Self::Machine {
-        Serde(State::default())
+        Serde(State { ballast: vec![0xa5; self.ballast].into(), ..State::default() })
     }
 
     fn old_machine(&self) -> Self::OldMachine {
-        Serde(State::default())
+        Serde(State { ballast: vec![0xa5; self.ballast].into(), ..State::default() })
     }
 
     fn command(&self, op: &ClientOp, word: u64) -> Command {
@@ -163,6 +183,9 @@ impl Application for Sample {
             (0 | 1, _) => Command::Lock(LockCommand::Acquire(name)),
             (2, _) => Command::Lock(LockCommand::TryAcquire(name)),
             (3, _) => Command::Lock(LockCommand::Release(name)),
+            (4, call) => {
+                Command::Expire { key: call.key(), after_ns: (word >> 16) % 1_000_000_000 }
+            }
             (_, Call::Put { key, value }) => {
                 let filler = vec![0x5a; ((word >> 16) % (u64::from(self.padding) + 1)) as usize];
                 Command::Put { key, value, filler: filler.into() }

@@ -46,6 +46,38 @@ pub enum Asks {
 }
 
 impl Point {
+    /// Returns whether the recorded steps of a node inside a server can show this point.
+    pub(super) const fn shows_in_servers(self) -> bool {
+        matches!(
+            self,
+            Self::VoteSplit
+                | Self::ThreeCandidates
+                | Self::PreVoteRefused
+                | Self::CheckQuorumStepdown
+                | Self::TwoLeaders
+                | Self::MinorityLeaderFenced
+                | Self::LeaderWithoutCommit
+                | Self::LeaderDeposedWithTail
+                | Self::LeaderCrashed
+                | Self::FollowerTruncated
+                | Self::DurableTailTruncated
+                | Self::AppendRefused
+                | Self::CommitBlockedByPriorTerm
+                | Self::CommitAheadOfDisk
+                | Self::PowerLossLostWrites
+                | Self::RestartWithTail
+                | Self::AllNodesDown
+                | Self::QuorumLostAndRegained
+                | Self::ApplyReplayed
+                | Self::EntriesRead
+                | Self::SnapshotInstalled
+                | Self::VotersChanged
+                | Self::JointEntered
+                | Self::TransferAsked
+                | Self::LeadershipHandedOver
+        )
+    }
+
     /// Returns the fault axes that make this point reachable. The point is expected in runs with
     /// *any* of them enabled, or in all runs if the list is empty.
     #[must_use]

@@ -103,7 +103,20 @@ impl Tally {
         &mut self,
         has: impl Fn(Axis) -> bool,
         voters: u32,
+        declared: (Promises, Liberties),
+        marks: &[u64],
+    ) {
+        self.add_run(has, voters, declared, false, marks);
+    }
+
+    /// Counts one run like [`Tally::add_free`]. If the nodes ran `in_servers`, the simulator saw only
+    /// their recorded steps.
+    pub(crate) fn add_run(
+        &mut self,
+        has: impl Fn(Axis) -> bool,
+        voters: u32,
         (promises, liberties): (Promises, Liberties),
+        in_servers: bool,
         marks: &[u64],
     ) {
         self.runs += 1;
@@ -128,6 +141,7 @@ impl Tally {
             if able
                 && !mark.is_out_of_reach(liberties)
                 && !(layer && mark.is_below_layer())
+                && (!in_servers || mark.shows_in_servers())
                 && voters >= mark.voters_min()
                 && (needs.is_empty() || needs.iter().any(|a| has(*a)))
                 && mark.needs_all().iter().all(|a| has(*a))

@@ -34,21 +34,6 @@ pub(crate) enum Failure {
     Read,
 }
 
-/// Counts of the operations on a disk.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Usage {
-    pub(crate) reads: u64,
-    pub(crate) writes: u64,
-    pub(crate) syncs: u64,
-    /// The bytes that were read or written.
-    pub(crate) bytes: u64,
-    pub(crate) creations: u64,
-    pub(crate) renames: u64,
-    pub(crate) removals: u64,
-    /// The operations that failed because of a [`Failure`] or a full disk.
-    pub(crate) errors: u64,
-}
-
 /// One data directory. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct Disk(Arc<Mutex<State>>);
@@ -77,7 +62,8 @@ struct State {
     has_crashed: bool,
     failure: Option<Failure>,
     capacity: Option<u64>,
-    usage: Usage,
+    /// The number of operations that failed because of a [`Failure`] or a full disk.
+    errors: u64,
     /// Earlier contents of each name, if they are kept.
     history: Option<BTreeMap<String, Vec<u8>>>,
 }
@@ -104,7 +90,7 @@ impl Disk {
             has_crashed: false,
             failure: None,
             capacity: None,
-            usage: Usage::default(),
+            errors: 0,
             history: None,
         })))
     }
@@ -184,9 +170,9 @@ impl Disk {
         state.capacity = free.map(|free| free.saturating_add(state.used_bytes()));
     }
 
-    /// Returns the operations since the previous call.
-    pub(crate) fn take_usage(&self) -> Usage {
-        mem::take(&mut self.state().usage)
+    /// Returns the number of injected errors since the previous call.
+    pub(crate) fn take_errors(&self) -> u64 {
+        mem::take(&mut self.state().errors)
     }
 }
 

@@ -74,12 +74,12 @@ impl State {
         if self.failure.take_if(|failure| *failure == kind).is_none() {
             return Ok(());
         }
-        self.usage.errors += 1;
+        self.errors += 1;
         Err(io::Error::other("input/output error"))
     }
 
     fn full(&mut self) -> io::Error {
-        self.usage.errors += 1;
+        self.errors += 1;
         ErrorKind::StorageFull.into()
     }
 
@@ -108,7 +108,6 @@ impl Fs for Mount {
         state.count_change()?;
         state.changes_until_crash =
             state.changes_after_creation.take().or(state.changes_until_crash);
-        state.usage.creations += 1;
         state.last_inode += 1;
         let inode = state.last_inode;
         state.names.insert(name.into(), inode);
@@ -119,7 +118,6 @@ impl Fs for Mount {
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut state = self.enter_change()?;
         let inode = state.names.remove(from).ok_or(ErrorKind::NotFound)?;
-        state.usage.renames += 1;
         state.remember_contents(to);
         state.names.insert(to.into(), inode);
         state.unsynced_names.push((inode, Some(to.into())));
@@ -129,7 +127,6 @@ impl Fs for Mount {
     fn remove(&self, name: &str) -> io::Result<()> {
         let mut state = self.enter_change()?;
         let inode = state.names.remove(name).ok_or(ErrorKind::NotFound)?;
-        state.usage.removals += 1;
         state.unsynced_names.push((inode, None));
         Ok(())
     }
@@ -141,7 +138,6 @@ impl Fs for Mount {
 
     fn sync_dir(&self) -> io::Result<()> {
         let mut state = self.enter_change()?;
-        state.usage.syncs += 1;
         state.inject(Failure::Sync)?;
         state.unsynced_names.clear();
         state.durable_names = state.names.clone();
@@ -176,8 +172,6 @@ impl FsFile for OpenFile {
 
     fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let mut state = self.0.enter()?;
-        state.usage.reads += 1;
-        state.usage.bytes += out.len() as u64;
         state.inject(Failure::Read)?;
         let rest = state.file(self.1).cache.get(usize::try_from(offset).unwrap_or(usize::MAX)..);
         let bytes = rest.and_then(|rest| rest.get(..out.len()));
@@ -199,8 +193,6 @@ impl FsFile for OpenFile {
             end -= end % SECTOR as u64;
         }
         let bytes = &bytes[..end.saturating_sub(offset) as usize];
-        state.usage.writes += 1;
-        state.usage.bytes += bytes.len() as u64;
         state.remember_write(self.1, offset as usize, bytes.len());
         state.file(self.1).write(offset as usize, bytes);
         result
@@ -208,7 +200,6 @@ impl FsFile for OpenFile {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut state = self.0.enter_change()?;
-        state.usage.writes += 1;
         if len > state.size_max(self.1) {
             return Err(state.full());
         }
@@ -218,7 +209,6 @@ impl FsFile for OpenFile {
 
     fn sync(&self) -> io::Result<()> {
         let state = &mut *self.0.enter_change()?;
-        state.usage.syncs += 1;
         if let Err(error) = state.inject(Failure::Sync) {
             state.files.entry(self.1).or_default().fail_sync(&mut state.random);
             return Err(error);

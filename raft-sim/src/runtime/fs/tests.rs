@@ -92,7 +92,7 @@ fn a_full_disk_writes_a_prefix_and_a_removal_makes_room() {
     let fs = disk.mount();
     let file = fs.create("b").unwrap();
     assert_eq!(file.write_at(0, &[2; 1000]).unwrap_err().kind(), ErrorKind::StorageFull);
-    assert_eq!((file.size().unwrap(), disk.take_usage().errors), (512, 1));
+    assert_eq!((file.size().unwrap(), disk.take_errors()), (512, 1));
     fs.remove("a").unwrap();
     file.write_at(0, &[2; 1000]).unwrap();
 }

@@ -185,7 +185,6 @@ impl<A: Application> World<'_, A> {
         let (server, reserve) = (&mut self.servers[host], self.sizes.storage.reserve_bytes);
         match *what {
             Operation::Capacity { level } => {
-                server.may_fail = true;
                 server.disk.set_free_bytes(match level {
                     0 => Some(word % 2_048),
                     ROOMY.. => None,
@@ -193,7 +192,6 @@ impl<A: Application> World<'_, A> {
                 });
             }
             Operation::FailWrite => {
-                server.may_fail = true;
                 let failures = [Failure::Sync, Failure::Sync, Failure::Write, Failure::Read];
                 server.disk.fail(Some(failures[(word % 4) as usize]));
             }
@@ -240,21 +238,28 @@ impl<A: Application> World<'_, A> {
             Incident::Backup => return self.back_up(),
             Incident::Restore => return self.restore(),
             Incident::RaiseVersion => return self.raise_version(),
-            Incident::Corrupt => return self.corrupt(host, word),
+            Incident::Corrupt => return self.corrupt(host, word, false),
             Incident::CorruptStopped => return self.shut_down(host, for_ns, Some(word)),
         }
         true
     }
 
-    /// Corrupts a file on `host`, if the cluster can tolerate the loss of that disk.
-    pub(super) fn corrupt(&mut self, host: usize, word: u64) -> bool {
-        if self.phase != Some(Phase::Chaos) || !self.tolerates_loss_of(host) {
+    /// Corrupts a file on `host`, if the cluster can tolerate the loss of that disk. If it cannot,
+    /// but the server `has_shut_down`, the operator keeps a copy of the intact files.
+    pub(super) fn corrupt(&mut self, host: usize, word: u64, has_shut_down: bool) -> bool {
+        let is_tolerated = self.tolerates_loss_of(host);
+        let can_copy = has_shut_down && !self.servers[host].is_damaged;
+        if self.phase != Some(Phase::Chaos) || !(is_tolerated || can_copy) {
             return false;
         }
         let server = &mut self.servers[host];
+        let original = (!is_tolerated).then(|| server.disk.fork());
         let kind = Corruption::ALL[(word >> 48) as usize % Corruption::ALL.len()];
         let Some(damage) = server.disk.corrupt(kind, word) else { return false };
-        server.is_damaged = true;
+        (server.is_damaged, server.original) = (true, original);
+        if matches!(kind, Corruption::LostWrite | Corruption::Older) {
+            server.rollback.get_or_insert(false);
+        }
         self.note(|| damage);
         true
     }

@@ -47,6 +47,7 @@ mod choose {
     pub(super) const FAULT: u64 = 0x44;
     pub(super) const CRASH: u64 = 0x45;
     pub(super) const DISK: u64 = 0x46;
+    pub(super) const LIMITS: u64 = 0x47;
 }
 
 /// An event in the queue. `host` is an index, and `boot` identifies one process on that host.
@@ -296,6 +297,9 @@ impl<'a, A: Application> World<'a, A> {
                 self.push_after(self.sizes.round_ns / 2, Event::Look);
                 self.ledger.lock().check_pending();
                 self.repair();
+                if self.phase != Some(Phase::Chaos) {
+                    self.restart_stranded_clients();
+                }
                 self.check_goal();
             }
             Event::PhaseLimit(phase) => self.on_phase_limit(phase),
@@ -335,6 +339,7 @@ impl<'a, A: Application> World<'a, A> {
 
     fn finish(mut self) -> RunOutcome {
         self.end_processes();
+        self.watch.digest.word(self.net.bytes_sent());
         self.watch.close();
         self.collect_counts();
         let events_max = self.schedule.plan.events_max;

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use raft_core::{
     ConfigAction, ConfigChange, Configuration, Input, LogIndex, Node, NodeId, Role, TransferRequest,
 };
-use raft_runtime::{Call, engine::Start, store::restore_into};
+use raft_runtime::{Call, Limits, engine::Start, store::restore_into};
 
 use super::{
     Event, World, choose, oracles,
@@ -117,6 +117,12 @@ impl<'a, A: Application> World<'a, A> {
             return false;
         }
         self.servers.iter_mut().for_each(|server| server.must_join = false);
+        if let ConfigAction::AddVoter { node, witness: true, .. }
+        | ConfigAction::AddLearner { node, witness: true, .. }
+        | ConfigAction::ToWitness { node } = change.action
+        {
+            self.servers.iter_mut().for_each(|server| server.was_witness |= server.id == node);
+        }
         let is_plain = change.expect.is_none() && !change.force;
         let call = match change.action {
             ConfigAction::AddVoter { node, witness: false, .. } if is_plain => {
@@ -161,6 +167,20 @@ impl<'a, A: Application> World<'a, A> {
         }
         self.ledger.lock().excuse(host);
         self.spawn(host, Duty::Background, |caller| caller.handle.shutdown())
+    }
+
+    /// In some runs, tightens the limits on sessions so that clients reach them.
+    pub(super) fn limit_sessions(&mut self) {
+        let Some(caller) = self.caller(self.operator()) else { return };
+        let mut limits = Limits::default();
+        match self.fates.choose(choose::LIMITS, 0, 8) {
+            0 => limits.window = 1,
+            1 => limits.replies_bytes_max = 2,
+            2 => limits.sessions_max = self.hosts.len() as u64,
+            _ => return,
+        }
+        let call = caller.handle.admin().set_limits(limits);
+        self.ask(Duty::Background, "tighten the limits on sessions".to_owned(), call);
     }
 
     pub(super) fn raise_version(&mut self) -> bool {

@@ -190,17 +190,31 @@ impl<A: Application> World<'_, A> {
             self.resume(host);
             self.start(host);
         }
-        let addresses: Vec<String> = self.servers.iter().map(Server::address).collect();
-        for host in 0..self.hosts.len() {
-            // A client can find the cluster only through an address that still leads to it.
-            if host >= self.operator()
-                && !addresses.iter().any(|it| self.hosts[host].seeds.contains(it))
-            {
+        (0..self.hosts.len()).for_each(|host| self.demand_write(host));
+    }
+
+    fn demand_write(&mut self, host: usize) {
+        if host == self.operator() || !self.hosts[host].scripts.is_empty() {
+            self.spawn(host, Duty::Calls, |caller| async move { caller.write_once().await });
+        }
+    }
+
+    /// Restarts each waiting process that is not a member, if none of the addresses that it was given
+    /// leads to a member any more. Such a process may have no way to find the cluster.
+    pub(super) fn restart_stranded_clients(&mut self) {
+        let members = self.members();
+        let addresses: Vec<String> = members.iter().map(|it| self.servers[*it].address()).collect();
+        for host in (0..self.hosts.len()).filter(|it| !members.is_empty() && !members.contains(it))
+        {
+            let tasks = self.caller(host).map(|caller| caller.tasks.clone());
+            let is_waiting = tasks.is_some_and(|it| it.has(Duty::Calls) || it.has(Duty::Watch));
+            if is_waiting && !addresses.iter().any(|it| self.hosts[host].seeds.contains(it)) {
+                self.begin_event("operator", host);
+                self.watch
+                    .note(|| format!("runtime: {} gets new addresses", self.hosts[host].name));
                 self.crash(host, false, 0);
                 self.start(host);
-            }
-            if host == self.operator() || !self.hosts[host].scripts.is_empty() {
-                self.spawn(host, Duty::Calls, |caller| async move { caller.write_once().await });
+                self.demand_write(host);
             }
         }
     }

@@ -24,7 +24,7 @@ use crate::{
     oracle::{Defect, Phase},
     random::prf::Prf,
     runtime::Application,
-    schedule::{DiskOpId, plan::AxisId},
+    schedule::{DiskOpId, check::TIME_MAX_NS, plan::AxisId},
     units::Ns,
     world::clock::Clock,
 };
@@ -125,6 +125,9 @@ impl<'a, A: Application> World<'a, A> {
         }
         let settings = self.sizes.engine(self.hosts[host].seeds.clone());
         self.launch(host, Engine::client(settings, self.entropy(host)));
+        if host == self.operator() {
+            self.limit_sessions();
+        }
     }
 
     /// Makes `engine` the process on `host`, and starts its clients.
@@ -207,7 +210,7 @@ impl<'a, A: Application> World<'a, A> {
             }
             spins += 1;
         }
-        let deadline = process.engine.deadline();
+        let deadline = process.engine.deadline().filter(|at| at.0 < TIME_MAX_NS);
         let deadline = deadline.map(|at| clock.world(at.0.saturating_add(process.started_at)));
         let is_immediate = deadline.is_some_and(|at| at < now + IMMEDIATE_NS);
         process.spins = if is_immediate { process.spins + 1 } else { 0 };

@@ -4,11 +4,11 @@ use core::mem;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use raft_core::{
-    Incarnation, Instant, Lifecycle, LogIndex, LogPosition, Node, NodeId, Output,
-    driver::{Happened, MemoryLog},
+    Incarnation, Instant, Lifecycle, LogPosition, Node, NodeId, Output,
+    driver::{Happened, MemoryLog, SnapshotFile},
 };
 use raft_runtime::{
-    Error, Handle, Result,
+    Error, Handle, Identity, Result,
     engine::{Engine, Observer, Queue as WorkQueue, ServerSettings, Start},
     store::Storage,
 };
@@ -23,6 +23,12 @@ use crate::{
     units::Ns,
 };
 
+/// The number of files that a data directory may have in addition to one for each entry in its log.
+const FILES_MAX: u64 = 16;
+/// The number of snapshot files that a data directory may have: the newest two, one that is being
+/// written, one that is being received, and two that are being sent.
+const SNAPSHOTS_MAX: usize = 6;
+
 /// What outlives the processes of a server.
 pub(super) struct Server {
     pub(super) id: NodeId,
@@ -35,8 +41,13 @@ pub(super) struct Server {
     pub(super) is_upgraded: bool,
     /// Whether a file was corrupted, so that the server may report corruption.
     pub(super) is_damaged: bool,
-    /// Whether an operation of the disk has been made to fail, so that the server may stop.
-    pub(super) may_fail: bool,
+    /// Whether the damage may have rolled the newest saves back, and whether a power loss has since
+    /// made that impossible to detect.
+    pub(super) rollback: Option<bool>,
+    /// A copy of the stopped server's disk from before it was corrupted, until the next start.
+    pub(super) original: Option<Disk>,
+    /// Whether the server has been made a witness, which is quarantined while it waits for data.
+    pub(super) was_witness: bool,
     /// Whether the operator keeps the server down.
     pub(super) is_held: bool,
     /// Whether the operator still has to remove the server's lost disk from the cluster.
@@ -93,7 +104,9 @@ impl Server {
             moves: 0,
             is_upgraded: !schedule.plan.versions.old.contains(&id.0),
             is_damaged: false,
-            may_fail: false,
+            rollback: None,
+            original: None,
+            was_witness: false,
             is_held: false,
             is_lost: false,
             must_join: false,
@@ -143,7 +156,11 @@ impl<A: Application> World<'_, A> {
         }
         match started {
             Ok(engine) => {
+                self.servers[host].original = None;
                 self.report_boot(host);
+                if self.sizes.is_authenticated {
+                    self.net.authenticate(host as u64, Identity::Node(self.servers[host].id));
+                }
                 self.net.listen(host as u64, &self.servers[host].address());
                 self.launch(host, engine);
             }
@@ -159,14 +176,11 @@ impl<A: Application> World<'_, A> {
         self.servers[host].tape = Tape::default();
         let server = &self.servers[host];
         let mut own = ServerSettings::new(server.id, server.address());
-        let voters = self.servers.iter().take(self.schedule.plan.voters as usize);
-        // An initial member keeps its list of peers, and a later one knows all servers.
-        let peers = if server.start == Start::Bootstrap {
-            voters
-        } else {
-            self.servers.iter().take(usize::MAX)
-        };
-        own.peers = peers.map(|peer| (peer.id, peer.address())).collect();
+        let is_initial = server.start == Start::Bootstrap
+            && server.replica.as_ref().is_none_or(|it| it.disk.last() == 0);
+        // The peers of a bootstrap are the initial members. Otherwise the list only has addresses.
+        let count = if is_initial { self.schedule.plan.voters as usize } else { usize::MAX };
+        own.peers = self.servers.iter().take(count).map(|peer| (peer.id, peer.address())).collect();
         own.start = server.start;
         own.options = self.sizes.node(self.schedule, server.id.0);
         own.apply_inline = self.schedule.key.k0 >> 8 & 3 == 0;
@@ -227,14 +241,20 @@ impl<A: Application> World<'_, A> {
         if is_new {
             self.reporter.incarnations.entry(id).or_default().push(incarnation);
         }
-        if problem.is_some() {
+        if let Some(loss) = &problem {
             self.begin_event("start-failed", host);
+            if self.servers[host].rollback == Some(true) {
+                self.excused =
+                    Some(format!("a rollback before a power loss is undetectable: {loss}"));
+                self.phase = None;
+                return;
+            }
         }
         self.check(Defect::DurableWriteLost, Some(id), problem);
         self.reporter.boot(&mut self.watch, &mut replica);
         let server = &mut self.servers[host];
         (server.incarnation, server.replica) = (Some(incarnation), Some(replica));
-        let is_false = is_quarantined && !server.is_damaged;
+        let is_false = is_quarantined && !server.is_damaged && !server.was_witness;
         self.check(
             Defect::FalseCorruption,
             Some(id),
@@ -245,7 +265,7 @@ impl<A: Application> World<'_, A> {
     /// Records that the server on `host`, which is down, has lost the data of its incarnation.
     pub(super) fn forget_disk(&mut self, host: usize) {
         let server = &mut self.servers[host];
-        (server.replica, server.is_damaged) = (None, false);
+        (server.replica, server.is_damaged, server.rollback) = (None, false, None);
         if server.incarnation.take().is_some() {
             let node = server.id;
             self.watch.see(Observation::DiskLost { node });
@@ -295,6 +315,7 @@ impl<A: Application> World<'_, A> {
         let (now, was_running) = (self.now(), self.hosts[host].process.is_some());
         if let Some(server) = self.servers.get_mut(host) {
             server.restart = None;
+            server.rollback = server.rollback.map(|is_hidden| is_hidden || is_power_loss);
             let key = (host as u64) << 32 | self.hosts[host].boots;
             let word = self.fates.choose(choose::CRASH, key, u64::MAX);
             let queue = [WorkQueue::Log, WorkQueue::Log, WorkQueue::Files][(word % 3) as usize];
@@ -343,7 +364,7 @@ impl<A: Application> World<'_, A> {
         let server = &mut self.servers[host];
         let (id, is_damaged, restart) = (server.id, server.is_damaged, server.restart.take());
         let has_failed_machine = server.node().is_some_and(|node| node.apply_halted().is_some());
-        let may_fail = server.may_fail;
+        let has_disk_failed = server.disk.take_errors() > 0;
         self.note(|| match &result {
             Ok(()) => format!("{id} has shut down"),
             Err(error) => format!("{id} stops: {error}"),
@@ -356,9 +377,12 @@ impl<A: Application> World<'_, A> {
                     Some(id),
                     (!is_damaged).then(|| error.to_string()),
                 );
-                return self.replace_disk(host);
+                let server = &mut self.servers[host];
+                let Some(original) = server.original.take() else { return self.replace_disk(host) };
+                (server.disk, server.is_damaged, server.rollback) = (original, false, None);
+                self.note(|| format!("the operator puts the intact files of {id} back"));
             }
-            Err(Error::Store(_)) if may_fail => {}
+            Err(Error::Store(_)) if has_disk_failed => {}
             Err(Error::Halted(_)) if has_failed_machine => {}
             result => {
                 let why =
@@ -368,7 +392,7 @@ impl<A: Application> World<'_, A> {
         }
         let (down_ns, corruption) = restart.unwrap_or((self.sizes.round_ns / 2, None));
         if let Some(word) = corruption {
-            self.corrupt(host, word);
+            self.corrupt(host, word, true);
         }
         self.push_after(down_ns, Event::Start { host });
     }
@@ -377,14 +401,13 @@ impl<A: Application> World<'_, A> {
     pub(super) fn check_files(&mut self, host: usize) {
         let server = &self.servers[host];
         let Some(node) = server.node() else { return };
-        let entries = node.last().index.0 - node.log_base().index.max(LogIndex::ZERO).0;
+        let entries = node.last().index.since(node.log_base().index);
         let (id, names) = (server.id, server.disk.fork().mount().list().unwrap_or_default());
-        let problem = (names.len() as u64 > FILES_MAX + entries).then(|| {
+        let snapshots = names.iter().filter(|name| name.parse::<SnapshotFile>().is_ok()).count();
+        let is_excessive = snapshots > SNAPSHOTS_MAX || names.len() as u64 > FILES_MAX + entries;
+        let problem = is_excessive.then(|| {
             format!("{id} has {} files for {entries} entries: {}", names.len(), names.join(", "))
         });
         self.check(Defect::ResourcesPileUp, Some(id), problem);
     }
 }
-
-/// The number of files that a data directory may have in addition to one for each entry in its log.
-const FILES_MAX: u64 = 16;

@@ -30,6 +30,8 @@ pub(super) struct Sizes {
     pub(super) frame_bytes_max: u32,
     pub(super) storage: StorageOptions,
     pub(super) link: Link,
+    /// Whether the transport proves the identity of servers.
+    pub(super) is_authenticated: bool,
 }
 
 impl Sizes {
@@ -59,6 +61,7 @@ impl Sizes {
             session_ttl_ns: round_ns.saturating_mul(pick(4, [6, 8, 12, 20])).max(SECOND_NS),
             frame_bytes_max: frame_bytes.max(plan.work.padding * 4),
             storage,
+            is_authenticated: pick(6, [0, 0, 1, 1]) == 1,
             link: Link {
                 latency_ns: (plan.net.delay_min_ns, delay_max_ns),
                 split_one_in: pick(5, [0, 0, 16, 4]) as _,
