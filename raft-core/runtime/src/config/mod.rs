@@ -290,9 +290,9 @@ impl Config {
     }
 
     /// Runs the state machine on the server's own task instead of a separate thread. This is faster
-    /// if every command, query and snapshot is quick; a slow one delays heartbeats. With
-    /// [`executor`](Self::executor), the runtime's stacks must be large enough for your most deeply
-    /// nested value.
+    /// if running a command or query and taking a snapshot are quick; a slow one delays heartbeats.
+    /// Snapshots are still loaded on a separate thread. With [`executor`](Self::executor), the
+    /// runtime's stacks must be large enough for your most deeply nested value.
     pub const fn apply_inline(mut self, inline: bool) -> Self {
         self.server.apply_inline = inline;
         self

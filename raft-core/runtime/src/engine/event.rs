@@ -119,8 +119,8 @@ impl Work {
         self.queue
     }
 
-    /// Returns whether the work does not block, so that it may run on the engine's own thread. All
-    /// work of one queue gives the same result.
+    /// Returns whether the work does not block, so that it may run on the engine's own thread.
+    /// Quick work never has to wait for slow work of its queue.
     #[must_use]
     pub const fn is_quick(&self) -> bool {
         self.is_quick

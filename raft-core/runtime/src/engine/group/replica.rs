@@ -15,7 +15,7 @@ use raft_core::{
         Answer, Never, Request, Tag,
         protocol::{Book, Frame, FrameOf},
     },
-    driver::{Batch, Fact, Figure, Halted, Server, Todo, Who},
+    driver::{Batch, Fact, Figure, Halted, MachineTask, Server, Todo, Who},
     rsm::{Event, Format, Machine, MachineHalf, Ran, Reader, Write},
 };
 
@@ -233,8 +233,11 @@ impl<F: Format + Replicated + Send> Replica<F> {
         }
         self.is_machine_busy = true;
         let (machine, tasks) = (Arc::clone(&self.machine), mem::take(&mut self.tasks));
+        // Loading a snapshot reads a file of any size, which would delay heartbeats.
+        let is_install = |task: &Task<F>| matches!(task, Task::Core(MachineTask::Install(..)));
+        let is_quick = self.apply_inline && !tasks.iter().any(is_install);
         let job = move || Done::Machine(lock(&machine).run(tasks));
-        let work = Work::new(Queue::Machine(self.id), Some(self.id), self.apply_inline, job);
+        let work = Work::new(Queue::Machine(self.id), Some(self.id), is_quick, job);
         Some(GroupOutput::Run(work))
     }
 
