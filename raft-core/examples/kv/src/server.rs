@@ -94,6 +94,7 @@ impl Serve {
             .id(self.id)
             .cluster(&group.cluster)
             .metrics_prefix("kv")
+            .apply_inline(true)
             .options(|options| options.level = self.level);
         let identity = group.identity()?;
         config = self.with_addresses(config, identity.is_some())?;
