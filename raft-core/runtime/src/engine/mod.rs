@@ -167,6 +167,12 @@ impl Engine {
         self.doorbell.register(waker);
     }
 
+    /// Returns whether a handle has made a request since the last poll.
+    #[must_use]
+    pub fn has_requests(&self) -> bool {
+        self.doorbell.is_ringing()
+    }
+
     /// Returns when to poll again if nothing else happens. Valid after a poll has returned `None`.
     #[must_use]
     pub const fn deadline(&self) -> Option<Instant> {
@@ -175,7 +181,8 @@ impl Engine {
 
     /// Takes in an event. Passing several before the next poll batches their writes and messages.
     pub fn handle(&mut self, now: Instant, event: Event) {
-        self.needs_turn = true;
+        // Bytes that have left can only postpone deadlines.
+        self.needs_turn |= !matches!(event, Event::Sent { .. });
         let network = &mut self.network;
         match event {
             Event::Accepted { connection, identity, from } => {

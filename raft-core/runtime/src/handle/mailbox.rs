@@ -33,9 +33,13 @@ impl Doorbell {
         self.waker.wake();
     }
 
+    pub(crate) fn is_ringing(&self) -> bool {
+        self.has_rung.load(Ordering::Acquire)
+    }
+
     /// Returns whether the bell has rung since the last call.
     pub(crate) fn take(&self) -> bool {
-        self.has_rung.swap(false, Ordering::AcqRel)
+        self.is_ringing() && self.has_rung.swap(false, Ordering::AcqRel)
     }
 }
 

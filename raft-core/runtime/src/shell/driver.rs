@@ -40,6 +40,8 @@ pub(super) struct Driver {
     network: Network,
     server: Option<ServerParts>,
     quick_work: Vec<Work>,
+    /// Whether the latest turn did nothing but let other tasks run.
+    has_let_callers_run: bool,
     next_tick: Instant,
     /// The time for which the timer is set.
     timer_due: Instant,
@@ -57,8 +59,16 @@ enum Turn {
 impl Driver {
     pub(super) fn new(engine: Engine, network: Network, server: Option<ServerParts>) -> Self {
         let (clock, zero) = (Clock::start(), Instant(0));
-        let quick_work = Vec::new();
-        Self { clock, network, server, quick_work, next_tick: zero, timer_due: zero, engine }
+        Self {
+            clock,
+            network,
+            server,
+            quick_work: Vec::new(),
+            has_let_callers_run: false,
+            next_tick: zero,
+            timer_due: zero,
+            engine,
+        }
     }
 
     /// Runs the engine until it stops.
@@ -82,6 +92,13 @@ impl Driver {
 
     /// Passes a batch of events to the engine, and then carries out all that follows from them.
     fn turn(&mut self, context: &mut Context<'_>, timer: Pin<&mut Sleep>) -> Poll<Turn> {
+        // Tokio runs a woken task next, ahead of all other ready tasks. Each call would then form a
+        // batch of its own, so this task first moves to the end of the queue.
+        self.has_let_callers_run = !self.has_let_callers_run && self.engine.has_requests();
+        if self.has_let_callers_run {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         let mut is_busy = false;
         let now = self.clock.now();
         let engine = &mut self.engine;

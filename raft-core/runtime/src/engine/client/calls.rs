@@ -73,6 +73,8 @@ pub(super) struct TypedCalls<M: Replicated> {
     /// An empty buffer that is exchanged with the mailbox's.
     inbox: Vec<Request<M>>,
     loopback: Loopback<M>,
+    /// An empty buffer that is exchanged with the loopback's.
+    answers: Vec<(Tag, Box<AnswerOf<M>>)>,
     writer: Writer<M>,
     reads: Asks<M, M::Answer>,
     /// The reads that the local server serves itself, if there is one.
@@ -104,6 +106,7 @@ impl<M: Replicated> TypedCalls<M> {
             mailbox,
             inbox: Vec::new(),
             loopback,
+            answers: Vec::new(),
             writer: Writer::new(ttl_ns, random),
             reads,
             local_reads,
@@ -161,8 +164,10 @@ impl<M: Replicated> TypedCalls<M> {
 
 impl<M: Replicated> Calls for TypedCalls<M> {
     fn turn(&mut self, context: &mut Context<'_>) {
-        let answers = mem::take(&mut lock(&self.loopback).answers);
-        answers.into_iter().for_each(|(tag, answer)| self.answer(context.now, tag, *answer));
+        let mut answers = mem::take(&mut self.answers);
+        mem::swap(&mut answers, &mut lock(&self.loopback).answers);
+        answers.drain(..).for_each(|(tag, answer)| self.answer(context.now, tag, *answer));
+        self.answers = answers;
         if self.lease_reads_at < context.now {
             for (deadline, request, reply) in self.lease_reads.drain(..) {
                 self.reads.push(deadline, request, reply);

@@ -38,6 +38,7 @@ use crate::{
     util::lock,
 };
 
+type RequestOf<F> = Request<<F as Machine>::Command, <F as Machine>::Query>;
 type AnswerOf<F> = Answer<<F as Machine>::Reply, <F as Machine>::Answer>;
 type Subscriber<F> = FeedSender<Applied<<F as Machine>::Command, <F as Machine>::Reply>>;
 
@@ -51,6 +52,8 @@ pub(in crate::engine) struct Replica<F: Format> {
     apply_inline: bool,
     files: Arc<Mutex<Snapshots>>,
     loopback: Loopback<F>,
+    /// An empty buffer that is exchanged with the loopback's.
+    requests: Vec<(Tag, Box<RequestOf<F>>)>,
     /// The responses for the local handle that are not in the loopback yet.
     answers: Vec<(Tag, Box<AnswerOf<F>>)>,
     /// `None` until the first subscription switches the reporting of commands on.
@@ -81,6 +84,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             apply_inline,
             files: Arc::new(Mutex::new(storage.files(id))),
             loopback,
+            requests: Vec::new(),
             answers: Vec::new(),
             subscribers: None,
             outputs: [GroupOutput::Addresses(Arc::clone(&addresses))].into(),
@@ -322,8 +326,9 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
 
     fn begin_turn(&mut self, now: Instant) {
         let mut queues = lock(&self.loopback);
-        let (requests, subscribers) =
-            (mem::take(&mut queues.requests), mem::take(&mut queues.subscribers));
+        let mut requests = mem::take(&mut self.requests);
+        mem::swap(&mut requests, &mut queues.requests);
+        let subscribers = mem::take(&mut queues.subscribers);
         drop(queues);
         if !subscribers.is_empty() {
             if self.subscribers.is_none() {
@@ -336,9 +341,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         if self.server.deadline().is_some_and(|deadline| deadline <= now) {
             let _halted = self.server.step(now, Input::Tick);
         }
-        for (tag, request) in requests {
+        for (tag, request) in requests.drain(..) {
             self.on_client_frame(now, Caller::Handle, Frame::Ask(tag, request));
         }
+        self.requests = requests;
     }
 
     fn poll(&mut self, now: Instant) -> Result<Option<GroupOutput>> {

@@ -29,6 +29,8 @@ const OUTPUT_BYTES_MAX: usize = 64 << 20;
 const INPUT_BYTES_MAX: usize = 128 << 20;
 /// The number of bytes that each connection may queue regardless of the other connections.
 const SMALL_BYTES: usize = 16 << 10;
+/// The initial size of an output buffer, which saves growing it several times for a small frame.
+const FIRST_OUTPUT_BYTES: usize = 256;
 
 /// A connection that has ended.
 pub(super) struct Closed {
@@ -184,6 +186,7 @@ impl Network {
     ) -> bool {
         let Some(connection) = self.connections.get_mut(&id) else { return false };
         let was_empty = connection.output.is_empty();
+        connection.output.reserve(FIRST_OUTPUT_BYTES);
         if connection.queued_bytes() > QUEUE_FRAMES_MAX * self.frame_bytes_max
             || !write(&mut connection.output)
         {
