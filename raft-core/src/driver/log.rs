@@ -391,8 +391,7 @@ impl MemoryLog {
         }
         let mut out = Entries::EMPTY;
         let mut bytes = 0_u64;
-        let start = self.runs.partition_point(|run| run.last() < first);
-        for run in self.runs.iter().skip(start) {
+        for run in self.runs.iter().skip(self.runs_below(first)) {
             let Some(run) = run.suffix(first).and_then(|run| run.prefix(last)) else { break };
             let Some(left) = bytes_max.checked_sub(bytes) else { break };
             if !out.is_empty() && run.as_slice().first().is_some_and(|e| e.len_bytes() > left) {
@@ -520,8 +519,17 @@ impl MemoryLog {
         if Some(index) <= self.last_evicted() {
             return self.evicted.position_at(index);
         }
-        let run = self.runs.get(self.runs.partition_point(|run| run.last() < index))?;
+        let run = self.runs.get(self.runs_below(index))?;
         (run.first() <= index).then(|| LogPosition::new(run.term(), index))
+    }
+
+    /// Returns the number of runs that end below `index`. Most lookups hit one of the newest runs,
+    /// so those are checked first.
+    fn runs_below(&self, index: LogIndex) -> usize {
+        match self.runs.iter().rev().take(8).position(|run| run.last() < index) {
+            Some(later) => self.runs.len().saturating_sub(later),
+            None => self.runs.partition_point(|run| run.last() < index),
+        }
     }
 }
 
