@@ -1,11 +1,13 @@
-//! Compares this server with etcd, and prints the tables of `docs/BENCHMARKS.md`. Both run as three
-//! processes on this host and sync every write.
+//! Compares this server with etcd or with another build of itself, and prints the tables of
+//! `docs/BENCHMARKS.md`. Each system runs as three processes on this host and syncs every write.
 //!
 //! Sixteen callers share a connection to the leader. Each has one request in flight: a put of 256
 //! bytes, or a linearizable read. The puts to this server are exactly-once writes in a session.
 
 use std::{
+    fmt::Display,
     net::TcpListener,
+    num::NonZeroUsize,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
@@ -17,6 +19,7 @@ use h2::client::SendRequest;
 use raft_core::rsm::machines::{Kv, KvCommand, KvQuery, KvReply};
 use raft_kv::{children::Children, commands::Trouble};
 use raft_runtime::{ClientConfig, Handle};
+use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -31,15 +34,24 @@ const KEYS: u64 = 10_000;
 const FAILOVERS: usize = 15;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Compares this server with etcd.
+/// Compares this server with etcd, or with another build of itself.
 #[derive(Parser)]
 struct Arguments {
     /// The program `kv`, built with the same settings as this one
     #[arg(long)]
     kv: Option<PathBuf>,
+    /// Another program `kv` to measure in the same run, for example an earlier release
+    #[arg(long)]
+    other_kv: Option<PathBuf>,
     /// The program `etcd`, for example from Debian's package etcd-server
     #[arg(long, default_value = "etcd")]
     etcd: PathBuf,
+    /// Leave etcd out
+    #[arg(long, conflicts_with = "etcd")]
+    no_etcd: bool,
+    /// The number of times that the systems take turns. The round with the median rate is printed
+    #[arg(long, default_value = "1")]
+    rounds: NonZeroUsize,
     /// Seconds of each measurement
     #[arg(long, default_value_t = 5)]
     seconds: u64,
@@ -132,16 +144,86 @@ async fn grpc(
     }
 }
 
-/// A cluster under test.
-trait Group {
+/// A server program under test.
+#[derive(Clone, Copy)]
+enum System<'a> {
+    Kv(&'a Path),
+    Etcd(&'a Path),
+}
+
+/// A running cluster, with its directory.
+enum Group {
+    Kv(Children, #[expect(dead_code, reason = "only dropped")] TempDir),
+    Etcd(Etcd, #[expect(dead_code, reason = "only dropped")] TempDir),
+}
+
+impl Group {
+    fn start(system: System<'_>, etcd_flags: &[&str]) -> Result<Self, Trouble> {
+        let dir = tempfile::tempdir()?;
+        match system {
+            System::Kv(program) => {
+                let mut servers = Children::new(program.into(), dir.path(), 3)?;
+                let book = servers.book.clone();
+                for id in book.keys() {
+                    let failed = |error| format!("cannot start {}: {error}", program.display());
+                    servers.start(*id, &book, &["--new"]).map_err(failed)?;
+                }
+                Ok(Self::Kv(servers, dir))
+            }
+            System::Etcd(program) => {
+                Ok(Self::Etcd(Etcd::start(program, dir.path(), etcd_flags)?, dir))
+            }
+        }
+    }
+
     /// Returns the address of the leader.
-    async fn leader(&self) -> Result<String, Trouble>;
-    async fn connect(&self, address: &str) -> Result<Connection, Trouble>;
-    fn kill_leader(&mut self, address: &str) -> Result<(), Trouble>;
+    async fn leader(&self) -> Result<String, Trouble> {
+        match self {
+            Self::Kv(servers, _) => Ok(servers.book[&servers.connect(TIMEOUT)?.0].clone()),
+            Self::Etcd(etcd, _) => etcd.leader().await,
+        }
+    }
+
+    async fn connect(&self, address: &str) -> Result<Connection, Trouble> {
+        match self {
+            Self::Kv(..) => Connection::to_kv(address).await,
+            Self::Etcd(..) => Connection::to_etcd(address).await,
+        }
+    }
+
+    fn kill(&mut self, address: &str) -> Result<(), Trouble> {
+        match self {
+            Self::Kv(servers, _) => {
+                let id = servers.book.iter().find(|(_, at)| *at == address).map(|(id, _)| *id);
+                servers.kill(id.ok_or("no server has the leader's address")?)?;
+            }
+            Self::Etcd(etcd, _) => {
+                for (_, mut child) in etcd.0.extract_if(.., |(at, _)| at == address) {
+                    child.kill()?;
+                    child.wait()?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the id and the metrics address of each process.
-    fn processes(&self) -> Vec<(u32, String)>;
-    /// The name of the metric that counts syncs.
-    const SYNCS: &str;
+    fn processes(&self) -> Vec<(u32, &str)> {
+        match self {
+            Self::Kv(servers, _) => {
+                servers.running.iter().map(|(id, child)| (child.id(), &*servers.book[id])).collect()
+            }
+            Self::Etcd(etcd, _) => etcd.0.iter().map(|(at, child)| (child.id(), &**at)).collect(),
+        }
+    }
+
+    /// Returns the name of the metric that counts syncs.
+    const fn syncs_metric(&self) -> &'static str {
+        match self {
+            Self::Kv(..) => "kv_batches",
+            Self::Etcd(..) => "etcd_disk_wal_fsync_duration_seconds_count",
+        }
+    }
 }
 
 /// The resources that a cluster and this program have used so far.
@@ -153,34 +235,36 @@ struct Used {
 }
 
 impl Used {
-    async fn by<G: Group>(group: &G) -> Result<Self, Trouble> {
+    async fn by(group: &Group) -> Result<Self, Trouble> {
         let (mut servers, mut syncs) = (Duration::ZERO, 0.0);
         for (process, address) in group.processes() {
             servers += processor_time(process)?;
-            syncs += figure(&address, G::SYNCS).await?;
+            syncs += figure(address, group.syncs_metric()).await?;
         }
         let client = processor_time(std::process::id())?;
         Ok(Self { servers, client, syncs, packets: packets()? })
     }
 
     /// Returns the use until `end`, per second or per request.
-    fn until(&self, end: &Self, time: Duration, requests: f64) -> [String; 4] {
+    fn until(&self, end: &Self, time: Duration, requests: f64) -> [String; USED.len()] {
         let seconds = time.as_secs_f64();
         let cores = |from: Duration, to: Duration| (to - from).as_secs_f64() / seconds;
         [
             format!("{:.0}", (end.syncs - self.syncs) / seconds),
             format!("{:.2}", cores(self.servers, end.servers)),
             format!("{:.2}", cores(self.client, end.client)),
+            format!("{:.1}", (end.servers - self.servers).as_secs_f64() * 1e6 / requests.max(1.0)),
             format!("{:.1}", (end.packets - self.packets) / requests.max(1.0)),
         ]
     }
 }
 
 /// The names of the values that [`Used::until`] returns.
-const USED: [&str; 4] = [
+const USED: [&str; 5] = [
     "syncs a second, all three",
     "processors used by all three",
     "processors used by the client program",
+    "µs of processor time of all three for each request",
     "packets on the loopback for each request",
 ];
 
@@ -217,27 +301,6 @@ async fn figure(address: &str, name: &str) -> Result<f64, Trouble> {
     }
 }
 
-struct Ours(Children);
-
-impl Group for Ours {
-    async fn leader(&self) -> Result<String, Trouble> {
-        let (leader, _) = self.0.connect(TIMEOUT)?;
-        Ok(self.0.book[&leader].clone())
-    }
-    async fn connect(&self, address: &str) -> Result<Connection, Trouble> {
-        Connection::to_kv(address).await
-    }
-    fn kill_leader(&mut self, address: &str) -> Result<(), Trouble> {
-        let id = self.0.book.iter().find(|(_, at)| *at == address).map(|(id, _)| *id);
-        Ok(self.0.kill(id.ok_or("a leader")?)?)
-    }
-    fn processes(&self) -> Vec<(u32, String)> {
-        let running = self.0.running.iter();
-        running.map(|(id, child)| (child.id(), self.0.book[id].clone())).collect()
-    }
-    const SYNCS: &str = "kv_batches";
-}
-
 struct Etcd(Vec<(String, Child)>);
 
 impl Etcd {
@@ -271,17 +334,7 @@ impl Etcd {
         }
         Ok(group)
     }
-}
 
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        for (_, child) in &mut self.0 {
-            let _ended = (child.kill(), child.wait());
-        }
-    }
-}
-
-impl Group for Etcd {
     async fn leader(&self) -> Result<String, Trouble> {
         let until = Instant::now() + TIMEOUT;
         while Instant::now() < until {
@@ -300,20 +353,14 @@ impl Group for Etcd {
         }
         Err("etcd has no leader".into())
     }
-    async fn connect(&self, address: &str) -> Result<Connection, Trouble> {
-        Connection::to_etcd(address).await
-    }
-    fn kill_leader(&mut self, address: &str) -> Result<(), Trouble> {
-        for (_, mut child) in self.0.extract_if(.., |(at, _)| at == address) {
-            child.kill()?;
-            child.wait()?;
+}
+
+impl Drop for Etcd {
+    fn drop(&mut self) {
+        for (_, child) in &mut self.0 {
+            let _ended = (child.kill(), child.wait());
         }
-        Ok(())
     }
-    fn processes(&self) -> Vec<(u32, String)> {
-        self.0.iter().map(|(at, child)| (child.id(), at.clone())).collect()
-    }
-    const SYNCS: &str = "etcd_disk_wal_fsync_duration_seconds_count";
 }
 
 /// Returns `header.member_id` and `leader` of a `StatusResponse`.
@@ -351,13 +398,19 @@ fn varint(from: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// Returns the requests per second with their p50 and p99 latency, and the resources used.
+struct Measurement {
+    rate: f64,
+    /// The requests per second with their p50 and p99 latency.
+    summary: String,
+    used: [String; USED.len()],
+}
+
 async fn measure(
-    group: &impl Group,
+    group: &Group,
     callers: usize,
     writes: bool,
     time: Duration,
-) -> Result<(String, [String; 4]), Trouble> {
+) -> Result<Measurement, Trouble> {
     let leader = group.leader().await?;
     let mut connections = Vec::new();
     for _ in 0..callers.div_ceil(CALLERS_OF_CONNECTION) {
@@ -393,13 +446,13 @@ async fn measure(
         time.as_secs_f64() * 1e3
     };
     let rate = times.len() as f64 / took.as_secs_f64();
-    Ok((format!("{rate:.0} ({:.1} / {:.1})", at(50), at(99)), used))
+    Ok(Measurement { rate, summary: format!("{rate:.0} ({:.1} / {:.1})", at(50), at(99)), used })
 }
 
 /// Returns the time from killing the leader until the next successful write.
-async fn fail_over(group: &mut impl Group) -> Result<Duration, Trouble> {
+async fn fail_over(group: &mut Group) -> Result<Duration, Trouble> {
     let old = group.leader().await?;
-    group.kill_leader(&old)?;
+    group.kill(&old)?;
     let killed = Instant::now();
     loop {
         let leader = group.leader().await?;
@@ -411,46 +464,61 @@ async fn fail_over(group: &mut impl Group) -> Result<Duration, Trouble> {
     }
 }
 
-async fn compare(arguments: &Arguments) -> Result<(), Trouble> {
-    let kv = arguments.kv.clone().unwrap_or(std::env::current_exe()?.with_file_name("kv"));
+/// The systems of a run, each with the title of its column.
+type Columns<'a> = [(&'a str, System<'a>)];
+
+fn print_row<T: Display>(title: &str, cells: impl IntoIterator<Item = T>) {
+    let cells: Vec<String> = cells.into_iter().map(|cell| cell.to_string()).collect();
+    println!("| {title} | {} |", cells.join(" | "));
+}
+
+fn print_header(title: &str, columns: &Columns<'_>) {
+    print_row(title, columns.iter().map(|(name, _)| name));
+    println!("|---|{}", "--:|".repeat(columns.len()));
+}
+
+async fn compare_rates(arguments: &Arguments, columns: &Columns<'_>) -> Result<(), Trouble> {
     let time = Duration::from_secs(arguments.seconds);
-    let ours = |dir: &Path| -> Result<Ours, Trouble> {
-        let mut servers = Children::new(kv.clone(), dir, 3)?;
-        let book = servers.book.clone();
-        book.keys().try_for_each(|id| servers.start(*id, &book, &["--new"]))?;
-        Ok(Ours(servers))
-    };
-    let dir = tempfile::tempdir()?;
-    let (first, second) = (dir.path().join("kv"), dir.path().join("etcd"));
-    println!("| a second (p50 / p99 in ms) | raft-kv | etcd |\n|---|--:|--:|");
+    print_header("a second (p50 / p99 in ms)", columns);
     let mut costs = Vec::new();
     for (writes, what) in [(true, "writes"), (false, "linearizable reads")] {
-        let (first, second) = (first.join(what), second.join(what));
-        std::fs::create_dir_all(&first)?;
-        std::fs::create_dir_all(&second)?;
-        let (kv, etcd) = (ours(&first)?, Etcd::start(&arguments.etcd, &second, &[])?);
+        let groups = columns.iter().map(|(_, system)| Group::start(*system, &[]));
+        let groups = groups.collect::<Result<Vec<_>, _>>()?;
         for callers in CALLERS {
-            // The clusters are measured in turn. The idle one uses almost no resources.
-            let (kv, ours) = measure(&kv, callers, writes, time).await?;
-            let (etcd, theirs) = measure(&etcd, callers, writes, time).await?;
-            println!("| {what}, callers: {callers} | {kv} | {etcd} |");
+            let mut rounds: Vec<_> = groups.iter().map(|_| Vec::new()).collect();
+            // The clusters are measured in turn. An idle one uses almost no resources.
+            for _ in 0..arguments.rounds.get() {
+                for (group, rounds) in groups.iter().zip(&mut rounds) {
+                    rounds.push(measure(group, callers, writes, time).await?);
+                }
+            }
+            let median = |mut rounds: Vec<Measurement>| {
+                rounds.sort_by(|a, b| a.rate.total_cmp(&b.rate));
+                rounds.swap_remove(rounds.len() / 2)
+            };
+            let medians: Vec<_> = rounds.into_iter().map(median).collect();
+            let title = format!("{what}, callers: {callers}");
+            print_row(&title, medians.iter().map(|it| &it.summary));
             if callers != 16 {
-                costs.push((format!("{what}, callers: {callers}"), ours, theirs));
+                costs.push((title, medians));
             }
         }
     }
+    println!();
     let processors = std::thread::available_parallelism()?;
-    println!("\n| what it took, of {processors} processors | raft-kv | etcd |\n|---|--:|--:|");
-    for (what, ours, theirs) in costs {
-        for ((name, ours), theirs) in USED.iter().zip(ours).zip(theirs) {
-            println!("| {what}: {name} | {ours} | {theirs} |");
+    print_header(&format!("what it took, of {processors} processors"), columns);
+    for (title, medians) in costs {
+        for (at, name) in USED.iter().enumerate() {
+            print_row(&format!("{title}: {name}"), medians.iter().map(|it| &it.used[at]));
         }
     }
-    if arguments.no_failovers {
-        return Ok(());
-    }
-    println!("\n| without a leader | raft-kv | etcd |\n|---|--:|--:|");
-    for (what, more) in [
+    Ok(())
+}
+
+async fn compare_failovers(columns: &Columns<'_>) -> Result<(), Trouble> {
+    println!();
+    print_header("without a leader", columns);
+    for (what, etcd_flags) in [
         ("each one's timeouts", &[][..]),
         (
             "timeouts of 500 to 1,000 ms",
@@ -459,28 +527,29 @@ async fn compare(arguments: &Arguments) -> Result<(), Trouble> {
         ),
     ] {
         let mut medians = Vec::new();
-        for of_kv in [true, false] {
+        for (_, system) in columns {
             let mut times = Vec::new();
-            for round in 0..FAILOVERS {
-                let dir = dir.path().join(format!("{of_kv} {round} {}", more.len()));
-                std::fs::create_dir(&dir)?;
-                times.push(if of_kv {
-                    fail_over(&mut ours(&dir)?).await?
-                } else {
-                    fail_over(&mut Etcd::start(&arguments.etcd, &dir, more)?).await?
-                });
-                // Each group of etcd takes hundreds of megabytes.
-                std::fs::remove_dir_all(&dir)?;
+            for _ in 0..FAILOVERS {
+                times.push(fail_over(&mut Group::start(*system, etcd_flags)?).await?);
             }
             times.sort_unstable();
             medians.push(format!("{} ms", times[times.len() / 2].as_millis()));
         }
-        println!(
-            "| until the next write after a kill, {what} (median of {FAILOVERS}) | {} |",
-            medians.join(" | ")
-        );
+        let title = format!("until the next write after a kill, {what} (median of {FAILOVERS})");
+        print_row(&title, medians);
     }
     Ok(())
+}
+
+async fn compare(arguments: &Arguments) -> Result<(), Trouble> {
+    let kv = arguments.kv.clone().unwrap_or(std::env::current_exe()?.with_file_name("kv"));
+    let mut columns = vec![("raft-kv", System::Kv(&kv))];
+    columns.extend(arguments.other_kv.as_deref().map(|other| ("the other kv", System::Kv(other))));
+    if !arguments.no_etcd {
+        columns.push(("etcd", System::Etcd(&arguments.etcd)));
+    }
+    compare_rates(arguments, &columns).await?;
+    if arguments.no_failovers { Ok(()) } else { compare_failovers(&columns).await }
 }
 
 fn main() -> Result<(), Trouble> {
