@@ -5,16 +5,20 @@ use std::{path::Path, process::ExitCode};
 use raft_runtime::{Backup, store};
 
 use crate::commands::{Group, Trouble, print, text};
+#[expect(deprecated, reason = "keeps the old path")]
+pub use crate::legacy::commands::take;
 
 /// The first bytes of a backup.
 pub const MAGIC: &[u8] = store::BACKUP_MAGIC;
 
-/// Writes a verified backup of the cluster to `file`.
-pub fn take(group: &Group, file: &Path) -> Result<ExitCode, Trouble> {
-    let Backup { index, size_bytes, .. } = group.connect()?.admin().backup(file).wait()?;
-    let name = text(file.as_os_str().as_encoded_bytes());
-    print(format!("{size_bytes} bytes in {name}, up to entry {index}"))?;
-    Ok(ExitCode::SUCCESS)
+impl Group {
+    /// Writes a verified backup of the cluster to `file`.
+    pub fn backup(&self, file: &Path) -> Result<ExitCode, Trouble> {
+        let Backup { index, size_bytes, .. } = self.connect()?.admin().backup(file).wait()?;
+        let name = text(file.as_os_str().as_encoded_bytes());
+        print(format!("{size_bytes} bytes in {name}, up to entry {index}"))?;
+        Ok(ExitCode::SUCCESS)
+    }
 }
 
 /// Prepares the empty directory `data`, so that its server bootstraps a cluster from a backup.

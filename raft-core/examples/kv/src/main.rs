@@ -125,21 +125,21 @@ fn main() -> ExitCode {
 fn run(command: Command, group: &Group) -> Result<ExitCode, Trouble> {
     match command {
         Command::Serve(it) => serve(it, group).map(|()| ExitCode::SUCCESS),
-        Command::Put { key, value } => commands::write(group, KvCommand::put(key, value)),
-        Command::Get { key, raw } => commands::get(group, key, raw),
-        Command::Delete { key } => commands::write(group, KvCommand::delete(key)),
+        Command::Put { key, value } => group.write(KvCommand::put(key, value)),
+        Command::Get { key, raw } => group.get(key, raw),
+        Command::Delete { key } => group.write(KvCommand::delete(key)),
         Command::Cas { key, value, value_is, version_is, absent: _ } => {
             let value_is = value_is.map(|value| Expect::Value(value.into()));
             let expect = value_is.or(version_is.map(Expect::Version)).unwrap_or(Expect::Absent);
-            commands::write(group, KvCommand::cas(expect, Change::put(key, value)))
+            group.write(KvCommand::cas(expect, Change::put(key, value)))
         }
-        Command::Watch { key, count } => commands::watch(group, &key, count),
-        Command::Lock { name, command } => commands::lock(group, &name, &command),
-        Command::Status => commands::status(group),
-        Command::Member { what, id } => commands::member(group, what, NodeId(id)),
-        Command::Transfer { to } => commands::transfer(group, to.map(NodeId)),
-        Command::RaiseVersion => commands::raise_version(group),
-        Command::Backup { file } => backup::take(group, &file),
+        Command::Watch { key, count } => group.watch(&key, count),
+        Command::Lock { name, command } => group.lock(&name, &command),
+        Command::Status => group.status(),
+        Command::Member { what, id } => group.member(what, NodeId(id)),
+        Command::Transfer { to } => group.transfer(to.map(NodeId)),
+        Command::RaiseVersion => group.raise_version(),
+        Command::Backup { file } => group.backup(&file),
         Command::Restore { file, data } => backup::restore(&file, &data),
         Command::Certs { dir, nodes } => tls::make(&dir, &nodes),
         Command::Demo => children::demo(),

@@ -27,16 +27,18 @@ const SESSION_TTL: Duration = Duration::from_secs(10);
 /// The interval between checks for signals and for the end of the command.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Acquires the lock, runs the command and releases the lock. Returns the command's exit code.
-pub fn lock(group: &Group, name: &str, command: &[String]) -> Result<ExitCode, Trouble> {
-    let status = group.with_sessions(|kv| {
-        let (session, token) = acquire(kv, name)?;
-        let status = run(command, token, &session);
-        let _expires_otherwise = session.close().timeout(group.patience()).wait();
-        status
-    })?;
-    let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
-    Ok(ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)))
+impl Group {
+    /// Acquires the lock, runs the command and releases the lock. Returns the command's exit code.
+    pub fn lock(&self, name: &str, command: &[String]) -> Result<ExitCode, Trouble> {
+        let status = self.with_sessions(|kv| {
+            let (session, token) = acquire(kv, name)?;
+            let status = run(command, token, &session);
+            let _expires_otherwise = session.close().timeout(self.patience()).wait();
+            status
+        })?;
+        let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
+        Ok(ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)))
+    }
 }
 
 /// Waits until the lock is free and acquires it. Returns the owning session and the fencing token.

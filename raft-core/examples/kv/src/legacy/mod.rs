@@ -5,6 +5,7 @@
 #![allow(deprecated, reason = "the items of this module use each other")]
 
 pub mod client;
+pub mod commands;
 pub mod connection;
 pub mod driver;
 pub mod metrics;

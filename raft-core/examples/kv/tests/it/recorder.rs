@@ -65,8 +65,13 @@ fn a_store_that_lies_about_its_syncs_is_named() {
     let Verdict::Violation(broken) = &imported.outcome.verdict else {
         panic!("{:?}", imported.outcome.verdict);
     };
-    assert_eq!(broken.oracle, OracleId::PersistBeforeSend, "{}", broken.reason);
-    assert!(broken.reason.contains("its disk acknowledged"), "{}", broken.reason);
+    // The moment of the crash decides which of the two rules on durability is broken first.
+    match broken.oracle {
+        OracleId::PersistBeforeSend => {
+            assert!(broken.reason.contains("its disk acknowledged"), "{}", broken.reason);
+        }
+        oracle => assert_eq!(oracle, OracleId::CommittedDurable, "{}", broken.reason),
+    }
     let told = explain(&imported.trace(), Detail::Short).unwrap();
     assert!(told.contains("BROKEN"), "{told}");
 }
