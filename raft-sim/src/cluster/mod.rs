@@ -273,7 +273,7 @@ impl<M: Replicated> Cluster<M> {
         assert!(nodes.contains(&node), "{node} does not exist; the ids are 1 to {}", nodes.len());
     }
 
-    /// Returns the end of a wait that starts now, on a clock that stands still in `advance`.
+    /// Returns the end of a wait that starts now, without the time spent in `advance`.
     fn deadline(&self) -> u64 {
         self.processes.borrow().now().saturating_sub(self.advanced_ns.get()) + self.time_limit_ns
     }

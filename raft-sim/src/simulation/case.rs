@@ -41,7 +41,7 @@ pub(super) struct Workload {
     pub(super) queries: Vec<Encoded>,
 }
 
-/// What a schedule must do about versions.
+/// The changes of version that a schedule needs.
 #[derive(Clone, Copy)]
 pub(super) struct Rollout {
     /// Whether the nodes start with old code.

@@ -15,7 +15,7 @@ use super::{
 /// The number of runs of B in a search for nondeterminism, because two runs may agree by chance.
 const REPETITIONS: usize = 16;
 
-/// What distinguishes B from A. Each experiment assumes that the earlier ones pass.
+/// The difference between B and A. Each experiment assumes that the earlier ones pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Experiment {
     /// There is no B. A panics, violates the invariant or cannot be serialized.

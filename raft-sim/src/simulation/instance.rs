@@ -159,7 +159,7 @@ pub(super) struct Versions {
     pub(super) old: Option<Arc<dyn Factory>>,
 }
 
-/// What a state machine showed after one step.
+/// The visible results of a state machine after one step.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Observation {
     pub(super) reply: Option<Encoded>,

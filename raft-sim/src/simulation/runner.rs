@@ -73,7 +73,7 @@ const fn has_failed(outcome: &Result<RunOutcome, String>) -> bool {
     !matches!(outcome, Ok(it) if check::passes(it) || matches!(it.verdict, Verdict::Inconclusive(_)))
 }
 
-/// What the seeds that passed have tested.
+/// The statistics of the seeds that passed.
 #[derive(Default)]
 pub(super) struct Totals {
     pub(super) commands: u64,
