@@ -14,9 +14,10 @@ use super::{
 use crate::{
     check::{self, Unsaved},
     fuzz::{
-        shrink::{self, Limits, Tried},
+        shrink::{self, Ended, Limits, Tried},
         watched,
     },
+    oracle::Violation,
     outcome::{RunOptions, RunOutcome, Verdict},
     schedule::Schedule,
     system::HANGS,
@@ -132,11 +133,7 @@ impl Runner {
     /// behaviour without `to_older`, and upgrading the node ends it.
     fn has_rejected_snapshot(&self, run: &Suspect) -> bool {
         let old = self.versions.old.as_ref().filter(|_| !self.rollout.can_roll_back);
-        let (Some(old), Ok(RunOutcome { verdict: Verdict::Violation(violation), .. })) =
-            (old, &run.outcome)
-        else {
-            return false;
-        };
+        let Some((old, violation)) = old.zip(run.violation()) else { return false };
         let (version, known) = (self.versions.new.version(), old.version());
         violation.reason.contains(&ImageError::NewerVersion { version, known }.to_string())
     }
@@ -188,27 +185,44 @@ impl Runner {
 
     /// Shrinks the schedule of a violation. Returns `None` if the violation does not repeat.
     fn shrink_run(&self, suspect: &Suspect) -> Option<Report> {
-        let rule_of = |run: &Suspect| match &run.outcome.as_ref().ok()?.verdict {
-            Verdict::Violation(violation) => Some(violation.rule()),
-            _ => None,
-        };
         let run = |schedule: &Schedule, options| {
             self.run(schedule.clone(), Arc::clone(&suspect.workload), options)
         };
-        let rule = rule_of(suspect)?;
-        let listed =
-            run(&suspect.schedule, RunOptions { materialise: true, ..RunOptions::default() });
+        let original = suspect.violation()?;
+        println!("shrinking the run that failed with: {}", original.reason);
+        // One rule has several defects, and a reason starts with the name of its defect.
+        let kind = |it: &Violation| (it.rule(), it.reason.split(':').next().map(without_digits));
         let fails = |schedule: &Schedule| {
             let run = run(schedule, RunOptions::default());
             // A candidate that hangs leaks its thread, so it ends the search.
             let events = run.outcome.as_ref().map_or(SHRINKING.events, |it| it.stats.events);
-            Tried { fails: rule_of(&run) == Some(rule), events }
+            let is_same = run.violation().map(kind) == Some(kind(original));
+            Tried { fails: is_same && !self.has_rejected_snapshot(&run), events }
         };
-        let schedule = listed.outcome.ok()?.materialised?;
-        let (schedule, shrunk) = shrink::shrink(schedule, &fails, SHRINKING, &mut Unsaved).ok()?;
+        let listed = run(&suspect.schedule, RunOptions { materialise: true, ..Default::default() });
+        let listed = listed.outcome.ok()?.materialised?;
+        // Most defects of a state machine need no faults, and runs without faults are short.
+        let calm = Schedule { faults: Vec::new(), exceptions: Vec::new(), ..listed.clone() };
+        let start = if fails(&calm).fails { calm } else { listed };
+        let (schedule, shrunk) = shrink::shrink(start, &fails, SHRINKING, &mut Unsaved).ok()?;
         let smallest = run(&schedule, traced());
-        rule_of(&smallest).map(|_| describe(&smallest, &format!("{}\n\n", shrunk.told())))
+        let limit = if shrunk.ended == Ended::Minimal { "" } else { " It may not be minimal." };
+        let preface = format!("The run was shrunk to {}.{limit}\n\n", shrunk.after);
+        smallest.violation().map(|_| describe(&smallest, &preface))
     }
+}
+
+impl Suspect {
+    const fn violation(&self) -> Option<&Violation> {
+        match &self.outcome {
+            Ok(RunOutcome { verdict: Verdict::Violation(violation), .. }) => Some(violation),
+            _ => None,
+        }
+    }
+}
+
+fn without_digits(text: &str) -> String {
+    text.replace(|letter: char| letter.is_ascii_digit(), "")
 }
 
 fn traced() -> RunOptions {

@@ -311,6 +311,6 @@ impl Format for Silent {
 fn a_failure_that_needs_a_cluster_is_shrunk_and_can_be_replayed() {
     let simulation = Simulation::with_format(Silent::default).commands(Just(())).queries(Just(()));
     let text = panic_of(|| simulation.check(0..20));
-    assert_has(&text, &["the cluster fails", "shrunk in", "watch", "`Applying::unchanged`"]);
+    assert_has(&text, &["the cluster fails", "shrunk to", "watch", "`Applying::unchanged`"]);
     assert_has(&panic_of(|| simulation.replay(file_in(&text))), &["BROKEN", "watch"]);
 }
