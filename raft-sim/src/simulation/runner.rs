@@ -32,9 +32,9 @@ const BATCH_MAX: u64 = 128;
 const SHRINKING: Limits = Limits { jobs: 1, events: 150_000 };
 
 const NEEDS_CLUSTER: &str = "The state machines pass when they run this log without a cluster. \
-    Check that `restore` replaces the whole state, that `query` changes nothing, and that `scope`, \
-    `Applying::wrote` and `Applying::unchanged` report every change. If they do, this may be a bug \
-    in raft-runtime or in the simulator; please report it with the file.";
+    Check that `restore` replaces the whole state, and that `query` changes nothing. If both \
+    hold, this may be a bug in raft-runtime or in the simulator; \
+    please report it with the file.";
 
 /// Runs a schedule on the calling thread. Returns the outcome or a panic, and the cluster's log.
 pub(super) type Execute = Arc<

@@ -6,6 +6,7 @@
 )]
 
 use std::{
+    cell::Cell,
     collections::{BTreeMap, HashMap, HashSet},
     panic::{AssertUnwindSafe, catch_unwind},
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -258,27 +259,24 @@ fn an_unsafe_upgrade_is_explained() {
     assert_has(&panic_of(upgrade::<LOSES_SUM>), &["not safe", "at `sum`", "`Machine::from_older`"]);
 }
 
-/// A counter whose commands claim to change nothing, so that watches miss them.
+/// A counter of queries. Replicas diverge, because a query runs on only one of them.
 #[derive(Default)]
-struct Silent(u64);
+struct Queries(Cell<u64>);
 
-impl Machine for Silent {
+impl Machine for Queries {
     type Command = ();
     type Reply = ();
     type Query = ();
     type Answer = u64;
 
-    fn apply(&mut self, at: &Applying, (): ()) {
-        self.0 += 1;
-        at.unchanged();
-    }
+    fn apply(&mut self, _: &Applying, (): ()) {}
 
     fn query(&self, (): ()) -> u64 {
-        self.0
+        self.0.replace(self.0.get() + 1)
     }
 }
 
-impl Format for Silent {
+impl Format for Queries {
     type Capture = std::iter::Once<Bytes>;
 
     fn write_command((): &(), _: &mut Vec<u8>) -> Result<(), FormatError> {
@@ -298,19 +296,22 @@ impl Format for Silent {
     }
 
     fn capture(&self) -> Result<Self::Capture, FormatError> {
-        Ok(std::iter::once(Bytes::copy_from_slice(&self.0.to_le_bytes())))
+        Ok(std::iter::once(Bytes::copy_from_slice(&self.0.get().to_le_bytes())))
     }
 
     fn restore(&mut self, _: u32, state: Bytes) -> Result<(), FormatError> {
-        self.0 = u64::from_le_bytes(*state.first_chunk().ok_or(FormatError::Corrupt)?);
+        self.0.set(u64::from_le_bytes(*state.first_chunk().ok_or(FormatError::Corrupt)?));
         Ok(())
     }
 }
 
 #[test]
 fn a_failure_that_needs_a_cluster_is_shrunk_and_can_be_replayed() {
-    let simulation = Simulation::with_format(Silent::default).commands(Just(())).queries(Just(()));
-    let text = panic_of(|| simulation.check(0..20));
-    assert_has(&text, &["the cluster fails", "shrunk to", "watch", "`Applying::unchanged`"]);
-    assert_has(&panic_of(|| simulation.replay(file_in(&text))), &["BROKEN", "watch"]);
+    let simulation = Simulation::with_format(Queries::default).commands(Just(())).queries(Just(()));
+    let text = panic_of(|| simulation.check(0..1));
+    assert_has(
+        &text,
+        &["the cluster fails", "shrunk to", "a replay of the log", "`query` changes"],
+    );
+    assert_has(&panic_of(|| simulation.replay(file_in(&text))), &["BROKEN", "a replay of the log"]);
 }
