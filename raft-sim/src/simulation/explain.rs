@@ -173,9 +173,9 @@ impl Finding {
 
     /// Appends what the snapshot contains and, if it can be seen, what the restore has lost.
     fn describe_restore(&self, text: &mut String) {
-        let restores =
+        let mut restores =
             self.script.steps.iter().enumerate().filter(|(_, it)| it.context().is_none());
-        let (Some((at, _)), Some(b)) = (restores.last(), &self.b) else { return };
+        let (Some((at, _)), Some(b)) = (restores.next_back(), &self.b) else { return };
         let debug = |at: usize| b.observations.get(at).and_then(|it| it.debug.as_ref());
         if let Some(Observation { state: Some(state), .. }) = b.observations.get(at) {
             let _ = writeln!(text, "The snapshot of step {} is {}", at + 1, shortened(&state.json));

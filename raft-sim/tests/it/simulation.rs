@@ -96,9 +96,7 @@ fn a_correct_state_machine_passes() {
 
 #[test]
 fn large_commands_pass() {
-    let command = |random: &mut raft_sim::Random| {
-        (1, "x".repeat(rand::RngExt::random_range(random, 0..20_000)))
-    };
+    let command = |random: &mut raft_sim::Random| (1, "x".repeat(random.random_range(0..20_000)));
     Simulation::new(Leases::default).commands_with(command).check(0..2);
 }
 
