@@ -11,8 +11,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use raft_core::{
+    LogIndex, Node, Role,
+    driver::{Happened, MemoryLog},
+};
 use raft_runtime::{
-    Applying, ClientConfig, Config, Handle, Identity, Machine, connect, connect_with, start,
+    Applying, ClientConfig, Config, Handle, Identity, Machine, Observer, connect, connect_with,
+    start,
     transport::{Connection, InProcess, Listener, feed},
 };
 use serde::{Deserialize, Serialize};
@@ -67,6 +72,43 @@ async fn servers_and_many_callers_share_the_callers_thread() {
     for server in servers {
         server.shutdown().await.unwrap();
     }
+}
+
+/// Counts the turns in which a node's log has grown while it leads.
+struct Batches(Arc<AtomicUsize>, LogIndex);
+
+impl Observer for Batches {
+    fn observe(&mut self, _: raft_core::Instant, node: &Node, _: &MemoryLog, _: Vec<Happened>) {
+        if std::mem::replace(&mut self.1, node.last().index) != self.1
+            && node.role() == Role::Leader
+        {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_writes_of_tasks_that_are_ready_together_share_a_batch() {
+    let (network, batches) = (InProcess::new(), Arc::new(AtomicUsize::new(0)));
+    let servers = [1, 2, 3].map(|id| {
+        let config = Config::new().in_memory().id(id).peers([(1, "a"), (2, "b"), (3, "c")]);
+        let config = config.transport(network.clone()).executor(tokio::runtime::Handle::current());
+        let config = config.observer(Batches(Arc::clone(&batches), LogIndex(0)));
+        start(config.apply_inline(true), Queue::default()).unwrap()
+    });
+    let leader = servers[0].admin().members().await.unwrap()[0];
+    let server = &servers[leader.0 as usize - 1];
+    let write = |server: Handle<Queue>| async move {
+        for _ in 0..20 {
+            server.write(enqueue("a")).await.unwrap();
+        }
+    };
+    let callers: Vec<_> = (0..50).map(|_| tokio::spawn(write(server.clone()))).collect();
+    for caller in callers {
+        caller.await.unwrap();
+    }
+    let batches = batches.load(Ordering::Relaxed);
+    assert!(batches <= 100, "1,000 writes took {batches} batches");
 }
 
 #[test]
