@@ -99,6 +99,7 @@ impl<M: Format + Replicated> Machine for Probe<M> {
         (call, command): Self::Command,
     ) -> Result<M::Reply, HostFailure> {
         if self.ledger.lock().is_poison((self.node, self.steps), at.index, call) {
+            self.is_intact = false;
             // Unlike `panic!`, this prints nothing.
             resume_unwind(Box::new("the simulator has poisoned this command"));
         }

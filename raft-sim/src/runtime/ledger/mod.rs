@@ -213,10 +213,17 @@ impl Ledger {
         if is_new && core::mem::take(&mut self.poisons_next) {
             call.is_poison = true;
         }
-        if call.is_poison {
-            self.poisoned.insert(at);
+        if !call.is_poison {
+            return self.breaking.remove(&node);
         }
-        call.is_poison || self.breaking.remove(&node)
+        self.poisoned.insert(at);
+        // The skip will also undo the ticks and the ends of sessions at this entry.
+        while let Some(step) = self.steps.pop_if(|step| step.context.index == at) {
+            if let Input::SessionEnded(session) = step.input {
+                self.sessions.entry(session).or_default().has_ended = false;
+            }
+        }
+        true
     }
 
     pub(super) fn on_panic(&mut self, node: NodeId, message: &str) {
@@ -231,6 +238,9 @@ impl Ledger {
         input: Input,
         reply: Vec<u8>,
     ) {
+        if self.poisoned.contains(&at.index) {
+            return;
+        }
         // The original also carries the keys that the step has changed.
         let mut context = Applying::at(at.index, at.now_ns);
         (context.term, context.version, context.session) = (at.term, at.version, at.session);

@@ -200,9 +200,10 @@ impl<A: Application> World<'_, A> {
     }
 
     /// Restarts each waiting process that is not a member, if none of the addresses that it was given
-    /// leads to a member any more. Such a process may have no way to find the cluster.
+    /// leads to a running member. Such a process may have no way to find the cluster.
     pub(super) fn restart_stranded_clients(&mut self) {
-        let members = self.members();
+        let mut members = self.members();
+        members.retain(|host| self.node(*host).is_some());
         let addresses: Vec<String> = members.iter().map(|it| self.servers[*it].address()).collect();
         for host in (0..self.hosts.len()).filter(|it| !members.is_empty() && !members.contains(it))
         {

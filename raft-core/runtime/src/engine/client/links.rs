@@ -1,8 +1,8 @@
 //! A client's connections to the servers, and its knowledge of their addresses.
 //!
 //! A client starts with seed addresses, and learns the others from the servers' greetings. Whenever
-//! a server cannot be reached, the client also dials some other address, in case its knowledge is
-//! outdated.
+//! a server cannot be reached or a request finds no leader, the client also dials some other address,
+//! in case its knowledge is outdated.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -33,6 +33,8 @@ use crate::{
 const WAITING_MAX: usize = 4_096;
 /// The maximum number of servers that a client remembers.
 const SERVERS_MAX: usize = 256;
+/// The attempts that a request needs if it is redirected to the leader once.
+const USUAL_ATTEMPTS: u32 = 2;
 /// An id that no server has. It stands in for the servers until one has been reached.
 const NO_SERVER: NodeId = NodeId(0);
 
@@ -241,6 +243,8 @@ impl Links {
         if self.local == Some(to) {
             return self.local_requests.push(frame);
         }
+        // The known servers may all be reachable and yet outside the cluster.
+        self.is_searching |= matches!(sender, Sender::Call(tag) if tag.attempt > USUAL_ATTEMPTS);
         let Some(link) = self.links.get_mut(&to) else {
             self.is_searching = true;
             return self.events.push_back(LinkEvent::NotSent(sender));

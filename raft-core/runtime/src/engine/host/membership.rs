@@ -58,7 +58,9 @@ impl Host {
         needed.extend(self.peers.visitors().chain([me]));
         self.addresses.retain(|node| needed.contains(&node));
 
-        self.record.is_joining &= !configuration.is_voter(me);
+        // While the node catches up, it passes configurations in which a lost disk had its id.
+        let is_this_disk = [0, self.incarnation.0].contains(&configuration.incarnation(me).0);
+        self.record.is_joining &= !(configuration.is_voter(me) && is_this_disk);
         if !members.is_empty() {
             self.record.addresses = self.book_of(members.iter().copied());
         }
