@@ -1,7 +1,7 @@
 //! The application code of clients: writes, reads, sessions and watches through a handle.
 
 use core::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     pin::Pin,
     task::{Context, Waker},
     time::Duration,
@@ -50,6 +50,8 @@ pub(super) struct Caller<'a, A: Application> {
     pub(super) name: String,
     /// The maximum drift of the process's clock, in parts per million.
     pub(super) drift_ppm: u64,
+    /// Whether the process has been told to shut down, which closes its sessions.
+    pub(super) is_stopping: Cell<bool>,
     /// The watches that are running, with their queries.
     pub(super) watches: RefCell<Vec<(CallId, QueryOf<A>)>>,
 }
@@ -161,7 +163,8 @@ impl<'a, A: Application> Caller<'a, A> {
         let open = self.handle.session(Duration::from_nanos(self.sizes.session_ttl_ns));
         let session = self.call(|| "opens a session".to_owned(), open).await.ok()?;
         let (id, mut ended) = (session.id(), session.ended());
-        if Pin::new(&mut ended).poll(&mut Context::from_waker(Waker::noop())).is_ready() {
+        let has_ended = Pin::new(&mut ended).poll(&mut Context::from_waker(Waker::noop()));
+        if has_ended.is_ready() || self.is_stopping.get() {
             return None;
         }
         let (ledger, name) = (self.ledger.clone(), self.name.clone());

@@ -12,6 +12,8 @@ mod process;
 mod servers;
 mod settings;
 mod tasks;
+#[cfg(test)]
+mod tests;
 
 use core::cell::RefCell;
 use std::{collections::BTreeMap, rc::Rc};
@@ -128,7 +130,10 @@ pub(crate) fn run<A: Application>(
     if let Err(impossible) = schedule.check() {
         return refused(&impossible.to_string());
     }
-    World::new(application, schedule, options, ignored).run()
+    let mut world = World::new(application, schedule, options, ignored);
+    world.queue_schedule();
+    world.run_until(Ns::MAX);
+    world.finish()
 }
 
 fn oracles(schedule: &Schedule, options: &RunOptions, ignored: RuleSet) -> Oracles {
@@ -244,7 +249,7 @@ impl<'a, A: Application> World<'a, A> {
         ledger.clock = (self.watch.events.saturating_sub(1), self.watch.now);
     }
 
-    fn run(mut self) -> RunOutcome {
+    fn queue_schedule(&mut self) {
         (0..self.hosts.len()).for_each(|host| self.push_at(0, Event::Start { host }));
         for (index, timed) in self.schedule.faults.iter().enumerate() {
             if timed.fault.is_timed() {
@@ -255,9 +260,13 @@ impl<'a, A: Application> World<'a, A> {
         let heal_at = self.schedule.heal_at_ns.min(self.schedule.plan.chaos_ns.max(1));
         self.push_at(heal_at, Event::PhaseLimit(Phase::Chaos));
         self.queue.begin();
+    }
 
-        let (mut turns, mut passed) = (0, 0);
+    /// Handles events until the run is over or its time has reached `end`.
+    fn run_until(&mut self, end: Ns) {
+        let (mut turns, mut passed) = (0, self.watch.events);
         while self.phase.is_some()
+            && self.now() < end
             && self.watch.violation.is_none()
             && turns < self.schedule.plan.events_max
             && let Some((now, event)) = self.queue.pop()
@@ -275,7 +284,6 @@ impl<'a, A: Application> World<'a, A> {
                 self.push_at(at.max(now), Event::Network);
             }
         }
-        self.finish()
     }
 
     fn turn(&mut self, event: Event) {

@@ -162,7 +162,8 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Shuts the server on `host` down gracefully, and starts it again after `down_ns`.
     pub(super) fn shut_down(&mut self, host: usize, down_ns: Ns, corruption: Option<u64>) -> bool {
-        if self.hosts[host].process.is_some() {
+        if let Some(caller) = self.caller(host) {
+            caller.is_stopping.set(true);
             self.servers[host].restart = Some((down_ns, corruption));
         }
         self.ledger.lock().excuse(host);
