@@ -74,10 +74,12 @@
 //! | --- | --- |
 //! | [`cli`] | The commands. |
 //! | `export` | Conversion of a run to the formats of other tools. |
-//! | [`fuzz`], [`report`], [`replay`], `story` | Fuzz campaigns, their reports, replay and explanations. |
+//! | [`fuzz`], [`report`] | Fuzz campaigns and their reports. |
+//! | `runtime` | The system `runtime`: whole servers and clients on simulated files and connections. |
+//! | [`replay`], `story` | Replay and explanations. |
 //! | [`trace`] | The file formats of schedules and traces. |
 //! | [`pipe`] | Systems under test that run as a child process. |
-//! | `world`, [`system`] | The execution of one run. |
+//! | `world`, `tape`, [`system`] | The execution of one run. |
 //! | [`oracle`], [`outcome`] | The rules that are checked, and the result of a run. |
 //! | [`process`], [`host`], [`layer`], `disk`, `net`, `fault`, [`naive`] | Systems under test, and the simulated disk and network. |
 //! | [`schedule`] | Plans and schedules, and their generation from a seed. |
