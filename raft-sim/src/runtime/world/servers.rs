@@ -235,7 +235,11 @@ impl<A: Application> World<'_, A> {
             format!("{id} had persisted {had}, but started with {has}")
         });
         let ids = kept.map_or(found.ids, |disk| disk.ids.clone());
-        let is_quarantined = node.lifecycle() == Lifecycle::Quarantined;
+        // A new disk also counts as quarantined until its log has passed the configurations that
+        // name the lost one.
+        let listed = node.configuration_in_force_ref().incarnation(id);
+        let is_listed = listed.0 == 0 || listed == incarnation;
+        let is_quarantined = node.lifecycle() == Lifecycle::Quarantined && is_listed;
         let mut replica = Replica::new(node, tape::Disk { hard: found.hard, ids });
         replica.boots = self.hosts[host].boots - 1;
         if is_new {
