@@ -1,7 +1,7 @@
 //! The application code of clients: writes, reads, sessions and watches through a handle.
 
 use core::{
-    cell::{Cell, RefCell},
+    cell::RefCell,
     pin::Pin,
     task::{Context, Waker},
     time::Duration,
@@ -50,8 +50,6 @@ pub(super) struct Caller<'a, A: Application> {
     pub(super) name: String,
     /// The maximum drift of the process's clock, in parts per million.
     pub(super) drift_ppm: u64,
-    /// Whether the process has been told to shut down, which closes its sessions.
-    pub(super) is_stopping: Cell<bool>,
     /// The watches that are running, with their queries.
     pub(super) watches: RefCell<Vec<(CallId, QueryOf<A>)>>,
 }
@@ -164,7 +162,7 @@ impl<'a, A: Application> Caller<'a, A> {
         let session = self.call(|| "opens a session".to_owned(), open).await.ok()?;
         let (id, mut ended) = (session.id(), session.ended());
         let has_ended = Pin::new(&mut ended).poll(&mut Context::from_waker(Waker::noop()));
-        if has_ended.is_ready() || self.is_stopping.get() {
+        if has_ended.is_ready() {
             return None;
         }
         let (ledger, name) = (self.ledger.clone(), self.name.clone());

@@ -162,11 +162,9 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Shuts the server on `host` down gracefully, and starts it again after `down_ns`.
     pub(super) fn shut_down(&mut self, host: usize, down_ns: Ns, corruption: Option<u64>) -> bool {
-        if let Some(caller) = self.caller(host) {
-            caller.is_stopping.set(true);
+        if self.caller(host).is_some() {
             self.servers[host].restart = Some((down_ns, corruption));
         }
-        self.ledger.lock().excuse(host);
         self.spawn(host, Duty::Background, |caller| caller.handle.shutdown())
     }
 

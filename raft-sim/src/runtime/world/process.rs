@@ -143,7 +143,6 @@ impl<'a, A: Application> World<'a, A> {
             process: host,
             name: name.clone(),
             drift_ppm: self.schedule.plan.knobs.clock_error().into(),
-            is_stopping: false.into(),
             watches: Default::default(),
         });
         for script in scripts {

@@ -160,6 +160,12 @@ impl<M: Replicated> Writer<M> {
         self.fail_backlog(&Error::Stopped);
         self.implicit.clear();
         self.reopen_at = Some(Instant(u64::MAX));
+        // A task that holds a lock must learn of the end before the cluster does.
+        for session in self.explicit.values().filter_map(|at| self.sessions.get(*at)) {
+            if let Purpose::Explicit { ended, .. } = &session.purpose {
+                ended.end(Error::Stopped);
+            }
+        }
         self.for_each_session(SessionClient::close);
     }
 
