@@ -60,7 +60,7 @@ pub struct System {
 #[cfg(feature = "runtime")]
 pub(crate) type Run = fn(&Schedule, &RunOptions, RuleSet) -> RunOutcome;
 
-/// What executes the schedules of a system.
+/// The code that executes the schedules of a system.
 #[derive(Clone, Copy, Debug)]
 enum Executor {
     /// The simulator drives bare nodes of this family.

@@ -26,7 +26,7 @@ pub enum Error {
     #[error("cannot {action}: {source}")]
     #[non_exhaustive]
     Io {
-        /// What the runtime tried to do, such as "listen at 127.0.0.1:7001".
+        /// The action that failed, such as "listen at 127.0.0.1:7001".
         action: String,
         /// The error of the operating system.
         source: Arc<io::Error>,

@@ -13,7 +13,6 @@ use crate::{
 
 /// The facts about evicted entries that are needed to validate writes and to boot a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Evicted {
     /// The first evicted index of each term. Empty if no entry is evicted.
     terms: Vec<TermRun>,

@@ -39,7 +39,8 @@ pub(super) fn run_bytes(run: &Run) -> u64 {
 /// persist to a database: pass it every write, and it responds to [`ReadEntries`] and builds the
 /// [`Boot`] for the next start.
 ///
-/// Two logs are equal if they have the same contents, however the entries are batched.
+/// Two logs are equal if they have the same contents, however the entries are batched. Do not
+/// serialize the log of a journal that has evicted entries, because those are left out.
 ///
 /// # Examples
 ///
@@ -78,8 +79,9 @@ pub struct MemoryLog {
     bytes: u64,
     /// The token of the latest write of this boot.
     newest: Option<PersistAck>,
-    /// The entries between `base` and `runs`, which only a journal's database holds.
-    #[cfg_attr(feature = "serde", serde(default))]
+    /// The entries between `base` and `runs`, which only a journal's database holds. Recordings
+    /// encode fields by position, so a serialized field would make older recordings unreadable.
+    #[cfg_attr(feature = "serde", serde(skip))]
     evicted: Evicted,
 }
 

@@ -1,4 +1,4 @@
-//! What the simulator needs to know about the application that the runtime replicates.
+//! The simulator's view of the application that the runtime replicates.
 
 use raft_core::rsm::{Format, Machine};
 use raft_runtime::Replicated;

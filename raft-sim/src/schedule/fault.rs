@@ -198,7 +198,7 @@ pub enum Fault {
         /// The affected node, or 0 if the incident concerns a client or the whole cluster.
         #[serde(default, skip_serializing_if = "is_default")]
         node: u64,
-        /// What happens.
+        /// The incident that occurs.
         what: Incident,
         /// The duration of the incident, or the time until a stopped process starts again, in
         /// nanoseconds.

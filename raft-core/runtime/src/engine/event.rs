@@ -14,7 +14,7 @@ pub enum ConnectionId {
     Dialed(u64),
 }
 
-/// What a transport has proven about the other end of a connection.
+/// The identity of the other end of a connection, as proven by the transport.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Identity {

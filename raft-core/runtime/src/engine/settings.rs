@@ -41,7 +41,7 @@ impl Default for Settings {
     }
 }
 
-/// What a server does if it belongs to no cluster yet.
+/// The behaviour of a server that belongs to no cluster yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Start {
@@ -63,7 +63,7 @@ pub struct ServerSettings {
     pub advertise: String,
     /// The configured address of each initial member, which may include this node.
     pub peers: Book,
-    /// What to do if this node belongs to no cluster yet.
+    /// The behaviour of this node while it belongs to no cluster.
     pub start: Start,
     /// The options of the Raft node.
     pub options: Options,

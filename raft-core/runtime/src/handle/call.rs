@@ -48,7 +48,7 @@ impl Timeout {
     }
 }
 
-/// What a caller may set before a call starts.
+/// The options that a caller may set before a call starts.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CallOptions {
     pub(crate) timeout: Timeout,

@@ -61,7 +61,7 @@ pub struct FailedEntry {
     pub digest: u64,
 }
 
-/// What a server reports about itself. A server that predates the runtime leaves out the optional
+/// A server's report about itself. A server that predates the runtime leaves out the optional
 /// fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

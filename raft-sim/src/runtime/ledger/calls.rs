@@ -9,7 +9,7 @@ use crate::{oracle::Defect, units::Ns};
 /// The number of a call, which is unique in the run.
 pub(in crate::runtime) type CallId = usize;
 
-/// What a call asks for. Commands and queries are encoded.
+/// The request of a call. Commands and queries are encoded.
 pub(in crate::runtime) enum Purpose<'a> {
     Write(&'a [u8]),
     Read(&'a [u8]),

@@ -29,7 +29,7 @@ const FILES_MAX: u64 = 16;
 /// written, one that is being received, and two that are being sent.
 const SNAPSHOTS_MAX: usize = 6;
 
-/// What outlives the processes of a server.
+/// The state that outlives the processes of a server.
 pub(super) struct Server {
     pub(super) id: NodeId,
     pub(super) disk: Disk,
@@ -61,7 +61,7 @@ pub(super) struct Server {
     tape: Tape,
 }
 
-/// What the observer of a server has recorded and the world has not reported yet.
+/// The steps that the observer of a server has recorded and the world has not reported yet.
 #[derive(Default)]
 struct Recorded {
     has_booted: bool,

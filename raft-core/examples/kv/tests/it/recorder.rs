@@ -61,7 +61,9 @@ fn a_group_that_is_killed_replays_to_the_same_digests_and_keeps_every_rule() {
 
 #[test]
 fn a_store_that_lies_about_its_syncs_is_named() {
-    let imported = recorded(&["--faults", "no-sync"]);
+    // Not every crash yields a recording of the loss: a store that notices it refuses to start.
+    let mut attempts = (0..6).map(|_| recorded(&["--faults", "no-sync"]));
+    let imported = attempts.find(|it| it.outcome.verdict != Verdict::Clean).expect("a violation");
     let Verdict::Violation(broken) = &imported.outcome.verdict else {
         panic!("{:?}", imported.outcome.verdict);
     };

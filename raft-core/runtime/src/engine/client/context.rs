@@ -1,4 +1,4 @@
-//! What the parts of a client need in order to send a request.
+//! The shared state that the parts of a client need in order to send a request.
 
 use std::time::Duration;
 

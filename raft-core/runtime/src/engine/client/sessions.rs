@@ -14,7 +14,7 @@ use slab::Slab;
 
 use crate::handle::{call::Reply, feed::EndSender};
 
-/// Who waits for the result of a session's request.
+/// The recipient of the result of a session's request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Waiter {
     /// A write, by the position of its reply channel.

@@ -1,4 +1,4 @@
-//! What a server knows about the addresses of the other nodes.
+//! A server's knowledge of the addresses of the other nodes.
 //!
 //! No single source is always right. The command line may be outdated, a node's own address may be
 //! unreachable from here, and the replicated book cannot change without a quorum. So a server tries

@@ -20,7 +20,7 @@ use crate::{
     },
 };
 
-/// The durable state of a host that belongs to no group. New fields may only be appended.
+/// The part of a host's durable state that is not specific to a group. New fields may only be appended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HostRecord {
     /// The addresses of the members, which a restart needs before it has applied the log.

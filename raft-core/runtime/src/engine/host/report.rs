@@ -1,4 +1,4 @@
-//! What a server reports about itself: health, status, metrics and the HTTP pages for them.
+//! A server's health, status and metrics, and the HTTP pages for them.
 
 use std::fmt::Write;
 

@@ -34,7 +34,7 @@ pub(in crate::engine) mod kind {
 /// A core frame that carries no value of the state machine.
 pub(in crate::engine) type UntypedFrame = Frame<(), (), (), ()>;
 
-/// What one side of a connection states about itself.
+/// The description that one side of a connection gives of itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct Greeting {
     pub(in crate::engine) hello: Hello,
