@@ -1,6 +1,9 @@
 //! Recordings of real servers, replayed by the simulator and checked by its oracles.
 
-use std::path::PathBuf;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use raft_core::{NodeId, rsm::machines::KvCommand};
 use raft_kv::children::Children;
@@ -15,20 +18,19 @@ use rustix::process::Signal;
 
 use crate::{KV, TIMEOUT};
 
-/// Runs three recording servers, kills them twice, and imports their recordings.
-fn recorded(faults: &[&str]) -> Imported {
+/// Runs three recording servers, kills them twice, and imports their recordings. While the servers
+/// are down, `tamper` is called with the number of the round and with each data directory.
+fn recorded(tamper: impl Fn(u32, &Path)) -> Imported {
     let dir = tempfile::tempdir().unwrap();
     let recordings: PathBuf = dir.path().join("recordings");
     let mut servers = Children::new(KV.into(), dir.path(), 3).unwrap();
     let book = servers.book.clone();
-    let more = [&["--record", recordings.to_str().unwrap()], faults].concat();
+    let record = ["--record", recordings.to_str().unwrap()];
     for id in book.keys() {
-        servers.start(*id, &book, &[&more[..], &["--new"]].concat()).unwrap();
+        servers.start(*id, &book, &[&record[..], &["--new"]].concat()).unwrap();
     }
     for round in 0..2 {
-        // Servers whose disks ignore syncs may have lost too much to continue.
-        let leader = servers.connect(if faults.is_empty() { TIMEOUT } else { TIMEOUT / 6 });
-        let Ok((_, client)) = leader else { break };
+        let client = servers.connect(TIMEOUT).unwrap().1;
         for number in 0..100 {
             client.write(KvCommand::put("x", format!("{round} {number}"))).wait().unwrap();
         }
@@ -36,11 +38,13 @@ fn recorded(faults: &[&str]) -> Imported {
         book.keys().for_each(|id| servers.signal(*id, Signal::STOP).unwrap());
         book.keys().for_each(|id| servers.kill(*id).unwrap());
         for id in book.keys() {
-            servers.start(*id, &book, &more).unwrap();
+            tamper(round, &servers.data(*id));
+            servers.start(*id, &book, &record).unwrap();
         }
     }
-    if faults.is_empty() {
-        servers.connect(TIMEOUT).unwrap();
+    let client = servers.connect(TIMEOUT).unwrap().1;
+    for number in 0..20 {
+        client.write(KvCommand::put("y", format!("{number}"))).wait().unwrap();
     }
     drop(servers);
     import(&[recordings], &[], OracleLevel::Safety).unwrap()
@@ -48,7 +52,7 @@ fn recorded(faults: &[&str]) -> Imported {
 
 #[test]
 fn a_group_that_is_killed_replays_to_the_same_digests_and_keeps_every_rule() {
-    let imported = recorded(&[]);
+    let imported = recorded(|_, _| {});
     assert_eq!(imported.outcome.verdict, Verdict::Clean);
     for node in &imported.nodes {
         assert_eq!((node.starts, &node.astray), (3, &None), "{node}");
@@ -59,21 +63,26 @@ fn a_group_that_is_killed_replays_to_the_same_digests_and_keeps_every_rule() {
     assert!(told.contains("wins term") && told.contains("No rule was broken"), "{told}");
 }
 
+/// All disks lose the whole second round, so neither a store nor a peer can notice the loss.
 #[test]
-fn a_store_that_lies_about_its_syncs_is_named() {
-    // Not every crash yields a recording of the loss: a store that notices it refuses to start.
-    let mut attempts = (0..6).map(|_| recorded(&["--faults", "no-sync"]));
-    let imported = attempts.find(|it| it.outcome.verdict != Verdict::Clean).expect("a violation");
+fn disks_that_lose_synced_writes_are_named() {
+    let imported = recorded(|round, data| {
+        let saved = data.with_extension("saved");
+        if round == 0 {
+            fs::create_dir(&saved).unwrap();
+            for file in fs::read_dir(data).unwrap().map(Result::unwrap) {
+                fs::copy(file.path(), saved.join(file.file_name())).unwrap();
+            }
+        } else {
+            fs::remove_dir_all(data).unwrap();
+            fs::rename(saved, data).unwrap();
+        }
+    });
     let Verdict::Violation(broken) = &imported.outcome.verdict else {
         panic!("{:?}", imported.outcome.verdict);
     };
-    // The moment of the crash decides which of the two rules on durability is broken first.
-    match broken.oracle {
-        OracleId::PersistBeforeSend => {
-            assert!(broken.reason.contains("its disk acknowledged"), "{}", broken.reason);
-        }
-        oracle => assert_eq!(oracle, OracleId::CommittedDurable, "{}", broken.reason),
-    }
+    assert_eq!(broken.oracle, OracleId::PersistBeforeSend, "{}", broken.reason);
+    assert!(broken.reason.contains("its disk acknowledged"), "{}", broken.reason);
     let told = explain(&imported.trace(), Detail::Short).unwrap();
     assert!(told.contains("BROKEN"), "{told}");
 }
@@ -88,7 +97,7 @@ fn any_part_replays_alone() {
     let record = ["--record", recordings.to_str().unwrap(), "--record-limit", "8", "--new"];
     servers.start(id, &book, &record).unwrap();
     let client = servers.connect(TIMEOUT).unwrap().1;
-    let files = || std::fs::read_dir(&recordings).unwrap().count();
+    let files = || fs::read_dir(&recordings).unwrap().count();
     for number in 0..2_000 {
         client.write(KvCommand::put("x", vec![b'x'; 20_000 + number])).wait().unwrap();
         if files() > 2 {
@@ -98,7 +107,7 @@ fn any_part_replays_alone() {
     servers.signal(id, Signal::TERM).unwrap();
     servers.running[0].1.wait().unwrap();
     let parts: Vec<PathBuf> =
-        std::fs::read_dir(&recordings).unwrap().map(|file| file.unwrap().path()).collect();
+        fs::read_dir(&recordings).unwrap().map(|file| file.unwrap().path()).collect();
     let size: u64 = parts.iter().map(|part| part.metadata().unwrap().len()).sum();
     // A part that has just begun may be larger than the limit by itself.
     assert!(parts.len() > 1 && size < 24 << 20, "{} parts, {size} bytes", parts.len());
