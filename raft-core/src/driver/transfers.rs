@@ -172,6 +172,18 @@ pub struct Transfers {
     /// A snapshot file that could not be read or does not match its digest.
     #[cfg_attr(feature = "serde", serde(default))]
     corrupt: Option<SnapshotFile>,
+    /// The reads that have not been reported yet, oldest first. A report does not name its file,
+    /// and may arrive after a transfer of another file to the same peer has begun.
+    #[cfg_attr(feature = "serde", serde(default))]
+    reads: Vec<PendingRead>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+struct PendingRead {
+    to: NodeId,
+    offset: u64,
+    file: SnapshotFile,
 }
 
 /// The snapshot that is being sent to one peer. The journal keeps its file until the transfer ends,
@@ -219,6 +231,7 @@ impl Transfers {
             discards: 0,
             sources: Vec::new(),
             corrupt: None,
+            reads: Vec::new(),
         }
     }
 
@@ -255,10 +268,14 @@ impl Transfers {
     pub fn report(&mut self, now: Instant, report: FileReport) {
         let input = match report {
             FileReport::Read { to, offset, bytes } => {
+                let pending = self.reads.iter().position(|it| (it.to, it.offset) == (to, offset));
+                let file = pending.map(|at| self.reads.remove(at).file);
                 let source = self.sources.iter_mut().find(|source| source.to == to);
-                if let Some(source) = source
-                    && !source.verify(offset, bytes.as_ref())
-                {
+                let Some(source) = source.filter(|source| file.is_none() || source.file == file)
+                else {
+                    return;
+                };
+                if !source.verify(offset, bytes.as_ref()) {
                     self.corrupt = source.file;
                 }
                 let read = |bytes| SenderInput::Read { offset, bytes };
@@ -346,6 +363,7 @@ impl Transfers {
                             sender.step(now, SenderInput::ReadFailed);
                             continue;
                         };
+                        self.reads.push(PendingRead { to, offset, file });
                         TransferOutput::File(FileWork::Read { to, file, offset, len })
                     }
                     SenderOutput::Sent(id) => TransferOutput::Tell(Input::SnapshotSent(id)),

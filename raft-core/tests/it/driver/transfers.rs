@@ -1,7 +1,7 @@
 //! Tests snapshot transfers between two drivers. A new member must receive a snapshot despite
 //! message loss and a restart during the transfer.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raft_core::{
     BootId, ClusterId, ConfigAction, ConfigChange, Configuration, Envelope, GroupId, HardState,
@@ -27,6 +27,10 @@ struct Host {
     written: u64,
     /// The number of received snapshots that the host will still reject, as a disabled node would.
     refuses: u32,
+    /// The data of the next snapshot.
+    machine: &'static [u8],
+    /// The file operations that wait while the disk is stalled.
+    stalled: Option<Vec<FileWork>>,
 }
 
 fn options() -> (Options, ChunkOptions) {
@@ -79,6 +83,8 @@ impl Host {
             chunks,
             written: 0,
             refuses: 0,
+            machine: MACHINE,
+            stalled: None,
         }
     }
 
@@ -100,8 +106,8 @@ impl Host {
                     Output::Apply(apply) => facts.push(Input::Applied(apply.last())),
                     Output::TakeSnapshot { id, meta } => {
                         let stage = self.journal.new_stage().unwrap();
-                        self.files.insert(SnapshotFile(stage), MACHINE.into());
-                        let taken = SnapshotTaken::of(id, MACHINE);
+                        self.files.insert(SnapshotFile(stage), self.machine.into());
+                        let taken = SnapshotTaken::of(id, self.machine);
                         self.journal.snapshot_taken(stage, *meta, taken).unwrap();
                     }
                     Output::InstallSnapshot(meta) => facts.push(self.journal.installed(&meta)),
@@ -115,11 +121,7 @@ impl Host {
             {
                 match output {
                     TransferOutput::Send { to, message } => self.chunks.push_back((to, message)),
-                    TransferOutput::File(work) => {
-                        if let Some(report) = self.carry_out(work) {
-                            self.transfers.report(now, report);
-                        }
-                    }
+                    TransferOutput::File(work) => self.submit(now, work),
                     TransferOutput::Tell(input) => facts.push(input),
                     TransferOutput::Received(it) if self.refuses > 0 => {
                         self.refuses -= 1;
@@ -129,6 +131,14 @@ impl Host {
                 }
             }
             facts.extend(save(&mut self.disk, &mut self.journal));
+        }
+    }
+
+    fn submit(&mut self, now: Instant, work: FileWork) {
+        if let Some(stalled) = &mut self.stalled {
+            stalled.push(work);
+        } else if let Some(report) = self.carry_out(work) {
+            self.transfers.report(now, report);
         }
     }
 
@@ -231,4 +241,39 @@ fn a_snapshot_that_was_thrown_away_comes_again() {
     });
     assert!(steps.count() < 20_000, "it waits for a snapshot that it is said to have");
     assert_eq!(hosts[1].written, 3 * MACHINE.len() as u64);
+}
+
+#[test]
+fn a_late_read_of_an_older_snapshot_does_not_enter_the_next_transfer() {
+    let (mut hosts, mut now) = leader_and_newcomer();
+    let mut sent = 0;
+    let mut advance_until = |hosts: &mut [Host; 2], is_done: &dyn Fn(&[Host; 2]) -> bool| {
+        let done = (0..200_000).find(|_| {
+            advance(hosts, &mut now, &mut sent);
+            is_done(hosts)
+        });
+        done.map(|_| now).expect("the transfer makes no progress")
+    };
+    let files_being_read = |host: &Host| {
+        let reads = host.stalled.iter().flatten().filter_map(|work| match work {
+            FileWork::Read { file, .. } => Some(*file),
+            _ => None,
+        });
+        reads.collect::<BTreeSet<_>>().len()
+    };
+    hosts[0].stalled = Some(Vec::new());
+    let now = advance_until(&mut hosts, &|hosts| files_being_read(&hosts[0]) == 1);
+    hosts[0].machine = &[8; MACHINE.len()];
+    for _ in 0..10 {
+        hosts[0].node.propose(now, "x".into()).unwrap();
+        hosts[0].turn(now);
+    }
+    hosts[0].node.step(now, Input::StepDown).unwrap(); // A new term starts a new transfer.
+    let now = advance_until(&mut hosts, &|hosts| files_being_read(&hosts[0]) == 2);
+    for work in hosts[0].stalled.take().unwrap() {
+        hosts[0].submit(now, work);
+    }
+    advance_until(&mut hosts, &caught_up);
+    assert_eq!(hosts[0].transfers.take_corrupt(), None);
+    assert_eq!(hosts[1].written, MACHINE.len() as u64);
 }
