@@ -9,8 +9,8 @@ use std::{
 
 use bytes::BytesMut;
 use raft_core::{
-    Bootstrap, BootstrapError, GroupId, HaltReason, Input, Instant, LogIndex, Node, NodeId,
-    OperationTicket, Output, ReadLevel, Rejected, Role,
+    Bootstrap, BootstrapError, GroupId, HaltReason, Input, Instant, LogIndex, LogPosition, Node,
+    NodeId, OperationTicket, Output, ReadLevel, Rejected, Role,
     client::{
         Answer, Never, Request, Tag,
         protocol::{Book, Frame, FrameOf},
@@ -58,6 +58,8 @@ pub(in crate::engine) struct Replica<F: Format> {
     answers: Vec<(Tag, Box<AnswerOf<F>>)>,
     /// `None` until the first subscription switches the reporting of commands on.
     subscribers: Option<Vec<Subscriber<F>>>,
+    /// The end of the log at the start. The commands up to there are not reported to subscribers.
+    log_end_at_start: LogPosition,
     addresses: Arc<Book>,
     bootstrap: Option<OperationTicket>,
     frame_bytes_max: usize,
@@ -77,6 +79,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         let (id, addresses) = (server.node().origin().group, Arc::clone(machine.addresses()));
         Self {
             id,
+            log_end_at_start: server.node().last(),
             server,
             machine: Arc::new(Mutex::new(MachineWorker { machine, files: storage.files(id) })),
             tasks: Vec::new(),
@@ -332,7 +335,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         drop(queues);
         if !subscribers.is_empty() {
             if self.subscribers.is_none() {
-                self.tasks.push(Task::ReportCommands(self.server.node().last()));
+                self.tasks.push(Task::ReportCommands(self.log_end_at_start));
             }
             let all = self.subscribers.get_or_insert_default();
             all.retain(FeedSender::has_receiver);
